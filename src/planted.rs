@@ -119,6 +119,66 @@ bugs! {
     OvertakeJobs,
     /// Answers a request before earlier ones of its connection have written what it reads.
     ReadBeforeWrites,
+    /// Takes the high watermark for the last stable offset.
+    StableIsHighWatermark,
+    /// Moves the last stable offset past a marker that a crash or an election may still take.
+    StableBeforeMarker,
+    /// Forgets open transactions at a restart.
+    ForgetOpenTransactions,
+    /// Forgets the aborted transactions of the newest segments at a restart.
+    ForgetAbortedAtRestart,
+    /// Forgets the aborted transactions of a segment when it is sealed.
+    LoseAbortedAtRoll,
+    /// Also lists the aborted transaction whose marker precedes the fetch offset.
+    AbortedOffByOne,
+    /// Looks for aborted transactions only in the segment that is read.
+    AbortedOfOneSegment,
+    /// Lets a marker of an old producer epoch end the next transaction.
+    AcceptOldMarker,
+    /// Appends transactional batches of a fenced producer epoch.
+    AcceptOldEpochData,
+    /// Opens a transaction without asking the coordinator.
+    SkipVerification,
+    /// Relies on a verification that a marker has outdated.
+    AcceptStaleGuard,
+    /// Expires a producer that has an open transaction.
+    EvictOpenProducer,
+    /// Compacts records of open transactions.
+    CompactPastStable,
+    /// Compacts a marker away while its transaction still has records.
+    DropMarkerEarly,
+    /// Lets aborted records replace committed ones in a compaction.
+    AbortedKeysInMap,
+    /// Keeps aborted records in a compaction, which removes their index.
+    KeepAbortedInCompaction,
+    /// Acknowledges transactional batches before they are durable.
+    TransactionFromMemory,
+    /// Answers EndTxn before the decision is durable.
+    EndBeforePrepare,
+    /// Completes a transaction before its last marker is written.
+    CompleteBeforeMarkers,
+    /// Does not resume the markers of decided transactions after a restart.
+    ForgetMarkers,
+    /// Lets the producer epoch overflow without a new producer id.
+    KeepExhaustedId,
+    /// Shows group offsets of an open transaction.
+    ShowPendingOffsets,
+    /// Forgets group offsets of open transactions when a group is loaded.
+    LosePendingOffsets,
+    /// Lets a transactional offset commit replace a later plain one.
+    OlderCommitWins,
+    /// Commits the group offsets of an aborted transaction.
+    CommitAbortedOffsets,
+    /// Answers a consumer that requires stable offsets while a transaction has newer ones.
+    IgnoreRequireStable,
+    /// Confirms a partition of a transaction before the coordinator's record is committed.
+    VerifyBeforeCommit,
+    /// Appends a batch while an earlier one of its producer waits for the coordinator.
+    OvertakeVerification,
+    /// Leaves transactions open after their timeout.
+    NeverTimeOut,
+    /// Gives a new instance of a producer the epoch of the old one.
+    InitKeepsEpoch,
 }
 
 #[cfg(feature = "simulation")]

@@ -771,6 +771,324 @@ impl<'a> ProducerBatch {
 
 }
 
+// struct AbortedTransaction, aligned to 8
+#[repr(transparent)]
+#[derive(Clone, Copy, PartialEq)]
+pub struct AbortedTransaction(pub [u8; 32]);
+impl Default for AbortedTransaction { 
+  fn default() -> Self { 
+    Self([0; 32])
+  }
+}
+impl ::core::fmt::Debug for AbortedTransaction {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
+    f.debug_struct("AbortedTransaction")
+      .field("producer_id", &self.producer_id())
+      .field("first_offset", &self.first_offset())
+      .field("marker_offset", &self.marker_offset())
+      .field("last_stable_offset", &self.last_stable_offset())
+      .finish()
+  }
+}
+
+impl ::flatbuffers::SimpleToVerifyInSlice for AbortedTransaction {}
+impl<'a> ::flatbuffers::Follow<'a> for AbortedTransaction {
+  type Inner = &'a AbortedTransaction;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { <&'a AbortedTransaction>::follow(buf, loc) }
+  }
+}
+impl<'a> ::flatbuffers::Follow<'a> for &'a AbortedTransaction {
+  type Inner = &'a AbortedTransaction;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { ::flatbuffers::follow_cast_ref::<AbortedTransaction>(buf, loc) }
+  }
+}
+impl<'b> ::flatbuffers::Push for AbortedTransaction {
+    type Output = AbortedTransaction;
+    #[inline]
+    unsafe fn push(&self, dst: &mut [u8], _written_len: usize) {
+        let src = unsafe { ::core::slice::from_raw_parts(self as *const AbortedTransaction as *const u8, <Self as ::flatbuffers::Push>::size()) };
+        dst.copy_from_slice(src);
+    }
+    #[inline]
+    fn alignment() -> ::flatbuffers::PushAlignment {
+        ::flatbuffers::PushAlignment::new(8)
+    }
+}
+
+impl<'a> ::flatbuffers::Verifiable for AbortedTransaction {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.in_buffer::<Self>(pos)
+  }
+}
+
+impl<'a> AbortedTransaction {
+  #[allow(clippy::too_many_arguments)]
+  pub fn new(
+    producer_id: i64,
+    first_offset: i64,
+    marker_offset: i64,
+    last_stable_offset: i64,
+  ) -> Self {
+    let mut s = Self([0; 32]);
+    s.set_producer_id(producer_id);
+    s.set_first_offset(first_offset);
+    s.set_marker_offset(marker_offset);
+    s.set_last_stable_offset(last_stable_offset);
+    s
+  }
+
+  pub fn producer_id(&self) -> i64 {
+    let mut mem = ::core::mem::MaybeUninit::<<i64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[0..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_producer_id(&mut self, x: i64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[0..].as_mut_ptr(),
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn first_offset(&self) -> i64 {
+    let mut mem = ::core::mem::MaybeUninit::<<i64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[8..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_first_offset(&mut self, x: i64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[8..].as_mut_ptr(),
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn marker_offset(&self) -> i64 {
+    let mut mem = ::core::mem::MaybeUninit::<<i64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[16..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_marker_offset(&mut self, x: i64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[16..].as_mut_ptr(),
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn last_stable_offset(&self) -> i64 {
+    let mut mem = ::core::mem::MaybeUninit::<<i64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[24..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_last_stable_offset(&mut self, x: i64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[24..].as_mut_ptr(),
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+}
+
+// struct EndedTransaction, aligned to 8
+#[repr(transparent)]
+#[derive(Clone, Copy, PartialEq)]
+pub struct EndedTransaction(pub [u8; 16]);
+impl Default for EndedTransaction { 
+  fn default() -> Self { 
+    Self([0; 16])
+  }
+}
+impl ::core::fmt::Debug for EndedTransaction {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
+    f.debug_struct("EndedTransaction")
+      .field("first_offset", &self.first_offset())
+      .field("marker_offset", &self.marker_offset())
+      .finish()
+  }
+}
+
+impl ::flatbuffers::SimpleToVerifyInSlice for EndedTransaction {}
+impl<'a> ::flatbuffers::Follow<'a> for EndedTransaction {
+  type Inner = &'a EndedTransaction;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { <&'a EndedTransaction>::follow(buf, loc) }
+  }
+}
+impl<'a> ::flatbuffers::Follow<'a> for &'a EndedTransaction {
+  type Inner = &'a EndedTransaction;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { ::flatbuffers::follow_cast_ref::<EndedTransaction>(buf, loc) }
+  }
+}
+impl<'b> ::flatbuffers::Push for EndedTransaction {
+    type Output = EndedTransaction;
+    #[inline]
+    unsafe fn push(&self, dst: &mut [u8], _written_len: usize) {
+        let src = unsafe { ::core::slice::from_raw_parts(self as *const EndedTransaction as *const u8, <Self as ::flatbuffers::Push>::size()) };
+        dst.copy_from_slice(src);
+    }
+    #[inline]
+    fn alignment() -> ::flatbuffers::PushAlignment {
+        ::flatbuffers::PushAlignment::new(8)
+    }
+}
+
+impl<'a> ::flatbuffers::Verifiable for EndedTransaction {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.in_buffer::<Self>(pos)
+  }
+}
+
+impl<'a> EndedTransaction {
+  #[allow(clippy::too_many_arguments)]
+  pub fn new(
+    first_offset: i64,
+    marker_offset: i64,
+  ) -> Self {
+    let mut s = Self([0; 16]);
+    s.set_first_offset(first_offset);
+    s.set_marker_offset(marker_offset);
+    s
+  }
+
+  pub fn first_offset(&self) -> i64 {
+    let mut mem = ::core::mem::MaybeUninit::<<i64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[0..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_first_offset(&mut self, x: i64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[0..].as_mut_ptr(),
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn marker_offset(&self) -> i64 {
+    let mut mem = ::core::mem::MaybeUninit::<<i64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[8..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_marker_offset(&mut self, x: i64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[8..].as_mut_ptr(),
+        ::core::mem::size_of::<<i64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+}
+
 pub enum ProducerOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -792,6 +1110,9 @@ impl<'a> Producer<'a> {
   pub const VT_LAST_TIMESTAMP: ::flatbuffers::VOffsetT = 8;
   pub const VT_BATCHES: ::flatbuffers::VOffsetT = 10;
   pub const VT_SEEN: ::flatbuffers::VOffsetT = 12;
+  pub const VT_COORDINATOR_EPOCH: ::flatbuffers::VOffsetT = 14;
+  pub const VT_TRANSACTION_FIRST_OFFSET: ::flatbuffers::VOffsetT = 16;
+  pub const VT_LAST_MARKER_OFFSET: ::flatbuffers::VOffsetT = 18;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -803,9 +1124,12 @@ impl<'a> Producer<'a> {
     args: &'args ProducerArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Producer<'bldr>> {
     let mut builder = ProducerBuilder::new(_fbb);
+    builder.add_last_marker_offset(args.last_marker_offset);
+    builder.add_transaction_first_offset(args.transaction_first_offset);
     builder.add_seen(args.seen);
     builder.add_last_timestamp(args.last_timestamp);
     builder.add_producer_id(args.producer_id);
+    builder.add_coordinator_epoch(args.coordinator_epoch);
     if let Some(x) = args.batches { builder.add_batches(x); }
     builder.add_producer_epoch(args.producer_epoch);
     builder.finish()
@@ -847,6 +1171,27 @@ impl<'a> Producer<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<i64>(Producer::VT_SEEN, Some(-1)).unwrap()}
   }
+  #[inline]
+  pub fn coordinator_epoch(&self) -> i32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<i32>(Producer::VT_COORDINATOR_EPOCH, Some(-1)).unwrap()}
+  }
+  #[inline]
+  pub fn transaction_first_offset(&self) -> i64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<i64>(Producer::VT_TRANSACTION_FIRST_OFFSET, Some(-1)).unwrap()}
+  }
+  #[inline]
+  pub fn last_marker_offset(&self) -> i64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<i64>(Producer::VT_LAST_MARKER_OFFSET, Some(-1)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Producer<'_> {
@@ -860,6 +1205,9 @@ impl ::flatbuffers::Verifiable for Producer<'_> {
      .visit_field::<i64>("last_timestamp", Self::VT_LAST_TIMESTAMP, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ProducerBatch>>>("batches", Self::VT_BATCHES, false)?
      .visit_field::<i64>("seen", Self::VT_SEEN, false)?
+     .visit_field::<i32>("coordinator_epoch", Self::VT_COORDINATOR_EPOCH, false)?
+     .visit_field::<i64>("transaction_first_offset", Self::VT_TRANSACTION_FIRST_OFFSET, false)?
+     .visit_field::<i64>("last_marker_offset", Self::VT_LAST_MARKER_OFFSET, false)?
      .finish();
     Ok(())
   }
@@ -870,6 +1218,9 @@ pub struct ProducerArgs<'a> {
     pub last_timestamp: i64,
     pub batches: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ProducerBatch>>>,
     pub seen: i64,
+    pub coordinator_epoch: i32,
+    pub transaction_first_offset: i64,
+    pub last_marker_offset: i64,
 }
 impl<'a> Default for ProducerArgs<'a> {
   #[inline]
@@ -880,6 +1231,9 @@ impl<'a> Default for ProducerArgs<'a> {
       last_timestamp: 0,
       batches: None,
       seen: -1,
+      coordinator_epoch: -1,
+      transaction_first_offset: -1,
+      last_marker_offset: -1,
     }
   }
 }
@@ -910,6 +1264,18 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ProducerBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<i64>(Producer::VT_SEEN, seen, -1);
   }
   #[inline]
+  pub fn add_coordinator_epoch(&mut self, coordinator_epoch: i32) {
+    self.fbb_.push_slot::<i32>(Producer::VT_COORDINATOR_EPOCH, coordinator_epoch, -1);
+  }
+  #[inline]
+  pub fn add_transaction_first_offset(&mut self, transaction_first_offset: i64) {
+    self.fbb_.push_slot::<i64>(Producer::VT_TRANSACTION_FIRST_OFFSET, transaction_first_offset, -1);
+  }
+  #[inline]
+  pub fn add_last_marker_offset(&mut self, last_marker_offset: i64) {
+    self.fbb_.push_slot::<i64>(Producer::VT_LAST_MARKER_OFFSET, last_marker_offset, -1);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ProducerBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ProducerBuilder {
@@ -932,6 +1298,9 @@ impl ::core::fmt::Debug for Producer<'_> {
       ds.field("last_timestamp", &self.last_timestamp());
       ds.field("batches", &self.batches());
       ds.field("seen", &self.seen());
+      ds.field("coordinator_epoch", &self.coordinator_epoch());
+      ds.field("transaction_first_offset", &self.transaction_first_offset());
+      ds.field("last_marker_offset", &self.last_marker_offset());
       ds.finish()
   }
 }
@@ -965,6 +1334,9 @@ impl<'a> Partition<'a> {
   pub const VT_PRODUCERS: ::flatbuffers::VOffsetT = 26;
   pub const VT_FIRST_DIRTY_OFFSET: ::flatbuffers::VOffsetT = 28;
   pub const VT_FIRST_TIMESTAMP: ::flatbuffers::VOffsetT = 30;
+  pub const VT_ABORTED: ::flatbuffers::VOffsetT = 32;
+  pub const VT_ENDED: ::flatbuffers::VOffsetT = 34;
+  pub const VT_HIGH_WATERMARK: ::flatbuffers::VOffsetT = 36;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -976,6 +1348,7 @@ impl<'a> Partition<'a> {
     args: &'args PartitionArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Partition<'bldr>> {
     let mut builder = PartitionBuilder::new(_fbb);
+    builder.add_high_watermark(args.high_watermark);
     builder.add_first_timestamp(args.first_timestamp);
     builder.add_first_dirty_offset(args.first_dirty_offset);
     builder.add_log_start_offset(args.log_start_offset);
@@ -985,6 +1358,8 @@ impl<'a> Partition<'a> {
     builder.add_synced_position(args.synced_position);
     builder.add_segment_base_offset(args.segment_base_offset);
     builder.add_sequence(args.sequence);
+    if let Some(x) = args.ended { builder.add_ended(x); }
+    if let Some(x) = args.aborted { builder.add_aborted(x); }
     if let Some(x) = args.producers { builder.add_producers(x); }
     if let Some(x) = args.epochs { builder.add_epochs(x); }
     if let Some(x) = args.log_directory { builder.add_log_directory(x); }
@@ -1092,6 +1467,27 @@ impl<'a> Partition<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<i64>(Partition::VT_FIRST_TIMESTAMP, Some(-1)).unwrap()}
   }
+  #[inline]
+  pub fn aborted(&self) -> Option<::flatbuffers::Vector<'a, AbortedTransaction>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, AbortedTransaction>>>(Partition::VT_ABORTED, None)}
+  }
+  #[inline]
+  pub fn ended(&self) -> Option<::flatbuffers::Vector<'a, EndedTransaction>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, EndedTransaction>>>(Partition::VT_ENDED, None)}
+  }
+  #[inline]
+  pub fn high_watermark(&self) -> i64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<i64>(Partition::VT_HIGH_WATERMARK, Some(-1)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Partition<'_> {
@@ -1114,6 +1510,9 @@ impl ::flatbuffers::Verifiable for Partition<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Producer>>>>("producers", Self::VT_PRODUCERS, false)?
      .visit_field::<i64>("first_dirty_offset", Self::VT_FIRST_DIRTY_OFFSET, false)?
      .visit_field::<i64>("first_timestamp", Self::VT_FIRST_TIMESTAMP, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, AbortedTransaction>>>("aborted", Self::VT_ABORTED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, EndedTransaction>>>("ended", Self::VT_ENDED, false)?
+     .visit_field::<i64>("high_watermark", Self::VT_HIGH_WATERMARK, false)?
      .finish();
     Ok(())
   }
@@ -1133,6 +1532,9 @@ pub struct PartitionArgs<'a> {
     pub producers: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Producer<'a>>>>>,
     pub first_dirty_offset: i64,
     pub first_timestamp: i64,
+    pub aborted: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, AbortedTransaction>>>,
+    pub ended: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, EndedTransaction>>>,
+    pub high_watermark: i64,
 }
 impl<'a> Default for PartitionArgs<'a> {
   #[inline]
@@ -1152,6 +1554,9 @@ impl<'a> Default for PartitionArgs<'a> {
       producers: None,
       first_dirty_offset: 0,
       first_timestamp: -1,
+      aborted: None,
+      ended: None,
+      high_watermark: -1,
     }
   }
 }
@@ -1218,6 +1623,18 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PartitionBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<i64>(Partition::VT_FIRST_TIMESTAMP, first_timestamp, -1);
   }
   #[inline]
+  pub fn add_aborted(&mut self, aborted: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , AbortedTransaction>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Partition::VT_ABORTED, aborted);
+  }
+  #[inline]
+  pub fn add_ended(&mut self, ended: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , EndedTransaction>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Partition::VT_ENDED, ended);
+  }
+  #[inline]
+  pub fn add_high_watermark(&mut self, high_watermark: i64) {
+    self.fbb_.push_slot::<i64>(Partition::VT_HIGH_WATERMARK, high_watermark, -1);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PartitionBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     PartitionBuilder {
@@ -1249,6 +1666,9 @@ impl ::core::fmt::Debug for Partition<'_> {
       ds.field("producers", &self.producers());
       ds.field("first_dirty_offset", &self.first_dirty_offset());
       ds.field("first_timestamp", &self.first_timestamp());
+      ds.field("aborted", &self.aborted());
+      ds.field("ended", &self.ended());
+      ds.field("high_watermark", &self.high_watermark());
       ds.finish()
   }
 }

@@ -31,7 +31,12 @@ pub use generated::wal_file::wal;
 
 /// The version of all of them, as each file names it. What only adds fields keeps it; what an earlier
 /// release would misread raises it, and `tests/released` gets data of the version before.
-pub const VERSION: u32 = 1;
+pub const VERSION: u32 = 2;
+
+/// Whether this release reads files of `version`.
+pub fn is_readable(version: u32) -> bool {
+    (1..=VERSION).contains(&version)
+}
 
 /// A file of a version that this release does not read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,7 +47,7 @@ impl fmt::Display for UnknownVersion {
         let Self(version) = self;
         write!(
             f,
-            "has format version {version}, and this release reads version {VERSION}: start the \
+            "has format version {version}, and this release reads 1 to {VERSION}: start the \
              release that wrote it, or a later one"
         )
     }

@@ -22,10 +22,10 @@ impl Context<'_> {
         match ask {
             Ask::Append { header, body, log_append_time } => {
                 let batch = crate::store::Batch { header: &header, body: &body, log_append_time };
-                match self.store.append_or_queue(slot, &batch, &body, reply, self.now) {
-                    Outcome::Answered(answer) => Some(Answer::Appended(answer)),
-                    Outcome::Pending | Outcome::NoRoom => None,
-                }
+                appended(self.store.append_or_queue(slot, &batch, &body, reply, self.now))
+            }
+            Ask::EndTransaction(marker) => {
+                appended(self.store.end_transaction(slot, marker, reply, self.now))
             }
             Ask::Read {
                 offset,
@@ -33,8 +33,9 @@ impl Context<'_> {
                 first_whole,
                 current_leader_epoch,
                 last_fetched_epoch,
+                read_committed,
             } => {
-                let limits = (offset, bytes_max, first_whole);
+                let limits = (offset, bytes_max, first_whole, read_committed);
                 self.read(slot, limits, (current_leader_epoch, last_fetched_epoch), reply)
             }
             Ask::Watch { fetch, bytes } => {
@@ -42,8 +43,15 @@ impl Context<'_> {
                 self.store.watch(slot, waiter);
                 None
             }
+            Ask::WatchStable { fetch, offset } => {
+                let bytes = offset.get().cast_unsigned() + 1;
+                self.store.watch_stable(slot, Waiter { shard: reply.shard, fetch, bytes });
+                None
+            }
             Ask::Unwatch { fetch } => {
-                self.store.partition_mut(slot).waiting.remove(reply.shard, fetch);
+                let partition = self.store.partition_mut(slot);
+                partition.waiting.remove(reply.shard, fetch);
+                partition.waiting_stable.remove(reply.shard, fetch);
                 None
             }
             Ask::Bounds { current_leader_epoch } => {
@@ -85,7 +93,7 @@ impl Context<'_> {
     fn read(
         &mut self,
         slot: u32,
-        (offset, bytes_max, first_whole): (Offset, u64, bool),
+        (offset, bytes_max, first_whole, read_committed): (Offset, u64, bool, bool),
         (current, last_fetched): (LeaderEpoch, LeaderEpoch),
         reply: Reply,
     ) -> Option<Answer> {
@@ -95,18 +103,21 @@ impl Context<'_> {
         if let Err(error) = checked {
             return Some(Answer::Read(Err(error)));
         }
-        let bounds = bounds(partition);
-        let end = partition.high_watermark();
-        if offset < bounds.log_start || offset > partition.end().offset {
-            return Some(Answer::Read(Err(AskError::OffsetOutOfRange(bounds))));
+        let end = if read_committed { partition.last_stable() } else { partition.high_watermark() };
+        if offset < partition.log.start_offset() || offset > partition.end().offset {
+            return Some(Answer::Read(Err(AskError::OffsetOutOfRange(bounds(partition)))));
         }
         // Between the high watermark and the log end there is something, but not to be seen yet.
         if offset >= end.offset || (bytes_max == 0 && !first_whole) {
             return Some(Answer::Read(Ok(read_result(partition, Parts::new()))));
         }
         let id = partition.id;
-        let limits = ReadLimits { offset, end: end.place, bytes_max, first_whole };
-        match self.store.read(slot, limits, reply) {
+        let limits = ReadLimits { offset, end, bytes_max, first_whole };
+        let outcome = match read_committed {
+            true => self.store.read_committed(slot, limits, reply),
+            false => self.store.read(slot, limits, reply),
+        };
+        match outcome {
             ReadOutcome::Done(answer) => self.read_ended(id, reply, answer),
             ReadOutcome::Pending => None,
         }
@@ -129,7 +140,7 @@ impl Context<'_> {
         if offset >= end.offset {
             return Some(Answer::Found(Ok(None)));
         }
-        let limits = ReadLimits { offset, end: end.place, bytes_max: 0, first_whole: false };
+        let limits = ReadLimits { offset, end, bytes_max: 0, first_whole: false };
         match self.store.read_header(slot, limits, reply) {
             ReadOutcome::Done(answer) => self.read_ended(id, reply, answer),
             ReadOutcome::Pending => None,
@@ -166,6 +177,9 @@ impl Context<'_> {
         let partition = self.store.partition(slot);
         match answer {
             Ok(ReadDone::Parts(parts)) => Some(Answer::Read(Ok(read_result(partition, parts)))),
+            Ok(ReadDone::WithAborted(parts, aborted)) => {
+                Some(Answer::Read(Ok(ReadResult { aborted, ..read_result(partition, parts) })))
+            }
             Ok(ReadDone::Found(None)) => Some(Answer::Found(Ok(None))),
             Ok(ReadDone::Found(Some(found))) => self.find_record(id, reply, *found),
             Ok(ReadDone::Header(header)) => {
@@ -226,11 +240,20 @@ impl Context<'_> {
     }
 }
 
+fn appended(outcome: Outcome) -> Option<Answer> {
+    match outcome {
+        Outcome::Answered(answer) => Some(Answer::Appended(answer)),
+        Outcome::Pending | Outcome::NoRoom => None,
+    }
+}
+
 fn not_here(ask: &Ask, is_offline: bool) -> Option<Answer> {
     let error = if is_offline { AskError::Storage } else { AskError::NotHere };
     match ask {
-        Ask::Append { .. } if is_offline => Some(AppendError::Offline.into()),
-        Ask::Append { .. } => Some(AppendError::NotHere.into()),
+        Ask::Append { .. } | Ask::EndTransaction(_) if is_offline => {
+            Some(AppendError::Offline.into())
+        }
+        Ask::Append { .. } | Ask::EndTransaction(_) => Some(AppendError::NotHere.into()),
         Ask::Read { .. } => Some(Answer::Read(Err(error))),
         Ask::Bounds { .. } => Some(Answer::Bounds(Err(error))),
         Ask::Find { .. } | Ask::At { .. } => Some(Answer::Found(Err(error))),
@@ -238,7 +261,7 @@ fn not_here(ask: &Ask, is_offline: bool) -> Option<Answer> {
         Ask::DeleteRecords { .. } => Some(Answer::Deleted(Err(error))),
         Ask::Size => Some(Answer::Size(Err(error))),
         Ask::Producers => Some(Answer::Producers(Err(error))),
-        Ask::Watch { .. } | Ask::Unwatch { .. } => None,
+        Ask::Watch { .. } | Ask::WatchStable { .. } | Ask::Unwatch { .. } => None,
     }
 }
 
@@ -277,9 +300,11 @@ fn check_last_fetched(
 }
 
 fn read_result(partition: &Partition, parts: Parts) -> ReadResult {
-    let end = partition.high_watermark();
-    let newest_segment = end.place.segment_base_offset;
-    ReadResult { bounds: bounds(partition), parts, visible_bytes: end.bytes, newest_segment }
+    let end = partition.last_stable();
+    let known = end.place.map(|place| place.segment_base_offset);
+    let newest_segment = known.or_else(|| partition.log.segment_of(end.offset)).unwrap_or_default();
+    let (bounds, visible_bytes) = (bounds(partition), partition.visible_bytes());
+    ReadResult { bounds, parts, aborted: Vec::new(), visible_bytes, newest_segment }
 }
 
 fn bounds(partition: &Partition) -> Bounds {
@@ -288,6 +313,7 @@ fn bounds(partition: &Partition) -> Bounds {
     Bounds {
         log_start,
         high_watermark: end,
+        last_stable: partition.last_stable().offset,
         leader_epoch: partition.leader_epoch,
         epochs: (partition.epochs.epoch_at(log_start), partition.epochs.epoch_at(last)),
     }
@@ -306,6 +332,8 @@ fn producers(partition: &Partition) -> Vec<ActiveProducer> {
             epoch: entry.epoch,
             last_sequence: entry.batches.last().map_or(-1, |batch| batch.last_sequence),
             last_timestamp: entry.last_timestamp,
+            coordinator_epoch: entry.coordinator_epoch,
+            transaction_first_offset: entry.transaction_first_offset,
         })
         .collect()
 }

@@ -122,8 +122,8 @@ fn producer_state(producer: &ActiveProducer) -> ProducerState {
         producer_epoch: i32::from(producer.epoch.get()),
         last_sequence: producer.last_sequence,
         last_timestamp: producer.last_timestamp.get(),
-        coordinator_epoch: -1,
-        current_txn_start_offset: -1,
+        coordinator_epoch: producer.coordinator_epoch,
+        current_txn_start_offset: producer.transaction_first_offset.map_or(-1, |first| first.get()),
     }
 }
 

@@ -99,6 +99,18 @@ pub(super) fn append_error_code(error: AppendError) -> (ErrorCode, Message) {
             ErrorCode::InvalidProducerEpoch,
             Cow::Owned(format!("a producer of epoch {current} has taken over")),
         ),
+        AppendError::OldCoordinatorEpoch => (
+            ErrorCode::TransactionCoordinatorFenced,
+            Cow::Borrowed("a newer transaction coordinator has written a marker"),
+        ),
+        AppendError::NotInTransaction => (
+            ErrorCode::InvalidTxnState,
+            Cow::Borrowed("the partition is not part of an open transaction of this producer"),
+        ),
+        AppendError::TransactionOpen => (
+            ErrorCode::InvalidTxnState,
+            Cow::Borrowed("the batch is not transactional, but its producer is in a transaction"),
+        ),
         AppendError::LargerThanSegment { segment_bytes } => (
             ErrorCode::RecordListTooLarge,
             Cow::Owned(format!(

@@ -18,7 +18,8 @@ use super::session::{Mode, SessionRequest, TopicKey, Wanted};
 use super::topics::Topics;
 use crate::log::Part;
 use crate::protocol::messages::fetch::{
-    EpochEndOffset, FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
+    AbortedTransaction, EpochEndOffset, FetchRequest, FetchResponse, FetchableTopicResponse,
+    PartitionData,
 };
 use crate::protocol::{Array, ErrorCode, Message as _, Records};
 use crate::record::{Codec, Compression};
@@ -29,7 +30,7 @@ const TOPIC_IDS_FROM: i16 = 13;
 /// The first version whose clients know zstd (KIP-110).
 const ZSTD_FROM: i16 = 10;
 /// The isolation level that hides aborted transactions.
-const READ_COMMITTED: i8 = 1;
+pub(super) const READ_COMMITTED: i8 = 1;
 
 /// A fetch under way.
 #[derive(Debug)]
@@ -82,6 +83,13 @@ impl Item {
         match &self.result {
             Some(Ok(read)) => read.parts.iter().map(Part::len).sum(),
             _ => 0,
+        }
+    }
+
+    fn aborted(&self) -> &[crate::log::AbortedTransaction] {
+        match &self.result {
+            Some(Ok(read)) if !read.parts.is_empty() => &read.aborted,
+            _ => &[],
         }
     }
 
@@ -267,6 +275,7 @@ impl Fetch {
                 first_whole: bytes == 0,
                 current_leader_epoch: item.wanted.current_leader_epoch,
                 last_fetched_epoch: item.wanted.last_fetched_epoch,
+                read_committed: self.read_committed,
             };
             match ctx.ask(id, ask, index) {
                 Some(answer) => {
@@ -338,7 +347,11 @@ impl Fetch {
             let (Some(id), Some(Ok(read))) = (item.id, &mut item.result) else { continue };
             // What is at hand is read again with what is to come.
             read.parts.clear();
-            let ask = Ask::Watch { fetch: ctx.operation, bytes: read.visible_bytes + share };
+            let (fetch, offset) = (ctx.operation, read.bounds.last_stable);
+            let ask = match self.read_committed && offset < read.bounds.high_watermark {
+                true => Ask::WatchStable { fetch, offset },
+                false => Ask::Watch { fetch, bytes: read.visible_bytes + share },
+            };
             ctx.ask(id, ask, index);
         }
         Progress::Waiting
@@ -390,6 +403,16 @@ impl Fetch {
 
     fn write(&mut self, responder: &mut Responder, correlation_id: i32, session_id: i32) {
         let mut parts: SmallVec<[Part; 4]> = SmallVec::new();
+        let mut aborted = Vec::new();
+        if self.read_committed {
+            aborted.extend(self.items.iter().flat_map(Item::aborted).map(|it| {
+                AbortedTransaction {
+                    producer_id: it.producer_id.get(),
+                    first_offset: it.first_offset.get(),
+                }
+            }));
+        }
+        let mut rest = self.read_committed.then_some(&aborted[..]);
         let partitions: SmallVec<[PartitionData<'_>; 2]> = self
             .items
             .iter()
@@ -398,7 +421,8 @@ impl Fetch {
                 if let Some(Ok(read)) = &item.result {
                     parts.extend(read.parts.iter().cloned());
                 }
-                partition_data(item, bytes, self.read_committed)
+                let aborted = rest.as_mut().and_then(|rest| rest.split_off(..item.aborted().len()));
+                partition_data(item, bytes, aborted)
             })
             .collect();
         let mut topics: SmallVec<[FetchableTopicResponse<'_>; 2]> = SmallVec::new();
@@ -435,22 +459,26 @@ fn read_result(answer: Answer) -> Result<ReadResult, Unread> {
     }
 }
 
-fn partition_data(item: &Item, bytes: u64, read_committed: bool) -> PartitionData<'static> {
+fn partition_data<'a>(
+    item: &Item,
+    bytes: u64,
+    aborted: Option<&'a [AbortedTransaction]>,
+) -> PartitionData<'a> {
     let partition_index = item.wanted.partition;
     match item.result.as_ref().expect("every item was answered") {
         Ok(read) => PartitionData {
             partition_index,
             high_watermark: read.bounds.high_watermark.get(),
-            last_stable_offset: read.bounds.high_watermark.get(),
+            last_stable_offset: read.bounds.last_stable.get(),
             log_start_offset: read.bounds.log_start.get(),
-            aborted_transactions: read_committed.then_some(Array::EMPTY),
+            aborted_transactions: aborted.map(Array::new),
             records: Some(Records::Cut { bytes: usize::try_from(bytes).expect("bounded above") }),
             ..Default::default()
         },
         Err(Unread::Diverging { bounds, epoch, end }) => PartitionData {
             partition_index,
             high_watermark: bounds.high_watermark.get(),
-            last_stable_offset: bounds.high_watermark.get(),
+            last_stable_offset: bounds.last_stable.get(),
             log_start_offset: bounds.log_start.get(),
             diverging_epoch: EpochEndOffset { epoch: epoch.get(), end_offset: end.get() },
             records: Some(Records::EMPTY),

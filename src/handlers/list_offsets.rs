@@ -1,15 +1,16 @@
 //! ListOffsets: the offset for a timestamp, or one of the special offsets.
 //!
-//! Behaviour: latest is the high watermark, also for readers of committed records while there are no
-//! transactions; a timestamp behind every record gives offset -1 and timestamp -1; nothing is ever
+//! Behaviour: latest is the high watermark, or the last stable offset with `read_committed`;
+//! a timestamp after every record below that gives offset -1 and timestamp -1; nothing is ever
 //! tiered here, so the latest tiered offset is -1 and the earliest local one is the log start.
 
 use std::collections::BTreeSet;
 
 use super::context::{Context, Frame, Handled, Responder};
 use super::error::ask_error_code;
+use super::fetch::READ_COMMITTED;
 use super::operation::Kind;
-use super::peer::{Answer, Ask, AskError, Bounds, FoundRecord};
+use super::peer::{Answer, Ask, Bounds, FoundRecord};
 use crate::log::TimestampTarget;
 use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
@@ -39,6 +40,7 @@ const SPECIAL: [(i64, i16); 6] = [
 #[derive(Debug)]
 pub struct ListOffsets {
     version: i16,
+    read_committed: bool,
     /// Names, and where their items begin.
     topics: Vec<(String, usize)>,
     items: Vec<Item>,
@@ -50,6 +52,8 @@ struct Item {
     partition: i32,
     timestamp: i64,
     result: Option<Result<Found, ErrorCode>>,
+    /// A search by timestamp hides records from this offset on.
+    last_stable: Option<Offset>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -66,8 +70,13 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ListOffsetsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a ListOffsets request that cannot be decoded");
     };
-    let mut operation =
-        ListOffsets { version: frame.version, topics: Vec::new(), items: Vec::new(), waiting: 0 };
+    let mut operation = ListOffsets {
+        version: frame.version,
+        read_committed: request.isolation_level == READ_COMMITTED,
+        topics: Vec::new(),
+        items: Vec::new(),
+        waiting: 0,
+    };
     let mut seen = BTreeSet::new();
     for topic in request.topics {
         operation.topics.push((topic.name.to_owned(), operation.items.len()));
@@ -93,7 +102,7 @@ impl ListOffsets {
     ) {
         let index = self.items.len();
         let (partition, timestamp) = (wanted.partition_index, wanted.timestamp);
-        self.items.push(Item { partition, timestamp, result: None });
+        self.items.push(Item { partition, timestamp, result: None, last_stable: None });
         let result = if twice {
             Some(Err(ErrorCode::InvalidRequest))
         } else {
@@ -104,7 +113,7 @@ impl ListOffsets {
     }
 
     fn ask(
-        &self,
+        &mut self,
         ctx: &mut Context<'_>,
         topic: &str,
         wanted: &ListOffsetsPartition,
@@ -136,8 +145,14 @@ impl ListOffsets {
                 Ask::Find { target, current_leader_epoch }
             }
         };
-        let answer = ctx.ask(id, ask, item)?;
-        Some(result(timestamp, answer))
+        // The owner answers in order, so the bounds arrive before the record.
+        if self.read_committed
+            && matches!(ask, Ask::Find { .. })
+            && let Some(bounds) = ctx.ask(id, Ask::Bounds { current_leader_epoch }, item)
+        {
+            self.items[item].take(bounds, true);
+        }
+        self.items[item].take(ctx.ask(id, ask, item)?, self.read_committed)
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
@@ -147,8 +162,8 @@ impl ListOffsets {
     /// Takes an answer; `true` when it was the last.
     pub(super) fn answered(&mut self, item: u32, answer: Answer) -> bool {
         let item = &mut self.items[item as usize];
-        item.result = Some(result(item.timestamp, answer));
-        self.waiting -= 1;
+        item.result = item.take(answer, self.read_committed);
+        self.waiting -= usize::from(item.result.is_some());
         self.waiting == 0
     }
 
@@ -171,19 +186,28 @@ impl ListOffsets {
     }
 }
 
-fn result(timestamp: i64, answer: Answer) -> Result<Found, ErrorCode> {
-    let failed = |error: AskError| ask_error_code(error);
-    match answer {
-        Answer::Bounds(bounds) => bounds.map(|bounds| special(timestamp, &bounds)).map_err(failed),
-        Answer::Found(found) => found.map(|found| found.map_or(NONE, record)).map_err(failed),
-        Answer::Read(Err(error)) => Err(failed(error)),
-        other => unreachable!("an offset was answered by {other:?}"),
+impl Item {
+    /// The result that an answer brings; `None` for the bounds that precede a search.
+    fn take(&mut self, answer: Answer, read_committed: bool) -> Option<Result<Found, ErrorCode>> {
+        let is_stable = |found: &FoundRecord| self.last_stable.is_none_or(|end| found.offset < end);
+        let result = match answer {
+            Answer::Bounds(bounds) if self.timestamp >= 0 || self.timestamp == MAX_TIMESTAMP => {
+                self.last_stable = Some(bounds.map_or(Offset::ZERO, |bounds| bounds.last_stable));
+                return None;
+            }
+            Answer::Bounds(bounds) => bounds.map(|it| special(self.timestamp, &it, read_committed)),
+            Answer::Found(found) => found.map(|found| found.filter(is_stable).map_or(NONE, record)),
+            Answer::Read(Err(error)) => Err(error),
+            other => unreachable!("an offset was answered by {other:?}"),
+        };
+        Some(result.map_err(ask_error_code))
     }
 }
 
-fn special(timestamp: i64, bounds: &Bounds) -> Found {
+fn special(timestamp: i64, bounds: &Bounds, read_committed: bool) -> Found {
     let (offset, epoch): (Offset, Option<LeaderEpoch>) = match timestamp {
         // Who knows the leader's epoch can tell a truncated log from a short one.
+        LATEST if read_committed => (bounds.last_stable, Some(bounds.leader_epoch)),
         LATEST => (bounds.high_watermark, Some(bounds.leader_epoch)),
         _ => (bounds.log_start, bounds.epochs.0),
     };

@@ -2,9 +2,9 @@
 
 use crate::coordinator::group;
 use crate::io::MemoryRange;
-use crate::log::{Parts, TimestampTarget};
+use crate::log::{AbortedTransaction, Parts, TimestampTarget};
 use crate::record::BatchHeader;
-use crate::store::{AppendAnswer, AppendError};
+use crate::store::{AppendAnswer, AppendError, Marker};
 use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, TopicPartition};
 
 /// A question about a partition, for the shard that owns it.
@@ -19,6 +19,8 @@ pub enum Ask {
         /// Give all records this timestamp.
         log_append_time: Option<Timestamp>,
     },
+    /// Append a marker.
+    EndTransaction(Marker),
     /// Read from an offset.
     Read {
         offset: Offset,
@@ -30,9 +32,13 @@ pub enum Ask {
         current_leader_epoch: LeaderEpoch,
         /// The epoch of the last record that the client has; -1 if it does not say.
         last_fetched_epoch: LeaderEpoch,
+        /// Stop at the last stable offset, and list the aborted transactions.
+        read_committed: bool,
     },
     /// Tell a fetch once the partition shows `bytes`, as [`ReadResult::visible_bytes`] counts.
     Watch { fetch: u64, bytes: u64 },
+    /// Tell a fetch once the last stable offset is above `offset`.
+    WatchStable { fetch: u64, offset: Offset },
     /// Forget a fetch that watches.
     Unwatch { fetch: u64 },
     /// One of the offsets that need no search.
@@ -87,6 +93,7 @@ pub enum AskError {
 pub struct Bounds {
     pub log_start: Offset,
     pub high_watermark: Offset,
+    pub last_stable: Offset,
     pub leader_epoch: LeaderEpoch,
     /// The epoch of the first record, and of the last one that is visible.
     pub epochs: (Option<LeaderEpoch>, Option<LeaderEpoch>),
@@ -99,10 +106,11 @@ pub struct ReadResult {
     pub bounds: Bounds,
     /// The bytes.
     pub parts: Parts,
+    pub aborted: Vec<AbortedTransaction>,
     /// The bytes that the partition had shown when this was read, counted from the start of the
     /// process.
     pub visible_bytes: u64,
-    /// The segment in which it ends what the partition shows.
+    /// The segment of the high watermark, or of the last stable offset if that is lower.
     pub newest_segment: Offset,
 }
 
@@ -125,6 +133,8 @@ pub struct ActiveProducer {
     pub last_sequence: i32,
     /// The timestamp of its last batch.
     pub last_timestamp: Timestamp,
+    pub coordinator_epoch: i32,
+    pub transaction_first_offset: Option<Offset>,
 }
 
 /// The bytes of a partition.
@@ -141,7 +151,7 @@ pub struct PartitionSize {
 /// An answer.
 #[derive(Debug)]
 pub enum Answer {
-    /// To [`Ask::Append`].
+    /// To [`Ask::Append`] and [`Ask::EndTransaction`].
     Appended(AppendAnswer),
     /// To [`Ask::Read`].
     Read(Result<ReadResult, AskError>),

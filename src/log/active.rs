@@ -8,8 +8,10 @@ use super::offset_index::{self, OffsetIndex};
 use super::segment::{FileKind, SealedSegment, file_name};
 use super::time_index::{self, TimeIndex};
 use super::token::{Step, Token};
+use super::transaction_index::{self, AbortedTransaction};
 use super::writer::{Goal, SegmentWriter};
 use crate::io::{DiskOp, DiskQueue, FileName, round_down_to_block, round_up_to_block};
+use crate::planted::{Bug, planted};
 use crate::record::BatchHeader;
 use crate::types::{Offset, Position, Timestamp};
 
@@ -45,6 +47,8 @@ pub(super) struct Active {
     largest: Option<(Timestamp, Offset)>,
     /// The first batch's largest timestamp, which `segment.ms` counts from.
     first_timestamp: Option<Timestamp>,
+    /// A previous run left a transaction index, which may name markers that a power cut took.
+    pub(super) has_transaction_index: bool,
 }
 
 impl Active {
@@ -71,6 +75,7 @@ impl Active {
             bytes_since_entry: 0,
             largest,
             first_timestamp: None,
+            has_transaction_index: false,
         }
     }
 
@@ -153,15 +158,15 @@ impl Active {
     }
 
     /// Saves index entries that a restart would otherwise have to find again, of batches before
-    /// `committed` only: what stands behind it a power cut may take back, and other batches with
+    /// `durable_end` only: what stands behind it a power cut may take back, and other batches with
     /// the same offsets and places may follow.
     pub(super) fn save_indexes(
         &mut self,
         directory: &FileName,
-        committed: Position,
+        durable_end: Position,
         queue: &mut DiskQueue<'_>,
     ) {
-        let offsets_end = self.offsets.count_before(committed);
+        let offsets_end = self.offsets.count_before(durable_end);
         if offsets_end < self.saved_offsets + SAVED_ENTRIES {
             return;
         }
@@ -209,6 +214,7 @@ impl Active {
             offsets,
             times,
             first_timestamp: self.first_timestamp,
+            has_transaction_index: self.has_transaction_index,
             files,
             stage,
             refused: false,
@@ -239,6 +245,7 @@ pub(super) struct Sealing {
     pub(super) offsets: Arc<OffsetIndex>,
     pub(super) times: Arc<TimeIndex>,
     pub(super) first_timestamp: Option<Timestamp>,
+    has_transaction_index: bool,
     files: VecDeque<(FileKind, Offset, Vec<u8>)>,
     stage: SealingStage,
     /// A file found no room.
@@ -248,6 +255,19 @@ pub(super) struct Sealing {
 impl Sealing {
     pub(super) fn base(&self) -> Offset {
         self.writer.base_offset
+    }
+
+    /// Adds the transaction index to the files to write, from the entries of this and other segments.
+    pub(super) fn index_aborted(&mut self, aborted: &[AbortedTransaction]) {
+        assert!(self.is_writing_data());
+        let own = transaction_index::from(aborted, self.base());
+        let own = &own[..own.partition_point(|entry| entry.marker_offset < self.end_offset)];
+        self.has_transaction_index |= !own.is_empty() && !planted(Bug::LoseAbortedAtRoll);
+        if self.has_transaction_index {
+            let bytes = AbortedTransaction::encode_index(own);
+            self.files.retain(|(kind, ..)| *kind != FileKind::TransactionIndex);
+            self.files.push_back((FileKind::TransactionIndex, self.base(), bytes));
+        }
     }
 
     /// The count of names that must be durable before the segment is complete, once everything
@@ -333,6 +353,7 @@ impl Sealing {
         sealed.largest = Some(self.times.last(self.writer.base_offset));
         sealed.first_timestamp = Some(self.first_timestamp);
         sealed.is_verified = true;
+        sealed.aborted = (!self.has_transaction_index).then(Vec::new);
         // Its indexes go: whoever reads it brings them back, and is counted for that.
         sealed
     }

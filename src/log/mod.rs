@@ -21,6 +21,7 @@ mod swap;
 mod tail;
 mod time_index;
 mod token;
+mod transaction_index;
 mod unsynced;
 mod writer;
 
@@ -47,7 +48,7 @@ pub use self::directory::LogDirectory;
 pub use self::find::{FoundBatch, TimestampSearch, TimestampTarget};
 pub use self::leader_epochs::{FILE_NAME as LEADER_EPOCHS_FILE, LeaderEpochs};
 pub use self::offset_index::OffsetIndex;
-pub use self::read::{Load, Part, Parts, Read, ReadError, ReadLimits, Step as ReadStep};
+pub use self::read::{Load, Part, Parts, Read, ReadEnd, ReadError, ReadLimits, Step as ReadStep};
 pub use self::recovery::{LogCheckpoint, LogRecovery, RecoveryError, ReplayedBytes};
 pub use self::relocation::{Relocation, RelocationError};
 pub use self::retention::{Expired, Lack, Removed, RetentionLimits};
@@ -55,6 +56,7 @@ pub use self::scan::SegmentScan;
 pub use self::segment::{FileKind, SealedSegment, file_name, parse_file_name};
 pub use self::tail::Ranges;
 pub use self::time_index::TimeIndex;
+pub use self::transaction_index::AbortedTransaction;
 pub use self::unsynced::Unsynced;
 
 /// Kafka's file for the topic's id.
@@ -122,7 +124,9 @@ pub struct Log {
     /// The device had no room for a name or a small file.
     starved: bool,
     /// Everything before this place is durable in the write-ahead log or in the segments.
-    committed: Place,
+    durable_end: Place,
+    /// Transactions aborted in the segment of [`Log::synced`] and in later ones.
+    aborted: Vec<AbortedTransaction>,
 }
 
 impl Log {
@@ -149,7 +153,8 @@ impl Log {
             sync_wanted: false,
             stopped: None,
             starved: false,
-            committed: Place::default(),
+            durable_end: Place::default(),
+            aborted: Vec::new(),
         }
     }
 
@@ -210,8 +215,8 @@ impl Log {
     }
 
     /// Notes that everything before `place` survives a power cut.
-    pub fn set_committed(&mut self, place: Place) {
-        self.committed = place;
+    pub fn set_durable_end(&mut self, place: Place) {
+        self.durable_end = place;
     }
 
     pub fn segments(&self) -> usize {
@@ -228,7 +233,12 @@ impl Log {
     /// Where a batch will stand. `header` carries its final offsets and timestamps.
     pub fn place_for(&self, header: &BatchHeader, settings: &LogSettings) -> Place {
         match &self.active {
-            Some(active) if !active.is_full_for(header, settings) => self.end(),
+            Some(active)
+                if !active.is_full_for(header, settings)
+                    && !self.is_transaction_index_full(active.base()) =>
+            {
+                self.end()
+            }
             _ => Place { segment_base_offset: header.base_offset, position: Position::ZERO },
         }
     }
@@ -309,11 +319,17 @@ impl Log {
         chunks: &mut Chunks,
     ) {
         if let Some(active) = self.active.take() {
-            self.sealing.push_back(active.seal(base, snapshot()));
+            self.seal(active, base, snapshot());
         }
         let serial = self.take_serial();
         self.active = Some(Active::new(base, serial));
         self.tail.start_segment(base, chunks);
+    }
+
+    fn seal(&mut self, active: Active, end_offset: Offset, snapshot: Option<Vec<u8>>) {
+        let mut sealing = active.seal(end_offset, snapshot);
+        sealing.index_aborted(&self.aborted);
+        self.sealing.push_back(sealing);
     }
 
     fn take_serial(&mut self) -> u16 {
@@ -445,7 +461,7 @@ impl Log {
         self.tail.end_segment();
         self.sync_wanted = true;
         self.stopped = Some(end);
-        self.sealing.push_back(active.seal(self.end_offset, snapshot));
+        self.seal(active, self.end_offset, snapshot);
         self.pump(queue);
     }
 
@@ -506,9 +522,9 @@ impl Log {
         if let Some(active) = &mut self.active {
             active.writer.pump(&self.directory, &self.tail, active.size.get(), queue);
             let place = Place { segment_base_offset: active.base(), ..Place::default() };
-            let committed = self.committed.max(place);
-            if committed.segment_base_offset == active.base() {
-                active.save_indexes(&self.directory, committed.position, queue);
+            let durable = self.durable_end.max(place);
+            if durable.segment_base_offset == active.base() {
+                active.save_indexes(&self.directory, durable.position, queue);
             }
         }
         self.sync_names(queue);
@@ -616,6 +632,7 @@ impl Log {
         while let Some(done) = self.sealing.pop_front_if(is_complete) {
             self.sealed.push_back(done.into_sealed());
         }
+        self.forget_sealed_aborted();
     }
 
     fn finished_step(&mut self, token: Token, queue: &mut DiskQueue<'_>) {

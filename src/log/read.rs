@@ -3,15 +3,17 @@
 //! A read never waits. It names what it lacks, somebody loads that, and the read tries again from
 //! where it was: nothing is held in between but what was loaded.
 
+use core::cmp::Ordering;
 use core::fmt;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
 
 use super::offset_index::OffsetIndex;
-use super::segment::{FileKind, SealedSegment, file_name};
+use super::segment::{FileKind, INDEX_BYTES_MAX, SealedSegment, file_name};
 use super::tail::{Found, Ranges};
 use super::time_index::TimeIndex;
+use super::transaction_index::{AbortedSearch, AbortedTransaction};
 use super::{Log, Place};
 use crate::io::{
     DiskDone, DiskError, DiskOp, DiskResult, FileHandle, MemoryRange, OpenMode, round_down_to_block,
@@ -20,8 +22,6 @@ use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, HEADER_BYTES};
 use crate::types::{Offset, Position};
 
-/// An index file is at most this long (Kafka's own limit is a signed 32-bit length).
-const INDEX_BYTES_MAX: u64 = i32::MAX as u64;
 /// Headers are looked for in this much of a segment at once: an index entry is at most this far in
 /// front of the batch wanted, unless batches are larger, and then each has an entry.
 const WINDOW_BYTES: u64 = 8 << 10;
@@ -66,6 +66,8 @@ pub enum Load {
     Offsets(Offset),
     /// A sealed segment's time index.
     Times(Offset),
+    /// A sealed segment's transaction index.
+    Aborted(Offset),
     /// A segment's open file.
     File(Offset),
     /// Bytes of a segment.
@@ -84,6 +86,8 @@ pub enum ReadError {
     Disk(DiskError),
     /// The segment's bytes are no record batches there.
     Corrupt(Place),
+    /// The transaction index of the segment is damaged.
+    CorruptAborted(Offset),
     /// The log start offset has moved past what was to be read.
     BelowLogStart,
 }
@@ -92,6 +96,9 @@ impl fmt::Display for ReadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Disk(error) => write!(f, "cannot be read: {error}"),
+            Self::CorruptAborted(base) => {
+                write!(f, "{} is damaged", file_name(*base, FileKind::TransactionIndex))
+            }
             Self::BelowLogStart => f.write_str("what was to be read is deleted"),
             Self::Corrupt(place) => write!(
                 f,
@@ -209,13 +216,20 @@ impl Cursor {
     }
 }
 
+/// Where a read has to stop: between two batches.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ReadEnd {
+    pub offset: Offset,
+    /// Saves a search for the offset, where it is known.
+    pub place: Option<Place>,
+}
+
 /// What a consumer wants.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReadLimits {
     /// The first batch returned holds this offset.
     pub offset: Offset,
-    /// Nothing at or behind this place is returned.
-    pub end: Place,
+    pub end: ReadEnd,
     /// At most this many bytes; the last batch may be cut off.
     pub bytes_max: u64,
     /// The first batch is returned whole however large it is.
@@ -228,17 +242,25 @@ pub struct Read {
     limits: ReadLimits,
     /// The segments' files as they were when it began: it begins again when they change.
     layout: Option<u64>,
-    cursor: Option<Cursor>,
-    /// The last offset of the batch that the index led to, until that is seen.
-    landing: Option<Offset>,
-    /// The index led astray; the segment is walked from its start.
-    index_distrusted: bool,
+    first: BatchSearch,
+    /// Looks for the end of the read, once the first batch is found.
+    end: Option<Box<BatchSearch>>,
+    aborted: Option<Box<AbortedSearch>>,
 }
 
 impl Read {
-    /// A read within these limits.
     pub fn new(limits: ReadLimits) -> Self {
-        Self { limits, layout: None, cursor: None, landing: None, index_distrusted: false }
+        Self { limits, layout: None, first: BatchSearch::default(), end: None, aborted: None }
+    }
+
+    /// A read that also finds the aborted transactions among its records.
+    pub fn with_aborted(limits: ReadLimits) -> Self {
+        Self { aborted: Some(Box::default()), ..Self::new(limits) }
+    }
+
+    /// The aborted transactions of a read that is done. Some may begin after its last record.
+    pub fn take_aborted(&mut self) -> Vec<AbortedTransaction> {
+        self.aborted.take().map(|search| search.found).unwrap_or_default()
     }
 
     /// Goes on as far as it can.
@@ -247,17 +269,22 @@ impl Read {
     /// The bytes are not what they should be.
     pub fn step(&mut self, log: &Log) -> Result<Step<Parts>, ReadError> {
         self.begin(log)?;
-        if let Some(found) = log.tail.find(self.limits.offset) {
-            let Place { segment_base_offset, position } =
-                Place { segment_base_offset: found.segment_base_offset, position: found.position };
-            let len = self.bytes_wanted(log, segment_base_offset, position, found.bytes as u64);
-            let ranges = log.tail.ranges(segment_base_offset, position, len);
-            return Ok(Step::Done(ranges.into_iter().map(Part::Memory).collect()));
+        let ReadLimits { offset, end, .. } = self.limits;
+        let (place, first_bytes) = done!(self.first.step(log, offset)?);
+        let base = place.segment_base_offset;
+        let limit = done!(self.limit(log, base)?);
+        let len =
+            self.bytes_wanted(first_bytes).min(limit.get().saturating_sub(place.position.get()));
+        let parts = match self.first.cursor {
+            None => {
+                log.tail.ranges(base, place.position, len).into_iter().map(Part::Memory).collect()
+            }
+            Some(_) => done!(log.parts(place, log.whole_batches(place, len, first_bytes))?),
+        };
+        if let Some(search) = self.aborted.as_mut().filter(|_| len > 0) {
+            done!(search.step(log, offset, end.offset.min(log.segment_end_offset(base))));
         }
-        let first_bytes = done!(self.find(log)?);
-        let place = self.cursor.as_ref().expect("found").place;
-        let len = self.bytes_wanted(log, place.segment_base_offset, place.position, first_bytes);
-        log.parts(place, log.whole_batches(place, len, first_bytes))
+        Ok(Step::Done(parts))
     }
 
     /// Goes on as far as it can to the header of the first batch, and no further.
@@ -266,20 +293,16 @@ impl Read {
     /// As [`Read::step`].
     pub fn header_step(&mut self, log: &Log) -> Result<Step<BatchHeader>, ReadError> {
         self.begin(log)?;
-        if let Some(found) = log.tail.find(self.limits.offset) {
-            let Found { segment_base_offset, position, .. } = found;
-            return Cursor::at(Place { segment_base_offset, position }).header(log);
-        }
-        done!(self.find(log)?);
-        self.cursor.as_ref().expect("found").header(log)
+        let (place, _) = done!(self.first.step(log, self.limits.offset)?);
+        self.first.cursor.get_or_insert_with(|| Cursor::at(place)).header(log)
     }
 
     fn begin(&mut self, log: &Log) -> Result<(), ReadError> {
-        if self.layout.replace(log.layout) != Some(log.layout) {
-            (self.cursor, self.index_distrusted) = (None, false);
-            // Compaction moves batches: the old end may lie within one by now, or in a segment that is
-            // gone, and what is behind that one has an end too.
-            self.limits.end = self.limits.end.max(log.committed);
+        if self.layout.replace(log.layout).is_some_and(|before| before != log.layout) {
+            (self.first, self.end) = (BatchSearch::default(), None);
+            self.aborted = self.aborted.take().map(|_| Box::default());
+            // Compaction moves batches, so only the offset still tells where the read ends.
+            self.limits.end.place = None;
         }
         match self.limits.offset < log.start_offset {
             true => Err(ReadError::BelowLogStart),
@@ -289,14 +312,67 @@ impl Read {
 
     /// Takes what a [`Load::Bytes`] brought.
     pub fn loaded(&mut self, load: Load, bytes: MemoryRange) {
-        if let Some(cursor) = &mut self.cursor {
+        let end = self.end.as_deref_mut().filter(|_| !self.first.is_loading);
+        if let Some(cursor) = &mut end.unwrap_or(&mut self.first).cursor {
             cursor.loaded(load, bytes);
         }
     }
 
+    /// How far the segment at `base` may be read.
+    fn limit(&mut self, log: &Log, base: Offset) -> Result<Step<Position>, ReadError> {
+        let size = log.segment_size(base).unwrap_or(Position::ZERO);
+        let ReadEnd { offset, place } = self.limits.end;
+        let end = match place {
+            Some(place) => place,
+            None if offset >= log.segment_end_offset(base) => return Ok(Step::Done(size)),
+            None => done!(self.end.get_or_insert_default().step(log, offset)?).0,
+        };
+        Ok(Step::Done(match end.segment_base_offset.cmp(&base) {
+            Ordering::Less => Position::ZERO,
+            Ordering::Equal => end.position.min(size),
+            Ordering::Greater => size,
+        }))
+    }
+
+    /// A first batch that does not fit is not begun: its reader could do nothing with it.
+    fn bytes_wanted(&self, first_bytes: u64) -> u64 {
+        match self.limits.bytes_max {
+            bytes_max if self.limits.first_whole => bytes_max.max(first_bytes),
+            bytes_max if bytes_max < first_bytes => 0,
+            bytes_max => bytes_max,
+        }
+    }
+}
+
+/// Finds the batch that holds an offset, or the next one.
+#[derive(Debug, Default)]
+struct BatchSearch {
+    /// None if the tail has the batch.
+    cursor: Option<Cursor>,
+    /// The last offset of the batch that the index led to, until that is seen.
+    landing: Option<Offset>,
+    /// The index led astray; the segment is walked from its start.
+    index_distrusted: bool,
+    is_loading: bool,
+}
+
+impl BatchSearch {
+    /// The place and the length of the batch.
+    #[inline]
+    fn step(&mut self, log: &Log, offset: Offset) -> Result<Step<(Place, u64)>, ReadError> {
+        if self.cursor.is_none()
+            && let Some(Found { segment_base_offset, position, bytes }) = log.tail.find(offset)
+        {
+            return Ok(Step::Done((Place { segment_base_offset, position }, bytes as u64)));
+        }
+        self.is_loading = true;
+        let bytes = done!(self.find(log, offset)?);
+        self.is_loading = false;
+        Ok(Step::Done((self.cursor.as_ref().expect("found").place, bytes)))
+    }
+
     /// Puts the cursor on the batch that holds the offset; answers its length.
-    fn find(&mut self, log: &Log) -> Result<Step<u64>, ReadError> {
-        let offset = self.limits.offset;
+    fn find(&mut self, log: &Log, offset: Offset) -> Result<Step<u64>, ReadError> {
         if self.cursor.is_none() {
             let (place, landing) = done!(log.floor(offset));
             self.cursor = Some(Cursor::at(place));
@@ -341,20 +417,6 @@ impl Read {
         let cursor = self.cursor.as_mut().expect("an index was used");
         cursor.place.position = Position::ZERO;
     }
-
-    /// How much to return from a place, where the first batch has `first_bytes`. A batch that does
-    /// not fit is not begun: its reader could do nothing with it.
-    fn bytes_wanted(&self, log: &Log, base: Offset, position: Position, first_bytes: u64) -> u64 {
-        let ReadLimits { end, bytes_max, first_whole, .. } = self.limits;
-        let bytes = match bytes_max {
-            _ if first_whole => bytes_max.max(first_bytes),
-            _ if bytes_max < first_bytes => return 0,
-            _ => bytes_max,
-        };
-        let size = log.segment_size(base).unwrap_or(Position::ZERO);
-        let limit = if end.segment_base_offset == base { end.position.min(size) } else { size };
-        bytes.min(limit.get().saturating_sub(position.get()))
-    }
 }
 
 impl Log {
@@ -369,7 +431,7 @@ impl Log {
     }
 
     /// The base offsets of all segments, oldest first.
-    pub fn segment_bases(&self) -> impl Iterator<Item = Offset> {
+    pub fn segment_bases(&self) -> impl DoubleEndedIterator<Item = Offset> {
         let sealed = self.sealed.iter().map(|segment| segment.base_offset);
         let sealing = self.sealing.iter().map(super::active::Sealing::base);
         sealed.chain(sealing).chain(self.active.iter().map(super::active::Active::base))
@@ -377,6 +439,18 @@ impl Log {
 
     pub(super) fn segment_after(&self, base: Offset) -> Option<Offset> {
         self.segment_bases().find(|other| *other > base)
+    }
+
+    /// The offset at which the next segment begins, or the log ends.
+    fn segment_end_offset(&self, base: Offset) -> Offset {
+        let sealing = self.sealing.iter().find(|sealing| sealing.base() == base);
+        let sealed = || self.sealed_segment(base).map(|segment| segment.end_offset);
+        sealing.map(|sealing| sealing.end_offset).or_else(sealed).unwrap_or(self.end_offset)
+    }
+
+    /// The base offset of the last segment that begins at or before `offset`.
+    pub fn segment_of(&self, offset: Offset) -> Option<Offset> {
+        self.segment_bases().rfind(|base| *base <= offset)
     }
 
     /// The bytes of a segment, as far as they are batches.
@@ -393,7 +467,7 @@ impl Log {
     /// A place at or before the batch that holds `offset`, by the indexes, and the last offset of the
     /// batch that has to be there.
     fn floor(&self, offset: Offset) -> Step<(Place, Option<Offset>)> {
-        let segment = self.segment_bases().take_while(|base| *base <= offset).last();
+        let segment = self.segment_of(offset);
         let base = segment.or_else(|| self.segment_bases().next()).unwrap_or_default();
         let (position, landing) = match self.offset_index(base) {
             Some(index) => index.floor(base, offset),
@@ -504,6 +578,7 @@ impl Log {
         match load {
             Load::Offsets(base) => self.read_file(base, FileKind::OffsetIndex),
             Load::Times(base) => self.read_file(base, FileKind::TimeIndex),
+            Load::Aborted(base) => self.read_file(base, FileKind::TransactionIndex),
             Load::File(base) => {
                 self.segment_size(base)?;
                 let mode = OpenMode::ReadOnly;
@@ -541,12 +616,14 @@ impl Log {
     /// Takes the answer to a request of [`Log::load`], other than for bytes, which are the read's.
     ///
     /// # Errors
-    /// The file cannot be read. A missing or senseless index is no error: the segment is walked.
+    /// The file cannot be read. A missing or damaged offset or time index is not an error: the segment
+    /// is walked.
     pub fn loaded(&mut self, load: Load, result: DiskResult) -> Result<(), ReadError> {
         let (base, bytes, file) = match (load, result) {
-            (Load::Offsets(base) | Load::Times(base), Ok(DiskDone::Bytes(bytes))) => {
-                (base, bytes, None)
-            }
+            (
+                Load::Offsets(base) | Load::Times(base) | Load::Aborted(base),
+                Ok(DiskDone::Bytes(bytes)),
+            ) => (base, bytes, None),
             (Load::Offsets(base) | Load::Times(base), Err(DiskError::NotFound)) => {
                 (base, Vec::new(), None)
             }
@@ -570,6 +647,10 @@ impl Log {
                 segment.largest = Some(times.last(base));
                 segment.times = Some(Arc::new(times));
             }
+            Load::Aborted(_) => {
+                let entries = AbortedTransaction::parse_index(&bytes);
+                segment.aborted = Some(entries.ok_or(ReadError::CorruptAborted(base))?);
+            }
             _ => segment.file = file,
         }
         Ok(())
@@ -584,7 +665,7 @@ mod tests {
     use crate::types::Uuid;
 
     #[test]
-    fn a_compaction_under_a_read_cuts_no_batch_and_shows_nothing_uncommitted() {
+    fn a_read_looks_for_its_end_again_after_a_compaction() {
         let place = |base, position| Place {
             segment_base_offset: Offset::new(base),
             position: Position::new(position),
@@ -595,14 +676,17 @@ mod tests {
         let directory = LogDirectory { index: 0, id: Uuid::ZERO, path: FileName::new("d") };
         let mut log = Log::new(&directory, "t-0", Vec::new());
         log.sealed = [segment(0, 10, 1000), segment(10, 20, 500)].into();
-        let (offset, end) = (Offset::new(5), place(0, 700));
+        let (offset, end) =
+            (Offset::new(5), ReadEnd { offset: Offset::new(7), place: Some(place(0, 700)) });
         let mut read = Read::new(ReadLimits { offset, end, bytes_max: 1 << 20, first_whole: true });
         read.begin(&log).unwrap();
-        log.set_committed(place(10, 300));
+        assert!(matches!(read.limit(&log, Offset::ZERO), Ok(Step::Done(end)) if end.get() == 700));
         log.sealed[0].size = Position::new(800);
         log.layout += 1;
         read.begin(&log).unwrap();
-        let wanted = |base, at| read.bytes_wanted(&log, Offset::new(base), Position::new(at), 200);
-        assert_eq!((wanted(0, 600), wanted(10, 0)), (200, 300));
+        assert!(matches!(
+            read.limit(&log, Offset::ZERO),
+            Ok(Step::Load(Load::Offsets(Offset::ZERO)))
+        ));
     }
 }

@@ -5,11 +5,11 @@
 //! look right: they are cut off and written again from the write-ahead log.
 
 use core::fmt;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::active::Active;
 use super::offset_index::OffsetIndex;
-use super::segment::{FileKind, SealedSegment, file_name, parse_file_name};
+use super::segment::{FileKind, INDEX_BYTES_MAX, SealedSegment, file_name, parse_file_name};
 use super::swap::Swap;
 use super::time_index::TimeIndex;
 use super::{Chunks, Directory, Log, LogSettings, Place, ReadError};
@@ -20,8 +20,6 @@ use crate::io::{
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, HEADER_BYTES};
 use crate::types::{Offset, Position, Timestamp};
-
-const INDEX_BYTES_MAX: u64 = i32::MAX as u64;
 
 const TOKEN_LIST: u32 = 0;
 const TOKEN_OFFSETS: u32 = 1;
@@ -124,6 +122,8 @@ pub struct LogRecovery {
     file_bytes: u64,
     /// How long the index files are.
     index_bytes: (usize, usize),
+    /// The segments that have a transaction index.
+    transaction_indexes: BTreeSet<Offset>,
     settings: LogSettings,
 }
 
@@ -148,6 +148,7 @@ impl LogRecovery {
             swap: None,
             file_bytes: 0,
             index_bytes: (0, 0),
+            transaction_indexes: BTreeSet::new(),
             settings,
         }
     }
@@ -238,8 +239,12 @@ impl LogRecovery {
             // A snapshot is named after the segment that follows it.
             let newest =
                 if kind == FileKind::ProducerSnapshot { self.newest_base() } else { active };
-            if base > newest {
+            let is_aborted = kind == FileKind::TransactionIndex;
+            if base > newest || (is_aborted && base == active && synced.position == Position::ZERO)
+            {
                 self.removals.push(entry.name.clone());
+            } else if is_aborted {
+                self.transaction_indexes.insert(base);
             } else if kind == FileKind::Log {
                 logs.insert(base, entry.len);
             }
@@ -252,7 +257,9 @@ impl LogRecovery {
         self.believe(len);
         let ends: Vec<Offset> = logs.keys().copied().skip(1).chain([active]).collect();
         for ((base, size), end) in logs.into_iter().zip(ends) {
-            self.log.sealed.push_back(SealedSegment::new(base, end, Position::new(size)));
+            let aborted = (!self.transaction_indexes.contains(&base)).then(Vec::new);
+            let segment = SealedSegment::new(base, end, Position::new(size));
+            self.log.sealed.push_back(SealedSegment { aborted, ..segment });
         }
         for name in &self.removals {
             let path = self.log.directory.join(name);
@@ -399,6 +406,7 @@ impl LogRecovery {
             let serial = log.take_serial();
             let mut active = Active::recovered(base, serial, position, offsets, times);
             active.writer.found(self.file_bytes);
+            active.has_transaction_index = self.transaction_indexes.contains(&base);
             if position > Position::ZERO {
                 // A checkpoint counts on bytes only when the file's name is durable.
                 log.names.own_durable = true;

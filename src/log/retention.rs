@@ -192,7 +192,7 @@ impl Log {
         let Some(active) = self.active.take_if(has_batches) else { return };
         self.tail.end_segment();
         self.stopped = Some(Place { segment_base_offset: self.end_offset, ..Place::default() });
-        self.sealing.push_back(active.seal(self.end_offset, snapshot));
+        self.seal(active, self.end_offset, snapshot);
         self.pump(queue);
     }
 

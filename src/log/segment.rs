@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::offset_index::OffsetIndex;
 use super::time_index::TimeIndex;
+use super::transaction_index::AbortedTransaction;
 use crate::io::{FileHandle, FileName};
 use crate::types::{Offset, Position, Timestamp};
 
@@ -42,6 +43,14 @@ impl FileKind {
 
 /// Files that go with a log file, and that compaction writes again with it.
 pub(super) const INDEXES: [FileKind; 2] = [FileKind::OffsetIndex, FileKind::TimeIndex];
+
+/// Indexes that go when compaction replaces their log file. It removes all aborted records, so the new
+/// segment has no transaction index.
+pub(super) const REPLACED_INDEXES: [FileKind; 3] =
+    [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex];
+
+/// Kafka's limit for an index file: a signed 32-bit length.
+pub(super) const INDEX_BYTES_MAX: u64 = i32::MAX as u64;
 
 /// Kafka's suffix of files that compaction writes.
 pub(super) const CLEANED_SUFFIX: &str = ".cleaned";
@@ -88,6 +97,8 @@ pub struct SealedSegment {
     pub offsets: Option<Arc<OffsetIndex>>,
     /// The time index, once somebody searches by time.
     pub times: Option<Arc<TimeIndex>>,
+    /// The transaction index; `None` while a file has it that has not been read.
+    pub aborted: Option<Vec<AbortedTransaction>>,
     /// What the time index says last; `None` until it has been read.
     pub largest: Option<Option<(Timestamp, Offset)>>,
     /// The first batch's largest timestamp; `None` until that has been read.
@@ -109,6 +120,7 @@ impl SealedSegment {
             file: None,
             offsets: None,
             times: None,
+            aborted: Some(Vec::new()),
             largest: None,
             first_timestamp: None,
             is_verified: false,
@@ -122,6 +134,11 @@ impl SealedSegment {
         self.file = None;
         self.offsets = None;
         self.times = None;
+        self.aborted.take_if(|entries| !entries.is_empty());
+    }
+
+    pub(super) fn has_aborted(&self) -> bool {
+        self.aborted.as_ref().is_none_or(|entries| !entries.is_empty())
     }
 
     pub fn path(&self, directory: &FileName, kind: FileKind) -> FileName {

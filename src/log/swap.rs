@@ -5,8 +5,8 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::recovery::RecoveryError;
 use super::segment::{
-    CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, INDEXES, SWAP_SUFFIX, file_name, parse_file_name,
-    swap_name,
+    CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, REPLACED_INDEXES, SWAP_SUFFIX, file_name,
+    parse_file_name, swap_name,
 };
 use super::{Log, SealedSegment, SegmentScan};
 use crate::io::{DirectoryEntry, DiskError, DiskOp, DiskResult, FileName};
@@ -101,7 +101,7 @@ impl Swap {
         let sync = || DiskOp::SyncDirectory { path: self.directory.clone() };
         let replaced = self.names.iter().filter(|name| {
             parse_file_name(name).is_some_and(|(other, kind)| {
-                let own = other == base && INDEXES.contains(&kind);
+                let own = other == base && REPLACED_INDEXES.contains(&kind);
                 own || (other > base && other < end)
             })
         });

@@ -423,7 +423,7 @@ fn without_trailer(bytes: &[u8]) -> Result<&[u8], SnapshotFault> {
         return Err(SnapshotFault::Damaged);
     }
     match trailer.version() {
-        VERSION => Ok(body),
+        1..=VERSION => Ok(body),
         version => Err(SnapshotFault::Version(UnknownVersion(version))),
     }
 }

@@ -7,12 +7,15 @@ mod waiting;
 use smallvec::SmallVec;
 
 use crate::config::CleanupSettings;
-use crate::log::{LeaderEpochs, Log, LogSettings, Place};
+use crate::log::{LeaderEpochs, Log, LogSettings, Place, ReadEnd};
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, Stamp};
 use crate::types::{LeaderEpoch, Now, Offset, PartitionSequence, Timestamp, TopicPartition};
 
-pub use self::producers::{ProducerBatch, ProducerEntry, Producers, SequenceCheck, TooMany};
+pub use self::producers::{
+    EndedTransaction, Marker, MarkerFenced, ProducerBatch, ProducerEntry, Producers, SequenceCheck,
+    TooMany, VerificationGuard,
+};
 pub use self::waiting::{Waiter, Waiting};
 
 /// When an append is acknowledged (`ack.durability`).
@@ -69,6 +72,8 @@ pub struct Partition {
     pub first_dirty_offset: Offset,
     /// Fetches that wait for more.
     pub waiting: Waiting,
+    /// Fetches that wait for the last stable offset to reach an offset.
+    pub waiting_stable: Waiting,
     end: LogEnd,
     durable_end: LogEnd,
     high_watermark: LogEnd,
@@ -111,6 +116,7 @@ impl Partition {
             settings,
             first_dirty_offset: Offset::ZERO,
             waiting: Waiting::default(),
+            waiting_stable: Waiting::default(),
             end,
             durable_end: end,
             high_watermark: end,
@@ -133,8 +139,34 @@ impl Partition {
     }
 
     /// The end of what consumers see.
-    pub fn high_watermark(&self) -> LogEnd {
-        self.high_watermark
+    pub fn high_watermark(&self) -> ReadEnd {
+        ReadEnd { offset: self.high_watermark.offset, place: Some(self.high_watermark.place) }
+    }
+
+    /// The bytes below the high watermark, counted as in [`LogEnd`].
+    pub fn visible_bytes(&self) -> u64 {
+        self.high_watermark.bytes
+    }
+
+    /// The end of what `read_committed` consumers see.
+    #[inline]
+    pub fn last_stable(&self) -> ReadEnd {
+        let high_watermark = self.high_watermark();
+        // Retention may delete the start of an open transaction.
+        match self.producers.first_unstable_offset().map(|it| it.max(self.log.start_offset())) {
+            Some(offset)
+                if offset < high_watermark.offset && !planted(Bug::StableIsHighWatermark) =>
+            {
+                ReadEnd { offset, place: None }
+            }
+            _ => high_watermark,
+        }
+    }
+
+    /// Whether a batch is acknowledged before it is durable. A crash must not tear a transaction.
+    pub fn acknowledges_from_memory(&self, header: &BatchHeader) -> bool {
+        self.settings.durability == Durability::Memory
+            && (!header.attributes.is_transactional() || planted(Bug::TransactionFromMemory))
     }
 
     /// The bytes appended since a commit of the write-ahead log began, by its number.
@@ -155,9 +187,11 @@ impl Partition {
     }
 
     /// Notes that a prepared batch is in the log.
-    pub fn appended(&mut self, prepared: &Prepared, now: Now) {
+    pub fn appended(&mut self, prepared: &Prepared, body: &[u8], now: Now) {
         let header = &prepared.header;
-        self.producers.appended(header, now);
+        if let Some(aborted) = self.producers.appended(header, body, now) {
+            self.log.index_aborted(aborted);
+        }
         self.epochs.assign(self.leader_epoch, header.base_offset);
         let bytes = self.end.bytes + header.total_bytes() as u64;
         self.end = LogEnd { offset: self.log.end_offset(), place: self.log.end(), bytes };
@@ -203,14 +237,13 @@ impl Partition {
         self.recorded_segment = segment;
     }
 
-    /// Notes that everything up to `end` is on disk. Returns whether consumers see more now.
-    pub fn committed(&mut self, end: LogEnd) -> bool {
+    /// Notes that everything up to `end` is on disk.
+    pub fn set_durable_end(&mut self, end: LogEnd) {
         assert!(end >= self.durable_end && end <= self.end);
         self.durable_end = end;
-        self.log.set_committed(end.place);
-        let seen = self.high_watermark;
-        self.high_watermark = seen.max(end);
-        self.high_watermark > seen
+        self.log.set_durable_end(end.place);
+        self.high_watermark = self.high_watermark.max(end);
+        self.producers.settle_markers(end.offset);
     }
 
     /// Notes that a checkpoint takes the partition's state as it is now.

@@ -49,6 +49,7 @@ impl Shard {
             first_whole: true,
             current_leader_epoch: LeaderEpoch::UNKNOWN,
             last_fetched_epoch: LeaderEpoch::UNKNOWN,
+            read_committed: false,
         };
         let reply = self.reply_to_groups(Wait::Load(id));
         let answer = self.parts.context(now, reply.operation).serve(id, ask, reply);

@@ -366,7 +366,7 @@ fn result_of(answer: AppendAnswer) -> Result<(), AppendFailure> {
         Err(AppendError::NotHere | AppendError::Offline | AppendError::Stopping) => {
             Err(AppendFailure::NotLeader)
         }
-        Err(error @ (AppendError::OutOfOrder | AppendError::OldProducerEpoch { .. })) => {
+        Err(error) => {
             unreachable!("{error:?} without a producer")
         }
     }

@@ -7,7 +7,7 @@ use super::bypass::Unlogged;
 use super::{Owner, Reply, Store, StoreEvent};
 use crate::io::{BLOCK_BYTES, DiskQueue, MemoryRange};
 use crate::log::{ChunkSize, Place};
-use crate::partition::{Durability, LogEnd, SequenceCheck, Waiter};
+use crate::partition::{LogEnd, Marker, MarkerFenced, ProducerBatch, SequenceCheck, Waiter};
 use crate::planted::{Bug, planted};
 use crate::record::BatchHeader;
 use crate::types::{
@@ -40,6 +40,12 @@ pub enum AppendError {
         /// The newest one.
         current: ProducerEpoch,
     },
+    /// A marker comes from a coordinator that another one has replaced.
+    OldCoordinatorEpoch,
+    /// It would open a transaction that the coordinator has not confirmed.
+    NotInTransaction,
+    /// It is not transactional, and its producer has an open transaction.
+    TransactionOpen,
     /// No segment may hold it.
     LargerThanSegment {
         /// The topic's `segment.bytes`.
@@ -64,6 +70,15 @@ pub struct Batch<'a> {
     pub body: &'a [u8],
     /// Give all records this timestamp.
     pub log_append_time: Option<Timestamp>,
+}
+
+/// Selects the checks of an append, and whether a full device refuses it.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum AppendClass {
+    Ordinary,
+    Marker(Marker),
+    /// A coordinator's record that ends a transaction.
+    Decision,
 }
 
 /// Bytes of an append in the write-ahead log, with a block that may have to be carried along.
@@ -114,6 +129,7 @@ struct Commit {
 /// An append that found no room, with its bytes.
 #[derive(Debug)]
 struct Queued {
+    class: AppendClass,
     id: TopicPartition,
     header: BatchHeader,
     body: MemoryRange,
@@ -158,6 +174,7 @@ impl Commits {
 
 impl Store {
     /// Appends a batch to the partition in `slot`. With no `reply`, nobody waits for the answer.
+    #[inline]
     pub fn append(
         &mut self,
         slot: u32,
@@ -165,10 +182,21 @@ impl Store {
         reply: Option<Reply>,
         now: Now,
     ) -> Outcome {
-        let outcome = self.try_append(slot, batch, reply, now);
+        self.append_as(&AppendClass::Ordinary, slot, batch, reply, now)
+    }
+
+    fn append_as(
+        &mut self,
+        class: &AppendClass,
+        slot: u32,
+        batch: &Batch<'_>,
+        reply: Option<Reply>,
+        now: Now,
+    ) -> Outcome {
+        let outcome = self.try_append(class, slot, batch, reply, now);
         if let Outcome::Answered(Ok(appended)) = outcome {
             let partition = &self.partitions[slot as usize];
-            let may_be_early = partition.settings.durability == Durability::Memory
+            let may_be_early = partition.acknowledges_from_memory(batch.header)
                 || planted(Bug::AcknowledgeBeforeCommit);
             let is_durable = appended.base_offset < partition.durable_end().offset;
             assert!(is_durable || may_be_early, "what is acknowledged at once is on disk");
@@ -178,6 +206,7 @@ impl Store {
 
     fn try_append(
         &mut self,
+        class: &AppendClass,
         slot: u32,
         batch: &Batch<'_>,
         reply: Option<Reply>,
@@ -191,40 +220,94 @@ impl Store {
         if self.holds_back(slot) {
             return Outcome::NoRoom;
         }
-        let partition = &self.partitions[slot as usize];
-        let segment_bytes = partition.settings.log.segment_bytes;
-        if batch.header.total_bytes() as u64 > segment_bytes {
-            return Outcome::Answered(Err(AppendError::LargerThanSegment { segment_bytes }));
-        }
-        if batch.header.has_producer() {
-            match partition.producers.check(batch.header) {
-                SequenceCheck::Append => {}
-                SequenceCheck::Duplicate(found) => {
-                    let log_append_time =
-                        batch.log_append_time.map_or(Timestamp::NONE, |_| found.timestamp);
-                    return self.duplicate(slot, found.base_offset(), log_append_time, reply);
-                }
-                SequenceCheck::OutOfOrder => {
-                    return Outcome::Answered(Err(AppendError::OutOfOrder));
-                }
-                SequenceCheck::OldEpoch => {
-                    let current = partition.producers.epoch_of(batch.header.producer_id);
-                    return Outcome::Answered(Err(AppendError::OldProducerEpoch { current }));
-                }
-            }
+        match self.check(class, slot, batch.header) {
+            Ok(None) => {}
+            Ok(Some(original)) => return self.duplicate(slot, batch, original, reply),
+            Err(error) => return Outcome::Answered(Err(error)),
         }
         if self.stopping {
             return Outcome::Answered(Err(AppendError::Stopping));
         }
         let bytes = batch.header.total_bytes();
         if self.refuses(slot, bytes) {
-            self.partitions[slot as usize].producers.refused(batch.header, now);
-            return Outcome::Answered(Err(AppendError::StorageFull));
+            return self.append_to_full_device(class, slot, batch, reply, now);
         }
         let bypasses = self.bypasses(slot);
         if let Some(lack) = self.make_room(slot, bytes, bypasses) {
             self.wait_for(lack, with_carried(bytes));
             return Outcome::NoRoom;
+        }
+        self.append_in_room(slot, batch, reply, bypasses, now)
+    }
+
+    /// Judges a batch by its header. Returns the batch that it duplicates, if any.
+    #[inline]
+    fn check(
+        &mut self,
+        class: &AppendClass,
+        slot: u32,
+        header: &BatchHeader,
+    ) -> Result<Option<ProducerBatch>, AppendError> {
+        let partition = &mut self.partitions[slot as usize];
+        if let AppendClass::Marker(marker) = class {
+            return match partition.producers.accept_marker(marker) {
+                Ok(()) => Ok(None),
+                Err(MarkerFenced::Producer(current)) => {
+                    Err(AppendError::OldProducerEpoch { current })
+                }
+                Err(MarkerFenced::Coordinator) => Err(AppendError::OldCoordinatorEpoch),
+            };
+        }
+        let segment_bytes = partition.settings.log.segment_bytes;
+        if header.total_bytes() as u64 > segment_bytes {
+            return Err(AppendError::LargerThanSegment { segment_bytes });
+        }
+        if !header.has_producer() {
+            return Ok(None);
+        }
+        match partition.producers.check(header) {
+            SequenceCheck::Append => Ok(None),
+            SequenceCheck::Duplicate(original) => Ok(Some(original)),
+            SequenceCheck::OutOfOrder => Err(AppendError::OutOfOrder),
+            SequenceCheck::NotInTransaction => Err(AppendError::NotInTransaction),
+            SequenceCheck::TransactionOpen => Err(AppendError::TransactionOpen),
+            SequenceCheck::OldEpoch => {
+                let current = partition.producers.epoch_of(header.producer_id);
+                Err(AppendError::OldProducerEpoch { current })
+            }
+        }
+    }
+
+    /// Refuses a batch, unless it ends a transaction and the write-ahead log's reserve has room for it.
+    fn append_to_full_device(
+        &mut self,
+        class: &AppendClass,
+        slot: u32,
+        batch: &Batch<'_>,
+        reply: Option<Reply>,
+        now: Now,
+    ) -> Outcome {
+        let producers = &mut self.partitions[slot as usize].producers;
+        let ends_transaction = match class {
+            AppendClass::Ordinary => {
+                producers.refused(batch.header, now);
+                false
+            }
+            AppendClass::Marker(marker) => producers.has_open_transaction(marker.producer_id),
+            AppendClass::Decision => true,
+        };
+        let bytes = batch.header.total_bytes();
+        if !ends_transaction
+            || self.wal.is_refused()
+            || !self.wal.has_room(with_carried(bytes), Urgency::MakesRoom)
+        {
+            return Outcome::Answered(Err(AppendError::StorageFull));
+        }
+        // These few bytes may exceed the bound: no checkpoint frees memory on a full device.
+        self.make_memory(slot, bytes);
+        let bypasses = self.bypass.has(slot);
+        if !bypasses {
+            self.wal.keep_together(with_carried(bytes), Urgency::MakesRoom);
         }
         self.append_in_room(slot, batch, reply, bypasses, now)
     }
@@ -268,10 +351,23 @@ impl Store {
         reply: Reply,
         now: Now,
     ) -> Outcome {
-        let outcome = self.append(slot, batch, Some(reply), now);
+        self.append_or_queue_as(&AppendClass::Ordinary, slot, batch, || body.clone(), reply, now)
+    }
+
+    pub(super) fn append_or_queue_as(
+        &mut self,
+        class: &AppendClass,
+        slot: u32,
+        batch: &Batch<'_>,
+        body: impl FnOnce() -> MemoryRange,
+        reply: Reply,
+        now: Now,
+    ) -> Outcome {
+        let outcome = self.append_as(class, slot, batch, Some(reply), now);
         if outcome == Outcome::NoRoom {
             let (id, header) = (self.partitions[slot as usize].id, *batch.header);
-            self.queue(id, header, body.clone(), batch.log_append_time, reply);
+            let (class, log_append_time) = (*class, batch.log_append_time);
+            self.enqueue(Queued { class, id, header, body: body(), log_append_time, reply });
         }
         outcome
     }
@@ -285,7 +381,12 @@ impl Store {
         log_append_time: Option<Timestamp>,
         reply: Reply,
     ) {
-        let queued = Queued { id, header, body, log_append_time, reply };
+        let class = AppendClass::Ordinary;
+        self.enqueue(Queued { class, id, header, body, log_append_time, reply });
+    }
+
+    fn enqueue(&mut self, queued: Queued) {
+        let id = queued.id;
         if self.commits.queued.is_empty() && self.slot(id).is_some_and(|it| self.holds_back(it)) {
             return self.commits.held_back.push_back(queued);
         }
@@ -313,7 +414,7 @@ impl Store {
             let Queued { header, body, log_append_time, reply, .. } = &next;
             let batch = Batch { header, body, log_append_time: *log_append_time };
             let outcome = match self.slot(next.id) {
-                Some(slot) => self.append(slot, &batch, Some(*reply), now),
+                Some(slot) => self.append_as(&next.class, slot, &batch, Some(*reply), now),
                 None => Outcome::Answered(Err(AppendError::NotHere)),
             };
             match outcome {
@@ -356,10 +457,20 @@ impl Store {
     /// Tells a fetch when a partition shows as much as it waits for; at once if it does already.
     pub fn watch(&mut self, slot: u32, waiter: Waiter) {
         let partition = &mut self.partitions[slot as usize];
-        if partition.high_watermark().bytes >= waiter.bytes {
+        if partition.visible_bytes() >= waiter.bytes {
             self.events.push(StoreEvent::Readable(waiter));
         } else {
             partition.waiting.add(waiter);
+        }
+    }
+
+    /// The same for a fetch that waits until the last stable offset reaches an offset.
+    pub fn watch_stable(&mut self, slot: u32, waiter: Waiter) {
+        let partition = &mut self.partitions[slot as usize];
+        if partition.last_stable().offset.get().cast_unsigned() >= waiter.bytes {
+            self.events.push(StoreEvent::Readable(waiter));
+        } else {
+            partition.waiting_stable.add(waiter);
         }
     }
 
@@ -393,7 +504,14 @@ impl Store {
             &mut self.chunks,
             now.instant,
         );
-        partition.appended(&prepared, now);
+        let header = batch.header;
+        if header.attributes.is_transactional()
+            && !producers.has_open_transaction(header.producer_id)
+        {
+            // Room for its marker, until the next checkpoint counts the open transactions.
+            self.wal.add_carried();
+        }
+        partition.appended(&prepared, batch.body, now);
         let space = self.directories.space_of(partition.log.log_directory());
         space.reserved(before, partition.log.unreserved_bytes());
         let appended = Appended {
@@ -402,8 +520,8 @@ impl Store {
             log_start_offset: partition.log.start_offset(),
             at: (now.instant, now.instant),
         };
-        let early = partition.settings.durability == Durability::Memory
-            || planted(Bug::AcknowledgeBeforeCommit);
+        let early =
+            partition.acknowledges_from_memory(header) || planted(Bug::AcknowledgeBeforeCommit);
         let end = partition.end();
         if filled {
             self.chunk_filled(slot);
@@ -450,16 +568,18 @@ impl Store {
     fn duplicate(
         &mut self,
         slot: u32,
-        base_offset: Offset,
-        log_append_time: Timestamp,
+        batch: &Batch<'_>,
+        original: ProducerBatch,
         reply: Option<Reply>,
     ) -> Outcome {
+        let base_offset = original.base_offset();
+        let log_append_time = batch.log_append_time.map_or(Timestamp::NONE, |_| original.timestamp);
         let partition = &self.partitions[slot as usize];
         let log_start_offset = partition.log.start_offset();
         let appended =
             Appended { base_offset, log_append_time, log_start_offset, ..Appended::default() };
         let (end, durable) = (partition.end(), partition.durable_end());
-        let memory = partition.settings.durability == Durability::Memory;
+        let memory = partition.acknowledges_from_memory(batch.header);
         if memory || base_offset < durable.offset || planted(Bug::AnswerDuplicateEarly) {
             return Outcome::Answered(Ok(appended));
         }
@@ -597,20 +717,21 @@ impl Store {
                 let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
                 partition.log.release(&mut queue);
             }
-            if partition.committed(end) {
-                self.show(slot);
-            }
+            partition.set_durable_end(end);
+            self.show(slot);
         }
     }
 
     /// Tells who waits for what has become visible.
-    fn show(&mut self, slot: u32) {
+    pub(super) fn show(&mut self, slot: u32) {
         let partition = &mut self.partitions[slot as usize];
-        if partition.waiting.is_empty() {
+        if partition.waiting.is_empty() && partition.waiting_stable.is_empty() {
             return;
         }
-        let visible = partition.high_watermark().bytes;
+        let visible = partition.visible_bytes();
         partition.waiting.reached(visible, &mut self.commits.told);
+        let stable = partition.last_stable().offset.get().cast_unsigned();
+        partition.waiting_stable.reached(stable, &mut self.commits.told);
         self.events.extend(self.commits.told.drain(..).map(StoreEvent::Readable));
     }
 

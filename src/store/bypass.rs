@@ -17,7 +17,7 @@ use super::directories::FIRST;
 use super::{AppendError, Appended, Owner, Reply, Store, StoreEvent, record};
 use crate::io::{BLOCK_BYTES, DiskQueue};
 use crate::log::Place;
-use crate::partition::LogEnd;
+use crate::partition::{LogEnd, Partition};
 use crate::planted::{Bug, planted};
 use crate::types::{Offset, PartitionSequence};
 use crate::wal::{EntryKind, EntryMeta, Urgency};
@@ -30,6 +30,14 @@ const WAITING_COMMITS_MAX: usize = 4;
 const GROUPS_LOGGED: usize = 4;
 /// Each group logs what is known of all producers, up to 170 bytes of each: a group has more by far.
 const BYTES_PER_PRODUCER_MIN: usize = 640;
+/// The same for aborted transactions, 32 bytes each.
+const BYTES_PER_ABORTED_MIN: usize = 128;
+
+/// The bytes that a group has to have before logging the partition's state is cheaper than logging them.
+fn state_costs(partition: &Partition) -> usize {
+    let aborted = partition.log.recently_aborted(Offset::ZERO).len();
+    partition.producers.len() * BYTES_PER_PRODUCER_MIN + aborted * BYTES_PER_ABORTED_MIN
+}
 
 /// An append that the write-ahead log does not have.
 #[derive(Debug)]
@@ -123,13 +131,15 @@ impl Store {
         if self.bypass.has(slot) {
             return true;
         }
+        if !self.wal.is_committing() {
+            return false;
+        }
         let commits = self.wal.written().0;
         let partition = &mut self.partitions[slot as usize];
-        let state_costs = partition.producers.len() * BYTES_PER_PRODUCER_MIN;
+        let state_costs = state_costs(partition);
         let enough = self.config.group_bytes_min.max(state_costs) as u64;
         // Another device's writes do not keep those of the log waiting.
-        self.wal.is_committing()
-            && partition.log.log_directory().index == FIRST
+        partition.log.log_directory().index == FIRST
             && partition.bytes_since_commit(commits) >= enough
             && self.wal.staged().1 >= self.config.group_bytes_min * GROUPS_LOGGED
             && !partition.must_carry()
@@ -241,7 +251,7 @@ impl Store {
     /// the same.
     fn begin_group(&mut self, slot: u32, it: &mut Bypassing, has_begun: bool) -> bool {
         let partition = &self.partitions[slot as usize];
-        let state_costs = partition.producers.len() * BYTES_PER_PRODUCER_MIN;
+        let state_costs = state_costs(partition);
         let is_worth_it = it.waiting_bytes >= self.config.group_bytes_min.max(state_costs);
         let is_starved = partition.log.is_starved();
         if is_starved || !(is_worth_it || it.wants_state) {

@@ -364,7 +364,7 @@ impl Store {
     fn write_slot(&mut self) {
         let needed =
             || self.partitions.iter().filter_map(|(_, partition)| partition.needed_generation());
-        self.wal.set_carried(needed().count());
+        self.wal.set_carried(needed().count() + self.marker_reserve());
         // After a clean stop nothing is replayed at all.
         let closed = u64::from(self.checkpointer.stop == StopPhase::Closing);
         let newest = self.wal.newest_generation() + closed;

@@ -11,8 +11,9 @@ use crate::log::{
     Compaction, CompactionError, CompactionPlan, CompactionWant, CompactionWork, Lack,
 };
 use crate::partition::Partition;
+use crate::planted::{Bug, planted};
 use crate::trace::Event;
-use crate::types::{Instant, Now, Timestamp, TopicPartition};
+use crate::types::{Instant, Now, Offset, Timestamp, TopicPartition};
 
 /// Nanoseconds in a second.
 const NANOS: u64 = 1_000_000_000;
@@ -155,7 +156,12 @@ impl Partition {
 impl Dirt {
     fn of(partition: &Partition, now: Timestamp) -> Self {
         let cleanup = &partition.settings.cleanup;
-        let visible = partition.durable_end().offset;
+        let stable = if planted(Bug::CompactPastStable) {
+            partition.high_watermark()
+        } else {
+            partition.last_stable()
+        };
+        let visible = stable.offset.min(partition.durable_end().offset);
         let lag_min = cleanup.compaction_lag_min;
         let (young, late) = (before(now, lag_min), before(now, cleanup.compaction_lag_max));
         let (mut dirt, mut all) = (Self::default(), Self::default());
@@ -297,8 +303,10 @@ impl Store {
             delete_retention: partition.settings.cleanup.delete_retention,
             last_of_producers: producers
                 .into_iter()
-                .filter_map(|(id, entry)| entry.batches.last().map(|last| (id, last.last_offset)))
+                .filter_map(|(id, entry)| Some((id, entry.last_offset()?)))
                 .collect(),
+            transaction_indexes: partition.log.transaction_indexes(),
+            recently_aborted: partition.log.recently_aborted(Offset::ZERO).to_vec(),
         }
     }
 

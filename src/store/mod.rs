@@ -18,6 +18,7 @@ mod removal;
 mod retention;
 mod space;
 mod start;
+mod transactions;
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -57,6 +58,7 @@ pub use self::retention::{DeleteError, Deletion};
 pub use self::start::{
     DamagedRecord, PartitionSource, Recovery, RecoveryFault, Returning, Sources,
 };
+pub use crate::partition::Marker;
 
 /// Where an answer goes: an item of an operation of some shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -7,8 +7,8 @@ use slab::Slab;
 use super::{Owner, Reply, Store, StoreEvent};
 use crate::io::{DiskDone, DiskQueue, DiskResult, MemoryRange};
 use crate::log::{
-    FoundBatch, Load, Log, Parts, Place, Read, ReadError, ReadLimits, ReadStep, TimestampSearch,
-    TimestampTarget,
+    AbortedTransaction, FoundBatch, Load, Log, Parts, Place, Read, ReadError, ReadLimits, ReadStep,
+    TimestampSearch, TimestampTarget,
 };
 use crate::record::BatchHeader;
 use crate::types::{Offset, TopicPartition};
@@ -23,6 +23,8 @@ const SEGMENTS_MAX: usize = 1024;
 pub enum ReadDone {
     /// A part of the log.
     Parts(Parts),
+    /// The same, where the reader asked for aborted transactions and there are some.
+    WithAborted(Parts, Vec<AbortedTransaction>),
     /// The batch that holds the timestamp, if there is one.
     Found(Option<Box<FoundBatch>>),
     /// The header of the batch that holds the offset.
@@ -59,7 +61,10 @@ impl Kind {
     fn step(&mut self, log: &Log) -> Result<ReadStep<ReadDone>, ReadError> {
         Ok(match self {
             Self::Read(read) => match read.step(log)? {
-                ReadStep::Done(parts) => ReadStep::Done(ReadDone::Parts(parts)),
+                ReadStep::Done(parts) => ReadStep::Done(match read.take_aborted() {
+                    aborted if aborted.is_empty() => ReadDone::Parts(parts),
+                    aborted => ReadDone::WithAborted(parts, aborted),
+                }),
                 ReadStep::Load(load) => ReadStep::Load(load),
             },
             Self::Search(search) => match search.step(log)? {
@@ -104,6 +109,11 @@ impl Store {
     /// Reads a part of the log of `slot`.
     pub fn read(&mut self, slot: u32, limits: ReadLimits, reply: Reply) -> ReadOutcome {
         self.start_job(slot, Kind::Read(Read::new(limits)), reply)
+    }
+
+    /// The same, with the aborted transactions among the records.
+    pub fn read_committed(&mut self, slot: u32, limits: ReadLimits, reply: Reply) -> ReadOutcome {
+        self.start_job(slot, Kind::Read(Read::with_aborted(limits)), reply)
     }
 
     /// Looks for a timestamp in the log of `slot`.
@@ -211,7 +221,11 @@ impl Store {
 
     /// Keeps count of the segments that hold indexes and files, and lets the oldest go.
     pub(super) fn remember(&mut self, slot: u32, load: Load) {
-        let (Load::Offsets(base) | Load::Times(base) | Load::File(base)) = load else { return };
+        let (Load::Offsets(base) | Load::Times(base) | Load::Aborted(base) | Load::File(base)) =
+            load
+        else {
+            return;
+        };
         if !self.reading.segments.contains(&(slot, base)) {
             self.reading.segments.push_back((slot, base));
         }

@@ -3,8 +3,9 @@
 use flatbuffers::FlatBufferBuilder;
 
 use crate::formats::checkpoint as format;
-use crate::log::{LeaderEpochs, LogCheckpoint, Place};
-use crate::partition::{Partition, ProducerBatch, ProducerEntry, Producers};
+use crate::log::{AbortedTransaction, LeaderEpochs, LogCheckpoint, Place};
+use crate::partition::{EndedTransaction, Partition, ProducerBatch, ProducerEntry, Producers};
+use crate::planted::{Bug, planted};
 use crate::types::{
     LeaderEpoch, Now, Offset, PartitionIndex, PartitionSequence, Position, ProducerEpoch,
     ProducerId, Timestamp, TopicPartition, Uuid,
@@ -28,6 +29,8 @@ pub struct PartitionRecord {
     pub log: LogCheckpoint,
     pub epochs: LeaderEpochs,
     pub producers: Producers,
+    /// The transactions aborted in segments that are not sealed.
+    pub aborted: Vec<AbortedTransaction>,
     /// The first offset that compaction has not seen.
     pub first_dirty_offset: Offset,
 }
@@ -54,6 +57,14 @@ pub(super) fn encode(
         .map(|(epoch, start)| format::Epoch::new(epoch.get(), start.get()))
         .collect();
     let epochs = builder.create_vector(&epochs);
+    let aborted = partition.log.recently_aborted(log.synced.segment_base_offset);
+    let aborted = (!aborted.is_empty())
+        .then(|| builder.create_vector_from_iter(aborted.iter().map(encode_aborted)));
+    let ended = partition.producers.ended_transactions();
+    let ended: Vec<_> = ended
+        .map(|it| format::EndedTransaction::new(it.first_offset.get(), it.marker_offset.get()))
+        .collect();
+    let ended = (!ended.is_empty()).then(|| builder.create_vector(&ended));
     let (timestamp, offset) = log.largest.unwrap_or((Timestamp::NONE, Offset::new(-1)));
     let record = format::Partition::create(
         builder,
@@ -72,6 +83,9 @@ pub(super) fn encode(
             producers: Some(producers),
             first_dirty_offset: partition.first_dirty_offset.get(),
             first_timestamp: log.first_timestamp.unwrap_or(Timestamp::NONE).get(),
+            aborted,
+            ended,
+            high_watermark: -1,
         },
     );
     builder.finish(record, None);
@@ -109,6 +123,9 @@ fn encode_producer<'b>(
             last_timestamp: entry.last_timestamp.get(),
             seen: entry.seen.get(),
             batches: Some(batches),
+            coordinator_epoch: entry.coordinator_epoch,
+            transaction_first_offset: entry.transaction_first_offset.map_or(-1, Offset::get),
+            last_marker_offset: entry.last_marker_offset.map_or(-1, Offset::get),
         },
     )
 }
@@ -123,23 +140,10 @@ pub(super) fn decode(bytes: &[u8], now: Now) -> Option<PartitionRecord> {
     if !is_possible(&record) {
         return None;
     }
-    let mut producers = Producers::default();
-    for producer in record.producers().into_iter().flatten() {
-        let batches = producer.batches().into_iter().flatten().map(|batch| ProducerBatch {
-            first_sequence: batch.first_sequence(),
-            last_sequence: batch.last_sequence(),
-            last_offset: Offset::new(batch.last_offset()),
-            timestamp: Timestamp::new(batch.timestamp()),
-        });
-        let entry = ProducerEntry {
-            seen: Some(producer.seen())
-                .filter(|seen| *seen >= 0)
-                .map_or(now.trusted, Timestamp::new),
-            epoch: ProducerEpoch::new(producer.producer_epoch()),
-            last_timestamp: Timestamp::new(producer.last_timestamp()),
-            batches: batches.take(BATCHES_READ_MAX).collect(),
-        };
-        producers.restore(ProducerId::new(producer.producer_id()), entry).ok()?;
+    let producers = decode_producers(&record, now)?;
+    let aborted: Vec<_> = record.aborted().into_iter().flatten().map(decode_aborted).collect();
+    if !AbortedTransaction::are_possible(&aborted) {
+        return None;
     }
     let epochs =
         record.epochs().into_iter().flatten().map(|epoch| {
@@ -169,8 +173,63 @@ pub(super) fn decode(bytes: &[u8], now: Now) -> Option<PartitionRecord> {
         },
         epochs: epochs.collect(),
         producers,
+        aborted,
         first_dirty_offset: Offset::new(record.first_dirty_offset().clamp(0, record.end_offset())),
     })
+}
+
+fn decode_producers(record: &format::Partition<'_>, now: Now) -> Option<Producers> {
+    let mut producers = Producers::default();
+    for producer in record.producers().into_iter().flatten() {
+        let batches = producer.batches().into_iter().flatten().map(|batch| ProducerBatch {
+            first_sequence: batch.first_sequence(),
+            last_sequence: batch.last_sequence(),
+            last_offset: Offset::new(batch.last_offset()),
+            timestamp: Timestamp::new(batch.timestamp()),
+        });
+        let entry = ProducerEntry {
+            seen: Some(producer.seen())
+                .filter(|seen| *seen >= 0)
+                .map_or(now.trusted, Timestamp::new),
+            epoch: ProducerEpoch::new(producer.producer_epoch()),
+            last_timestamp: Timestamp::new(producer.last_timestamp()),
+            batches: batches.take(BATCHES_READ_MAX).collect(),
+            coordinator_epoch: producer.coordinator_epoch(),
+            transaction_first_offset: optional(producer.transaction_first_offset())
+                .filter(|_| !planted(Bug::ForgetOpenTransactions)),
+            last_marker_offset: optional(producer.last_marker_offset()),
+        };
+        producers.restore(ProducerId::new(producer.producer_id()), entry).ok()?;
+    }
+    for ended in record.ended().into_iter().flatten() {
+        producers.restore_ended(EndedTransaction {
+            first_offset: optional(ended.first_offset())?,
+            marker_offset: optional(ended.marker_offset())?,
+        });
+    }
+    Some(producers)
+}
+
+fn optional(offset: i64) -> Option<Offset> {
+    (offset >= 0).then(|| Offset::new(offset))
+}
+
+fn encode_aborted(aborted: &AbortedTransaction) -> format::AbortedTransaction {
+    format::AbortedTransaction::new(
+        aborted.producer_id.get(),
+        aborted.first_offset.get(),
+        aborted.marker_offset.get(),
+        aborted.last_stable_offset.get(),
+    )
+}
+
+fn decode_aborted(aborted: &format::AbortedTransaction) -> AbortedTransaction {
+    AbortedTransaction {
+        producer_id: ProducerId::new(aborted.producer_id()),
+        first_offset: Offset::new(aborted.first_offset()),
+        marker_offset: Offset::new(aborted.marker_offset()),
+        last_stable_offset: Offset::new(aborted.last_stable_offset()),
+    }
 }
 
 /// Whether the numbers of a record can be those of a partition.

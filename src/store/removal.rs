@@ -89,6 +89,7 @@ impl Store {
         let partition = &mut self.partitions[slot as usize];
         let (id, mut told) = (partition.id, Vec::new());
         partition.waiting.take_all(&mut told);
+        partition.waiting_stable.take_all(&mut told);
         self.events.extend(told.into_iter().map(StoreEvent::Readable));
         self.slots.remove(&id);
         let is_online =

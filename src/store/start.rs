@@ -8,7 +8,7 @@ use crate::io::{DiskQueue, DiskResult, FileName};
 use crate::log::{Log, LogRecovery, RecoveryError, ReplayedBytes};
 use crate::partition::{Partition, PartitionSettings, Producers};
 use crate::planted::{Bug, planted};
-use crate::record::BatchHeader;
+use crate::record::{BatchHeader, HEADER_BYTES};
 use crate::types::{LeaderEpoch, Lsn, Map, Now, Offset, PartitionSequence, TopicPartition, Uuid};
 use crate::wal::{EntryKind, EntryMeta, Replayed, ReplayedEntry, Urgency};
 
@@ -332,10 +332,12 @@ fn restore(mut log: Log, returning: Returning, now: Now) -> Result<Partition, Re
     let (mut sequence, mut producers) = (PartitionSequence::new(0), Producers::default());
     let mut epochs = crate::log::LeaderEpochs::default();
     let (mut end_offset, mut first_dirty_offset) = (Offset::ZERO, Offset::ZERO);
+    let mut aborted = Vec::new();
     if let Some(record) = source.record {
         sequence = record.sequence;
         producers = record.producers;
         epochs = record.epochs;
+        aborted = record.aborted;
         end_offset = record.log.end_offset;
         first_dirty_offset = record.first_dirty_offset;
     }
@@ -366,7 +368,7 @@ fn restore(mut log: Log, returning: Returning, now: Now) -> Result<Partition, Re
             return Err(RecoveryError::Gap(place));
         }
         sequence = entry.meta.sequence;
-        producers.appended(&header, now);
+        aborted.extend(producers.appended(&header, &entry.payload[HEADER_BYTES..], now));
         epochs.assign(header.leader_epoch, header.base_offset);
         end_offset = header.next_offset();
     }
@@ -374,6 +376,10 @@ fn restore(mut log: Log, returning: Returning, now: Now) -> Result<Partition, Re
         return Err(RecoveryError::Corrupt(log.end()));
     }
     log.set_end_offset(end_offset);
+    if !planted(Bug::ForgetAbortedAtRestart) {
+        log.restore_aborted(aborted);
+    }
+    producers.settle_markers(end_offset);
     if !planted(Bug::ForgetLogStart) {
         log.set_start_offset(start_offset);
     }

@@ -176,7 +176,7 @@ impl World {
 
     /// Reads the first batch of a partition.
     fn read_first(&mut self, slot: u32) -> ReadOutcome {
-        let end = self.store.partition(slot).end().place;
+        let end = self.store.partition(slot).high_watermark();
         let limits = ReadLimits { offset: Offset::ZERO, end, bytes_max: 1, first_whole: true };
         let reply = Reply { shard: ShardId::FIRST, operation: 0, item: 0 };
         self.store.read(slot, limits, reply)

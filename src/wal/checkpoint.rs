@@ -2,7 +2,7 @@
 //! whenever the power goes (`schema/internal/checkpoint.fbs`).
 
 use crate::formats::checkpoint::SlotHeader;
-use crate::formats::{UnknownVersion, VERSION};
+use crate::formats::{UnknownVersion, VERSION, is_readable};
 use crate::record::crc32c;
 
 /// The names of the two slots within a WAL's directory.
@@ -103,7 +103,7 @@ pub(super) fn parse_slot(bytes: &[u8]) -> Result<Option<Slot>, UnknownVersion> {
     if header.magic() != MAGIC || header.crc() != crc32c(&bytes[CRC_BYTES..]) {
         return Ok(None);
     }
-    if header.version() != VERSION {
+    if !is_readable(header.version()) {
         return Err(UnknownVersion(header.version()));
     }
     let (number, replay_generation) = (header.number(), header.replay_generation());

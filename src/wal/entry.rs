@@ -1,7 +1,7 @@
 //! The bytes of a WAL file: file header, commits, entries (`schema/internal/wal.fbs`).
 
 use crate::formats::wal::{CommitHeader, EntryHeader, FileHeader};
-use crate::formats::{UnknownVersion, VERSION};
+use crate::formats::{UnknownVersion, VERSION, is_readable};
 use crate::io::BLOCK_BYTES;
 use crate::record::{Crc32c, crc32c};
 use crate::types::{
@@ -117,7 +117,7 @@ pub(crate) fn parse_file_header(
     if header.magic() != FILE_MAGIC {
         return Ok(None);
     }
-    if header.version() != VERSION {
+    if !is_readable(header.version()) {
         // Later versions may cover more by their CRC.
         return Err(UnknownVersion(header.version()));
     }

@@ -616,9 +616,9 @@ mod tests {
     #[test]
     fn a_file_of_a_later_version_ends_the_replay() {
         let mut bytes = written(&[1]);
-        bytes[4] = 2;
+        bytes[4] = 9;
         let error = replay(LIMITS.first_file_bytes, &bytes).unwrap_err();
-        let says = "/wal/00.wal has format version 2, and this release reads version 1: start the \
+        let says = "/wal/00.wal has format version 9, and this release reads 1 to 2: start the \
                     release that wrote it, or a later one";
         assert_eq!(error.to_string(), says);
     }

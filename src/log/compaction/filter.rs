@@ -49,9 +49,8 @@ impl KeepRules {
 }
 
 /// Appends to `out` what stays of a batch. Offsets, and the base offset and last offset of the
-/// batch, stay as they are. Control batches stay: there are no transactions whose end they could
-/// outlive. So does a batch that is whole and cannot be looked into, as it was written by a client;
-/// tombstones behind it stay too, for they may delete what it holds.
+/// batch, stay as they are. Aborted records go. A batch that is whole and cannot be decoded stays, as a
+/// client wrote it; tombstones after it stay too, since they may delete its records.
 pub(super) fn keep(
     batch: &Batch<'_>,
     latest: &mut LatestOffsets,
@@ -64,11 +63,18 @@ pub(super) fn keep(
     if !batch.checksum_holds() {
         return Err(damaged);
     }
-    if header.attributes.is_control() {
-        out.extend_from_slice(batch.bytes());
-        return Ok(());
-    }
     let horizon = header.attributes.has_delete_horizon().then_some(header.base_timestamp);
+    if header.attributes.is_control() {
+        let has_data = latest.transactions.met_marker(header);
+        return keep_marker(batch, has_data, horizon, rules, out).ok_or(damaged);
+    }
+    latest.transactions.met_data(header);
+    if latest.transactions.is_aborted(header) && !planted(Bug::KeepAbortedInCompaction) {
+        if !rules.is_last_of_producer(header) {
+            return Ok(());
+        }
+        return rebuild(header, BatchOptions::like(header), &[], out).map_err(|_| damaged);
+    }
     let records = batch.records(SECTION_BYTES_MAX, scratch).ok();
     let Some(mut kept) = records.and_then(|it| it.collect::<Result<Vec<_>, _>>().ok()) else {
         latest.kept_unread();
@@ -88,6 +94,38 @@ pub(super) fn keep(
     let delete_horizon = if sets_horizon { Some(rules.horizon()) } else { horizon };
     let options = BatchOptions { delete_horizon, ..BatchOptions::like(header) };
     rebuild(header, options, &kept, out).map_err(|_| damaged)
+}
+
+/// A marker stays while its transaction has a batch, and then for `delete.retention.ms`: a consumer or a
+/// follower that has read the batch still needs it.
+fn keep_marker(
+    batch: &Batch<'_>,
+    has_data: bool,
+    horizon: Option<Timestamp>,
+    rules: &KeepRules,
+    out: &mut Vec<u8>,
+) -> Option<()> {
+    let header = batch.header();
+    let is_needed = has_data || rules.is_last_of_producer(header);
+    if planted(Bug::DropMarkerEarly) {
+        return Some(());
+    }
+    if is_needed || horizon.is_some_and(|horizon| rules.now < horizon) {
+        out.extend_from_slice(batch.bytes());
+    } else if horizon.is_none() {
+        let mut scratch = Vec::new();
+        let records = batch.records(SECTION_BYTES_MAX, &mut scratch).ok()?;
+        let records: Vec<_> = records.collect::<Result<_, _>>().ok()?;
+        let delete_horizon = Some(rules.horizon());
+        rebuild(
+            header,
+            BatchOptions { delete_horizon, ..BatchOptions::like(header) },
+            &records,
+            out,
+        )
+        .ok()?;
+    }
+    Some(())
 }
 
 fn rebuild(
@@ -111,7 +149,8 @@ fn rebuild(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::{Batches, NewRecord, Producer};
+    use crate::log::AbortedTransaction;
+    use crate::record::{Batches, EndTransactionMarker, NewRecord, Producer};
     use crate::types::ProducerEpoch;
 
     const DAY: i64 = 86_400_000;
@@ -250,6 +289,42 @@ mod tests {
         assert_eq!(again, kept);
         let dead = compacted(&kept, &latest(&log), &rules(0, &[]));
         assert_eq!(seen(&dead).1, vec![(4, 4)]);
+    }
+
+    /// A transaction of producer 7 with one value for the key `a`, and its marker.
+    fn transaction(base: i64, committed: bool) -> Vec<u8> {
+        let mut data = batch(base, 7, &[(Some("a"), Some("1"))]);
+        data[22] |= 0x10;
+        let checksum = crate::record::crc32c(&data[21..]);
+        data[17..21].copy_from_slice(&checksum.to_be_bytes());
+        let producer = BatchOptions::like(Batch::first(&data).unwrap().header()).producer;
+        let (marker, at) = (EndTransactionMarker { committed, coordinator_epoch: 0 }, data.len());
+        marker.write_batch(producer, Timestamp::new(1), &mut data).unwrap();
+        data[at..at + 8].copy_from_slice(&(base + 1).to_be_bytes());
+        data
+    }
+
+    #[test]
+    fn aborted_records_go_at_once_and_markers_outlive_their_records() {
+        let log = [transaction(0, true), transaction(2, true), transaction(4, false)].concat();
+        let mut latest = LatestOffsets::new(Offset::ZERO, 1 << 20);
+        let [first_offset, marker_offset, last_stable_offset] = [4, 5, 6].map(Offset::new);
+        let producer_id = ProducerId::new(7);
+        let aborted =
+            AbortedTransaction { producer_id, first_offset, marker_offset, last_stable_offset };
+        latest.transactions.add_aborted(&[aborted], last_stable_offset);
+        Batches::new(&log).for_each(|batch| assert!(latest.see(&batch, &mut Vec::new())));
+        let mut log = log;
+        let mut pass = |now, producers: &[_]| -> Vec<i64> {
+            log = compacted(&log, &latest, &rules(now, producers));
+            Batches::new(&log).map(|batch| batch.header().base_offset.get()).collect()
+        };
+        // The second pass is the first that finds markers without records.
+        for now in [0, 5 * DAY, 6 * DAY - 1] {
+            assert_eq!(pass(now, &[]), [1, 2, 3, 5]);
+        }
+        assert_eq!(pass(6 * DAY, &[(7, 5)]), [2, 3, 5], "the last marker has the epoch");
+        assert_eq!(pass(6 * DAY, &[]), [2, 3]);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The offset of the last record of each key, in the part of a log that compaction has not seen.
 
+use super::transactions::CompactedTransactions;
 use crate::planted::{Bug, planted};
 use crate::record::Batch;
 use crate::types::{Map, Offset};
@@ -20,12 +21,20 @@ pub(super) struct LatestOffsets {
     end: Offset,
     /// A batch that was kept could not be looked into: it may hold older records of any key.
     unread: bool,
+    pub(super) transactions: CompactedTransactions,
 }
 
 impl LatestOffsets {
     /// Empty, for the records from `first` on, in about `bytes_max` of memory.
     pub(super) fn new(first: Offset, bytes_max: usize) -> Self {
-        Self { offsets: Map::default(), bytes: 0, bytes_max, end: first, unread: false }
+        Self {
+            offsets: Map::default(),
+            bytes: 0,
+            bytes_max,
+            end: first,
+            unread: false,
+            transactions: CompactedTransactions::default(),
+        }
     }
 
     /// Everything before this has been seen.
@@ -52,7 +61,8 @@ impl LatestOffsets {
     /// the first batch is always seen. What cannot be looked into replaces nothing.
     pub(super) fn see(&mut self, batch: &Batch<'_>, scratch: &mut Vec<u8>) -> bool {
         let header = batch.header();
-        if header.next_offset() <= self.end || header.attributes.is_control() {
+        let is_aborted = self.transactions.is_aborted(header) && !planted(Bug::AbortedKeysInMap);
+        if header.next_offset() <= self.end || header.attributes.is_control() || is_aborted {
             self.end = self.end.max(header.next_offset());
             return true;
         }

@@ -13,6 +13,7 @@ mod segments;
 mod step;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -22,8 +23,11 @@ use self::filter::KeepRules;
 use self::latest_offsets::LatestOffsets;
 use self::segments::{Group, groups};
 use self::step::{Output, Task};
-use super::segment::{FileKind, INDEXES, SealedSegment, cleaned_name, file_name, swap_name};
-use super::{LogSettings, ReadError, SegmentScan};
+use super::segment::{
+    FileKind, INDEX_BYTES_MAX, INDEXES, REPLACED_INDEXES, SealedSegment, cleaned_name, file_name,
+    swap_name,
+};
+use super::{AbortedTransaction, LogSettings, ReadError, SegmentScan};
 use crate::io::{
     DiskDone, DiskError, DiskOp, DiskResult, FileHandle, FileName, MemoryRange, OpenMode,
 };
@@ -52,9 +56,17 @@ pub struct CompactionPlan {
     pub delete_retention: Duration,
     /// The last offset of each producer that may still write.
     pub last_of_producers: Map<ProducerId, Offset>,
+    /// The segments that have a transaction index, also those after the last one that is compacted.
+    pub transaction_indexes: Vec<Offset>,
+    /// The aborted transactions that no such file has yet.
+    pub recently_aborted: Vec<AbortedTransaction>,
 }
 
 impl CompactionPlan {
+    fn end_offset(&self) -> Offset {
+        self.segments.last().map_or(Offset::ZERO, |segment| segment.1)
+    }
+
     /// Bytes that the device has to have room for: a group's new segment stands beside the old ones.
     pub fn room_needed(&self) -> u64 {
         let sizes = || self.segments.iter().map(|segment| segment.2.get());
@@ -74,6 +86,15 @@ pub enum CompactionError {
     Later(DiskError),
     /// The disk failed while segments were written or put in place.
     Disk(DiskError),
+}
+
+impl From<ReadError> for CompactionError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Disk(error @ DiskError::TooManyOpenFiles) => Self::Later(error),
+            error => Self::Read(error),
+        }
+    }
 }
 
 impl core::fmt::Display for CompactionError {
@@ -102,6 +123,8 @@ pub enum CompactionWant {
 
 #[derive(Debug)]
 enum Phase {
+    /// The transaction indexes are read.
+    ReadAborted,
     /// The dirty segments are read for their keys.
     See,
     /// A group of segments is written again.
@@ -157,12 +180,13 @@ impl Compaction {
             last_of_producers: Arc::new(plan.last_of_producers.clone()),
         };
         let first = plan.first_dirty_offset;
-        let latest = LatestOffsets::new(first, plan.map_bytes_max);
+        let mut latest = LatestOffsets::new(first, plan.map_bytes_max);
+        latest.transactions.add_aborted(&plan.recently_aborted, plan.end_offset());
         let seeing = plan.segments.iter().take_while(|segment| segment.1 <= first).count();
         Self {
             plan,
             rules,
-            phase: Phase::See,
+            phase: Phase::ReadAborted,
             scan: None,
             seeing,
             batches: None,
@@ -187,6 +211,7 @@ impl Compaction {
     pub fn ask(&mut self) -> CompactionWant {
         loop {
             let want = match self.phase {
+                Phase::ReadAborted => self.ask_for_aborted(),
                 Phase::See => self.ask_to_see(),
                 Phase::Keep(_) => self.ask_to_keep(),
                 Phase::Place(_) => self.ask_to_place(),
@@ -200,6 +225,27 @@ impl Compaction {
     fn step(&mut self, task: Task, bytes: MemoryRange) -> CompactionWant {
         let latest = self.latest.take().expect("no other step is under way");
         CompactionWant::Step(CompactionStep { bytes, latest, task })
+    }
+
+    fn ask_for_aborted(&mut self) -> Option<CompactionWant> {
+        let Some(base) = self.plan.transaction_indexes.last() else {
+            self.phase = Phase::See;
+            return None;
+        };
+        let path = self.plan.directory.join(&file_name(*base, FileKind::TransactionIndex));
+        Some(CompactionWant::Disk(DiskOp::ReadFile { path, bytes_max: INDEX_BYTES_MAX }))
+    }
+
+    fn aborted_read(&mut self, result: DiskResult) -> Result<(), CompactionError> {
+        let base = self.plan.transaction_indexes.pop().expect("it asked");
+        let DiskDone::Bytes(bytes) = result.map_err(ReadError::Disk)? else {
+            unreachable!("a whole file was asked for")
+        };
+        let entries =
+            AbortedTransaction::parse_index(&bytes).ok_or(ReadError::CorruptAborted(base))?;
+        let latest = self.latest.as_mut().expect("no step is running");
+        latest.transactions.add_aborted(&entries, self.plan.end_offset());
+        Ok(())
     }
 
     fn ask_to_see(&mut self) -> Option<CompactionWant> {
@@ -327,7 +373,7 @@ impl Compaction {
             steps.push_back(DiskOp::Remove { path });
         };
         // The first log file is replaced by the new one's rename.
-        INDEXES.into_iter().for_each(|kind| remove(file_name(base, kind)));
+        REPLACED_INDEXES.into_iter().for_each(|kind| remove(file_name(base, kind)));
         for (other, ..) in &group[1..] {
             FileKind::ALL.into_iter().for_each(|kind| remove(file_name(*other, kind)));
         }
@@ -363,6 +409,7 @@ impl Compaction {
     /// It cannot go on. With [`CompactionError::Disk`] nobody knows what stands on the disk.
     pub fn completed(&mut self, result: DiskResult) -> Result<(), CompactionError> {
         match &mut self.phase {
+            Phase::ReadAborted => self.aborted_read(result),
             Phase::See => self.scanned(result),
             Phase::Keep(keep)
                 if keep.file.is_none() || !keep.opened || keep.unwritten.is_some() =>
@@ -400,10 +447,7 @@ impl Compaction {
 
     fn scanned(&mut self, result: DiskResult) -> Result<(), CompactionError> {
         let scan = self.scan.as_mut().expect("it asked");
-        self.batches = scan.completed(result).map_err(|error| match error {
-            ReadError::Disk(error @ DiskError::TooManyOpenFiles) => CompactionError::Later(error),
-            error => CompactionError::Read(error),
-        })?;
+        self.batches = scan.completed(result)?;
         self.bytes += self.batches.as_ref().map_or(0, |bytes| bytes.len() as u64);
         Ok(())
     }
@@ -429,7 +473,7 @@ impl Compaction {
     /// The files that an attempt which cannot go on leaves.
     pub fn leftovers(&self) -> Vec<FileName> {
         let group = match &self.phase {
-            Phase::See => return Vec::new(),
+            Phase::ReadAborted | Phase::See => return Vec::new(),
             Phase::Keep(keep) => &keep.group,
             Phase::Place(placing) => &placing.group,
         };

@@ -95,7 +95,7 @@ fn log() -> (Directory, CompactionPlan) {
         }
         let (base, end) = (Offset::new(base), Offset::new(base + 10));
         segments.push((base, end, Position::new(bytes.len() as u64)));
-        for kind in INDEXES.into_iter().chain([FileKind::ProducerSnapshot]) {
+        for kind in REPLACED_INDEXES.into_iter().chain([FileKind::ProducerSnapshot]) {
             directory.write(file_name(base, kind), b"old".to_vec());
         }
         directory.write(file_name(base, FileKind::Log), bytes);
@@ -114,6 +114,8 @@ fn log() -> (Directory, CompactionPlan) {
         now: Timestamp::new(1000),
         delete_retention: Duration::ZERO,
         last_of_producers: Map::default(),
+        transaction_indexes: Vec::new(),
+        recently_aborted: Vec::new(),
     };
     (directory, plan)
 }

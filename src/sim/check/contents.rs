@@ -96,7 +96,7 @@ fn read_all(store: &mut Store, slot: u32, disks: &mut Disks, now: Now) -> Result
     let end = store.partition(slot).high_watermark();
     let reply = Reply { shard: ShardId::FIRST, operation: 0, item: 0 };
     while offset < end.offset {
-        let limits = ReadLimits { offset, end: end.place, bytes_max: 1 << 20, first_whole: true };
+        let limits = ReadLimits { offset, end, bytes_max: 1 << 20, first_whole: true };
         let answer = match store.read(slot, limits, reply) {
             ReadOutcome::Done(answer) => answer,
             ReadOutcome::Pending => wait(store, disks, now)?,

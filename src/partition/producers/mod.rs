@@ -1,13 +1,21 @@
 //! Idempotent producers of one partition (KIP-98): the last five batches of each, so that a retry
 //! is answered with the offset it already has, and gaps and old epochs are refused.
 
+mod snapshot;
+mod transactions;
+
 use core::time::Duration;
 use std::collections::VecDeque;
 
 use smallvec::SmallVec;
 
-use crate::record::{BatchHeader, crc32c};
+use self::transactions::PartitionTransactions;
+use crate::log::AbortedTransaction;
+use crate::planted::{Bug, planted};
+use crate::record::BatchHeader;
 use crate::types::{Instant, Map, Now, Offset, ProducerEpoch, ProducerId, Timestamp};
+
+pub use self::transactions::{EndedTransaction, Marker, MarkerFenced, VerificationGuard};
 
 /// Batches remembered per producer: clients have at most five requests under way per partition.
 const BATCHES_MAX: usize = 5;
@@ -18,8 +26,6 @@ const PRODUCERS_MAX: usize = 1 << 16;
 const REFUSED_MAX: usize = 256;
 /// How long: by then clients have sent it again, or given it up (`delivery.timeout.ms` is 2 minutes).
 const REFUSED_AGE: Duration = Duration::from_secs(300);
-/// The version of Kafka's snapshot file.
-const SNAPSHOT_VERSION: i16 = 1;
 
 /// A batch that was appended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,6 +74,23 @@ pub struct ProducerEntry {
     pub seen: Timestamp,
     /// The last batches, oldest first, at most five.
     pub batches: SmallVec<[ProducerBatch; BATCHES_MAX]>,
+    /// The epoch of the coordinator that wrote its last marker; -1 without one.
+    pub coordinator_epoch: i32,
+    /// Where its open transaction begins.
+    pub transaction_first_offset: Option<Offset>,
+    pub last_marker_offset: Option<Offset>,
+}
+
+impl ProducerEntry {
+    /// The last offset of the batch from which a replica would learn this producer's epoch and sequence.
+    pub fn last_offset(&self) -> Option<Offset> {
+        self.batches.last().map(|batch| batch.last_offset).or(self.last_marker_offset)
+    }
+
+    /// The last stable offset would pass the open transaction of a forgotten producer.
+    fn may_be_forgotten(&self) -> bool {
+        self.transaction_first_offset.is_none() || planted(Bug::EvictOpenProducer)
+    }
 }
 
 /// What to do with a batch of an idempotent producer.
@@ -81,6 +104,10 @@ pub enum SequenceCheck {
     OutOfOrder,
     /// A newer epoch has written.
     OldEpoch,
+    /// It would open a transaction that the coordinator has not confirmed.
+    NotInTransaction,
+    /// It is not transactional, and its producer has an open transaction.
+    TransactionOpen,
 }
 
 /// More than is ever remembered of a partition's producers.
@@ -93,6 +120,8 @@ pub struct Producers {
     entries: Map<ProducerId, ProducerEntry>,
     /// Unknown producers for whose batch the device had no space, the last refused last.
     refused: VecDeque<Refused>,
+    /// None until the partition meets its first transaction.
+    transactions: Option<Box<PartitionTransactions>>,
 }
 
 /// A batch of an unknown producer that was refused.
@@ -123,7 +152,28 @@ impl Producers {
 
     /// Judges a batch by its header.
     pub fn check(&self, header: &BatchHeader) -> SequenceCheck {
-        let Some(entry) = self.entries.get(&header.producer_id) else {
+        let entry = self.entries.get(&header.producer_id);
+        match self.check_sequence(header, entry) {
+            SequenceCheck::Append if header.attributes.is_transactional() => {
+                self.check_transactional(header, entry)
+            }
+            SequenceCheck::Append
+                if entry.is_some_and(|it| it.transaction_first_offset.is_some()) =>
+            {
+                SequenceCheck::TransactionOpen
+            }
+            SequenceCheck::OldEpoch
+                if planted(Bug::AcceptOldEpochData) && header.attributes.is_transactional() =>
+            {
+                SequenceCheck::Append
+            }
+            check => check,
+        }
+    }
+
+    #[inline]
+    fn check_sequence(&self, header: &BatchHeader, entry: Option<&ProducerEntry>) -> SequenceCheck {
+        let Some(entry) = entry else {
             // After expiry or retention anything is accepted, as in Kafka: the client has moved on.
             // What it sent behind a refused batch must not overtake that, though.
             let refused = self.refused.iter().find(|refused| refused.is_of(header));
@@ -133,6 +183,9 @@ impl Producers {
         };
         if header.producer_epoch < entry.epoch {
             return SequenceCheck::OldEpoch;
+        }
+        if !has_sequence(header) {
+            return SequenceCheck::Append;
         }
         if header.producer_epoch > entry.epoch {
             let begins = header.base_sequence == 0;
@@ -144,9 +197,8 @@ impl Producers {
         if let Some(duplicate) = entry.batches.iter().find(same) {
             return SequenceCheck::Duplicate(*duplicate);
         }
-        let newest = entry.batches.last().map(|batch| batch.last_sequence);
-        let follows = newest.is_none_or(|newest| follows(newest, first));
-        if follows { SequenceCheck::Append } else { SequenceCheck::OutOfOrder }
+        let newest = entry.batches.last().map_or(-1, |batch| batch.last_sequence);
+        if follows(newest, first) { SequenceCheck::Append } else { SequenceCheck::OutOfOrder }
     }
 
     /// The newest epoch of a producer.
@@ -162,6 +214,10 @@ impl Producers {
         if !header.has_producer() || self.entries.contains_key(&header.producer_id) {
             return;
         }
+        // The first of several refused batches is the one that has to come again.
+        if self.check_sequence(header, None) == SequenceCheck::OutOfOrder {
+            return;
+        }
         self.refused.retain(|refused| refused.id != header.producer_id);
         if self.refused.len() == REFUSED_MAX {
             self.refused.pop_front();
@@ -174,15 +230,22 @@ impl Producers {
         });
     }
 
-    /// Notes a batch that was appended.
-    pub fn appended(&mut self, header: &BatchHeader, now: Now) {
+    /// Notes a batch that was appended. Returns the transaction that it aborts.
+    pub fn appended(
+        &mut self,
+        header: &BatchHeader,
+        body: &[u8],
+        now: Now,
+    ) -> Option<AbortedTransaction> {
         if !header.has_producer() {
-            return;
+            return None;
         }
         if !self.refused.is_empty() {
             self.refused.retain(|refused| refused.id != header.producer_id);
         }
-        if self.entries.len() == PRODUCERS_MAX && !self.entries.contains_key(&header.producer_id) {
+        if self.entries.len() >= self.entries_max()
+            && !self.entries.contains_key(&header.producer_id)
+        {
             self.forget_some();
         }
         let entry = self.entries.entry(header.producer_id).or_insert_with(|| ProducerEntry {
@@ -190,22 +253,37 @@ impl Producers {
             last_timestamp: header.max_timestamp,
             seen: now.trusted,
             batches: SmallVec::new(),
+            coordinator_epoch: -1,
+            transaction_first_offset: None,
+            last_marker_offset: None,
         });
         if entry.epoch != header.producer_epoch {
             entry.epoch = header.producer_epoch;
             entry.batches.clear();
         }
-        if entry.batches.len() == BATCHES_MAX {
-            entry.batches.remove(0);
-        }
         entry.last_timestamp = header.max_timestamp;
         entry.seen = now.trusted;
-        entry.batches.push(ProducerBatch::of(header));
+        if has_sequence(header) {
+            if entry.batches.len() == BATCHES_MAX {
+                entry.batches.remove(0);
+            }
+            entry.batches.push(ProducerBatch::of(header));
+        }
+        if !header.attributes.is_transactional() {
+            return None;
+        }
+        self.transactions.get_or_insert_default().appended(entry, header, body)
+    }
+
+    /// Open transactions come on top: the coordinator bounds their number.
+    fn entries_max(&self) -> usize {
+        PRODUCERS_MAX + self.open_transaction_count()
     }
 
     /// Forgets the eighth of all that has been silent for longest, so that it is seldom needed.
     fn forget_some(&mut self) {
-        let mut seen: Vec<_> = self.entries.iter().map(|(id, entry)| (entry.seen, *id)).collect();
+        let idle = self.entries.iter().filter(|(_, entry)| entry.may_be_forgotten());
+        let mut seen: Vec<_> = idle.map(|(id, entry)| (entry.seen, *id)).collect();
         let forgotten = seen.len() / 8;
         seen.select_nth_unstable(forgotten);
         for (_, id) in &seen[..forgotten] {
@@ -216,11 +294,20 @@ impl Producers {
     /// Puts back what a checkpoint has of a producer.
     ///
     /// # Errors
-    /// These are more producers, or more batches of one, than a checkpoint was ever given.
+    /// The producer has more batches than are ever remembered.
     pub fn restore(&mut self, id: ProducerId, entry: ProducerEntry) -> Result<(), TooMany> {
+        if entry.batches.len() > BATCHES_MAX {
+            return Err(TooMany);
+        }
+        // Transactions that end can leave more idle producers than an append would tolerate.
+        if self.entries.len() >= self.entries_max() && entry.may_be_forgotten() {
+            self.forget_some();
+        }
+        if let Some(first) = entry.transaction_first_offset {
+            self.transactions.get_or_insert_default().open.insert(first, id);
+        }
         self.entries.insert(id, entry);
-        let most = self.entries[&id].batches.len() <= BATCHES_MAX;
-        if most && self.entries.len() <= PRODUCERS_MAX { Ok(()) } else { Err(TooMany) }
+        Ok(())
     }
 
     /// Forgets producers that have not written for `age`. Kafka goes by the timestamp of the last
@@ -229,31 +316,11 @@ impl Producers {
     pub fn expire(&mut self, now: Now, age: Duration) {
         let age = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
         let is_young = |seen: Timestamp| now.trusted.get().saturating_sub(seen.get()) < age;
-        self.entries.retain(|_, entry| is_young(entry.seen));
+        self.entries.retain(|_, entry| is_young(entry.seen) || !entry.may_be_forgotten());
         self.refused.retain(|refused| now.instant.since(refused.at) < REFUSED_AGE);
-    }
-
-    /// Kafka's snapshot file: of each producer the last batch. Version, CRC-32C, then the entries.
-    pub fn snapshot(&self) -> Vec<u8> {
-        let mut entries = Vec::new();
-        let count = i32::try_from(self.entries.len()).expect("fewer producers than 2^31");
-        entries.extend_from_slice(&count.to_be_bytes());
-        for (id, entry) in self.sorted() {
-            let Some(last) = entry.batches.last() else { continue };
-            entries.extend_from_slice(&id.get().to_be_bytes());
-            entries.extend_from_slice(&entry.epoch.get().to_be_bytes());
-            entries.extend_from_slice(&last.last_sequence.to_be_bytes());
-            entries.extend_from_slice(&last.last_offset.get().to_be_bytes());
-            entries.extend_from_slice(&last.offset_delta().to_be_bytes());
-            entries.extend_from_slice(&entry.last_timestamp.get().to_be_bytes());
-            // No coordinator epoch, no open transaction.
-            entries.extend_from_slice(&(-1i32).to_be_bytes());
-            entries.extend_from_slice(&(-1i64).to_be_bytes());
+        if let Some(transactions) = &mut self.transactions {
+            transactions.expire_verifications(now.instant);
         }
-        let mut file = SNAPSHOT_VERSION.to_be_bytes().to_vec();
-        file.extend_from_slice(&crc32c(&entries).to_be_bytes());
-        file.extend_from_slice(&entries);
-        file
     }
 }
 
@@ -261,6 +328,11 @@ impl Refused {
     fn is_of(&self, header: &BatchHeader) -> bool {
         (self.id, self.epoch) == (header.producer_id, header.producer_epoch)
     }
+}
+
+/// Markers and the offsets that a group commits in a transaction have no sequence.
+fn has_sequence(header: &BatchHeader) -> bool {
+    header.base_sequence >= 0 || !header.attributes.is_transactional()
 }
 
 /// Whether `first` continues a producer whose last sequence was `newest`.
@@ -274,11 +346,11 @@ mod tests {
     use crate::record::Attributes;
     use crate::types::LeaderEpoch;
 
-    fn at(seconds: u64) -> Now {
+    pub(super) fn at(seconds: u64) -> Now {
         Now::new(Instant::new(seconds * 1_000_000_000), Timestamp::new(seconds as i64 * 1000))
     }
 
-    fn header(epoch: i16, first: i32, count: i32, offset: i64) -> BatchHeader {
+    pub(super) fn header(epoch: i16, first: i32, count: i32, offset: i64) -> BatchHeader {
         BatchHeader {
             base_offset: Offset::new(offset),
             batch_length: 100,
@@ -301,7 +373,7 @@ mod tests {
         for batch in 0..7 {
             let header = header(0, batch * 10, 10, i64::from(batch) * 10);
             assert_eq!(producers.check(&header), SequenceCheck::Append);
-            producers.appended(&header, at(2));
+            producers.appended(&header, &[], at(2));
         }
         let SequenceCheck::Duplicate(found) = producers.check(&header(0, 20, 10, 0)) else {
             panic!("the fifth last batch is remembered")
@@ -316,10 +388,10 @@ mod tests {
     #[test]
     fn a_new_epoch_begins_with_zero_and_fences_the_old() {
         let mut producers = Producers::default();
-        producers.appended(&header(3, 0, 1, 0), at(2));
+        producers.appended(&header(3, 0, 1, 0), &[], at(2));
         assert_eq!(producers.check(&header(4, 1, 1, 1)), SequenceCheck::OutOfOrder);
         assert_eq!(producers.check(&header(4, 0, 1, 1)), SequenceCheck::Append);
-        producers.appended(&header(4, 0, 1, 1), at(2));
+        producers.appended(&header(4, 0, 1, 1), &[], at(2));
         assert_eq!(producers.check(&header(3, 1, 1, 2)), SequenceCheck::OldEpoch);
     }
 
@@ -328,7 +400,7 @@ mod tests {
         let mut producers = Producers::default();
         let wrapping = header(0, i32::MAX - 1, 4, 100);
         assert_eq!(wrapping.last_sequence(), 1);
-        producers.appended(&wrapping, at(2));
+        producers.appended(&wrapping, &[], at(2));
         assert_eq!(
             producers.check(&wrapping),
             SequenceCheck::Duplicate(ProducerBatch::of(&wrapping))
@@ -336,7 +408,7 @@ mod tests {
         assert_eq!(ProducerBatch::of(&wrapping).base_offset().get(), 100);
         assert_eq!(producers.check(&header(0, 2, 1, 104)), SequenceCheck::Append);
         let mut at_end = Producers::default();
-        at_end.appended(&header(0, i32::MAX, 1, 0), at(2));
+        at_end.appended(&header(0, i32::MAX, 1, 0), &[], at(2));
         assert_eq!(at_end.check(&header(0, 0, 1, 1)), SequenceCheck::Append);
     }
 
@@ -344,7 +416,7 @@ mod tests {
     fn an_unknown_producer_may_begin_anywhere_and_a_silent_one_is_forgotten() {
         let mut producers = Producers::default();
         assert_eq!(producers.check(&header(0, 77, 1, 0)), SequenceCheck::Append);
-        producers.appended(&header(0, 77, 1, 0), at(2));
+        producers.appended(&header(0, 77, 1, 0), &[], at(2));
         producers.expire(at(6), Duration::from_secs(5));
         assert_eq!(producers.len(), 1);
         producers.expire(at(7), Duration::from_secs(5));
@@ -359,7 +431,7 @@ mod tests {
         assert_eq!(producers.check(&header(3, 2, 1, 0)), SequenceCheck::OutOfOrder);
         assert_eq!(producers.check(&header(4, 2, 1, 0)), SequenceCheck::Append, "it has moved on");
         assert_eq!(producers.check(&header(3, 0, 2, 0)), SequenceCheck::Append);
-        producers.appended(&header(3, 0, 2, 0), at(2));
+        producers.appended(&header(3, 0, 2, 0), &[], at(2));
         assert_eq!(producers.check(&header(3, 2, 1, 2)), SequenceCheck::Append);
         assert!(producers.refused.is_empty());
         // One that was forgotten goes on in the middle of its sequence.
@@ -382,7 +454,11 @@ mod tests {
     fn a_producer_of_old_records_is_remembered_while_it_writes() {
         let mut producers = Producers::default();
         for batch in 0..10 {
-            producers.appended(&header(0, batch, 1, i64::from(batch)), at(1000 + batch as u64));
+            producers.appended(
+                &header(0, batch, 1, i64::from(batch)),
+                &[],
+                at(1000 + batch as u64),
+            );
             producers.expire(at(1000 + batch as u64), Duration::from_secs(5));
         }
         let last = producers.check(&header(0, 9, 1, 0));
@@ -397,10 +473,10 @@ mod tests {
             ..header(0, 0, 1, 0)
         };
         for id in 0..2 * PRODUCERS_MAX {
-            producers.appended(&of(id), at(id as u64));
+            producers.appended(&of(id), &[], at(id as u64));
             // This one goes on writing.
             if id % 1000 == 0 {
-                producers.appended(&of(0), at(id as u64));
+                producers.appended(&of(0), &[], at(id as u64));
             }
             assert!(producers.len() <= PRODUCERS_MAX);
         }
@@ -411,7 +487,7 @@ mod tests {
     #[test]
     fn no_more_is_restored_than_is_remembered() {
         let mut producers = Producers::default();
-        producers.appended(&header(0, 0, 1, 0), at(0));
+        producers.appended(&header(0, 0, 1, 0), &[], at(0));
         let entry = producers.entries[&ProducerId::new(9)].clone();
         let mut many = entry.clone();
         many.batches = SmallVec::from_elem(entry.batches[0], BATCHES_MAX + 1);
@@ -420,6 +496,7 @@ mod tests {
         for id in 0..PRODUCERS_MAX {
             assert_eq!(restored.restore(ProducerId::new(id as i64), entry.clone()), Ok(()));
         }
-        assert_eq!(restored.restore(ProducerId::new(-2), entry), Err(TooMany));
+        assert_eq!(restored.restore(ProducerId::new(-2), entry), Ok(()));
+        assert!(restored.len() <= PRODUCERS_MAX);
     }
 }

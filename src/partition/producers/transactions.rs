@@ -1,0 +1,372 @@
+//! The transactions of one partition (KIP-98, KIP-890): which are open, which markers may end them, and
+//! which producers may open one.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+
+use super::{ProducerEntry, Producers, SequenceCheck};
+use crate::log::AbortedTransaction;
+use crate::planted::{Bug, planted};
+use crate::record::{BatchHeader, EndTransactionMarker, HEADER_BYTES, Producer, Records};
+use crate::types::{Instant, Offset, ProducerEpoch, ProducerId, Timestamp};
+
+/// A verification that no batch has used is forgotten after this time at the earliest.
+const VERIFICATION_AGE: Duration = Duration::from_secs(300);
+
+/// A coordinator's order to end a transaction.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Marker {
+    pub producer_id: ProducerId,
+    pub producer_epoch: ProducerEpoch,
+    pub committed: bool,
+    pub coordinator_epoch: i32,
+    /// From version 2 on, a marker has the epoch of the producer's next transaction.
+    pub transaction_version: i8,
+}
+
+impl Marker {
+    /// The header and the body of its batch.
+    pub fn batch(&self, timestamp: Timestamp) -> (BatchHeader, Vec<u8>) {
+        let Self { producer_id: id, producer_epoch: epoch, committed, coordinator_epoch, .. } =
+            *self;
+        let (record, mut bytes) =
+            (EndTransactionMarker { committed, coordinator_epoch }, Vec::new());
+        let header =
+            record.write_batch(Producer { id, epoch, base_sequence: -1 }, timestamp, &mut bytes);
+        bytes.drain(..HEADER_BYTES);
+        (header.expect("one small record"), bytes)
+    }
+
+    /// Whether a transaction of `epoch` began before this marker was ordered.
+    fn ends(&self, epoch: ProducerEpoch) -> bool {
+        // The highest epoch cannot be raised, as in Kafka's `ProducerAppendInfo`.
+        let is_raised = self.transaction_version >= 2 && self.producer_epoch.get() < i16::MAX;
+        epoch < self.producer_epoch || (epoch == self.producer_epoch && !is_raised)
+    }
+}
+
+/// Why a marker is refused.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MarkerFenced {
+    /// By this epoch of the producer.
+    Producer(ProducerEpoch),
+    Coordinator,
+}
+
+/// A transaction whose marker may still be lost, so that it holds the last stable offset back.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct EndedTransaction {
+    pub first_offset: Offset,
+    pub marker_offset: Offset,
+}
+
+/// Ties a coordinator's answer to its question: a marker in between makes the answer stale.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct VerificationGuard {
+    producer: (ProducerId, ProducerEpoch),
+    number: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+struct Verification {
+    number: u64,
+    /// Questions that the coordinator has not answered.
+    pending: u32,
+    is_confirmed: bool,
+    starts_at_zero: bool,
+    /// Set by the first expiry that finds it.
+    expires: Option<Instant>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct PartitionTransactions {
+    /// By first offset.
+    pub(super) open: BTreeMap<Offset, ProducerId>,
+    /// Ascending in both offsets: a transaction that lies within another one decides nothing.
+    ended: VecDeque<EndedTransaction>,
+    verifications: BTreeMap<(ProducerId, ProducerEpoch), Verification>,
+    guards: u64,
+}
+
+impl PartitionTransactions {
+    /// Notes a transactional batch or a marker. Returns the transaction that it aborts.
+    pub(super) fn appended(
+        &mut self,
+        entry: &mut ProducerEntry,
+        header: &BatchHeader,
+        body: &[u8],
+    ) -> Option<AbortedTransaction> {
+        let (producer_id, offset) = (header.producer_id, header.base_offset);
+        if !header.attributes.is_control() {
+            if entry.transaction_first_offset.is_none() {
+                entry.transaction_first_offset = Some(offset);
+                self.open.insert(offset, producer_id);
+            }
+            return None;
+        }
+        // Kafka's compaction leaves control batches without a record, which end nothing.
+        let marker = EndTransactionMarker::from_record(&Records::new(header, body).next()?.ok()?)?;
+        entry.coordinator_epoch = marker.coordinator_epoch;
+        entry.last_marker_offset = Some(offset);
+        let first_offset = entry.transaction_first_offset.take()?;
+        self.open.remove(&first_offset);
+        self.add_ended(EndedTransaction { first_offset, marker_offset: offset });
+        let last_stable_offset = self.open.keys().next().copied().unwrap_or(offset.plus(1));
+        let aborted = AbortedTransaction {
+            producer_id,
+            first_offset,
+            marker_offset: offset,
+            last_stable_offset,
+        };
+        (!marker.committed).then_some(aborted)
+    }
+
+    fn add_ended(&mut self, ended: EndedTransaction) {
+        while self.ended.pop_back_if(|last| last.first_offset > ended.first_offset).is_some() {}
+        if !planted(Bug::StableBeforeMarker) {
+            self.ended.push_back(ended);
+        }
+    }
+
+    pub(super) fn expire_verifications(&mut self, now: Instant) {
+        self.verifications
+            .retain(|_, it| *it.expires.get_or_insert(now.after(VERIFICATION_AGE)) > now);
+    }
+}
+
+impl Producers {
+    /// The first offset of the oldest transaction that is open, or whose marker may still be lost.
+    pub fn first_unstable_offset(&self) -> Option<Offset> {
+        let transactions = self.transactions.as_ref()?;
+        let ended = transactions.ended.front().map(|ended| ended.first_offset);
+        transactions.open.keys().next().copied().into_iter().chain(ended).min()
+    }
+
+    /// Notes that the markers before `offset` are final.
+    #[inline]
+    pub fn settle_markers(&mut self, offset: Offset) {
+        if let Some(transactions) = &mut self.transactions {
+            while transactions.ended.pop_front_if(|ended| ended.marker_offset < offset).is_some() {}
+        }
+    }
+
+    /// The producers with an open transaction, the oldest transaction first.
+    pub fn open_transactions(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
+        let ids = self.transactions.iter().flat_map(|transactions| transactions.open.values());
+        ids.filter_map(|id| Some((*id, self.entries.get(id)?)))
+    }
+
+    pub fn open_transaction_count(&self) -> usize {
+        self.transactions.as_ref().map_or(0, |transactions| transactions.open.len())
+    }
+
+    pub fn has_open_transaction(&self, id: ProducerId) -> bool {
+        self.entries.get(&id).is_some_and(|entry| entry.transaction_first_offset.is_some())
+    }
+
+    pub fn ended_transactions(&self) -> impl Iterator<Item = EndedTransaction> {
+        self.transactions.iter().flat_map(|transactions| transactions.ended.iter().copied())
+    }
+
+    /// Puts back what a checkpoint has of [`Producers::ended_transactions`].
+    pub fn restore_ended(&mut self, ended: EndedTransaction) {
+        self.transactions.get_or_insert_default().add_ended(ended);
+    }
+
+    /// Judges a marker. One that is accepted voids the verifications of the transaction that it ends.
+    ///
+    /// # Errors
+    /// A later epoch has written.
+    pub fn accept_marker(&mut self, marker: &Marker) -> Result<(), MarkerFenced> {
+        let id = marker.producer_id;
+        if let Some(entry) = self.entries.get(&id) {
+            // A coordinator repeats markers after a restart; they end nothing (KAFKA-19999).
+            let is_repeated =
+                entry.epoch == marker.producer_epoch && entry.transaction_first_offset.is_none();
+            if !marker.ends(entry.epoch) && !is_repeated && !planted(Bug::AcceptOldMarker) {
+                return Err(MarkerFenced::Producer(entry.epoch));
+            }
+            if marker.coordinator_epoch < entry.coordinator_epoch {
+                return Err(MarkerFenced::Coordinator);
+            }
+        }
+        if let Some(transactions) =
+            self.transactions.as_mut().filter(|_| !planted(Bug::AcceptStaleGuard))
+        {
+            let epochs = (id, ProducerEpoch::new(i16::MIN))..=(id, marker.producer_epoch);
+            transactions
+                .verifications
+                .extract_if(epochs, |(_, epoch), _| marker.ends(*epoch))
+                .for_each(drop);
+        }
+        Ok(())
+    }
+
+    /// Judges a transactional batch whose sequence is right.
+    pub(super) fn check_transactional(
+        &self,
+        header: &BatchHeader,
+        entry: Option<&ProducerEntry>,
+    ) -> SequenceCheck {
+        let is_open = |it: &ProducerEntry| {
+            it.epoch == header.producer_epoch && it.transaction_first_offset.is_some()
+        };
+        if entry.is_some_and(is_open) || planted(Bug::SkipVerification) {
+            return SequenceCheck::Append;
+        }
+        let producer = (header.producer_id, header.producer_epoch);
+        let verification =
+            self.transactions.as_ref().and_then(|it| it.verifications.get(&producer));
+        match verification.filter(|verification| verification.is_confirmed) {
+            None => SequenceCheck::NotInTransaction,
+            Some(it) if it.starts_at_zero && entry.is_none() && header.base_sequence > 0 => {
+                SequenceCheck::OutOfOrder
+            }
+            Some(_) => SequenceCheck::Append,
+        }
+    }
+
+    /// Whether the coordinator has to confirm the transaction before the batch can be judged.
+    pub fn needs_verification(&self, header: &BatchHeader) -> bool {
+        if !header.attributes.is_transactional() {
+            return false;
+        }
+        let entry = self.entries.get(&header.producer_id);
+        matches!(
+            self.check_sequence(header, entry),
+            SequenceCheck::Append | SequenceCheck::OutOfOrder
+        ) && self.check_transactional(header, entry) == SequenceCheck::NotInTransaction
+    }
+
+    /// To be called before the coordinator is asked.
+    pub fn begin_verification(
+        &mut self,
+        id: ProducerId,
+        epoch: ProducerEpoch,
+    ) -> VerificationGuard {
+        let transactions = self.transactions.get_or_insert_default();
+        transactions.guards += 1;
+        let new = Verification { number: transactions.guards, ..Verification::default() };
+        let verification = transactions.verifications.entry((id, epoch)).or_insert(new);
+        verification.pending += 1;
+        verification.expires = None;
+        VerificationGuard { producer: (id, epoch), number: verification.number }
+    }
+
+    /// The coordinator has the partition in the transaction. With `starts_at_zero`, a producer that is not
+    /// known here has to begin with sequence 0. Returns `false` if a marker has voided the guard.
+    pub fn verified(&mut self, guard: VerificationGuard, starts_at_zero: bool) -> bool {
+        let Some(verification) = self.answered(guard) else { return false };
+        (verification.is_confirmed, verification.starts_at_zero) = (true, starts_at_zero);
+        true
+    }
+
+    /// The coordinator has refused, or cannot be asked.
+    pub fn abandon_verification(&mut self, guard: VerificationGuard) {
+        if self.answered(guard).is_some_and(|it| it.pending == 0 && !it.is_confirmed) {
+            self.transactions.get_or_insert_default().verifications.remove(&guard.producer);
+        }
+    }
+
+    fn answered(&mut self, guard: VerificationGuard) -> Option<&mut Verification> {
+        let verification = self.transactions.as_mut()?.verifications.get_mut(&guard.producer);
+        let verification = verification.filter(|it| it.number == guard.number)?;
+        verification.pending = verification.pending.saturating_sub(1);
+        Some(verification)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{at, header};
+    use super::*;
+
+    fn data(id: i64, epoch: i16, sequence: i32, offset: i64) -> BatchHeader {
+        let plain = header(epoch, sequence, 1, offset);
+        let attributes = plain.attributes.with_transactional(true);
+        BatchHeader { producer_id: ProducerId::new(id), attributes, ..plain }
+    }
+
+    fn abort(id: i64, epoch: i16, transaction_version: i8) -> Marker {
+        let (producer_id, producer_epoch) = (ProducerId::new(id), ProducerEpoch::new(epoch));
+        Marker {
+            producer_id,
+            producer_epoch,
+            committed: false,
+            coordinator_epoch: 3,
+            transaction_version,
+        }
+    }
+
+    fn end(producers: &mut Producers, marker: Marker, offset: i64) -> Option<AbortedTransaction> {
+        producers.accept_marker(&marker).unwrap();
+        let (header, body) = marker.batch(Timestamp::new(5));
+        producers.appended(
+            &BatchHeader { base_offset: Offset::new(offset), ..header },
+            &body,
+            at(0),
+        )
+    }
+
+    #[test]
+    fn a_transaction_is_unstable_until_its_marker_is_final() {
+        let mut producers = Producers::default();
+        producers.appended(&data(1, 0, 0, 10), &[], at(0));
+        producers.appended(&data(2, 0, 0, 11), &[], at(0));
+        producers.expire(at(1000), Duration::from_secs(1));
+        let aborted = end(&mut producers, abort(1, 0, 1), 12).unwrap();
+        assert_eq!((aborted.first_offset.get(), aborted.last_stable_offset.get()), (10, 11));
+        assert_eq!(end(&mut producers, Marker { committed: true, ..abort(2, 0, 1) }, 13), None);
+        for (settled, unstable) in [(12, Some(10)), (13, Some(11)), (14, None)] {
+            producers.settle_markers(Offset::new(settled));
+            assert_eq!(producers.first_unstable_offset().map(Offset::get), unstable);
+        }
+    }
+
+    #[test]
+    fn a_late_marker_does_not_end_the_next_transaction() {
+        let mut producers = Producers::default();
+        producers.appended(&data(9, 4, 0, 0), &[], at(0));
+        assert_eq!(producers.check(&header(4, 1, 1, 1)), SequenceCheck::TransactionOpen);
+        assert!(end(&mut producers, abort(9, 5, 2), 1).is_some());
+        assert!(end(&mut producers, abort(9, 5, 2), 2).is_none(), "repeated after a restart");
+        assert_eq!(producers.check(&data(9, 4, 1, 3)), SequenceCheck::OldEpoch);
+        assert_eq!(producers.check(&data(9, 5, 1, 3)), SequenceCheck::OutOfOrder);
+        producers.appended(&data(9, 5, 0, 3), &[], at(0));
+        for late in [abort(9, 5, 2), abort(9, 4, 1)] {
+            assert_eq!(
+                producers.accept_marker(&late),
+                Err(MarkerFenced::Producer(ProducerEpoch::new(5)))
+            );
+        }
+        let deposed = Marker { coordinator_epoch: 2, ..abort(9, 6, 2) };
+        assert_eq!(producers.accept_marker(&deposed), Err(MarkerFenced::Coordinator));
+    }
+
+    #[test]
+    fn a_marker_voids_only_the_verification_of_its_own_transaction() {
+        for (version, check) in [(1, SequenceCheck::NotInTransaction), (2, SequenceCheck::Append)] {
+            let (mut producers, batch) = (Producers::default(), data(9, 5, 0, 1));
+            assert!(producers.needs_verification(&batch));
+            let guard = producers.begin_verification(batch.producer_id, batch.producer_epoch);
+            end(&mut producers, abort(9, 5, version), 0);
+            let later = producers.begin_verification(batch.producer_id, batch.producer_epoch);
+            producers.verified(guard, version == 2);
+            producers.abandon_verification(later);
+            assert_eq!(producers.check(&batch), check);
+        }
+    }
+
+    #[test]
+    fn a_snapshot_has_open_transactions_and_producers_without_batches() {
+        let mut producers = Producers::default();
+        producers.appended(&data(1, 0, 7, 10), &[], at(0));
+        end(&mut producers, abort(2, 6, 2), 11);
+        let file = producers.snapshot();
+        let read = Producers::from_snapshot(&file, at(0)).unwrap();
+        assert_eq!((read.len(), read.first_unstable_offset()), (2, Some(Offset::new(10))));
+        assert_eq!(read.sorted()[0], producers.sorted()[0]);
+        assert_eq!(read.snapshot(), file);
+        assert!((0..file.len()).all(|len| Producers::from_snapshot(&file[..len], at(0)).is_none()));
+    }
+}

@@ -1,0 +1,45 @@
+//! Ending transactions. An open transaction stops every `read_committed` consumer, so the records that end
+//! it may use the room that the write-ahead log keeps back on a full device.
+
+use super::append::AppendClass;
+use super::{Batch, Marker, Outcome, Reply, Store};
+use crate::io::MemoryRange;
+use crate::types::Now;
+
+/// This many markers have room for a commit each; further ones share commits.
+const LONE_MARKERS_MAX: usize = 256;
+const MARKERS_PER_BLOCK: usize = 16;
+
+impl Store {
+    /// Appends a marker, or keeps it until there is room.
+    pub fn end_transaction(
+        &mut self,
+        slot: u32,
+        marker: Marker,
+        reply: Reply,
+        now: Now,
+    ) -> Outcome {
+        let (header, body) = marker.batch(now.timestamp);
+        let batch = Batch { header: &header, body: &body, log_append_time: None };
+        let kept = || MemoryRange::copy_of(&body);
+        self.append_or_queue_as(&AppendClass::Marker(marker), slot, &batch, kept, reply, now)
+    }
+
+    /// As [`Store::append_or_queue`], for a coordinator's record that ends an open transaction.
+    pub fn append_decision(
+        &mut self,
+        slot: u32,
+        batch: &Batch<'_>,
+        body: &MemoryRange,
+        reply: Reply,
+        now: Now,
+    ) -> Outcome {
+        self.append_or_queue_as(&AppendClass::Decision, slot, batch, || body.clone(), reply, now)
+    }
+
+    /// The room that the markers of all open transactions need, counted in carried blocks.
+    pub(super) fn marker_reserve(&self) -> usize {
+        let open: usize = self.partitions().map(|it| it.producers.open_transaction_count()).sum();
+        open.min(LONE_MARKERS_MAX) + open / MARKERS_PER_BLOCK
+    }
+}
