@@ -179,6 +179,11 @@ pub(super) fn group_error_code(error: GroupError) -> ErrorCode {
         GroupError::OffsetMetadataTooLarge => ErrorCode::OffsetMetadataTooLarge,
         GroupError::InvalidCommitOffsetSize => ErrorCode::InvalidCommitOffsetSize,
         GroupError::InvalidRequest => ErrorCode::InvalidRequest,
+        GroupError::InvalidProducerEpoch => ErrorCode::InvalidProducerEpoch,
+        GroupError::InvalidProducerIdMapping => ErrorCode::InvalidProducerIdMapping,
+        GroupError::InvalidTxnState => ErrorCode::InvalidTxnState,
+        GroupError::TransactionAbortable => ErrorCode::TransactionAbortable,
+        GroupError::ConcurrentTransactions => ErrorCode::ConcurrentTransactions,
         GroupError::UnknownServerError => ErrorCode::UnknownServerError,
     }
 }

@@ -239,6 +239,7 @@ fn without_offsets(topic: &FetchTopic) -> FetchedTopic {
         offset: None,
         leader_epoch: LeaderEpoch::UNKNOWN,
         metadata: String::new(),
+        is_unstable: false,
     };
     let partitions = topic.partitions.iter().map(partition).collect();
     FetchedTopic { name: topic.name.clone(), id: topic.id, partitions }

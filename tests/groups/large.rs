@@ -3,8 +3,9 @@
 use millstream::coordinator::group::{
     AppendFailure, CommitPartition, CommitRequest, CommitTopic, FetchGroup, FetchRequest,
     GroupError, JoinRequest, LeaveRequest, LeavingMember, ListRequest, Request, Response,
+    TransactionalProducer,
 };
-use millstream::types::{LeaderEpoch, Offset, PartitionIndex, Uuid};
+use millstream::types::{LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Uuid};
 
 use crate::life::{Life, settings};
 
@@ -174,4 +175,39 @@ fn nothing_is_left_of_a_group_that_a_member_only_asked_to_join() {
     life.ask(Request::Leave(LeaveRequest { group: "g".to_owned(), members: vec![member] }));
     life.wait(700_000, |_| ());
     assert!(life.appends.is_empty(), "a tombstone of nothing: {:?}", life.appends);
+}
+
+fn commit_in_transaction(life: &mut Life, group: &str, producer: i64) -> Result<(), GroupError> {
+    let Request::Commit(request) = commit(group, "t", 0..10) else { panic!() };
+    let (id, epoch) = (ProducerId::new(producer), ProducerEpoch::new(0));
+    life.ask(Request::CommitInTransaction(request, TransactionalProducer { id, epoch }));
+    finish(life);
+    let Some((_, Response::Commit(topics))) = life.answers.pop() else { panic!("no answer") };
+    topics[0].partitions[0].1
+}
+
+#[test]
+fn pending_offsets_are_bounded_and_markers_make_room() {
+    let (mut life, group) = (Life::new(settings(), 1), "g".repeat(30_000));
+    for _ in 0..100 {
+        assert_eq!(commit_in_transaction(&mut life, &group, 0), Ok(()), "it replaces its own");
+    }
+    let refusal = (1..100).find_map(|id| commit_in_transaction(&mut life, &group, id).err());
+    assert_eq!(refusal, Some(GroupError::CoordinatorNotAvailable));
+    life.ask(commit("g", "t", 0..1));
+    life.commit();
+    assert_eq!(offsets(&mut life), 1, "plain commits go on");
+    life.end_transaction(ProducerId::new(0), false);
+    assert_eq!(commit_in_transaction(&mut life, &group, 100), Ok(()));
+}
+
+#[test]
+fn pending_offsets_of_a_topic_that_is_missing_at_load_are_forgotten() {
+    let mut life = Life::new(settings(), 1);
+    assert_eq!(commit_in_transaction(&mut life, "g", 1), Ok(()));
+    life.restart();
+    life.forget_missing_topics(|_, _| false);
+    finish(&mut life);
+    life.end_transaction(ProducerId::new(1), true);
+    assert_eq!(offsets(&mut life), 0);
 }

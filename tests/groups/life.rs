@@ -13,7 +13,7 @@ use millstream::coordinator::group::{
     SettingsOfGroups,
 };
 use millstream::prng::Prng;
-use millstream::types::{Instant, Now, Timestamp, TrustedClock, Uuid};
+use millstream::types::{Instant, Now, ProducerId, Timestamp, TrustedClock, Uuid};
 
 use crate::cluster::Cluster;
 
@@ -62,12 +62,18 @@ fn offset_of(record: &GroupRecord) -> Option<i64> {
     Some(i64::from_be_bytes(*value[2..].first_chunk()?))
 }
 
+enum Logged {
+    Plain(GroupRecord),
+    Transactional(ProducerId, GroupRecord),
+    Marker { producer: ProducerId, committed: bool },
+}
+
 /// The groups of one partition and what surrounds them.
 pub struct Life {
     pub settings: Settings,
     pub cluster: Cluster,
     pub groups: Groups,
-    pub log: Vec<GroupRecord>,
+    log: Vec<Logged>,
     /// Appends under way, in their order.
     pub appends: VecDeque<(AppendId, Vec<GroupRecord>)>,
     pub answers: Vec<(ReplyId, Response)>,
@@ -137,8 +143,34 @@ impl Life {
     pub fn commit(&mut self) {
         let (id, records) = self.appends.pop_front().expect("an append is under way");
         self.committed.extend(records.iter().filter_map(offset_of));
-        self.log.extend(records);
+        let producer = self.groups.producer_of(id);
+        self.log.extend(records.into_iter().map(|record| match producer {
+            Some(producer) => Logged::Transactional(producer.id, record),
+            None => Logged::Plain(record),
+        }));
         self.call(|groups, now, out| groups.appended(now, id, Ok(()), out));
+    }
+
+    /// A marker is durable, before all pending appends.
+    pub fn end_transaction(&mut self, producer: ProducerId, committed: bool) {
+        self.log.push(Logged::Marker { producer, committed });
+        self.groups.end_transaction(producer, committed);
+    }
+
+    pub fn replay_into(&self, groups: &mut Groups) {
+        for logged in &self.log {
+            match logged {
+                Logged::Plain(record) => {
+                    groups.replay(&record.key, record.value.as_deref()).unwrap()
+                }
+                Logged::Transactional(producer, GroupRecord { key, value }) => {
+                    groups.replay_in_transaction(*producer, key, value.as_deref()).unwrap();
+                }
+                Logged::Marker { producer, committed } => {
+                    groups.end_transaction(*producer, *committed);
+                }
+            }
+        }
     }
 
     /// An append fails, not always the oldest.
@@ -176,12 +208,15 @@ impl Life {
         self.millis = end;
     }
 
-    /// Of each key the last record is left, as compaction does it at its best.
+    /// Of each key the last plain record is left, as compaction does it at its best.
     pub fn compact(&mut self) {
         let mut seen = BTreeSet::new();
         let mut kept: Vec<_> = std::mem::take(&mut self.log);
         kept.reverse();
-        kept.retain(|record| seen.insert(record.key.clone()));
+        kept.retain(|logged| match logged {
+            Logged::Plain(record) => seen.insert(record.key.clone()),
+            _ => true,
+        });
         kept.reverse();
         self.log = kept;
     }
@@ -190,15 +225,13 @@ impl Life {
     pub fn restart(&mut self) {
         self.compact();
         let image = Arc::clone(&self.cluster.image);
-        let next = Groups::new(self.settings.clone(), image, self.prng.fork());
+        let mut next = Groups::new(self.settings.clone(), image, self.prng.fork());
+        self.replay_into(&mut next);
         let before = std::mem::replace(&mut self.groups, next);
         let mut out = Vec::new();
         before.unload(&mut out);
         self.take(out);
         self.appends.clear();
-        for record in &self.log {
-            self.groups.replay(&record.key, record.value.as_deref()).unwrap();
-        }
         self.call(|groups, now, out| groups.loaded(now, out));
     }
 }

@@ -373,9 +373,7 @@ impl World {
             Arc::clone(&self.life.cluster.image),
             Prng::new(0),
         );
-        for record in &self.life.log {
-            again.replay(&record.key, record.value.as_deref()).unwrap();
-        }
+        self.life.replay_into(&mut again);
         again.loaded(self.life.now(), &mut Vec::new());
         let again = self::shown(&mut again);
         assert_eq!(again.offsets, shown.offsets);

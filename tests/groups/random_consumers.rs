@@ -289,9 +289,7 @@ impl World {
             }
             let image = Arc::clone(&self.life.cluster.image);
             let mut again = Groups::new(self.life.settings.clone(), image, Prng::new(0));
-            for record in &self.life.log {
-                again.replay(&record.key, record.value.as_deref()).unwrap();
-            }
+            self.life.replay_into(&mut again);
             again.loaded(self.life.now(), &mut Vec::new());
             if let Some(described) = described(&mut self.life.groups) {
                 assert_eq!(self::described(&mut again), Some(described), "after a start");

@@ -159,6 +159,7 @@ fn show_fetched(group: &FetchedGroup) -> Vec<String> {
 fn show_offsets(topic: &FetchedTopic) -> Vec<String> {
     let show = |partition: &millstream::coordinator::group::FetchedPartition| {
         let offset = partition.offset.map_or("none".to_owned(), |offset| offset.to_string());
+        let offset = if partition.is_unstable { format!("{offset}, unstable") } else { offset };
         let note = match partition.metadata.as_str() {
             "" => String::new(),
             note => format!(" {note:?}"),

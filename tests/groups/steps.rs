@@ -11,6 +11,7 @@
 //!   (appends stay under way), `durable` (the oldest), `fail [WHY]`, `pass`, `restart`, `max MEMBERS`,
 //!   `topics gone NAME`, `topic NAME PARTITIONS`, `in GROUP` (the group of what follows), `policy NAME`
 //!   (`group.consumer.migration.policy`), `standbys COUNT` (`group.streams.num.standby.replicas`)
+//! - `commit ... producer=ID` (in a transaction), `marker ID commit|abort`, `fetch ... stable=no`
 //! - those of the consumer protocol: see `consumers.rs`; of streams groups: see `streams.rs`
 
 use std::collections::BTreeMap;
@@ -20,9 +21,9 @@ use std::time::Duration;
 use millstream::coordinator::group::{
     AppendFailure, CommitPartition, CommitRequest, CommitTopic, DeleteOffsetsRequest, FetchGroup,
     FetchRequest, FetchTopic, HeartbeatRequest, JoinRequest, LeaveRequest, LeavingMember,
-    ListRequest, Request, Response, SyncRequest,
+    ListRequest, Request, Response, SyncRequest, TransactionalProducer,
 };
-use millstream::types::{LeaderEpoch, Offset, PartitionIndex, Uuid};
+use millstream::types::{LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Uuid};
 
 use crate::consumers;
 use crate::life::{Life, settings};
@@ -115,6 +116,10 @@ impl Stage {
             "pass" => self.hold = false,
             "durable" => self.life.commit(),
             "fail" => self.life.fail(0, failure(words.plain.first().copied())),
+            "marker" => {
+                let producer = ProducerId::new(words.plain[0].parse().unwrap());
+                self.life.end_transaction(producer, words.has("commit"));
+            }
             "restart" => self.life.restart(),
             "max" => {
                 self.life.settings.classic.members_max = words.plain[0].parse().unwrap();
@@ -195,19 +200,7 @@ impl Stage {
                 let members = words.plain.iter().map(|word| self.leaving(word)).collect();
                 Request::Leave(LeaveRequest { group, members })
             }
-            "commit" => Request::Commit(CommitRequest {
-                group,
-                generation: generation(),
-                knows_epochs: !words.has("old"),
-                member_id,
-                instance_id,
-                retention: words.text("keep").map(|text| seconds(&text)),
-                topics: words.plain[2..]
-                    .iter()
-                    .filter(|word| **word != "old")
-                    .map(|word| commit(word, words))
-                    .collect(),
-            }),
+            "commit" => commit_request(group, member_id, words),
             "fetch" => {
                 let topics = (!words.has("all"))
                     .then(|| words.plain.iter().map(|word| fetch(word, words)).collect());
@@ -215,7 +208,8 @@ impl Stage {
                     words.named.get("epoch").map_or(-1, |text| text.parse().unwrap());
                 let member_id = words.text("as").map(|name| self.names.id(&name));
                 let groups = vec![FetchGroup { group, member_id, member_epoch, topics }];
-                Request::Fetch(FetchRequest { groups, require_stable: true })
+                let require_stable = words.text("stable").is_none();
+                Request::Fetch(FetchRequest { groups, require_stable })
             }
             "forget" => {
                 let places = words.plain.iter().map(|word| place(word));
@@ -277,6 +271,22 @@ impl Stage {
     }
 }
 
+fn commit_request(group: String, member_id: String, words: &Words<'_>) -> Request {
+    let offsets = words.plain[2..].iter().filter(|word| **word != "old");
+    let request = CommitRequest {
+        group,
+        generation: words.plain[1].parse().unwrap(),
+        knows_epochs: !words.has("old"),
+        member_id,
+        instance_id: words.text("instance"),
+        retention: words.text("keep").map(|text| seconds(&text)),
+        topics: offsets.map(|word| commit(word, words)).collect(),
+    };
+    let Some(id) = words.text("producer") else { return Request::Commit(request) };
+    let (id, epoch) = (ProducerId::new(id.parse().unwrap()), ProducerEpoch::new(0));
+    Request::CommitInTransaction(request, TransactionalProducer { id, epoch })
+}
+
 /// What administrators ask about groups.
 fn about(groups: Vec<String>, verb: &str, words: &Words<'_>) -> Request {
     match verb {
@@ -303,6 +313,8 @@ fn failure(why: Option<&str>) -> AppendFailure {
         None => AppendFailure::Unavailable,
         Some("leader") => AppendFailure::NotLeader,
         Some("large") => AppendFailure::TooLarge,
+        Some("fenced") => AppendFailure::FencedProducer,
+        Some("ended") => AppendFailure::NotInTransaction,
         Some(other) => panic!("no append fails for {other}"),
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::offsets::Committed;
 use super::{
     AppendFailure, AppendId, CommittedTopic, DeletedOffsets, GroupError, JoinRequest, ReplyId,
-    Response, commit,
+    Response, TransactionalProducer, commit,
 };
 use crate::types::{Instant, PartitionIndex};
 
@@ -45,6 +45,8 @@ pub(super) enum Purpose {
     Commit {
         reply: Option<ReplyId>,
         topics: Vec<CommittedTopic>,
+        /// Set for TxnOffsetCommit.
+        producer: Option<TransactionalProducer>,
     },
     DeleteOffsets {
         reply: Option<ReplyId>,
@@ -70,13 +72,20 @@ pub(super) enum Purpose {
 }
 
 impl Purpose {
+    pub(super) fn producer(&self) -> Option<TransactionalProducer> {
+        match self {
+            Self::Commit { producer, .. } => *producer,
+            _ => None,
+        }
+    }
+
     /// The answer for who waits for the append itself, once; none if nobody does.
     pub(super) fn answer(
         &mut self,
         result: Result<(), AppendFailure>,
     ) -> Option<(ReplyId, Response)> {
         match self {
-            Self::Commit { reply, topics } => {
+            Self::Commit { reply, topics, .. } => {
                 let (reply, mut topics) = (reply.take()?, core::mem::take(topics));
                 if let Err(failure) = result {
                     commit::fail(&mut topics, failure);
@@ -134,6 +143,10 @@ impl Appends {
         self.under_way.remove(&id).expect("each append ends once")
     }
 
+    pub(super) fn purpose(&self, id: AppendId) -> Option<&Purpose> {
+        self.under_way.get(&id).map(|append| &append.purpose)
+    }
+
     /// When the time of the next append is up.
     pub(super) fn deadline(&self, timeout: Duration) -> Option<Instant> {
         let (_, append) = self.under_way.range(self.late_until..).next()?;
@@ -160,7 +173,7 @@ impl AppendFailure {
     pub(super) fn of_commit(self) -> GroupError {
         match self {
             Self::TooLarge => GroupError::InvalidCommitOffsetSize,
-            Self::Unavailable | Self::NotLeader => self.of_group(),
+            _ => self.of_group(),
         }
     }
 
@@ -170,6 +183,8 @@ impl AppendFailure {
             Self::Unavailable => GroupError::CoordinatorNotAvailable,
             Self::NotLeader => GroupError::NotCoordinator,
             Self::TooLarge => GroupError::UnknownServerError,
+            Self::FencedProducer => GroupError::InvalidProducerEpoch,
+            Self::NotInTransaction => GroupError::InvalidTxnState,
         }
     }
 }

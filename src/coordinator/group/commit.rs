@@ -1,4 +1,4 @@
-//! OffsetCommit, OffsetFetch, OffsetDelete.
+//! OffsetCommit, TxnOffsetCommit, OffsetFetch, OffsetDelete.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use super::turn::Turn;
 use super::{
     APPEND_BYTES_MAX, AppendFailure, CommitPartition, CommitRequest, CommittedTopic,
     DeleteOffsetsRequest, DeletedOffsets, FetchTopic, FetchedPartition, FetchedTopic, GroupError,
-    GroupState, ReplyId, Response,
+    GroupState, ReplyId, Response, TransactionalProducer,
 };
 use crate::planted::{Bug, planted};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
@@ -19,11 +19,22 @@ pub(super) const RECORD_BYTES: usize = 64;
 
 impl Group {
     /// Appends the offsets of a commit that are in order, and answers when they are durable.
-    pub(super) fn commit(&mut self, turn: &mut Turn<'_>, request: CommitRequest, reply: ReplyId) {
-        if let Err(error) = self.check_commit(turn, &request) {
+    pub(super) fn commit(
+        &mut self,
+        turn: &mut Turn<'_>,
+        request: CommitRequest,
+        producer: Option<TransactionalProducer>,
+        reply: ReplyId,
+    ) {
+        let checked = match producer {
+            Some(_) => self.check_transactional_commit(turn, &request),
+            None => self.check_commit(turn, &request),
+        };
+        if let Err(error) = checked {
             return turn.respond(reply, Response::Commit(request.answered(Err(error))));
         }
         if let Kind::Classic(group) = &self.kind
+            && producer.is_none()
             && matches!(group.state, GroupState::Stable | GroupState::PreparingRebalance)
         {
             group.expect_heartbeat(turn, &request.member_id);
@@ -46,7 +57,7 @@ impl Group {
                     answer.1 = Err(GroupError::OffsetMetadataTooLarge);
                     continue;
                 }
-                self.offsets.begin(&topic.name, offset.partition);
+                self.offsets.begin(&topic.name, offset.partition, producer.is_some());
                 let more = i64::from(planted(Bug::CommitOneMore));
                 let value = Some(Committed {
                     offset: Offset::new(offset.offset.get() + more),
@@ -70,7 +81,7 @@ impl Group {
         if changes.is_empty() {
             return turn.respond(reply, Response::Commit(topics));
         }
-        let mut purpose = Purpose::Commit { reply: Some(reply), topics };
+        let mut purpose = Purpose::Commit { reply: Some(reply), topics, producer };
         if planted(Bug::AnswerOffsetsEarly) {
             turn.answer(&mut purpose, Ok(()));
         }
@@ -83,6 +94,23 @@ impl Group {
             Kind::Classic(group) => group.check_commit(request),
             Kind::Consumer(group) => group.check_commit(&turn.cluster.image, request),
             Kind::Streams(group) => group.check_commit(request),
+        }
+    }
+
+    /// Producers before KIP-447 name no member, and producers know neither of rebalances nor of
+    /// member epochs.
+    fn check_transactional_commit(
+        &self,
+        turn: &Turn<'_>,
+        request: &CommitRequest,
+    ) -> Result<(), GroupError> {
+        if request.is_anonymous() {
+            return Ok(());
+        }
+        match self.check_commit(turn, request) {
+            Err(GroupError::RebalanceInProgress) => Ok(()),
+            Err(GroupError::StaleMemberEpoch) => Err(GroupError::IllegalGeneration),
+            result => result,
         }
     }
 
@@ -102,9 +130,12 @@ impl Group {
     }
 
     /// The committed offsets of the topics named.
-    pub(super) fn fetch(&self, topics: Vec<FetchTopic>) -> Vec<FetchedTopic> {
+    pub(super) fn fetch(&self, topics: Vec<FetchTopic>, require_stable: bool) -> Vec<FetchedTopic> {
         let fetched = topics.into_iter().map(|FetchTopic { name, id, partitions }| {
             let find = |partition| {
+                if require_stable && self.offsets.is_unstable(&name, partition) {
+                    return unstable(partition);
+                }
                 let committed = self.offsets.get(&name, partition);
                 let committed = committed.filter(|offset| is_same_topic(offset.topic_id, id));
                 fetched(partition, committed)
@@ -115,8 +146,8 @@ impl Group {
         fetched.collect()
     }
 
-    /// All committed offsets.
-    pub(super) fn fetch_all(&self) -> Vec<FetchedTopic> {
+    /// All committed offsets. As in Kafka, a partition with only pending offsets is not listed.
+    pub(super) fn fetch_all(&self, require_stable: bool) -> Vec<FetchedTopic> {
         let mut topics: Vec<FetchedTopic> = Vec::new();
         for (topic, partition, committed) in self.offsets.durable() {
             if topics.last().is_none_or(|last| last.name != topic) {
@@ -124,7 +155,12 @@ impl Group {
                 topics.push(FetchedTopic { name, id: Uuid::ZERO, partitions });
             }
             let last = topics.last_mut().expect("pushed above");
-            last.partitions.push(fetched(partition, Some(committed)));
+            last.partitions.push(
+                match require_stable && self.offsets.is_unstable(topic, partition) {
+                    true => unstable(partition),
+                    false => fetched(partition, Some(committed)),
+                },
+            );
         }
         topics
     }
@@ -171,7 +207,7 @@ impl Group {
     ) -> Vec<OffsetChange> {
         let group = self.id.clone();
         let change = |(topic, partition): (String, _)| {
-            self.offsets.begin(&topic, partition);
+            self.offsets.begin(&topic, partition, false);
             OffsetChange { group: group.clone(), topic, partition, value: None }
         };
         places.into_iter().map(change).collect()
@@ -211,7 +247,12 @@ fn fetched(partition: PartitionIndex, committed: Option<&Committed>) -> FetchedP
         offset: committed.map(|committed| committed.offset),
         leader_epoch: committed.map_or(LeaderEpoch::UNKNOWN, |committed| committed.leader_epoch),
         metadata: committed.map(|committed| committed.metadata.clone()).unwrap_or_default(),
+        is_unstable: false,
     }
+}
+
+fn unstable(partition: PartitionIndex) -> FetchedPartition {
+    FetchedPartition { is_unstable: true, ..fetched(partition, None) }
 }
 
 /// The offsets of a group that does not exist.

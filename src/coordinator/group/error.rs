@@ -47,6 +47,16 @@ pub enum GroupError {
     OffsetMetadataTooLarge,
     /// All the offsets of one commit do not fit a batch.
     InvalidCommitOffsetSize,
+    /// A newer epoch of the transactional producer exists.
+    InvalidProducerEpoch,
+    /// The producer id does not belong to the transactional id.
+    InvalidProducerIdMapping,
+    /// The group's partition is not part of an open transaction of the producer.
+    InvalidTxnState,
+    /// The producer has to abort its transaction, and may then go on (KIP-890).
+    TransactionAbortable,
+    /// The producer's previous transaction has not ended yet.
+    ConcurrentTransactions,
     /// The request contradicts itself or what the group can do.
     InvalidRequest,
     /// The records of the group do not fit a batch; nothing that a client can mend.
@@ -82,4 +92,8 @@ pub enum AppendFailure {
     NotLeader,
     /// The records do not fit a batch or a segment.
     TooLarge,
+    /// The partition knows a newer epoch of the transactional producer.
+    FencedProducer,
+    /// The transaction ended between its verification and the append.
+    NotInTransaction,
 }

@@ -65,7 +65,7 @@ impl Group {
             .durable()
             .filter(|(topic, partition, committed)| {
                 !self.kind.is_subscribed(topic)
-                    && !self.offsets.is_written(topic, *partition)
+                    && !self.offsets.may_change(topic, *partition)
                     && is_over(committed)
             })
             .map(|(topic, partition, _)| (topic.to_owned(), partition))

@@ -21,6 +21,7 @@ mod kind;
 mod member_requests;
 mod offsets;
 mod ownership;
+mod pending;
 mod records;
 mod refusal;
 mod report;
@@ -38,7 +39,7 @@ pub use self::report::GroupReport;
 pub use self::request::{
     CommitPartition, CommitRequest, CommitTopic, ConsumerHeartbeatRequest, DeleteOffsetsRequest,
     FetchGroup, FetchRequest, FetchTopic, HeartbeatRequest, JoinRequest, LeaveRequest,
-    LeavingMember, ListRequest, Request, SyncRequest,
+    LeavingMember, ListRequest, Request, SyncRequest, TransactionalProducer,
 };
 pub use self::response::{
     AssignedTopic, CommittedTopic, ConsumerHeartbeat, DeletedOffsets, DescribedConsumer,
@@ -60,6 +61,7 @@ use std::sync::Arc;
 use self::append::{Append, Appends, OffsetChange};
 use self::cluster::Cluster;
 use self::kind::{Group, Kind};
+use self::pending::PendingIndex;
 use self::records::Replayed;
 use self::timers::{Timer, Timers};
 use crate::metadata::Image;
@@ -104,6 +106,7 @@ pub enum Effect {
         response: Response,
     },
     /// Append records as one batch, and report by [`Groups::appended`] when that is durable.
+    /// [`Groups::producer_of`] says whether the batch is transactional.
     Append {
         id: AppendId,
         /// The records, at least one.
@@ -126,6 +129,7 @@ pub struct Groups {
     groups: BTreeMap<Arc<str>, Group>,
     timers: Timers,
     appends: Appends,
+    pending: PendingIndex,
     /// The last group that the running search for expired offsets has looked at.
     expired_until: Option<Arc<str>>,
 }
@@ -142,6 +146,7 @@ impl Groups {
             groups: BTreeMap::new(),
             timers: Timers::default(),
             appends: Appends::default(),
+            pending: PendingIndex::default(),
             expired_until: None,
         }
     }
@@ -158,12 +163,8 @@ impl Groups {
         assert!(!self.is_loaded, "records are replayed first");
         match records::decode(key, value)? {
             Replayed::Offset { .. } if planted(Bug::ForgetOffsets) => {}
-            Replayed::Offset { group: id, topic, partition, value } => {
-                if value.is_some() || self.groups.contains_key(&id) {
-                    let group = self.group(&id);
-                    group.committed |= value.is_some();
-                    group.offsets.set(&topic, partition, value);
-                }
+            Replayed::Offset { group, topic, partition, value } => {
+                self.apply_offset(OffsetChange { group, topic, partition, value }, None);
             }
             Replayed::Group { group: id, value } => {
                 if value.is_some() || self.groups.contains_key(&id) {
@@ -246,12 +247,13 @@ impl Groups {
         out: &mut Vec<Effect>,
     ) {
         let Append { changes, purpose, .. } = self.appends.end(id, result);
-        for OffsetChange { group: id, topic, partition, value } in changes {
-            let group = self.groups.get_mut(&id).expect("a group outlives its writes");
-            group.committed |= result.is_ok() && value.is_some();
-            group.offsets.end(&topic, partition, result.is_ok().then_some(value));
-            if group.is_vacant() {
-                self.groups.remove(&id);
+        let producer = purpose.producer().map(|producer| producer.id);
+        for change in changes {
+            let group = self.groups.get_mut(&change.group).expect("a group outlives its writes");
+            group.offsets.end(&change.topic, change.partition, producer.is_some());
+            match result {
+                Ok(()) => self.apply_offset(change, producer),
+                Err(_) => self.drop_if_vacant(&change.group),
             }
         }
         self.finish(now, purpose, result, out);
@@ -298,7 +300,7 @@ impl Groups {
         assert!(self.is_loaded, "what is not read yet cannot be forgotten");
         let (groups, mut turn) = self.split(now, out);
         expiration::forget(groups, &mut turn, |offsets| {
-            let all = offsets.durable();
+            let all = offsets.newest();
             let missing = all.filter(|(topic, _, offset)| !exists(topic, offset.topic_id));
             missing.map(|(topic, partition, _)| (topic.to_owned(), partition)).collect()
         });

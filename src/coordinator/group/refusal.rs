@@ -28,7 +28,9 @@ impl Request {
             Self::Leave(_) => Response::Leave(Err(error)),
             Self::ConsumerHeartbeat(_) => Response::ConsumerHeartbeat(Err(error.into())),
             Self::StreamsHeartbeat(_) => Response::StreamsHeartbeat(Err(error.into())),
-            Self::Commit(request) => Response::Commit(request.answered(Err(error))),
+            Self::Commit(request) | Self::CommitInTransaction(request, _) => {
+                Response::Commit(request.answered(Err(error)))
+            }
             Self::Fetch(request) => {
                 let refused = |group| FetchedGroup { group, topics: Err(error) };
                 let groups = request.groups.into_iter();

@@ -2,7 +2,9 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use super::StreamsHeartbeatRequest;
-use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicPartition, Uuid};
+use crate::types::{
+    LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicPartition, Uuid,
+};
 
 /// What may be asked about the groups of one partition of `__consumer_offsets`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -15,6 +17,9 @@ pub enum Request {
     StreamsHeartbeat(Box<StreamsHeartbeatRequest>),
     /// OffsetCommit.
     Commit(CommitRequest),
+    /// TxnOffsetCommit, answered like OffsetCommit. The caller has verified that this partition is
+    /// part of the producer's transaction.
+    CommitInTransaction(CommitRequest, TransactionalProducer),
     /// OffsetFetch, for those of its groups that live here.
     Fetch(FetchRequest),
     DeleteOffsets(DeleteOffsetsRequest),
@@ -165,6 +170,20 @@ pub struct CommitRequest {
     pub topics: Vec<CommitTopic>,
 }
 
+impl CommitRequest {
+    /// Whether the request names no member.
+    pub(super) fn is_anonymous(&self) -> bool {
+        self.generation < 0 && self.member_id.is_empty() && self.instance_id.is_none()
+    }
+}
+
+/// The producer that commits offsets in its transaction.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TransactionalProducer {
+    pub id: ProducerId,
+    pub epoch: ProducerEpoch,
+}
+
 /// A topic's offsets to commit. Names and ids were looked up and exist.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CommitTopic {
@@ -193,8 +212,7 @@ pub struct CommitPartition {
 pub struct FetchRequest {
     /// The groups, answered in this order.
     pub groups: Vec<FetchGroup>,
-    /// Whether to refuse offsets that an open transaction may change. There are no transactions
-    /// yet, so none is refused.
+    /// Whether to refuse offsets that an open transaction may change (KIP-447).
     pub require_stable: bool,
 }
 

@@ -143,6 +143,8 @@ pub struct FetchedPartition {
     pub leader_epoch: LeaderEpoch,
     /// The client's note, empty if there is none.
     pub metadata: String,
+    /// The offset is withheld: a stable one was asked for, and an open transaction may change it.
+    pub is_unstable: bool,
 }
 
 /// What became of a topic's offsets that were to be forgotten.

@@ -15,7 +15,7 @@ use super::turn::Turn;
 use super::{
     AppendFailure, CommitRequest, DeleteOffsetsRequest, DescribedGroup, Effect, FetchGroup,
     FetchedGroup, GroupError, GroupState, Groups, ListRequest, ListedGroup, NEXT_TURN, Refused,
-    ReplyId, Request, Response, commit, expiration,
+    ReplyId, Request, Response, TransactionalProducer, commit, expiration,
 };
 use crate::planted::{Bug, planted};
 use crate::types::Now;
@@ -67,13 +67,20 @@ impl Groups {
             | Request::StreamsHeartbeat(_) => {
                 return self.serve_member(now, request, reply, out);
             }
-            Request::Commit(request) => return self.commit(now, request, reply, out),
+            Request::Commit(request) => return self.commit(now, request, None, reply, out),
+            Request::CommitInTransaction(request, producer) => {
+                // Every version of TxnOffsetCommit may carry a member epoch.
+                let request = CommitRequest { knows_epochs: true, ..request };
+                return self.commit(now, request, Some(producer), reply, out);
+            }
             Request::DeleteOffsets(request) => {
                 return self.delete_offsets(now, request, reply, out);
             }
             Request::Delete { groups } => return self.delete_groups(now, groups, reply, out),
             Request::Fetch(request) => {
-                Response::Fetch(request.groups.into_iter().map(|group| self.fetch(group)).collect())
+                let stable = request.require_stable && !planted(Bug::IgnoreRequireStable);
+                let groups = request.groups.into_iter();
+                Response::Fetch(groups.map(|group| self.fetch(group, stable)).collect())
             }
             Request::Describe { groups } => {
                 Response::Describe(groups.into_iter().map(|group| self.describe(group)).collect())
@@ -100,30 +107,40 @@ impl Groups {
         out.push(Effect::Respond { reply, response });
     }
 
-    fn commit(&mut self, now: Now, request: CommitRequest, reply: ReplyId, out: &mut Vec<Effect>) {
+    fn commit(
+        &mut self,
+        now: Now,
+        request: CommitRequest,
+        producer: Option<TransactionalProducer>,
+        reply: ReplyId,
+        out: &mut Vec<Effect>,
+    ) {
+        let is_full = producer.is_some() && self.pending.is_full();
         let (groups, mut turn) = self.split(now, out);
         let id: Arc<str> = request.group.as_str().into();
         let group = match groups.get_mut(&id) {
+            _ if is_full => Err(GroupError::CoordinatorNotAvailable),
             Some(group) if !group.deleting => Ok(group),
             Some(_) => Err(GroupError::CoordinatorLoadInProgress),
             None if request.generation < 0 => {
                 Ok(groups.entry(id.clone()).or_insert_with(|| Group::new(id.clone())))
             }
+            None if producer.is_some() => Err(GroupError::IllegalGeneration),
             None => Err(GroupError::GroupIdNotFound),
         };
         match group {
-            Ok(group) => group.commit(&mut turn, request, reply),
+            Ok(group) => group.commit(&mut turn, request, producer, reply),
             Err(error) => turn.respond(reply, Response::Commit(request.answered(Err(error)))),
         }
         self.drop_if_vacant(&id);
     }
 
-    fn fetch(&self, request: FetchGroup) -> FetchedGroup {
+    fn fetch(&self, request: FetchGroup, require_stable: bool) -> FetchedGroup {
         let FetchGroup { group: id, member_id, member_epoch, topics } = request;
         let topics = match self.groups.get(&*id) {
             Some(group) => group.check_fetch(member_id.as_deref(), member_epoch).map(|()| {
-                let all = || group.fetch_all();
-                topics.map_or_else(all, |topics| group.fetch(topics))
+                let all = || group.fetch_all(require_stable);
+                topics.map_or_else(all, |topics| group.fetch(topics, require_stable))
             }),
             None => Ok(commit::fetch_nothing(topics)),
         };

@@ -215,7 +215,7 @@ impl ClassicGroup {
         if request.generation < 0 && is_empty {
             return Ok(());
         }
-        if request.generation < 0 && member_id.is_empty() && instance_id.is_none() {
+        if request.is_anonymous() {
             return Err(GroupError::UnknownMemberId);
         }
         self.members.check(member_id, instance_id)?;

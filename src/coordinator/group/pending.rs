@@ -1,0 +1,111 @@
+//! Offsets that were committed in a transaction are pending until the transaction's marker is in
+//! the log. The values are kept with their groups (`offsets.rs`); this is the index by producer.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::append::OffsetChange;
+use super::records::{self, Replayed};
+use super::{AppendId, Groups, TransactionalProducer};
+use crate::planted::{Bug, planted};
+use crate::protocol::DecodeError;
+use crate::types::{PartitionIndex, ProducerId};
+
+/// Above this much memory for pending offsets, transactional commits are refused with an error that
+/// clients retry. The transaction timeout frees the memory.
+const PENDING_BYTES_MAX: usize = 16 << 20;
+/// Memory of a pending offset, without its names and its metadata.
+const ENTRY_BYTES: usize = 256;
+
+/// Group, topic and partition.
+type OffsetKey = (Arc<str>, String, PartitionIndex);
+
+/// The offsets that each open transaction has written, with the memory of each.
+#[derive(Debug, Default)]
+pub(super) struct PendingIndex {
+    by_producer: BTreeMap<ProducerId, BTreeMap<OffsetKey, usize>>,
+    bytes: usize,
+}
+
+impl PendingIndex {
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes >= PENDING_BYTES_MAX
+    }
+
+    fn insert(&mut self, producer: ProducerId, key: OffsetKey, metadata_bytes: usize) {
+        let bytes = ENTRY_BYTES + key.0.len() + key.1.len() + metadata_bytes;
+        let replaced = self.by_producer.entry(producer).or_default().insert(key, bytes);
+        self.bytes = self.bytes + bytes - replaced.unwrap_or(0);
+    }
+
+    fn remove(&mut self, producer: ProducerId) -> impl Iterator<Item = OffsetKey> + use<> {
+        let keys = self.by_producer.remove(&producer).unwrap_or_default();
+        self.bytes -= keys.values().sum::<usize>();
+        keys.into_keys()
+    }
+}
+
+impl Groups {
+    /// The producer whose transaction a pending append belongs to. The batch of such an append is
+    /// transactional and has no sequence.
+    pub fn producer_of(&self, append: AppendId) -> Option<TransactionalProducer> {
+        self.appends.purpose(append)?.producer()
+    }
+
+    /// Like [`Groups::replay`], for a record of a transactional batch.
+    ///
+    /// # Errors
+    /// When the record is damaged. Nothing has changed then.
+    ///
+    /// # Panics
+    /// When the groups are loaded already.
+    pub fn replay_in_transaction(
+        &mut self,
+        producer: ProducerId,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<(), DecodeError> {
+        assert!(!self.is_loaded, "records are replayed first");
+        match records::decode(key, value)? {
+            Replayed::Offset { .. } if planted(Bug::LosePendingOffsets) => {}
+            Replayed::Offset { group, topic, partition, value } => {
+                self.apply_offset(OffsetChange { group, topic, partition, value }, Some(producer));
+            }
+            _ => self.replay(key, value)?,
+        }
+        Ok(())
+    }
+
+    /// Applies a durable marker, during the replay or afterwards. Markers, replayed records and
+    /// successful appends have to be reported in the order of the log.
+    pub fn end_transaction(&mut self, producer: ProducerId, committed: bool) {
+        let committed = committed || planted(Bug::CommitAbortedOffsets);
+        for (id, topic, partition) in self.pending.remove(producer) {
+            // A tombstone may have removed the pending offset, and its group too.
+            let Some(group) = self.groups.get_mut(&id) else { continue };
+            group.offsets.end_transaction(&topic, partition, producer, committed);
+            self.drop_if_vacant(&id);
+        }
+    }
+
+    /// Applies a durable offset record. A tombstone takes effect at once, as in Kafka.
+    pub(super) fn apply_offset(&mut self, change: OffsetChange, producer: Option<ProducerId>) {
+        let OffsetChange { group: id, topic, partition, value } = change;
+        let group = self.group(&id);
+        group.committed |= value.is_some();
+        match (value, producer) {
+            (Some(value), Some(producer)) if !planted(Bug::ShowPendingOffsets) => {
+                let metadata_bytes = value.metadata.len();
+                group.offsets.set_pending(&topic, partition, producer, value);
+                let key = (Arc::clone(&group.id), topic, partition);
+                self.pending.insert(producer, key, metadata_bytes);
+            }
+            (value, _) => {
+                group.offsets.set(&topic, partition, value);
+                if group.is_vacant() {
+                    self.groups.remove(&id);
+                }
+            }
+        }
+    }
+}
