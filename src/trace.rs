@@ -18,6 +18,34 @@ pub struct DisconnectedClient {
     pub request: Option<(i16, i16)>,
 }
 
+/// What a transaction coordinator reports.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TransactionEvent {
+    /// `__transaction_state` cannot be created.
+    NoTopic {
+        problem: String,
+    },
+    /// A partition of it cannot be read, and is tried again.
+    NotLoaded {
+        partition: PartitionIndex,
+        problem: String,
+    },
+    RecordsIgnored {
+        partition: PartitionIndex,
+        problem: String,
+    },
+    TimedOut {
+        transactional_id: String,
+        timeout_ms: i32,
+    },
+    /// A partition has seen a newer epoch of the producer or of the coordinator.
+    MarkerFenced {
+        transactional_id: String,
+        partition: String,
+    },
+    MemoryFull,
+}
+
 /// Something that happened.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
@@ -30,7 +58,9 @@ pub enum Event {
         problem: String,
     },
     /// An address has as many connections as it may: another one is closed.
-    TooManyConnections { address: IpAddr },
+    TooManyConnections {
+        address: IpAddr,
+    },
     /// Clients have connected that are not served yet, because there are as many as may be, or came as
     /// fast as may be.
     ConnectionsWait,
@@ -86,13 +116,17 @@ pub enum Event {
         /// Why it cannot be created.
         problem: String,
     },
+    Transactions(TransactionEvent),
     /// Some of what was altered while the broker ran fits its configuration no more, and is not used.
     AlterationsUnused {
         /// Why.
         problem: String,
     },
     /// A directory belongs to no topic that is known; its files are kept under another name.
-    StrayDirectory { from: String, to: String },
+    StrayDirectory {
+        from: String,
+        to: String,
+    },
     /// A client gave a setting a value, which does nothing.
     SettingWithoutEffect {
         /// The setting.
@@ -107,7 +141,9 @@ pub enum Event {
     },
     /// Somebody has set the wall clock forward: what is deleted by age waits an hour before it goes by
     /// the new time.
-    ClockSetForward { by: Duration },
+    ClockSetForward {
+        by: Duration,
+    },
     /// Connections are accepted.
     Serving,
     /// What was begun is finished, and everything brought to disk.

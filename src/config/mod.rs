@@ -27,7 +27,7 @@ pub use alteration::{Operation, Unalterable, altered_list, check_alterable};
 pub use broker::{
     Assignor, BrokerSettings, ClassicGroups, CompactionSettings, ConsumerGroups, LogFormat,
     Machine, NetworkSettings, OffsetSettings, OperationSettings, QuotaSettings, Resolved, Sources,
-    StorageSettings, StreamsGroups, TopicCreation, Validation,
+    StorageSettings, StreamsGroups, TopicCreation, TransactionSettings, Validation,
 };
 pub use client_metrics::ClientMetricsSettings;
 pub use definition::{Allowed, Definition, Effect, Inherited, Kind, Update};

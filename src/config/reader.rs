@@ -106,6 +106,14 @@ impl<'a> Reader<'a> {
         self.whole(name).map(Some)
     }
 
+    /// A whole number, unless the setting has its default.
+    pub(super) fn whole_if_given<T: TryFrom<i64>>(
+        &self,
+        name: &str,
+    ) -> Result<Option<T>, SettingError> {
+        (!self.is_default(name)).then(|| self.whole(name)).transpose()
+    }
+
     pub(super) fn number(&self, name: &str) -> Result<f64, SettingError> {
         match self.value(name)? {
             Value::Number(value) => Ok(value),

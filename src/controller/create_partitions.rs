@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::placement::{self, ALL_CORDONED, Directories, InvalidAssignment, PARTITIONS_MAX};
 use super::{Allowance, Answer, Decision, Exhausted, Policy};
-use crate::metadata::{Image, MetadataRecord, OFFSETS_TOPIC, Topic};
+use crate::metadata::{Image, MetadataRecord, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topic};
 use crate::types::{NodeId, PartitionIndex};
 
 /// A topic that gets more partitions.
@@ -40,6 +40,8 @@ pub enum CreatePartitionsError {
     Assignment(InvalidAssignment),
     /// The topic holds groups, which are found by its number of partitions.
     Groups,
+    /// The topic holds transactional ids, which are found by its number of partitions.
+    Transactions,
     /// No log directory takes new partitions.
     AllCordoned,
     /// The request makes more partitions than one command may.
@@ -66,6 +68,11 @@ impl fmt::Display for CreatePartitionsError {
                 f,
                 "the number of partitions of {OFFSETS_TOPIC} says where each group is: with another \
                  one groups would lose their offsets"
+            ),
+            Self::Transactions => write!(
+                f,
+                "the number of partitions of {TRANSACTIONS_TOPIC} decides where each transactional \
+                 id is stored: with another number, open transactions would never end"
             ),
             Self::AllCordoned => f.write_str(ALL_CORDONED),
             Self::TooMany => write!(
@@ -99,6 +106,9 @@ pub(super) fn decide(
         let topic = topic.ok_or(CreatePartitionsError::UnknownTopic)?;
         if wanted.topic == OFFSETS_TOPIC {
             return Err(CreatePartitionsError::Groups);
+        }
+        if wanted.topic == TRANSACTIONS_TOPIC {
+            return Err(CreatePartitionsError::Transactions);
         }
         let replicas = plan(image, policy, topic, wanted, left)?;
         allowance.take(replicas.len()).map_err(CreatePartitionsError::Exhausted)?;

@@ -4,7 +4,8 @@ use core::fmt;
 use std::collections::BTreeMap;
 
 use super::{Answer, Decision};
-use crate::metadata::{Image, MetadataRecord};
+use crate::metadata::{Image, MetadataRecord, TRANSACTION_VERSION};
+use crate::types::NodeId;
 
 /// A feature that this version knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,10 +22,11 @@ pub struct Feature {
 ///
 /// The levels of `metadata.version` are those of Kafka 4.3, from 3.3-IV3 to 4.3-IV0: records here
 /// have a format of their own, which any of them names as well.
-pub const FEATURES: [Feature; 3] = [
+pub const FEATURES: [Feature; 4] = [
     Feature { name: GROUP_VERSION, level_min: 0, level_max: 1 },
     Feature { name: "metadata.version", level_min: 7, level_max: 30 },
     Feature { name: STREAMS_VERSION, level_min: 0, level_max: 1 },
+    Feature { name: TRANSACTION_VERSION, level_min: 0, level_max: 2 },
 ];
 
 /// Groups of the consumer protocol, from level 1 on (KIP-848).
@@ -80,9 +82,12 @@ impl fmt::Display for FeatureUpdateError {
     }
 }
 
-/// Records for features that a cluster has no level of yet.
-pub(super) fn missing(image: &Image) -> impl Iterator<Item = MetadataRecord> {
-    let missing = FEATURES.iter().filter(|feature| !image.features.contains_key(feature.name));
+/// Records for the features that the cluster has no level of yet, if every registered broker supports
+/// them. Registrations do not list features, so that is known only where `starting` is the only broker.
+pub(super) fn missing(image: &Image, starting: NodeId) -> impl Iterator<Item = MetadataRecord> {
+    let is_supported = image.brokers.keys().all(|broker| *broker == starting);
+    let missing =
+        FEATURES.iter().filter(move |it| is_supported && !image.features.contains_key(it.name));
     missing.map(|feature| MetadataRecord::Feature {
         name: feature.name.to_owned(),
         level: feature.level_max,

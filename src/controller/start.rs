@@ -8,7 +8,7 @@ pub(super) fn decide(image: &Image, broker: &Broker, unclean: bool) -> Decision 
     let before = image.brokers.get(&broker.id).map_or(0, |known| known.epoch.get());
     let epoch = BrokerEpoch::new(before + 1);
     let mut records = vec![MetadataRecord::Broker(Broker { epoch, ..broker.clone() })];
-    records.extend(features::missing(image));
+    records.extend(features::missing(image, broker.id));
     records.extend(move_partitions::end_lost(image, broker));
     if unclean {
         records.push(MetadataRecord::LeaderEpochs { leader: broker.id });

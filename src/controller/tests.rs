@@ -519,9 +519,10 @@ fn the_topic_of_groups_does_not_grow() {
 #[test]
 fn features_have_levels_from_the_first_start_on() {
     let mut cluster = Cluster::new(&[]);
-    let [groups, Feature { name, level_min, level_max }, streams] = FEATURES;
-    let levels = [groups, streams].map(|feature| cluster.image.features[feature.name]);
-    assert_eq!(levels, [1, 1]);
+    let [groups, Feature { name, level_min, level_max }, streams, transactions] = FEATURES;
+    let levels =
+        [groups, streams, transactions].map(|feature| cluster.image.features[feature.name]);
+    assert_eq!(levels, [1, 1, 2]);
     assert_eq!(cluster.feature(groups.name, 0, true), Ok(()), "a cluster may be without it");
     assert_eq!(cluster.image.features[name], level_max);
     let told = cluster.feature(name, level_min, false).unwrap_err();
@@ -538,6 +539,21 @@ fn features_have_levels_from_the_first_start_on() {
         assert!(told.contains(words), "{name} {level}: {told}");
     }
     assert_eq!(cluster.image.features[name], level_max);
+}
+
+#[test]
+fn the_start_of_an_upgraded_broker_enables_a_feature_only_if_it_is_the_only_broker() {
+    let name = crate::metadata::TRANSACTION_VERSION;
+    for (starting, level) in [(1, Some(&2)), (2, None)] {
+        let mut cluster = Cluster::new(&[]);
+        cluster.image.features.remove(name);
+        let known = cluster.image.brokers[&NodeId::new(1)].clone();
+        let broker = Broker { id: NodeId::new(starting), ..known };
+        cluster.command(&Command::StartBroker { broker, unclean: false });
+        assert_eq!(cluster.image.features.get(name), level);
+        assert_eq!(cluster.feature(name, 2, false), Ok(()));
+        assert_eq!(cluster.image.features[name], 2);
+    }
 }
 
 #[test]

@@ -20,8 +20,8 @@ pub enum Access {
     Reads(Subject),
     /// Appends to what it writes, in the order of the requests, so that writes overlap.
     Writes(Subject),
-    /// Changes the metadata, or deletes: it waits for all writes before it, and every request after
-    /// it waits for it.
+    /// Changes the metadata or a transaction, or deletes: it waits for all writes before it, and every
+    /// request after it waits for it.
     Changes,
 }
 

@@ -1,9 +1,10 @@
-//! Keeps the batches of a connection in the order of their requests while jobs prepare some of them. Jobs
-//! run in parallel and end in any order; a batch is appended when all before it have been.
+//! Keeps the batches of a connection in the order of their requests while jobs prepare some of them, or
+//! their transactions are verified. Both end in any order; a batch is appended when all before it have been.
 
 use std::collections::VecDeque;
 
 use super::job::Prepared;
+use super::verification::{TransactionalWrite, VerificationRequest};
 use crate::planted::{Bug, planted};
 use crate::store::Reply;
 use crate::types::{ConnectionId, Map, TopicPartition};
@@ -16,15 +17,20 @@ struct Waiting {
     reply: Reply,
     /// None while a job prepares it.
     batch: Option<Prepared>,
+    /// Set until the batch is verified, or found not to be transactional.
+    unverified: Option<TransactionalWrite>,
 }
 
-/// Batches that are not appended yet: the first of each route is with a job.
+/// Batches that are not appended yet: the first of each route is with a job or being verified.
 ///
 /// They stay when their connection is closed, as their client may have left without waiting for answers.
-/// Every job ends, so none stays for good.
+/// Every job and verification ends, so none stays for good.
 #[derive(Debug, Default)]
 pub struct AppendOrder {
     routes: Map<Route, VecDeque<Waiting>>,
+    /// The batch of each pending verification.
+    verifications: Map<u64, (Route, Reply)>,
+    last_verification: u64,
 }
 
 impl AppendOrder {
@@ -33,38 +39,72 @@ impl AppendOrder {
         !self.routes.is_empty() && self.routes.contains_key(&route) && !planted(Bug::OvertakeJobs)
     }
 
-    /// Adds a batch that a job prepares.
-    pub(super) fn await_job(&mut self, route: Route, reply: Reply) {
-        self.routes.entry(route).or_default().push_back(Waiting { reply, batch: None });
+    /// Adds a batch: none while a job prepares it.
+    pub(super) fn wait(
+        &mut self,
+        route: Route,
+        reply: Reply,
+        batch: Option<Prepared>,
+        unverified: Option<TransactionalWrite>,
+    ) {
+        self.routes.entry(route).or_default().push_back(Waiting { reply, batch, unverified });
     }
 
-    /// Adds a batch that could be appended if none were before it.
-    pub(super) fn wait(&mut self, route: Route, reply: Reply, batch: Prepared) {
-        let waiting = Waiting { reply, batch: Some(batch) };
-        self.routes.entry(route).or_default().push_back(waiting);
-    }
-
-    /// A job has ended: with a batch to append, or with none if that was invalid.
-    ///
-    /// # Panics
-    /// When no job was waited for.
-    pub fn job_ended(&mut self, route: Route, reply: Reply, batch: Option<Prepared>) {
+    /// Returns a waiting batch if it is valid, and else removes it.
+    fn judge(&mut self, route: Route, reply: Reply, is_valid: bool) -> Option<&mut Waiting> {
         let waiting = self.routes.get_mut(&route).expect("its batch waits");
-        let at = waiting.iter().position(|it| it.reply == reply && it.batch.is_none());
-        let at = at.expect("each job ends once");
-        match batch {
-            Some(batch) => waiting[at].batch = Some(batch),
-            None => drop(waiting.remove(at)),
+        let at = waiting.iter().position(|it| it.reply == reply).expect("its batch waits");
+        if is_valid {
+            return self.routes.get_mut(&route)?.get_mut(at);
         }
+        waiting.remove(at);
         if waiting.is_empty() {
             self.routes.remove(&route);
         }
+        None
+    }
+
+    /// A job has ended: with a batch to append, or with none if that was invalid. Returns the verification
+    /// that the batch still needs.
+    ///
+    /// # Panics
+    /// When no job was waited for.
+    pub fn job_ended(
+        &mut self,
+        route: Route,
+        reply: Reply,
+        batch: Option<Prepared>,
+    ) -> Option<VerificationRequest> {
+        let waiting = self.judge(route, reply, batch.is_some())?;
+        let header = waiting.batch.insert(batch?).header;
+        waiting.unverified.take_if(|_| !header.attributes.is_transactional());
+        waiting.unverified.clone().map(|transaction| VerificationRequest { transaction, header })
+    }
+
+    /// Returns the key for [`AppendOrder::verification_ended`].
+    pub(super) fn begin_verification(&mut self, route: Route, reply: Reply) -> u64 {
+        self.last_verification += 1;
+        self.verifications.insert(self.last_verification, (route, reply));
+        self.last_verification
+    }
+
+    /// Releases a batch, or drops it if it was refused. Returns which batch it is.
+    ///
+    /// # Panics
+    /// When there is no such verification.
+    pub fn verification_ended(&mut self, key: u64, is_granted: bool) -> (Route, Reply) {
+        let (route, reply) = self.verifications.remove(&key).expect("each verification ends once");
+        if let Some(waiting) = self.judge(route, reply, is_granted) {
+            waiting.unverified = None;
+        }
+        (route, reply)
     }
 
     /// Takes the next batch to append, if it is ready.
     pub fn next(&mut self, route: Route) -> Option<(Reply, Prepared)> {
         let waiting = self.routes.get_mut(&route)?;
-        let first = waiting.pop_front_if(|first| first.batch.is_some())?;
+        let first =
+            waiting.pop_front_if(|first| first.batch.is_some() && first.unverified.is_none())?;
         if waiting.is_empty() {
             self.routes.remove(&route);
         }
@@ -104,11 +144,11 @@ mod tests {
     fn batches_wait_for_the_jobs_before_them() {
         let mut order = AppendOrder::default();
         let (one, other) = (route(1), route(2));
-        order.await_job(one, reply(1));
-        order.wait(one, reply(2), batch());
-        order.await_job(one, reply(3));
-        order.await_job(one, reply(4));
-        order.wait(one, reply(5), batch());
+        order.wait(one, reply(1), None, None);
+        order.wait(one, reply(2), Some(batch()), None);
+        order.wait(one, reply(3), None, None);
+        order.wait(one, reply(4), None, None);
+        order.wait(one, reply(5), Some(batch()), None);
         assert!(order.holds_back(one) && !order.holds_back(other));
         order.job_ended(one, reply(4), Some(batch()));
         assert!(ready(&mut order, one).is_empty());

@@ -2,9 +2,9 @@
 //! they are to have.
 
 use super::context::{Context, Frame, Handled};
+use super::coordinator_call::{Caller, Respond, in_order};
 use super::describe_groups::{GROUP_OPERATIONS, NO_OPERATIONS};
 use super::error::group_error_code;
-use super::group_call::{Caller, Respond, in_order};
 use crate::coordinator::group::{
     AssignedTopic, DescribedConsumer, DescribedConsumerGroup, GroupError, Refused, Request,
     Response,
@@ -38,7 +38,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if !ctx.serves_consumer_groups() {
         let refused = || Err(GroupError::UnsupportedVersion.into());
         let groups: Vec<Described> = groups.map(|group| (group, refused())).collect();
-        let to = Caller { correlation_id: frame.correlation_id, version: frame.version };
+        let to = Caller::of(frame);
         respond(ctx, &groups, operations, to);
         return Handled::Responded;
     }

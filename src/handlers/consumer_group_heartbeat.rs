@@ -4,8 +4,8 @@
 use core::time::Duration;
 
 use super::context::{Context, Frame, Handled};
+use super::coordinator_call::{Caller, Respond, only};
 use super::error::group_error_code;
-use super::group_call::{Caller, Respond, only};
 use crate::controller::GROUP_VERSION;
 use crate::coordinator::group::{
     ConsumerHeartbeat, ConsumerHeartbeatRequest as Beat, GroupError, Refused, Request, Response,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::api_versions::Software;
 use super::append_order::AppendOrder;
+use super::coordinator_call::CoordinatorQuestion;
 use super::job::{Job, Prepared};
 use super::operation::{Kind, OperationId};
 use super::peer::{Answer, Ask, owner};
@@ -16,7 +17,6 @@ use super::topics::Topics;
 use crate::config::{BrokerSettings, Endpoint};
 use crate::connection::{Inserted, InsertedParts};
 use crate::controller::{Allowance, Command};
-use crate::coordinator::group;
 use crate::io::{Buffer, MemoryRange};
 use crate::log::Part;
 use crate::metadata::Image;
@@ -149,18 +149,6 @@ pub struct Question {
     pub reply: Reply,
 }
 
-/// A question about groups on its way to their coordinator.
-#[derive(Debug)]
-pub struct GroupQuestion {
-    /// The shard that owns the partition.
-    pub to: ShardId,
-    /// The partition of `__consumer_offsets`.
-    pub id: TopicPartition,
-    pub request: Box<group::Request>,
-    /// Who wants the answer.
-    pub reply: Reply,
-}
-
 /// What a turn wants from others, and the memory that others hold of this shard's until they have
 /// done it: batches for other shards and for jobs, and what jobs make of them.
 #[derive(Debug)]
@@ -168,7 +156,7 @@ pub struct Outbound {
     /// For other shards.
     pub questions: Vec<Question>,
     /// For the coordinators of this shard and of others.
-    pub group_questions: Vec<GroupQuestion>,
+    pub coordinator_questions: Vec<CoordinatorQuestion>,
     /// For the controller.
     pub commands: Vec<(Reply, Command)>,
     /// For whoever computes off this core.
@@ -194,7 +182,7 @@ impl Outbound {
     pub fn new(lent_bytes_max: usize) -> Self {
         Self {
             questions: Vec::new(),
-            group_questions: Vec::new(),
+            coordinator_questions: Vec::new(),
             commands: Vec::new(),
             jobs: Vec::new(),
             events: Vec::new(),
@@ -208,9 +196,9 @@ impl Outbound {
         }
     }
 
-    /// Whether anything waits for the controller or for groups.
+    /// Whether anything waits for the controller or for coordinators.
     pub fn is_asking(&self) -> bool {
-        !self.commands.is_empty() || !self.group_questions.is_empty()
+        !self.commands.is_empty() || !self.coordinator_questions.is_empty()
     }
 
     /// Whether anything is to leave the shard.

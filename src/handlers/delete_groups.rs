@@ -1,8 +1,8 @@
 //! DeleteGroups: forgets groups without members, and their offsets.
 
 use super::context::{Context, Frame, Handled};
+use super::coordinator_call::{Caller, Respond, in_order};
 use super::error::group_error_code;
-use super::group_call::{Caller, Respond, in_order};
 use crate::coordinator::group::{Request, Response};
 use crate::protocol::messages::delete_groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse,

@@ -1,8 +1,8 @@
 //! DescribeGroups: state, members and assignments.
 
 use super::context::{Context, Frame, Handled};
+use super::coordinator_call::{Caller, Respond, in_order};
 use super::error::group_error_code;
-use super::group_call::{Caller, Respond, in_order};
 use crate::coordinator::group::{DescribedGroup, GroupError, Request, Response};
 use crate::protocol::messages::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup as Described,

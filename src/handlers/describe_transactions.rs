@@ -1,27 +1,92 @@
-//! DescribeTransactions: there are none yet.
+//! DescribeTransactions: the state of transactional ids (KIP-664). An id that is named twice is described
+//! once, since a description can be a thousand times as large as the id.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::context::{Context, Frame, Handled};
+use super::coordinator_call::{Caller, QUESTIONS_MAX, Respond};
+use super::error::transaction_error_code;
+use crate::coordinator::transaction::{TransactionError, TransactionRequest, TransactionResponse};
+use crate::metadata::TRANSACTIONS_TOPIC;
 use crate::protocol::messages::describe_transactions::{
-    DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionState,
+    DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::protocol::{ApiKey, Array, Message as _};
+use crate::types::ClientFault;
+
+#[derive(Debug)]
+struct DescribeTransactions {
+    ids: Vec<Arc<str>>,
+}
 
 /// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeTransactionsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeTransactions request that cannot be decoded");
     };
-    let states: Vec<TransactionState<'_>> = request
-        .transactional_ids
-        .iter()
-        .map(|transactional_id| {
-            let error = match transactional_id {
-                "" => ErrorCode::InvalidRequest,
-                _ => ErrorCode::TransactionalIdNotFound,
-            };
+    if request.transactional_ids.len() > QUESTIONS_MAX {
+        let problem = "a DescribeTransactions request of too many ids";
+        return Handled::Refuse(ClientFault::TooLarge, problem);
+    }
+    let mut seen = BTreeSet::new();
+    let ids = request.transactional_ids.iter().filter(|id| seen.insert(*id));
+    let api = DescribeTransactions { ids: ids.map(Arc::from).collect() };
+    let questions: Vec<_> = api.ids.iter().cloned().map(TransactionRequest::Describe).collect();
+    if ctx.topics.by_name(TRANSACTIONS_TOPIC).is_some() {
+        return ctx.ask_transactions(Caller::of(frame), questions, api).into();
+    }
+    let errors = questions.iter().map(|it| it.check(&ctx.settings.transactions).err());
+    let errors = errors.map(|error| error.unwrap_or(TransactionError::NotFound));
+    let answers = errors.map(TransactionResponse::Refused).collect();
+    api.go_on(ctx, answers, Caller::of(frame)).into()
+}
+
+impl Respond<TransactionResponse> for DescribeTransactions {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
+        let partitions: Vec<_> = answers
+            .iter()
+            .map(|answer| match answer {
+                TransactionResponse::Described(metadata) => metadata.partitions.by_topic(),
+                _ => Vec::new(),
+            })
+            .collect();
+        let topics: Vec<Vec<_>> = partitions
+            .iter()
+            .map(|topics| {
+                let topics = topics.iter();
+                topics.map(|(topic, it)| TopicData { topic, partitions: Array::new(it) }).collect()
+            })
+            .collect();
+        let states = self.ids.iter().zip(&answers).zip(&topics);
+        let states: Vec<_> = states.map(|((id, it), topics)| state(id, it, topics, to)).collect();
+        let transaction_states = Array::new(&states);
+        let response = DescribeTransactionsResponse { transaction_states, ..Default::default() };
+        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    }
+}
+
+fn state<'a>(
+    transactional_id: &'a str,
+    answer: &TransactionResponse,
+    topics: &'a [TopicData<'a>],
+    to: Caller,
+) -> TransactionState<'a> {
+    match answer {
+        TransactionResponse::Described(metadata) => TransactionState {
+            error_code: 0,
+            transactional_id,
+            transaction_state: metadata.status.name(),
+            transaction_timeout_ms: metadata.timeout_ms,
+            transaction_start_time_ms: metadata.started.get(),
+            producer_id: metadata.producer.id.get(),
+            producer_epoch: metadata.producer.epoch.get(),
+            topics: Array::new(topics),
+        },
+        TransactionResponse::Refused(error) => {
+            let error = transaction_error_code(*error, ApiKey::DescribeTransactions, to.version);
             TransactionState { error_code: error.code(), transactional_id, ..Default::default() }
-        })
-        .collect();
-    let transaction_states = Array::new(&states);
-    ctx.respond(frame, &DescribeTransactionsResponse { transaction_states, ..Default::default() })
+        }
+        other => unreachable!("a description was answered by {other:?}"),
+    }
 }

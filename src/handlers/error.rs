@@ -9,7 +9,8 @@ use crate::controller::{
     FeatureUpdateError, MovePartitionError,
 };
 use crate::coordinator::group::GroupError;
-use crate::protocol::ErrorCode;
+use crate::coordinator::transaction::TransactionError;
+use crate::protocol::{ApiKey, ErrorCode};
 use crate::record::Invalid;
 use crate::store::AppendError;
 
@@ -188,6 +189,69 @@ pub(super) fn group_error_code(error: GroupError) -> ErrorCode {
     }
 }
 
+/// The code for a refusal by a transaction coordinator. Old versions get codes that their clients know.
+pub(super) fn transaction_error_code(
+    error: TransactionError,
+    api: ApiKey,
+    version: i16,
+) -> ErrorCode {
+    // The first versions with PRODUCER_FENCED and with TRANSACTION_ABORTABLE. Writes never get the
+    // former: their producer may have timed out only, and asks the coordinator next (KIP-588).
+    let (fenced_from, abortable_from) = match api {
+        ApiKey::Produce => (i16::MAX, 11),
+        ApiKey::TxnOffsetCommit => (i16::MAX, 4),
+        ApiKey::InitProducerId => (4, 5),
+        _ => (2, 4),
+    };
+    match error {
+        TransactionError::Concurrent if api != ApiKey::Produce || version >= 12 => {
+            ErrorCode::ConcurrentTransactions
+        }
+        // Producers retry after this code without looking for another leader.
+        _ if error.is_transient() && api == ApiKey::Produce => ErrorCode::NotEnoughReplicas,
+        TransactionError::Loading if api != ApiKey::TxnOffsetCommit || version >= 2 => {
+            ErrorCode::CoordinatorLoadInProgress
+        }
+        TransactionError::Loading
+        | TransactionError::Unavailable
+        | TransactionError::Concurrent => ErrorCode::CoordinatorNotAvailable,
+        TransactionError::NotCoordinator => ErrorCode::NotCoordinator,
+        TransactionError::InvalidId => ErrorCode::InvalidRequest,
+        TransactionError::InvalidTimeout => ErrorCode::InvalidTransactionTimeout,
+        TransactionError::NotFound => ErrorCode::TransactionalIdNotFound,
+        TransactionError::UnknownProducer => ErrorCode::InvalidProducerIdMapping,
+        TransactionError::Fenced if version >= fenced_from => ErrorCode::ProducerFenced,
+        TransactionError::Fenced => ErrorCode::InvalidProducerEpoch,
+        TransactionError::NotAdded if version >= abortable_from => ErrorCode::TransactionAbortable,
+        TransactionError::NotAdded | TransactionError::InvalidState => ErrorCode::InvalidTxnState,
+        TransactionError::TooLarge => ErrorCode::UnknownServerError,
+    }
+}
+
+/// The text for it. Only Produce has a field for one.
+pub(super) fn transaction_error_text(error: TransactionError) -> &'static str {
+    match error {
+        TransactionError::Loading
+        | TransactionError::NotCoordinator
+        | TransactionError::Unavailable => "the transaction coordinator is not available: retry",
+        TransactionError::Concurrent => "the previous transaction has not ended yet: retry",
+        TransactionError::InvalidId => "transactional.id must have 1 to 32767 bytes",
+        TransactionError::InvalidTimeout => "the timeout is above transaction.max.timeout.ms",
+        TransactionError::NotFound | TransactionError::UnknownProducer => {
+            "the transactional id is unknown, has expired (transactional.id.expiration.ms) or has \
+             another producer id: create a new producer"
+        }
+        TransactionError::Fenced => {
+            "the producer epoch is not current: the transaction exceeded transaction.timeout.ms, or \
+             another producer uses the same transactional.id"
+        }
+        TransactionError::NotAdded | TransactionError::InvalidState => {
+            "the partition was not added to an open transaction: abort the transaction"
+        }
+        TransactionError::TooLarge => "the transaction has too many partitions: use smaller ones",
+    }
+}
+
 /// The code for a topic that was not created.
 pub(super) fn create_topic_error_code(error: &CreateTopicError) -> ErrorCode {
     match error {
@@ -243,9 +307,9 @@ pub(super) fn create_partitions_error_code(error: &CreatePartitionsError) -> Err
             ErrorCode::InvalidReplicaAssignment
         }
         CreatePartitionsError::AllCordoned => ErrorCode::InvalidReplicationFactor,
-        CreatePartitionsError::Groups | CreatePartitionsError::TooMany => {
-            ErrorCode::PolicyViolation
-        }
+        CreatePartitionsError::Groups
+        | CreatePartitionsError::Transactions
+        | CreatePartitionsError::TooMany => ErrorCode::PolicyViolation,
         CreatePartitionsError::Exhausted(_) => ErrorCode::ThrottlingQuotaExceeded,
     }
 }

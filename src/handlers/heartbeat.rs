@@ -1,8 +1,8 @@
 //! Heartbeat: keeps a member in its group, and tells it of a rebalance.
 
 use super::context::{Context, Frame, Handled};
+use super::coordinator_call::{Caller, Respond, only};
 use super::error::group_error_code;
-use super::group_call::{Caller, Respond, only};
 use crate::coordinator::group::{HeartbeatRequest as Beat, Request, Response};
 use crate::protocol::Message as _;
 use crate::protocol::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};

@@ -1,11 +1,15 @@
-//! InitProducerId: hands an idempotent producer its id. Ids come in blocks from the controller,
-//! each durable before its first id is used.
+//! InitProducerId: gives a producer its id. With a transactional id the coordinator decides, and fences
+//! earlier producers. Ids come in blocks from the controller, each durable before its first id is used.
 
 use super::context::{Context, Frame, Handled, Responder};
+use super::coordinator_call::{Caller, Respond, only};
+use super::error::transaction_error_code;
 use super::operation::Kind;
 use crate::controller::{Answer, Command};
+use crate::coordinator::TransactionalProducer;
+use crate::coordinator::transaction::{ProducerRequest, TransactionRequest, TransactionResponse};
 use crate::protocol::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
-use crate::protocol::{ErrorCode, Message as _};
+use crate::protocol::{ApiKey, ErrorCode, Message as _};
 use crate::types::ProducerId;
 
 /// A request under way.
@@ -19,14 +23,19 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = InitProducerIdRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an InitProducerId request that cannot be decoded");
     };
-    if let Some(error) = refused(&request) {
-        let response = InitProducerIdResponse {
-            error_code: error.code(),
-            producer_epoch: -1,
-            ..Default::default()
-        };
-        return ctx.respond(frame, &response);
+    let is_half_named = (request.producer_id < 0) != (request.producer_epoch < 0);
+    if is_half_named || request.transactional_id == Some("") {
+        return ctx.respond(frame, &refused(ErrorCode::InvalidRequest));
     }
+    if let Some(id) = request.transactional_id {
+        let named = TransactionalProducer::new(request.producer_id, request.producer_epoch);
+        let expected = (request.producer_id >= 0).then_some(named);
+        let init = ProducerRequest::Init { timeout_ms: request.transaction_timeout_ms, expected };
+        let init = TransactionRequest::Producer(id.into(), init);
+        let api = InitProducerId { version: frame.version };
+        return ctx.ask_transactions(Caller::of(frame), [init], api).into();
+    }
+    // Without a transactional id, a producer gets a new id even if it names its old one (KIP-360).
     match ctx.producer_ids.take() {
         Some(id) => ctx.respond(frame, &granted(id)),
         None => {
@@ -36,18 +45,8 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     }
 }
 
-/// A producer without transactional id always gets a new id; the id and epoch that it may name are
-/// of no use then (KIP-360), but must be both there or not.
-fn refused(request: &InitProducerIdRequest<'_>) -> Option<ErrorCode> {
-    match request.transactional_id {
-        Some("") => Some(ErrorCode::InvalidRequest),
-        // There is no coordinator for transactions yet, as FindCoordinator says with the same code.
-        Some(_) => Some(ErrorCode::TransactionalIdAuthorizationFailed),
-        None if (request.producer_id < 0) != (request.producer_epoch < 0) => {
-            Some(ErrorCode::InvalidRequest)
-        }
-        None => None,
-    }
+fn refused(error: ErrorCode) -> InitProducerIdResponse {
+    InitProducerIdResponse { error_code: error.code(), producer_epoch: -1, ..Default::default() }
 }
 
 fn granted(id: ProducerId) -> InitProducerIdResponse {
@@ -65,6 +64,18 @@ impl InitProducerId {
             ctx.producer_ids.take().expect("a block has ids")
         });
         write(ctx.responder, correlation_id, self.version, id);
+    }
+}
+
+impl Respond<TransactionResponse> for InitProducerId {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
+        let response = match only(answers).granted() {
+            Ok(it) => InitProducerIdResponse { producer_epoch: it.epoch.get(), ..granted(it.id) },
+            Err(error) => {
+                refused(transaction_error_code(error, ApiKey::InitProducerId, to.version))
+            }
+        };
+        ctx.responder.respond(to.correlation_id, to.version, &response, []);
     }
 }
 

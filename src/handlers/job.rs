@@ -1,7 +1,7 @@
 //! Work that takes too long for a turn of the shard: pure functions with their inputs, run off its
 //! core.
 
-use super::group_log::{self, GroupRecords};
+use super::coordinator_log::{self, LoadedBatches};
 use super::peer::{AskError, FoundRecord};
 use crate::io::MemoryRange;
 use crate::log::{CompactionStep, CompactionWork, FoundBatch, Ranges};
@@ -37,7 +37,7 @@ enum Work {
         rules: Rules,
         compression: Option<Compression>,
     },
-    GroupRecords(Vec<u8>),
+    LoadedBatches(Vec<u8>),
     Compact(Box<CompactionStep>),
 }
 
@@ -54,7 +54,7 @@ pub struct Prepared {
 pub enum JobResult {
     /// The record that was looked for.
     Found(Result<Option<FoundRecord>, AskError>),
-    GroupRecords(GroupRecords),
+    LoadedBatches(LoadedBatches),
     /// A batch to be appended.
     Prepared {
         /// Where the batch came from.
@@ -85,9 +85,9 @@ impl Job {
         Self { id, reply, work: Work::Prepare { connection, bytes, rules, compression } }
     }
 
-    /// Reads records of groups back from the batches in `bytes`.
-    pub fn group_records(id: TopicPartition, reply: Reply, bytes: Vec<u8>) -> Self {
-        Self { id, reply, work: Work::GroupRecords(bytes) }
+    /// Reads a coordinator's records back from the batches in `bytes`.
+    pub fn load_batches(id: TopicPartition, reply: Reply, bytes: Vec<u8>) -> Self {
+        Self { id, reply, work: Work::LoadedBatches(bytes) }
     }
 
     /// A step of the compaction of a partition of `shard`, which nobody waits for.
@@ -128,7 +128,7 @@ impl Job {
                 append_time || (plain && header.total_bytes() <= SMALL_BYTES)
             }
             Work::Prepare { .. } | Work::Compact(_) => false,
-            Work::GroupRecords(bytes) => group_log::is_small(bytes),
+            Work::LoadedBatches(bytes) => coordinator_log::is_small(bytes),
         }
     }
 
@@ -136,7 +136,9 @@ impl Job {
         let working_bytes_max = self.working_bytes_max();
         match self.work {
             Work::FindRecord(found) => JobResult::Found(find_record(&found)),
-            Work::GroupRecords(bytes) => JobResult::GroupRecords(group_log::group_records(&bytes)),
+            Work::LoadedBatches(bytes) => {
+                JobResult::LoadedBatches(coordinator_log::load_batches(&bytes))
+            }
             Work::Prepare { connection, bytes, rules, compression } => {
                 let prepared = prepare(&bytes, &rules, compression);
                 JobResult::Prepared { connection, prepared, working_bytes_max }

@@ -4,8 +4,8 @@
 use core::time::Duration;
 
 use super::context::{Context, Frame, Handled};
+use super::coordinator_call::{Caller, Respond, only};
 use super::error::group_error_code;
-use super::group_call::{Caller, Respond, only};
 use crate::coordinator::group::{JoinRefused, JoinRequest, Joined, Request, Response};
 use crate::protocol::messages::join_group::{
     JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember,

@@ -1,8 +1,8 @@
 //! LeaveGroup: members leave their group, or are sent away.
 
 use super::context::{Context, Frame, Handled};
+use super::coordinator_call::{Caller, Respond, only};
 use super::error::group_error_code;
-use super::group_call::{Caller, Respond, only};
 use crate::coordinator::group::{GroupError, LeaveRequest, LeavingMember, Request, Response};
 use crate::protocol::messages::leave_group::{
     LeaveGroupRequest, LeaveGroupResponse, MemberResponse,

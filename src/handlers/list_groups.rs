@@ -1,15 +1,14 @@
 //! ListGroups: every partition of `__consumer_offsets` is asked for its groups.
 
 use super::context::{Context, Frame, Handled};
+use super::coordinator_call::{Caller, Respond};
+use super::coordinator_topics::CoordinatorKind;
 use super::error::group_error_code;
-use super::group_call::{Caller, Respond};
 use crate::coordinator::group::{ListRequest, Request, Response};
-use crate::metadata::OFFSETS_TOPIC;
 use crate::protocol::messages::list_groups::{
     ListGroupsRequest, ListGroupsResponse, ListedGroup as Listed,
 };
 use crate::protocol::{Array, Message as _};
-use crate::types::{PartitionIndex, TopicPartition};
 
 #[derive(Debug)]
 struct ListGroups;
@@ -23,12 +22,8 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         states: request.states_filter.iter().map(str::to_owned).collect(),
         types: request.types_filter.iter().map(str::to_owned).collect(),
     };
-    let ids: Vec<TopicPartition> = ctx.topics.by_name(OFFSETS_TOPIC).map_or(Vec::new(), |entry| {
-        let (topic, count) = (entry.topic.id, entry.topic.partitions.len() as i32);
-        let id = |index| TopicPartition { topic, partition: PartitionIndex::new(index) };
-        (0..count).map(id).collect()
-    });
-    let questions = ids.into_iter().map(|id| (Some(id), Request::List(list.clone()))).collect();
+    let ids = CoordinatorKind::Groups.partitions(ctx.topics);
+    let questions = ids.map(|id| (Some(id), Request::List(list.clone()))).collect();
     ctx.ask_groups(frame, questions, ListGroups)
 }
 

@@ -1,29 +1,87 @@
-//! ListTransactions: there are none yet. States that nobody knows are named, as by Kafka.
+//! ListTransactions: asks every partition of `__transaction_state` for the ids that pass the filters
+//! (KIP-664, KIP-994, KIP-1152).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::context::{Context, Frame, Handled};
-use crate::protocol::messages::list_transactions::{
-    ListTransactionsRequest, ListTransactionsResponse,
+use super::coordinator_call::{Caller, CallingApi, CoordinatorRequest, Respond};
+use super::coordinator_topics::CoordinatorKind;
+use super::error::transaction_error_code;
+use crate::coordinator::transaction::{
+    TransactionError, TransactionFilter, TransactionRequest, TransactionResponse, TransactionStatus,
 };
-use crate::protocol::{Array, Message as _};
+use crate::coordinator::whole_name_pattern;
+use crate::protocol::messages::list_transactions::{
+    ListTransactionsRequest, ListTransactionsResponse, TransactionState,
+};
+use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
+use crate::types::{ProducerId, Timestamp};
 
-const STATES: [&str; 8] = [
-    "Empty",
-    "Ongoing",
-    "PrepareCommit",
-    "PrepareAbort",
-    "CompleteCommit",
-    "CompleteAbort",
-    "Dead",
-    "PrepareEpochFence",
-];
+#[derive(Debug)]
+struct ListTransactions {
+    unknown_states: BTreeSet<String>,
+}
 
 /// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ListTransactionsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a ListTransactions request that cannot be decoded");
     };
-    let unknown = request.state_filters.iter().filter(|state| !STATES.contains(state));
-    let unknown: Vec<&str> = unknown.collect();
-    let unknown_state_filters = Array::new(&unknown);
-    ctx.respond(frame, &ListTransactionsResponse { unknown_state_filters, ..Default::default() })
+    let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
+    let Ok(pattern) = pattern.map(whole_name_pattern).transpose() else {
+        let error_code = ErrorCode::InvalidRegularExpression.code();
+        return ctx.respond(frame, &ListTransactionsResponse { error_code, ..Default::default() });
+    };
+    let (states, producers) = (request.state_filters, request.producer_id_filters);
+    let started_before = ctx.now.timestamp.get().saturating_sub(request.duration_filter);
+    let filter = Arc::new(TransactionFilter {
+        statuses: (!states.is_empty())
+            .then(|| states.iter().filter_map(TransactionStatus::named).collect()),
+        producer_ids: (!producers.is_empty())
+            .then(|| producers.iter().map(ProducerId::new).collect()),
+        started_before: (request.duration_filter >= 0).then_some(Timestamp::new(started_before)),
+        pattern,
+    });
+    let questions = CoordinatorKind::Transactions.partitions(ctx.topics).map(|id| {
+        let list = TransactionRequest::List(Arc::clone(&filter));
+        (Some(id), CoordinatorRequest::Transactions(Box::new(list)))
+    });
+    let mut unknown_states = BTreeSet::new();
+    let unknown = states.iter().filter(|state| TransactionStatus::named(state).is_none());
+    unknown_states.extend(unknown.map(str::to_owned));
+    let api = CallingApi::Transactions(Box::new(ListTransactions { unknown_states }));
+    ctx.call_coordinators(Caller::of(frame), questions, api).into()
+}
+
+impl Respond<TransactionResponse> for ListTransactions {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
+        let (mut error_code, mut states) = (ErrorCode::None, Vec::new());
+        for answer in &answers {
+            match answer {
+                TransactionResponse::Listed(listed) => {
+                    states.extend(listed.iter().map(|listed| TransactionState {
+                        transactional_id: &listed.transactional_id,
+                        producer_id: listed.producer_id.get(),
+                        transaction_state: listed.status.name(),
+                    }));
+                }
+                // A broker lists only the partitions that it coordinates.
+                TransactionResponse::Refused(TransactionError::NotCoordinator) => {}
+                TransactionResponse::Refused(error) => {
+                    error_code =
+                        transaction_error_code(*error, ApiKey::ListTransactions, to.version);
+                }
+                other => unreachable!("a listing was answered by {other:?}"),
+            }
+        }
+        let unknown: Vec<&str> = self.unknown_states.iter().map(String::as_str).collect();
+        let response = ListTransactionsResponse {
+            error_code: error_code.code(),
+            unknown_state_filters: Array::new(&unknown),
+            transaction_states: Array::new(&states),
+            ..Default::default()
+        };
+        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    }
 }

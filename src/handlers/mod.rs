@@ -3,6 +3,8 @@
 
 mod access;
 mod acls;
+mod add_offsets_to_txn;
+mod add_partitions_to_txn;
 mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
@@ -13,6 +15,9 @@ mod ask;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
 mod context;
+mod coordinator_call;
+mod coordinator_log;
+mod coordinator_topics;
 mod create_partitions;
 mod create_topics;
 mod delegation_tokens;
@@ -30,11 +35,10 @@ mod describe_topic_partitions;
 mod describe_transactions;
 mod describe_user_scram_credentials;
 mod elect_leaders;
+mod end_txn;
 mod error;
 mod fetch;
 mod find_coordinator;
-mod group_call;
-mod group_log;
 mod heartbeat;
 mod init_producer_id;
 mod job;
@@ -50,7 +54,6 @@ mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
-mod offsets_topic;
 mod operation;
 mod peer;
 mod produce;
@@ -63,8 +66,11 @@ mod sync_group;
 mod table;
 mod telemetry;
 mod topics;
+mod txn_offset_commit;
 mod unregister_broker;
 mod update_features;
+mod verification;
+mod write_txn_markers;
 
 use core::net::SocketAddr;
 use std::sync::Arc;
@@ -77,10 +83,11 @@ pub use self::access::{Access, PendingWrites, Subject};
 pub use self::api_versions::Software;
 pub use self::append_order::AppendOrder;
 pub use self::context::{
-    Context, Frame, GroupQuestion, Handled, Identity, Mutations, Outbound, Question, Responder,
-    silent_connection,
+    Context, Frame, Handled, Identity, Mutations, Outbound, Question, Responder, silent_connection,
 };
-pub use self::group_log::GroupRecords;
+pub use self::coordinator_call::{CoordinatorQuestion, CoordinatorRequest};
+pub use self::coordinator_log::{LoadedBatches, LoadedEntry};
+pub use self::coordinator_topics::CoordinatorKind;
 pub use self::job::{Job, JobResult, Prepared};
 pub use self::operation::{Kind, Operation, OperationId, Operations};
 pub use self::peer::{Answer, Ask, AskError, ReadResult, owner};
@@ -89,6 +96,9 @@ pub use self::session::Sessions;
 pub use self::table::{access, supported_versions};
 pub use self::telemetry::{PushedMetrics, Subscriptions};
 pub use self::topics::{TopicEntry, Topics};
+pub use self::verification::{
+    TransactionalWrite, VerificationRequest, is_for_verification, offsets_batch_options,
+};
 
 /// Only records are large. A request of anything else that is longer would be about more topics,
 /// partitions or settings than a core can look at without keeping others waiting; Kafka has the one
@@ -184,11 +194,11 @@ impl Operation {
             stamps.durable = stamps.durable.max(appended.at.1);
         }
         let done = match &mut self.kind {
-            Kind::Produce(produce) => produce.answered(item, answer),
+            Kind::Produce(produce) => produce.answered(item, answer, self.version),
             Kind::Fetch(fetch) => fetch.answered(ctx, item, answer) == fetch::Progress::Done,
             Kind::ListOffsets(list) => list.answered(item, answer),
             Kind::OffsetForLeaderEpoch(epochs) => epochs.answered(item, answer),
-            Kind::Group(call) => call.answered(item, answer),
+            Kind::Coordinator(call) => call.answered(item, answer),
             Kind::DeleteRecords(delete) => delete.answered(item, answer),
             Kind::DescribeLogDirs(directories) => directories.answered(item, answer),
             Kind::DescribeProducers(producers) => producers.answered(item, answer),
@@ -204,8 +214,8 @@ impl Operation {
             Kind::Fetch(fetch) => fetch.respond(ctx, correlation_id),
             Kind::ListOffsets(list) => list.respond(ctx.responder, correlation_id),
             Kind::OffsetForLeaderEpoch(epochs) => epochs.respond(ctx.responder, correlation_id),
-            Kind::Group(call) => {
-                if let Some(next) = call.respond(ctx, correlation_id) {
+            Kind::Coordinator(call) => {
+                if let Some(next) = call.respond(ctx) {
                     self.kind = next;
                     return Settled::Waiting;
                 }
@@ -238,7 +248,13 @@ impl Operation {
             Kind::UpdateFeatures(update) => update.commanded(ctx, answer, correlation_id),
             Kind::InitProducerId(init) => init.commanded(ctx, answer, correlation_id),
             Kind::FindCoordinator(find) => find.commanded(ctx, answer, correlation_id),
-            Kind::StreamsGroupHeartbeat(beat) => beat.commanded(ctx, answer, correlation_id),
+            Kind::AddOffsetsToTxn(add) => {
+                if let Some(next) = add.commanded(ctx, answer) {
+                    self.kind = next;
+                    return Settled::Waiting;
+                }
+            }
+            Kind::StreamsGroupHeartbeat(beat) => beat.commanded(ctx, answer),
             other => unreachable!("{other:?} asks no controller"),
         }
         Settled::Responded

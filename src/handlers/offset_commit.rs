@@ -4,14 +4,14 @@
 use core::time::Duration;
 
 use super::context::{Context, Frame, Handled};
+use super::coordinator_call::{Caller, Respond, only};
 use super::error::group_error_code;
-use super::group_call::{Caller, Respond, only};
 use crate::coordinator::group::{
     CommitPartition, CommitRequest, CommitTopic, GroupError, Request, Response,
 };
 use crate::protocol::messages::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-    OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitResponse,
+    OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, Uuid};
@@ -22,15 +22,15 @@ const TOPIC_IDS_FROM: i16 = 10;
 /// The first version whose clients know of members' epochs, and of groups that do not exist.
 const EPOCHS_FROM: i16 = 9;
 
-/// The request's topics, for the answer.
-#[derive(Debug)]
-struct OffsetCommit {
-    topics: Vec<Topic>,
+/// The topics of a commit, for its response.
+#[derive(Clone, Debug, Default)]
+pub(super) struct CommitOutline {
+    pub(super) topics: Vec<OutlinedTopic>,
 }
 
-#[derive(Debug)]
-struct Topic {
-    name: String,
+#[derive(Clone, Debug)]
+pub(super) struct OutlinedTopic {
+    pub(super) name: String,
     id: Uuid,
     /// Each partition, and why it is refused if the group is not asked about it.
     partitions: Vec<(i32, Option<ErrorCode>)>,
@@ -41,13 +41,17 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = OffsetCommitRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an OffsetCommit request that cannot be decoded");
     };
-    let mut outline = OffsetCommit { topics: Vec::new() };
-    let mut topics = Vec::new();
-    for topic in request.topics {
-        let (known, commit) = look_up(ctx, frame.version, &topic);
-        outline.topics.push(known);
-        topics.extend(commit.filter(|commit| !commit.partitions.is_empty()));
-    }
+    let mut outline = CommitOutline::default();
+    let topics = request.topics.iter().filter_map(|topic| {
+        let id = (frame.version >= TOPIC_IDS_FROM).then_some(topic.topic_id);
+        outline.look_up(
+            ctx,
+            topic.name,
+            id,
+            topic.partitions.iter().map(|it| commit_partition(&it)),
+        )
+    });
+    let topics = topics.collect();
     let retention = u64::try_from(request.retention_time_ms).ok().map(Duration::from_millis);
     let commit = CommitRequest {
         group: request.group_id.to_owned(),
@@ -62,39 +66,60 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     ctx.ask_groups(frame, vec![(id, Request::Commit(commit))], outline)
 }
 
-fn look_up(
-    ctx: &Context<'_>,
-    version: i16,
-    topic: &OffsetCommitRequestTopic<'_>,
-) -> (Topic, Option<CommitTopic>) {
-    let (entry, unknown) = if version >= TOPIC_IDS_FROM {
-        (ctx.topics.by_id(topic.topic_id), ErrorCode::UnknownTopicId)
-    } else {
-        (ctx.topics.by_name(topic.name), ErrorCode::UnknownTopicOrPartition)
-    };
-    let count = entry.map_or(0, |entry| entry.topic.partitions.len());
-    let exists = |index: i32| usize::try_from(index).is_ok_and(|index| index < count);
-    let refused = |index| match entry {
-        None => Some(unknown),
-        Some(_) => (!exists(index)).then_some(ErrorCode::UnknownTopicOrPartition),
-    };
-    let partitions = topic.partitions.iter().map(|partition| partition.partition_index);
-    let outline = Topic {
-        name: topic.name.to_owned(),
-        id: topic.topic_id,
-        partitions: partitions.map(|index| (index, refused(index))).collect(),
-    };
-    let commit = entry.map(|entry| CommitTopic {
-        name: entry.topic.name.to_string(),
-        id: topic.topic_id,
-        partitions: topic
-            .partitions
+impl CommitOutline {
+    /// Notes a topic, which is named by `id` if there is one. Returns its partitions that exist.
+    pub(super) fn look_up(
+        &mut self,
+        ctx: &Context<'_>,
+        name: &str,
+        id: Option<Uuid>,
+        partitions: impl Iterator<Item = CommitPartition>,
+    ) -> Option<CommitTopic> {
+        let entry = id.map_or_else(|| ctx.topics.by_name(name), |id| ctx.topics.by_id(id));
+        let unknown = match (entry, id) {
+            (None, Some(_)) => ErrorCode::UnknownTopicId,
+            _ => ErrorCode::UnknownTopicOrPartition,
+        };
+        let count = entry.map_or(0, |entry| entry.topic.partitions.len());
+        let (mut all, mut known) = (Vec::new(), Vec::new());
+        for partition in partitions {
+            let index = partition.partition.get();
+            let exists = usize::try_from(index).is_ok_and(|index| index < count);
+            all.push((index, (!exists).then_some(unknown)));
+            known.extend(exists.then_some(partition));
+        }
+        let id = id.unwrap_or(Uuid::ZERO);
+        self.topics.push(OutlinedTopic { name: name.to_owned(), id, partitions: all });
+        let entry = entry.filter(|_| !known.is_empty())?;
+        Some(CommitTopic { name: entry.topic.name.to_string(), id, partitions: known })
+    }
+
+    /// The result of each partition of each topic, made from its index and error code. `codes` has those
+    /// of the partitions that exist.
+    pub(super) fn results<T>(
+        &self,
+        mut codes: impl Iterator<Item = ErrorCode>,
+        result: impl Fn(i32, i16) -> T,
+    ) -> Vec<Vec<T>> {
+        let mut partition = |&(index, refused): &(i32, Option<ErrorCode>)| {
+            let code = refused.or_else(|| codes.next()).expect("each partition is answered");
+            result(index, code.code())
+        };
+        self.topics
             .iter()
-            .filter(|partition| exists(partition.partition_index))
-            .map(|partition| commit_partition(&partition))
-            .collect(),
-    });
-    (outline, commit)
+            .map(|topic| topic.partitions.iter().map(&mut partition).collect())
+            .collect()
+    }
+}
+
+/// The code of each partition in a group's response to a commit.
+pub(super) fn commit_codes(
+    response: Response,
+    code: impl Fn(GroupError) -> ErrorCode,
+) -> impl Iterator<Item = ErrorCode> {
+    let Response::Commit(committed) = response else { unreachable!("a commit was asked for") };
+    let results = committed.into_iter().flat_map(|topic| topic.partitions);
+    results.map(move |(_, result)| result.err().map_or(ErrorCode::None, &code))
 }
 
 fn commit_partition(partition: &OffsetCommitRequestPartition<'_>) -> CommitPartition {
@@ -113,24 +138,12 @@ fn error_code(error: GroupError, version: i16) -> ErrorCode {
     }
 }
 
-impl Respond for OffsetCommit {
+impl Respond for CommitOutline {
     fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
-        let Response::Commit(committed) = only(answers) else {
-            unreachable!("a commit was asked for")
-        };
-        let mut results = committed.iter().flat_map(|topic| &topic.partitions);
-        let mut partition = |(partition_index, refused): (i32, Option<ErrorCode>)| {
-            let error_code = refused.map(ErrorCode::code).unwrap_or_else(|| {
-                let (_, result) = results.next().expect("each partition is answered");
-                result.err().map_or(0, |error| error_code(error, to.version).code())
-            });
+        let codes = commit_codes(only(answers), |error| error_code(error, to.version));
+        let partitions = self.results(codes, |partition_index, error_code| {
             OffsetCommitResponsePartition { partition_index, error_code }
-        };
-        let partitions: Vec<Vec<OffsetCommitResponsePartition>> = self
-            .topics
-            .iter()
-            .map(|topic| topic.partitions.iter().copied().map(&mut partition).collect())
-            .collect();
+        });
         let topics: Vec<OffsetCommitResponseTopic<'_>> = self
             .topics
             .iter()

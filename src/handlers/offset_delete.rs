@@ -1,8 +1,8 @@
 //! OffsetDelete: forgets offsets of topics that a group does not consume any more (KIP-496).
 
 use super::context::{Context, Frame, Handled};
+use super::coordinator_call::{Caller, Respond, only};
 use super::error::group_error_code;
-use super::group_call::{Caller, Respond, only};
 use crate::coordinator::group::{DeleteOffsetsRequest, Request, Response};
 use crate::protocol::messages::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetDeleteResponsePartition,

@@ -1,8 +1,8 @@
 //! OffsetFetch: reads how far groups have consumed.
 
 use super::context::{Context, Frame, Handled};
+use super::coordinator_call::{Caller, Respond, in_order};
 use super::error::group_error_code;
-use super::group_call::{Caller, Respond, in_order};
 use crate::coordinator::group::{
     FetchGroup, FetchRequest, FetchTopic, FetchedGroup, FetchedPartition, FetchedTopic, Request,
     Response,
@@ -139,7 +139,7 @@ impl OffsetFetch {
             .iter()
             .map(|topic| {
                 let partitions = topic.partitions.iter().map(|partition| {
-                    let error_code = if per_partition { code } else { 0 };
+                    let error_code = if per_partition { code } else { error_code(partition) };
                     OffsetFetchResponsePartition {
                         partition_index: partition.partition.get(),
                         committed_offset: partition.offset.map_or(-1, |offset| offset.get()),
@@ -206,6 +206,11 @@ impl OffsetFetch {
     }
 }
 
+/// With `require_stable`, an offset that an open transaction may change is withheld (KIP-447).
+fn error_code(partition: &FetchedPartition) -> i16 {
+    if partition.is_unstable { ErrorCode::UnstableOffsetCommit.code() } else { 0 }
+}
+
 fn fetched(partitions: &[FetchedPartition]) -> Vec<OffsetFetchResponsePartitions<'_>> {
     partitions
         .iter()
@@ -214,7 +219,7 @@ fn fetched(partitions: &[FetchedPartition]) -> Vec<OffsetFetchResponsePartitions
             committed_offset: partition.offset.map_or(-1, |offset| offset.get()),
             committed_leader_epoch: partition.leader_epoch.get(),
             metadata: Some(&partition.metadata),
-            error_code: 0,
+            error_code: error_code(partition),
         })
         .collect()
 }

@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 
 use slab::Slab;
 
+use super::add_offsets_to_txn::AddOffsetsToTxn;
 use super::alter_client_quotas::AlterClientQuotas;
 use super::alter_configs::AlterConfigs;
 use super::alter_replica_log_dirs::AlterReplicaLogDirs;
+use super::coordinator_call::CoordinatorCall;
 use super::create_partitions::CreatePartitions;
 use super::create_topics::CreateTopics;
 use super::delete_records::DeleteRecords;
@@ -16,7 +18,6 @@ use super::describe_log_dirs::DescribeLogDirs;
 use super::describe_producers::DescribeProducers;
 use super::fetch::Fetch;
 use super::find_coordinator::FindCoordinator;
-use super::group_call::GroupCall;
 use super::init_producer_id::InitProducerId;
 use super::list_offsets::ListOffsets;
 use super::metadata::Metadata;
@@ -50,12 +51,14 @@ pub enum Kind {
     DescribeLogDirs(Box<DescribeLogDirs>),
     DescribeProducers(Box<DescribeProducers>),
     InitProducerId(InitProducerId),
-    /// FindCoordinator that creates the topic of the groups.
+    /// FindCoordinator that creates the coordinators' topic.
     FindCoordinator(Box<FindCoordinator>),
     /// StreamsGroupHeartbeat that creates the application's topics.
     StreamsGroupHeartbeat(Box<StreamsGroupHeartbeat>),
-    /// Any request to groups.
-    Group(Box<GroupCall>),
+    /// AddOffsetsToTxn that creates the topic of the groups.
+    AddOffsetsToTxn(Box<AddOffsetsToTxn>),
+    /// Any request to coordinators.
+    Coordinator(Box<CoordinatorCall>),
 }
 
 impl Kind {
@@ -76,13 +79,14 @@ impl Kind {
             Self::Fetch(fetch) => fetch.memory_bytes(),
             Self::ListOffsets(list) => list.memory_bytes(),
             Self::OffsetForLeaderEpoch(epochs) => epochs.memory_bytes(),
-            Self::Group(call) => call.memory_bytes(),
+            Self::Coordinator(call) => call.memory_bytes(),
             Self::DeleteRecords(delete) => delete.memory_bytes(),
             Self::DescribeLogDirs(directories) => directories.memory_bytes(),
             Self::DescribeProducers(producers) => producers.memory_bytes(),
             Self::Metadata(_) | Self::CreateTopics(_) | Self::DeleteTopics(_) => return None,
             Self::CreatePartitions(_) | Self::AlterConfigs(_) => return None,
             Self::AlterClientQuotas(_) | Self::UpdateFeatures(_) => return None,
+            Self::AddOffsetsToTxn(_) => return None,
             Self::InitProducerId(_) | Self::FindCoordinator(_) => return None,
             Self::AlterReplicaLogDirs(_) | Self::StreamsGroupHeartbeat(_) => return None,
         })

@@ -1,6 +1,7 @@
 //! What shards ask each other, and what they answer. A shard asks itself in the same words.
 
 use crate::coordinator::group;
+use crate::coordinator::transaction::TransactionResponse;
 use crate::io::MemoryRange;
 use crate::log::{AbortedTransaction, Parts, TimestampTarget};
 use crate::record::BatchHeader;
@@ -163,8 +164,9 @@ pub enum Answer {
     Deleted(Result<Offset, AskError>),
     /// To [`Ask::EpochEnd`]: the epoch found and its end, if any.
     EpochEnd(Result<Option<(LeaderEpoch, Offset)>, AskError>),
-    /// To a [`super::GroupQuestion`].
+    /// To a [`super::CoordinatorRequest::Groups`].
     Group(Box<group::Response>),
+    Transaction(Box<TransactionResponse>),
     /// To [`Ask::Size`].
     Size(Result<PartitionSize, AskError>),
     /// To [`Ask::Producers`], by id.

@@ -4,6 +4,7 @@
 //! Behaviour: exactly one batch per partition; acks 1 and -1 are answered when the batch is durable
 //! on as many replicas as the topic asks for, here one; acks 0 has no response, and an error closes
 //! the connection. A batch that duplicates one under way waits for it. Topics are never created.
+//! The first batch of a transaction in a partition waits for its verification.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -11,23 +12,29 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use super::context::{Context, Frame, Handled, Responder};
-use super::error::{append_error_code, invalid_batch_code};
+use super::error::{
+    append_error_code, invalid_batch_code, transaction_error_code, transaction_error_text,
+};
 use super::job::{Job, Prepared, SMALL_BYTES, recompressed};
 use super::operation::Kind;
 use super::peer::{Answer, Ask, owner};
 use super::topics::TopicEntry;
+use super::verification::{TransactionalWrite, VerificationRequest};
+use crate::coordinator::transaction::TransactionProtocol;
 use crate::metadata::Topic;
 use crate::protocol::messages::produce::{
     BatchIndexAndErrorMessage, PartitionProduceData, PartitionProduceResponse, ProduceRequest,
     ProduceResponse, TopicProduceData, TopicProduceResponse,
 };
-use crate::protocol::{Array, ErrorCode, Message as _, Records};
+use crate::protocol::{ApiKey, Array, ErrorCode, Message as _, Records};
 use crate::record::{FaultKind, Invalid, Rules, Validated, record_faults, validate};
 use crate::store::{AppendAnswer, Appended, Batch, Outcome};
 use crate::types::{ClientFault, ConnectionId, PartitionIndex, Timestamp, TopicPartition, Uuid};
 
 /// The first version whose requests and responses name topics by id.
 const TOPIC_IDS_FROM: i16 = 13;
+/// The first version that adds its partitions to the transaction (KIP-890).
+const ADDS_PARTITIONS_FROM: i16 = 12;
 /// The first version that may use zstd (KIP-110).
 const ZSTD_FROM: i16 = 7;
 /// The one client that may write to internal topics, as in Kafka.
@@ -101,18 +108,22 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ProduceRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a Produce request that cannot be decoded");
     };
-    let partitions = request.topic_data.iter().map(|data| data.partition_data.len());
-    if request.topic_data.len() + partitions.sum::<usize>() > PARTITIONS_MAX {
+    let (parts, bytes) = size_of_request(&request);
+    if parts > PARTITIONS_MAX {
         return Handled::Refuse(ClientFault::TooLarge, "a Produce request of too many partitions");
     }
-    if !ctx.has_room_for(&request) {
+    // With room for all of it, the request need not be split.
+    if !(ctx.store.has_room(bytes) && ctx.outbound.may_lend(bytes)) {
         return Handled::NoRoom;
     }
     let mut produce =
         Produce { acks: request.acks, topics: SmallVec::new(), items: SmallVec::new(), waiting: 0 };
-    let refused = refuse_all(&request);
+    let transaction = request.transactional_id.map(|id| TransactionalWrite {
+        transactional_id: id.into(),
+        protocol: TransactionProtocol::of_version(frame.version, ADDS_PARTITIONS_FROM),
+    });
     for data in request.topic_data {
-        produce.topic(ctx, frame, &data, refused);
+        produce.topic(ctx, frame, &data, transaction.as_ref());
     }
     if produce.waiting > 0 {
         return Handled::Pending(Kind::Produce(produce));
@@ -126,29 +137,30 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     Handled::Responded
 }
 
-/// What refuses every batch of a request.
-fn refuse_all(request: &ProduceRequest<'_>) -> Option<(ErrorCode, &'static str)> {
-    if !(-1..=1).contains(&request.acks) {
-        return Some((ErrorCode::InvalidRequiredAcks, "acks must be -1, 0 or 1"));
+/// The number of topics and partitions, and the bytes of the records.
+fn size_of_request(request: &ProduceRequest<'_>) -> (usize, usize) {
+    let (mut parts, mut bytes) = (0, 0);
+    for data in request.topic_data {
+        parts += 1 + data.partition_data.len();
+        let records = data.partition_data.iter().filter_map(|partition| partition.records);
+        bytes += records.map(|records| records.len()).sum::<usize>();
     }
-    if request.transactional_id.is_some() {
-        let code = ErrorCode::TransactionalIdAuthorizationFailed;
-        return Some((code, "transactions are not supported yet"));
-    }
-    None
+    (parts, bytes)
 }
 
-impl Context<'_> {
-    /// Whether what this shard will append has room, so that the request need not be split.
-    fn has_room_for(&mut self, request: &ProduceRequest<'_>) -> bool {
-        let sizes = |data: TopicProduceData<'_>| {
-            data.partition_data
-                .iter()
-                .map(|partition| partition.records.map_or(0, |records| records.len()))
-                .sum::<usize>()
-        };
-        let bytes = request.topic_data.iter().map(sizes).sum();
-        self.store.has_room(bytes) && self.outbound.may_lend(bytes)
+/// Keeps a batch until it is verified, and until the batches before it are appended.
+#[cold]
+fn hold(
+    ctx: &mut Context<'_>,
+    route: (ConnectionId, TopicPartition),
+    batch: Prepared,
+    unverified: Option<&TransactionalWrite>,
+    item: usize,
+) {
+    let (reply, header) = (ctx.reply(item), batch.header);
+    ctx.append_order.wait(route, reply, Some(batch), unverified.cloned());
+    if let Some(transaction) = unverified.cloned() {
+        ctx.verify_batch(route, reply, VerificationRequest { transaction, header });
     }
 }
 
@@ -158,7 +170,7 @@ impl Produce {
         ctx: &mut Context<'_>,
         frame: &Frame<'_>,
         data: &TopicProduceData<'_>,
-        refused: Option<(ErrorCode, &'static str)>,
+        transaction: Option<&TransactionalWrite>,
     ) {
         let topics = ctx.topics;
         let (entry, unknown) = if frame.version >= TOPIC_IDS_FROM {
@@ -174,10 +186,13 @@ impl Produce {
         for partition in data.partition_data {
             let item = self.items.len();
             self.items.push(Item { partition: partition.index, outcome: None });
-            let outcome = match (refused, entry) {
-                (Some((code, why)), _) => Some(Err(Refusal::new(code, why))),
-                (None, None) => Some(Err(Refusal::new(unknown, "the topic does not exist"))),
-                (None, Some(entry)) => self.partition(ctx, frame, entry, &partition, item),
+            let outcome = match entry {
+                _ if !(-1..=1).contains(&self.acks) => Some(Err(Refusal::new(
+                    ErrorCode::InvalidRequiredAcks,
+                    "acks must be -1, 0 or 1",
+                ))),
+                None => Some(Err(Refusal::new(unknown, "the topic does not exist"))),
+                Some(entry) => self.partition(ctx, frame, entry, &partition, transaction, item),
             };
             self.waiting += usize::from(outcome.is_none());
             self.items[item].outcome = outcome;
@@ -190,6 +205,7 @@ impl Produce {
         frame: &Frame<'_>,
         entry: &TopicEntry,
         data: &PartitionProduceData<'_>,
+        transaction: Option<&TransactionalWrite>,
         item: usize,
     ) -> Option<Result<Appended, Box<Refusal>>> {
         let exists =
@@ -208,12 +224,13 @@ impl Produce {
         }
         let bytes = data.records.as_ref().map_or(&[][..], Records::bytes);
         let rules = entry.rules(ctx.settings, ctx.now.timestamp, frame.version >= ZSTD_FROM);
+        let rules = Rules { transactional_allowed: transaction.is_some(), ..rules };
         let id =
             TopicPartition { topic: entry.topic.id, partition: PartitionIndex::new(data.index) };
         let route = (frame.connection, id);
         let by_job = |ctx: &mut Context<'_>| {
             let (copy, reply) = (ctx.outbound.copy(bytes), ctx.reply(item));
-            ctx.append_order.await_job(route, reply);
+            ctx.append_order.wait(route, reply, None, transaction.cloned());
             let job = Job::prepare(route, reply, copy, rules, entry.compression());
             ctx.outbound.prepare(job);
             None
@@ -231,18 +248,18 @@ impl Produce {
             Ok(validated) => validated,
             Err(invalid) => return refused(ctx, invalid),
         };
+        let unverified = transaction.filter(|_| ctx.may_need_verification(id, validated.header));
         if let Some(compression) = entry.compression()
             && validated.header.attributes.codec() != Ok(compression.codec())
         {
             return match recompressed(&validated, &small, compression) {
-                Ok(prepared) => self.append_prepared(ctx, route, prepared, item),
+                Ok(prepared) => self.append_prepared(ctx, route, prepared, unverified, item),
                 Err(invalid) => refused(ctx, invalid),
             };
         }
-        if ctx.append_order.holds_back(route) {
+        if unverified.is_some() || ctx.append_order.holds_back(route) {
             let body = ctx.outbound.copy(validated.stored_section);
-            let reply = ctx.reply(item);
-            ctx.append_order.wait(route, reply, Prepared { header: validated.header, body });
+            hold(ctx, route, Prepared { header: validated.header, body }, unverified, item);
             return None;
         }
         let log_append_time = entry.log_append_time(ctx.now.timestamp);
@@ -292,12 +309,13 @@ impl Produce {
         ctx: &mut Context<'_>,
         route: (ConnectionId, TopicPartition),
         prepared: Prepared,
+        unverified: Option<&TransactionalWrite>,
         item: usize,
     ) -> Option<Result<Appended, Box<Refusal>>> {
         let reply = ctx.reply(item);
-        if ctx.append_order.holds_back(route) {
+        if unverified.is_some() || ctx.append_order.holds_back(route) {
             ctx.outbound.keep(&prepared.body);
-            ctx.append_order.wait(route, reply, prepared);
+            hold(ctx, route, prepared, unverified, item);
             return None;
         }
         match ctx.append(route.1, prepared, reply)? {
@@ -314,11 +332,11 @@ impl Produce {
     }
 
     /// Takes an answer; `true` when it was the last.
-    pub(super) fn answered(&mut self, item: u32, answer: Answer) -> bool {
-        let Answer::Appended(answer) = answer else {
-            unreachable!("an append was answered by {answer:?}")
+    pub(super) fn answered(&mut self, item: u32, answer: Answer, version: i16) -> bool {
+        let outcome = match answer {
+            Answer::Appended(answer) => self.outcome(answer),
+            other => Err(refused_verification(other, version)),
         };
-        let outcome = self.outcome(answer);
         self.decide(item, outcome)
     }
 
@@ -388,6 +406,16 @@ impl Produce {
         let response = ProduceResponse { responses: Array::new(&topics), ..Default::default() };
         responder.respond(correlation_id, version, &response, []);
     }
+}
+
+#[cold]
+fn refused_verification(answer: Answer, version: i16) -> Box<Refusal> {
+    let Answer::Transaction(response) = answer else {
+        unreachable!("an append was answered by {answer:?}")
+    };
+    let error = response.granted().expect_err("a verified batch is answered by its append");
+    let code = transaction_error_code(error, ApiKey::Produce, version);
+    Refusal::new(code, transaction_error_text(error))
 }
 
 fn faults_of(item: &Item) -> Vec<BatchIndexAndErrorMessage<'_>> {

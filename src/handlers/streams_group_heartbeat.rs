@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::context::{Context, Frame, Handled};
+use super::coordinator_call::{Caller, Respond, only};
 use super::error::group_error_code;
-use super::group_call::{Caller, Respond, only};
 use super::operation::Kind;
 use super::topics::is_internal;
 use crate::controller::{Allowance, Answer, Command, CreateTopicError, NewTopic, STREAMS_VERSION};
@@ -34,7 +34,7 @@ struct Call;
 /// A heartbeat whose group needs topics that the controller is creating.
 #[derive(Debug)]
 pub struct StreamsGroupHeartbeat {
-    version: i16,
+    caller: Caller,
     beat: Box<StreamsHeartbeat>,
 }
 
@@ -50,7 +50,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let topology = match topology {
         Ok(topology) => topology.map(Arc::new),
         Err(refused) => {
-            let to = Caller { correlation_id: frame.correlation_id, version: frame.version };
+            let to = Caller::of(frame);
             refuse(ctx, &refused, to);
             return Handled::Responded;
         }
@@ -169,7 +169,7 @@ impl Respond for Call {
         let allowance = Allowance::UNLIMITED;
         ctx.command(Command::CreateTopics { topics, validate_only: false, allowance });
         let beat = beat_of(answers).expect("it was just looked at");
-        let waits = StreamsGroupHeartbeat { version: to.version, beat };
+        let waits = StreamsGroupHeartbeat { caller: to, beat };
         Some(Kind::StreamsGroupHeartbeat(Box::new(waits)))
     }
 }
@@ -198,7 +198,7 @@ fn new_topic(topic: &InternalTopic) -> NewTopic {
 impl StreamsGroupHeartbeat {
     /// The controller has created what it could. The member learns by its next heartbeat that the
     /// topics are there, and now why they cannot be.
-    pub(super) fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) {
+    pub(super) fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) {
         let Answer::Created(results) = answer else {
             unreachable!("a creation was answered by {answer:?}")
         };
@@ -226,7 +226,7 @@ impl StreamsGroupHeartbeat {
             };
             detail.push_str(&format!("; Creation failed: {shown}{more}."));
         }
-        respond(ctx, &self.beat, Caller { correlation_id, version: self.version });
+        respond(ctx, &self.beat, self.caller);
     }
 }
 

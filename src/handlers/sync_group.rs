@@ -1,8 +1,8 @@
 //! SyncGroup: the leader brings the assignment, everybody gets theirs.
 
 use super::context::{Context, Frame, Handled};
+use super::coordinator_call::{Caller, Respond, only};
 use super::error::group_error_code;
-use super::group_call::{Caller, Respond, only};
 use crate::coordinator::group::{Request, Response, SyncRequest};
 use crate::protocol::Message as _;
 use crate::protocol::messages::sync_group::{SyncGroupRequest, SyncGroupResponse};

@@ -7,16 +7,17 @@ use super::access::Access::{self, Changes, Neither, Reads, Writes};
 use super::access::Subject::{Groups, Records};
 use super::context::{Context, Frame, Handled};
 use super::{
-    acls, alter_client_quotas, alter_configs, alter_partition_reassignments,
-    alter_replica_log_dirs, api_versions, consumer_group_describe, consumer_group_heartbeat,
-    create_partitions, create_topics, delegation_tokens, delete_groups, delete_records,
-    delete_topics, describe_client_quotas, describe_cluster, describe_configs, describe_groups,
-    describe_log_dirs, describe_producers, describe_quorum, describe_topic_partitions,
-    describe_transactions, describe_user_scram_credentials, elect_leaders, fetch, find_coordinator,
-    heartbeat, init_producer_id, join_group, leave_group, list_config_resources, list_groups,
-    list_offsets, list_partition_reassignments, list_transactions, metadata, offset_commit,
-    offset_delete, offset_fetch, offset_for_leader_epoch, produce, streams_group_describe,
-    streams_group_heartbeat, sync_group, telemetry, unregister_broker, update_features,
+    acls, add_offsets_to_txn, add_partitions_to_txn, alter_client_quotas, alter_configs,
+    alter_partition_reassignments, alter_replica_log_dirs, api_versions, consumer_group_describe,
+    consumer_group_heartbeat, create_partitions, create_topics, delegation_tokens, delete_groups,
+    delete_records, delete_topics, describe_client_quotas, describe_cluster, describe_configs,
+    describe_groups, describe_log_dirs, describe_producers, describe_quorum,
+    describe_topic_partitions, describe_transactions, describe_user_scram_credentials,
+    elect_leaders, end_txn, fetch, find_coordinator, heartbeat, init_producer_id, join_group,
+    leave_group, list_config_resources, list_groups, list_offsets, list_partition_reassignments,
+    list_transactions, metadata, offset_commit, offset_delete, offset_fetch,
+    offset_for_leader_epoch, produce, streams_group_describe, streams_group_heartbeat, sync_group,
+    telemetry, txn_offset_commit, unregister_broker, update_features, write_txn_markers,
 };
 use crate::protocol::ApiKey;
 
@@ -34,7 +35,7 @@ const fn row(api: ApiKey, versions: RangeInclusive<i16>, handler: Handler, acces
     Row { api, versions, handler, access }
 }
 
-static TABLE: [Row; 55] = [
+static TABLE: [Row; 60] = [
     row(ApiKey::Produce, 3..=13, produce::handle, Writes(Records)),
     row(ApiKey::Fetch, 4..=18, fetch::handle, Reads(Records)),
     row(ApiKey::ListOffsets, 1..=11, list_offsets::handle, Reads(Records)),
@@ -52,8 +53,13 @@ static TABLE: [Row; 55] = [
     row(ApiKey::CreateTopics, 2..=7, create_topics::handle, Changes),
     row(ApiKey::DeleteTopics, 1..=6, delete_topics::handle, Changes),
     row(ApiKey::DeleteRecords, 0..=2, delete_records::handle, Changes),
-    row(ApiKey::InitProducerId, 0..=5, init_producer_id::handle, Neither),
+    row(ApiKey::InitProducerId, 0..=5, init_producer_id::handle, Changes),
     row(ApiKey::OffsetForLeaderEpoch, 2..=4, offset_for_leader_epoch::handle, Reads(Records)),
+    row(ApiKey::AddPartitionsToTxn, 0..=5, add_partitions_to_txn::handle, Changes),
+    row(ApiKey::AddOffsetsToTxn, 0..=4, add_offsets_to_txn::handle, Changes),
+    row(ApiKey::EndTxn, 0..=5, end_txn::handle, Changes),
+    row(ApiKey::WriteTxnMarkers, 1..=2, write_txn_markers::handle, Changes),
+    row(ApiKey::TxnOffsetCommit, 0..=5, txn_offset_commit::handle, Changes),
     row(ApiKey::DescribeAcls, 1..=3, acls::describe, Neither),
     row(ApiKey::CreateAcls, 1..=3, acls::create, Changes),
     row(ApiKey::DeleteAcls, 1..=3, acls::delete, Changes),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::config::{self, BrokerSettings, Described, Timestamps, TopicSettings, describe_topic};
 use crate::log::LogSettings;
-use crate::metadata::{Image, OFFSETS_TOPIC, Topic};
+use crate::metadata::{Image, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topic};
 use crate::partition::{Durability, PartitionSettings};
 use crate::prng::Prng;
 use crate::record::{Codec, Compression, Rules, SECTION_BYTES_MAX, TimestampRule, Validation};
@@ -14,7 +14,7 @@ use crate::types::{Map, PartitionIndex, Timestamp, TopicPartition, Uuid};
 
 /// Whether clients may not write to a topic of this name.
 pub(super) fn is_internal(name: &str) -> bool {
-    matches!(name, OFFSETS_TOPIC | "__transaction_state" | "__share_group_state")
+    matches!(name, OFFSETS_TOPIC | TRANSACTIONS_TOPIC | "__share_group_state")
 }
 
 /// A topic.

@@ -15,6 +15,11 @@ pub use self::topic_name::{InvalidTopicName, name_in_metrics, validate_topic_nam
 
 /// The topic that holds groups and committed offsets, one partition for each coordinator.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// The topic that holds the state of transactional ids, one partition for each coordinator.
+pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+
+/// The feature of transactions: level 1 has flexible records, level 2 the protocol of KIP-890.
+pub const TRANSACTION_VERSION: &str = "transaction.version";
 
 /// Kafka's numbers for kinds of resources (`ConfigResource.Type`).
 pub mod resource_type {

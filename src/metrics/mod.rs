@@ -47,6 +47,11 @@ pub struct Metrics {
     pub sent_bytes: u64,
     /// Answers that told a client to wait, for its quota's sake.
     pub throttled: u64,
+    pub transactions_committed: u64,
+    /// Includes the transactions that timed out.
+    pub transactions_aborted: u64,
+    pub transactions_timed_out: u64,
+    pub transactional_ids_expired: u64,
     /// By key; an API takes memory when it is first asked for.
     apis: Vec<Option<Box<ApiMetrics>>>,
     /// How often each error code was answered.
@@ -106,6 +111,10 @@ impl Metrics {
         self.received_bytes += other.received_bytes;
         self.sent_bytes += other.sent_bytes;
         self.throttled += other.throttled;
+        self.transactions_committed += other.transactions_committed;
+        self.transactions_aborted += other.transactions_aborted;
+        self.transactions_timed_out += other.transactions_timed_out;
+        self.transactional_ids_expired += other.transactional_ids_expired;
         for (key, api) in other.apis() {
             let sum = self.api(key);
             sum.requests += api.requests;

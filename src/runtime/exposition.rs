@@ -5,6 +5,7 @@ mod groups;
 mod kafka;
 mod process;
 mod topics;
+mod transactions;
 
 use core::fmt::{Display, Write as _};
 use std::collections::BTreeMap;
@@ -41,6 +42,7 @@ pub(super) fn text(
     page.topics(reports);
     page.cleanup(reports);
     page.groups(reports);
+    page.transactions(reports, &sum);
     page.lags(lags, timestamps, now);
     page.process();
     page.build();

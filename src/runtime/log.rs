@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use self::limiter::{LeftOut, Limiter};
 use crate::protocol::ApiKey;
-use crate::trace::{DisconnectedClient, Event};
+use crate::trace::{DisconnectedClient, Event, TransactionEvent};
 use crate::types::{ClientFault, Instant, ShardId};
 
 /// What was said this recently is not said again: some of it happens whenever a client asks.
@@ -23,6 +23,7 @@ const CLOCK_SET_FORWARD: &str = "the clock was set forward: for an hour, nothing
 /// Limits for all shards together: a client's connections come to any of them.
 static CLIENTS: Mutex<Limiter<(ClientFault, IpAddr)>> = Mutex::new(Limiter::new());
 static TOPICS: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
+static TRANSACTIONS: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
 
 /// The log of one shard.
 #[derive(Debug)]
@@ -44,6 +45,10 @@ impl Log {
                 admit(&CLIENTS, now, subject)
             }
             Event::TopicNotCreated { topic, .. } => admit(&TOPICS, now, topic.clone()),
+            Event::Transactions(
+                TransactionEvent::TimedOut { transactional_id, .. }
+                | TransactionEvent::MarkerFenced { transactional_id, .. },
+            ) => admit(&TRANSACTIONS, now, transactional_id.clone()),
             _ if self.is_news(now, &event) => {
                 self.remember(now, event.clone());
                 Some(LeftOut::default())
@@ -94,6 +99,38 @@ fn disconnected(shard: u16, client: &DisconnectedClient, left_out: LeftOut) {
     );
 }
 
+fn transactions(shard: u16, event: &TransactionEvent, left_out: LeftOut) {
+    let left_out = Some(left_out.same + left_out.others).filter(|count| *count > 0);
+    match event {
+        TransactionEvent::NoTopic { problem } => {
+            tracing::error!(
+                shard,
+                problem,
+                "no transactions: __transaction_state cannot be created"
+            );
+        }
+        TransactionEvent::NotLoaded { partition, problem } => {
+            tracing::error!(shard, partition = partition.get(), problem, "transactions not loaded");
+        }
+        TransactionEvent::RecordsIgnored { partition, problem } => {
+            let partition = partition.get();
+            tracing::error!(shard, partition, problem, "records of transactions ignored");
+        }
+        TransactionEvent::TimedOut { transactional_id, timeout_ms } => {
+            let text = "transaction aborted: it exceeded the producer's transaction.timeout.ms";
+            tracing::warn!(shard, transactional_id, timeout_ms, left_out, "{text}");
+        }
+        TransactionEvent::MarkerFenced { transactional_id, partition } => {
+            let text = "transaction marker refused: the partition has seen a newer epoch";
+            tracing::warn!(shard, transactional_id, partition, left_out, "{text}");
+        }
+        TransactionEvent::MemoryFull => {
+            let remedy = "raise memory.bytes or lower transactional.id.expiration.ms";
+            tracing::warn!(shard, "transactional producers refused for lack of memory: {remedy}");
+        }
+    }
+}
+
 fn line(shard: ShardId, event: &Event, left_out: LeftOut) {
     let shard = shard.get();
     match event {
@@ -130,6 +167,7 @@ fn line(shard: ShardId, event: &Event, left_out: LeftOut) {
         Event::NoOffsetsTopic { problem } => {
             tracing::error!(shard, problem, "no groups: __consumer_offsets cannot be created");
         }
+        Event::Transactions(event) => transactions(shard, event, left_out),
         Event::AlterationsUnused { problem } => {
             tracing::warn!(shard, problem, "not all settings altered by clients are used");
         }

@@ -1,11 +1,13 @@
 //! Answers find the requests that wait for them, on this shard or on another.
 
-use super::groups::is_for_groups;
+use super::coordinators::is_for_host;
 use super::timestamps::is_for_lookup;
 use super::{Effect, Message, Shard, directories};
 use crate::controller;
+use crate::coordinator::transaction::TransactionResponse;
 use crate::handlers::{
-    Answer, GroupQuestion, Job, JobResult, Outbound, Prepared, Question, silent_connection,
+    Answer, Ask, CoordinatorQuestion, Job, JobResult, Outbound, Prepared, Question,
+    is_for_verification, owner, silent_connection,
 };
 use crate::io::DiskResult;
 use crate::record::Invalid;
@@ -26,8 +28,8 @@ impl Shard {
             for (reply, command) in std::mem::take(&mut self.parts.outbound.commands) {
                 self.route_command(now, Some(reply), command);
             }
-            for question in std::mem::take(&mut self.parts.outbound.group_questions) {
-                self.route_to_groups(now, question);
+            for question in std::mem::take(&mut self.parts.outbound.coordinator_questions) {
+                self.route_to_host(now, question);
             }
         }
         if self.parts.outbound.has_effects() {
@@ -47,12 +49,20 @@ impl Shard {
         }
     }
 
-    fn route_to_groups(&mut self, now: Now, question: GroupQuestion) {
-        let GroupQuestion { to, id, request, reply } = question;
+    fn route_to_host(&mut self, now: Now, question: CoordinatorQuestion) {
+        let to = owner(question.id, self.parts.shards);
         if to == self.parts.shard {
-            self.group_asked(now, id, *request, reply);
+            self.host_asked(now, question.id, question.request, question.reply);
         } else {
-            self.send(to, Message::AskGroups { id, request, reply });
+            self.send(to, Message::AskHost(question));
+        }
+    }
+
+    /// Asks a partition of this shard, and delivers the answer if it comes at once.
+    #[inline]
+    pub(super) fn serve_partition(&mut self, now: Now, id: TopicPartition, ask: Ask, reply: Reply) {
+        if let Some(answer) = self.parts.context(now, reply.operation).serve(id, ask, reply) {
+            self.deliver(now, reply, answer);
         }
     }
 
@@ -99,11 +109,14 @@ impl Shard {
             self.send(reply.shard, Message::Answer { reply, answer });
             return;
         }
-        if is_for_groups(reply) {
-            return self.groups_answered(now, reply.operation, answer);
+        if is_for_host(reply) {
+            return self.host_answered(now, reply.operation, answer);
         }
         if is_for_lookup(reply) {
             return self.looked_up(answer);
+        }
+        if is_for_verification(reply) {
+            return self.batch_verified(now, reply.operation, answer);
         }
         if let Some(connection) = silent_connection(reply) {
             return self.silently_appended(now, connection);
@@ -120,6 +133,9 @@ impl Shard {
         if reply.shard != self.parts.shard {
             self.send(reply.shard, Message::Commanded { reply, answer });
             return;
+        }
+        if is_for_host(reply) {
+            return self.host_commanded(now, reply.operation, &answer);
         }
         let id = reply.operation;
         let Some(operation) = self.operations.get_mut(id) else { return };
@@ -139,7 +155,7 @@ impl Shard {
                 let answer = self.parts.context(now, reply.operation).record_found(id, found);
                 self.deliver(now, reply, answer);
             }
-            JobResult::GroupRecords(read) => self.group_records_read(now, reply.operation, read),
+            JobResult::LoadedBatches(read) => self.batches_loaded(now, reply.operation, read),
             JobResult::Compacted(work) => {
                 if let Err(fault) = self.parts.store.compaction_computed(id, *work, now) {
                     self.fail(fault);
@@ -162,7 +178,9 @@ impl Shard {
         prepared: Result<Prepared, Invalid>,
     ) {
         let invalid = prepared.as_ref().err().copied();
-        self.parts.append_order.job_ended(route, reply, prepared.ok());
+        if let Some(request) = self.parts.append_order.job_ended(route, reply, prepared.ok()) {
+            self.parts.context(now, reply.operation).verify_batch(route, reply, request);
+        }
         // The client may have left without waiting for an answer.
         if let Some(invalid) = invalid
             && let Some(operation) = self.operations.get_mut(reply.operation)
@@ -171,6 +189,24 @@ impl Shard {
             let settled = operation.refused(&mut context, reply.item, invalid);
             self.settled(now, reply.operation, settled);
         }
+        self.append_ready(now, route);
+    }
+
+    /// The verification of a waiting batch has ended.
+    #[cold]
+    fn batch_verified(&mut self, now: Now, key: u64, answer: Answer) {
+        let Answer::Transaction(response) = &answer else {
+            unreachable!("a verification was answered by {answer:?}")
+        };
+        let is_granted = matches!(**response, TransactionResponse::Granted(_));
+        let (route, reply) = self.parts.append_order.verification_ended(key, is_granted);
+        if !is_granted {
+            self.deliver(now, reply, answer);
+        }
+        self.append_ready(now, route);
+    }
+
+    fn append_ready(&mut self, now: Now, route: (ConnectionId, TopicPartition)) {
         while let Some((reply, batch)) = self.parts.append_order.next(route) {
             if let Some(operation) = self.operations.get_mut(reply.operation) {
                 operation.stamps.prepared = now.instant;
@@ -184,15 +220,8 @@ impl Shard {
 
     pub(super) fn message(&mut self, now: Now, from: ShardId, message: Message) {
         match message {
-            Message::Ask { id, ask, reply } => {
-                let answer = self.parts.context(now, reply.operation).serve(id, ask, reply);
-                if let Some(answer) = answer {
-                    self.deliver(now, reply, answer);
-                }
-            }
-            Message::AskGroups { id, request, reply } => {
-                self.group_asked(now, id, *request, reply);
-            }
+            Message::Ask { id, ask, reply } => self.serve_partition(now, id, ask, reply),
+            Message::AskHost(question) => self.route_to_host(now, question),
             Message::Answer { reply, answer } => self.deliver(now, reply, answer),
             Message::Readable { fetch } => self.look_again(now, fetch),
             Message::Command { reply, command } => self.route_command(now, reply, command),
@@ -229,7 +258,7 @@ impl Shard {
             Owner::Recovery(key) => self.recovery_answered(now, key, token, result),
             Owner::Outside(0) => self.boot_answered(now, token, result),
             Owner::Outside(directories::OUTSIDE) => self.directory_answered(token, result),
-            Owner::Outside(_) => self.group_part_read(now, token, result),
+            Owner::Outside(_) => self.loading_part_read(now, token, result),
             _ => {
                 if let Err(fault) = self.parts.store.completed(owner, token, result, now) {
                     self.fail(fault);

@@ -336,7 +336,7 @@ impl Shard {
         let LogDirectory { id, path, .. } = directory;
         let partitions = self.parts.image.partitions_by_directory().get(id).copied().unwrap_or(0);
         self.tell_offline(path, partitions, error.to_string());
-        self.groups_without_log(now);
+        self.uncoordinate_lost(now);
         self.send(ShardId::FIRST, Message::DirectoryFailed { id: *id });
     }
 
@@ -348,7 +348,7 @@ impl Shard {
         for id in offline {
             if self.parts.store.log_directory(id).is_some() {
                 self.parts.store.set_offline(id, now);
-                self.groups_without_log(now);
+                self.uncoordinate_lost(now);
             }
         }
     }

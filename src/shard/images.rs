@@ -36,7 +36,7 @@ impl Shard {
         let configured =
             altered || !image.has_same_settings(&self.parts.image, resource_type::GROUP);
         self.parts.image = image;
-        self.tell_groups(topics_created, configured);
+        self.tell_coordinators(topics_created, configured);
         self.unacknowledged.push(index);
         if self.serving {
             self.coordinate_all();
@@ -88,7 +88,7 @@ impl Shard {
     fn drop_topic(&mut self, now: Now, topic: Uuid) {
         let Some(entry) = self.parts.topics.by_id(topic) else { return };
         let topic = Arc::clone(&entry.topic);
-        self.groups_without_topic(now, &topic);
+        self.coordinators_without_topic(now, &topic);
         for partition in partitions_of(&topic) {
             self.parts.store.remove(partition, now);
         }

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use super::directories::FoundDirectory;
 use crate::controller;
-use crate::coordinator::group;
-use crate::handlers::{Answer, Ask};
+use crate::handlers::{Answer, Ask, CoordinatorQuestion};
 use crate::io::FileName;
 use crate::metadata::Image;
 use crate::quota::{Usage, Verdict};
@@ -25,15 +24,8 @@ pub enum Message {
         /// Who wants the answer.
         reply: Reply,
     },
-    /// A question about groups of a partition of the receiver.
-    AskGroups {
-        /// The partition of `__consumer_offsets`.
-        id: TopicPartition,
-        /// The question.
-        request: Box<group::Request>,
-        /// Who wants the answer.
-        reply: Reply,
-    },
+    /// A question for the receiver's host of coordinators.
+    AskHost(CoordinatorQuestion),
     /// The answer to a question of the receiver.
     Answer {
         /// Who asked.

@@ -6,10 +6,11 @@ mod admission;
 mod answers;
 mod boot;
 mod connections;
+mod coordinator_loading;
+mod coordinators;
 mod director;
 mod directories;
 mod effect;
-mod group_loading;
 mod groups;
 mod images;
 mod input;
@@ -24,16 +25,18 @@ mod strays;
 mod throttle;
 mod timestamps;
 mod timing;
+mod transactions;
+mod verification;
 
 use core::time::Duration;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use self::admission::limits_of;
 use self::boot::Boot;
 use self::connections::Connections;
+use self::coordinators::Coordinators;
 use self::director::Director;
-use self::groups::Coordinators;
 use self::start::Start;
 use self::throttle::Throttle;
 use self::timestamps::Lookups;
@@ -53,7 +56,9 @@ use crate::prng::Prng;
 use crate::quota::{Admission, Windows};
 use crate::store::{DirectorySpace, Owner, Store, StoreConfig, StoreEvent};
 use crate::trace::Event;
-use crate::types::{ConnectionId, Instant, Now, ShardId, Timestamp, TrustedClock, Uuid};
+use crate::types::{
+    ConnectionId, Instant, Now, Offset, ShardId, Timestamp, TopicPartition, TrustedClock, Uuid,
+};
 
 pub use self::directories::FoundDirectory;
 pub use self::effect::{Effect, Exit};
@@ -61,6 +66,7 @@ pub use self::input::Input;
 pub use self::message::Message;
 pub use self::report::{
     CleanupReport, DeviceReport, MemoryReport, NamedPartition, PartitionReport, Report, Stage,
+    UnstablePartition,
 };
 
 /// One part in so many of the memory for requests is for batches on their way to other cores.
@@ -165,6 +171,8 @@ pub struct Shard {
     admission: Admission<(ShardId, ConnectionId)>,
     /// Log directories whose devices are known to be full.
     full_directories: BTreeSet<Uuid>,
+    /// When each last stable offset below a high watermark was first reported.
+    unstable_since: BTreeMap<(TopicPartition, Offset), Instant>,
     clock: TrustedClock,
     serving: bool,
     stopping: bool,
@@ -225,6 +233,7 @@ impl Shard {
             throttle: Throttle::new(windows, mutation_windows),
             admission,
             full_directories: BTreeSet::new(),
+            unstable_since: BTreeMap::new(),
             clock: TrustedClock::new(config.last_run),
             serving: false,
             stopping: false,
@@ -282,7 +291,7 @@ impl Shard {
         self.tick_quotas(now);
         self.admit(now);
         self.parts.store.tick(now);
-        self.tick_groups(now);
+        self.tick_coordinators(now);
         self.tick_lookups(now);
         self.propose_waiting(now);
         if self.parts.outbound.may_lend_again() {

@@ -46,7 +46,7 @@ impl Shard {
             && directories.any(|it| it.id == target && it.is_online);
         if is_moved || !is_possible {
             self.parts.store.end_move(is_moved, now);
-            self.groups_without_log(now);
+            self.uncoordinate_lost(now);
         }
     }
 }

@@ -1,9 +1,12 @@
 //! How a shard is doing, for those who watch it.
 
+use core::time::Duration;
 use std::sync::Arc;
 
 use super::Shard;
+use super::coordinators::HostedMachine;
 use crate::coordinator::group::GroupReport;
+use crate::coordinator::transaction::TransactionCensus;
 use crate::io::FileName;
 use crate::log::Removed;
 use crate::metadata::Topic;
@@ -13,6 +16,8 @@ use crate::types::{NodeId, Now, Offset, PartitionIndex, ShardId, Timestamp, Topi
 
 /// Committed offsets that a report has at most: groups behind them are told without theirs.
 const OFFSETS_MAX: usize = 50_000;
+/// Beyond `transaction.max.timeout.ms` by this much, a transaction hangs (KIP-664).
+const LATE_AFTER: Duration = Duration::from_secs(300);
 
 /// How far a shard is between its start and its end.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -65,11 +70,26 @@ pub struct Report {
     pub partitions: Vec<PartitionReport>,
     /// The groups that it coordinates.
     pub groups: Vec<GroupReport>,
+    /// The transactional ids that it coordinates.
+    pub transactions: TransactionCensus,
+    pub unstable: Vec<UnstablePartition>,
     /// The brokers of the cluster, and where clients of their first listener reach them.
     pub brokers: Vec<(NodeId, String)>,
 }
 
 pub type NamedPartition = (Arc<Topic>, PartitionIndex);
+
+/// A partition whose last stable offset is below its high watermark.
+#[derive(Clone, Debug)]
+pub struct UnstablePartition {
+    pub name: NamedPartition,
+    /// The distance between the two offsets.
+    pub lag: i64,
+    /// The time since the first report with this last stable offset.
+    pub stalled: Duration,
+    /// The timeout should have ended the transaction long ago.
+    pub is_late: bool,
+}
 
 /// What compaction and retention do.
 #[derive(Clone, Debug)]
@@ -145,6 +165,7 @@ impl Shard {
     /// How the shard is doing. Takes time for each of its partitions and committed offsets.
     pub fn report(&mut self, now: Now) -> Report {
         let lent = self.parts.outbound.lent_bytes();
+        let unstable = self.unstable_partitions(now);
         let store = &self.parts.store;
         let (wal_commits, wal_written_bytes) = store.wal().written();
         let (waiting_appends, queued) = store.waiting_appends();
@@ -188,6 +209,8 @@ impl Shard {
             devices: devices.chain(offline).collect(),
             partitions: self.partition_reports(now),
             groups: self.group_reports(),
+            transactions: self.transaction_census(),
+            unstable,
             brokers: self
                 .parts
                 .image
@@ -208,12 +231,42 @@ impl Shard {
         let mut left = OFFSETS_MAX;
         let coordinators = self.coordinators.by_partition.values();
         let reports = coordinators.flat_map(|coordinator| {
-            let reports = coordinator.groups.report(left);
+            let HostedMachine::Groups(groups) = &coordinator.machine else { return Vec::new() };
+            let reports = groups.report(left);
             let offsets = reports.iter().flat_map(|group| &group.committed);
             left -= offsets.map(|(_, partitions)| partitions.len()).sum::<usize>();
             reports
         });
         reports.collect()
+    }
+
+    fn transaction_census(&self) -> TransactionCensus {
+        let mut census = TransactionCensus::default();
+        for coordinator in self.coordinators.by_partition.values() {
+            if let HostedMachine::Transactions(transactions) = &coordinator.machine {
+                census.add(transactions.census());
+            }
+        }
+        census
+    }
+
+    /// Compares with the previous report, so that appends need no clock and clients' timestamps do not
+    /// count.
+    fn unstable_partitions(&mut self, now: Now) -> Vec<UnstablePartition> {
+        let before = std::mem::take(&mut self.unstable_since);
+        let timeout_ms_max = self.parts.settings.transactions.timeout_ms_max.unsigned_abs();
+        let late = Duration::from_millis(timeout_ms_max.into()) + LATE_AFTER;
+        let unstable = self.parts.store.partitions().filter_map(|partition| {
+            let (id, stable) = (partition.id, partition.last_stable().offset);
+            let lag = Some(partition.high_watermark().offset.get() - stable.get());
+            let lag = lag.filter(|lag| *lag > 0)?;
+            let name = (Arc::clone(self.parts.image.topic(id.topic)?), id.partition);
+            let since = before.get(&(id, stable)).copied().unwrap_or(now.instant);
+            self.unstable_since.insert((id, stable), since);
+            let stalled = now.instant.since(since);
+            Some(UnstablePartition { name, lag, stalled, is_late: stalled > late })
+        });
+        unstable.collect()
     }
 
     fn cleanup_report(&self) -> CleanupReport {

@@ -10,7 +10,6 @@ use millstream::protocol::messages::alter_client_quotas::{
 use millstream::protocol::messages::alter_configs::{
     self, AlterConfigsRequest, AlterConfigsResponse,
 };
-use millstream::protocol::messages::api_versions::ApiVersionsRequest;
 use millstream::protocol::messages::create_partitions::{
     CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsResponse,
     CreatePartitionsTopic,
@@ -20,9 +19,6 @@ use millstream::protocol::messages::describe_client_quotas::{
 };
 use millstream::protocol::messages::describe_log_dirs::{
     DescribeLogDirsRequest, DescribeLogDirsResponse,
-};
-use millstream::protocol::messages::find_coordinator::{
-    FindCoordinatorRequest, FindCoordinatorResponse,
 };
 use millstream::protocol::messages::incremental_alter_configs::{
     self, AlterableConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
@@ -290,33 +286,6 @@ fn topics_that_nothing_is_left_of_are_forgotten() {
     assert_eq!(removed_topics(&folder), 0);
     let broker = started(&folder, &TWO_CORES);
     assert_eq!(produce(broker.address(), "c", 2, 100), [0; 2]);
-    broker.stop_cleanly();
-}
-
-#[test]
-fn a_client_learns_at_once_that_there_are_no_transactions() {
-    let folder = Folder::new("no-transactions");
-    let broker = started(&folder, &["--cores", "1"]);
-    for (client_software_name, expected) in [
-        ("librdkafka", ErrorCode::TransactionalIdAuthorizationFailed),
-        ("apache-kafka-java", ErrorCode::UnsupportedVersion),
-    ] {
-        let mut stream = connect(broker.address());
-        let client_software_version = "1";
-        let software = ApiVersionsRequest {
-            client_software_name,
-            client_software_version,
-            ..Default::default()
-        };
-        send(&mut stream, 3, &software);
-        receive(&mut stream);
-        let request = FindCoordinatorRequest { key: "t", key_type: 1, ..Default::default() };
-        send(&mut stream, 3, &request);
-        let frame = receive(&mut stream);
-        let response: FindCoordinatorResponse<'_> = decode(&frame, 3);
-        assert_eq!(response.error_code, expected.code(), "{client_software_name}");
-        assert!(response.error_message.unwrap().contains("does not serve transactions yet"));
-    }
     broker.stop_cleanly();
 }
 

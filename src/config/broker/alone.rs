@@ -3,6 +3,9 @@
 use crate::config::error::{Notice, SettingError};
 use crate::config::reader::Reader;
 
+const NO_TRANSACTIONS: &str =
+    "this cluster has only one broker, so transactional producers cannot start: set it to 1";
+
 /// Settings that count replicas, and what one broker refuses where they are above 1.
 const REFUSED: &[(&str, &str)] = &[
     (
@@ -14,6 +17,8 @@ const REFUSED: &[(&str, &str)] = &[
         "offsets.topic.replication.factor",
         "this cluster has only one broker, so consumer groups cannot join or commit: set it to 1",
     ),
+    ("transaction.state.log.replication.factor", NO_TRANSACTIONS),
+    ("transaction.state.log.min.isr", NO_TRANSACTIONS),
     (
         "min.insync.replicas",
         "this cluster has only one broker, so records with acks=all are refused: set it to 1",

@@ -1,4 +1,4 @@
-//! Committed offsets and groups.
+//! Committed offsets, groups and transactions.
 
 use core::time::Duration;
 
@@ -84,11 +84,46 @@ pub struct StreamsGroups {
     pub served: bool,
 }
 
+/// Transactions and the topic that holds their state.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TransactionSettings {
+    pub partitions: i32,
+    /// None for up to three, as there are brokers when the topic is created.
+    pub replication_factor: Option<i16>,
+    /// None for up to two, as the topic has replicas.
+    pub in_sync_replicas_min: Option<i32>,
+    pub segment_bytes_max: u64,
+    /// The longest timeout that a producer may choose.
+    pub timeout_ms_max: i32,
+    pub timeout_check_interval: Duration,
+    /// How long an idle transactional id is kept.
+    pub id_expiry: Duration,
+    pub expiry_check_interval: Duration,
+    /// Whether the coordinator confirms the first batch of a client that adds partitions itself.
+    pub verifies_partitions: bool,
+    /// The epoch of a new transactional id: 0, except in tests that want the epochs to run out.
+    pub first_producer_epoch: i16,
+}
+
+pub(super) fn transactions(reader: &Reader<'_>) -> Result<TransactionSettings, SettingError> {
+    Ok(TransactionSettings {
+        partitions: reader.whole("transaction.state.log.num.partitions")?,
+        replication_factor: reader.whole_if_given("transaction.state.log.replication.factor")?,
+        in_sync_replicas_min: reader.whole_if_given("transaction.state.log.min.isr")?,
+        segment_bytes_max: reader.whole("transaction.state.log.segment.bytes")?,
+        timeout_ms_max: reader.whole("transaction.max.timeout.ms")?,
+        timeout_check_interval: reader
+            .millis("transaction.abort.timed.out.transaction.cleanup.interval.ms")?,
+        id_expiry: reader.millis("transactional.id.expiration.ms")?,
+        expiry_check_interval: reader
+            .millis("transaction.remove.expired.transaction.cleanup.interval.ms")?,
+        verifies_partitions: reader.boolean("transaction.partition.verification.enable")?,
+        first_producer_epoch: 0,
+    })
+}
+
 pub(super) fn offsets(reader: &Reader<'_>) -> Result<OffsetSettings, SettingError> {
-    let replication_factor = match reader.is_default("offsets.topic.replication.factor") {
-        true => None,
-        false => Some(reader.whole("offsets.topic.replication.factor")?),
-    };
+    let replication_factor = reader.whole_if_given("offsets.topic.replication.factor")?;
     let minutes: u64 = reader.whole("offsets.retention.minutes")?;
     Ok(OffsetSettings {
         partitions: reader.whole("offsets.topic.num.partitions")?,

@@ -13,7 +13,7 @@ mod storage;
 use std::collections::BTreeMap;
 
 pub use self::coordination::{
-    Assignor, ClassicGroups, ConsumerGroups, OffsetSettings, StreamsGroups,
+    Assignor, ClassicGroups, ConsumerGroups, OffsetSettings, StreamsGroups, TransactionSettings,
 };
 pub use self::network::NetworkSettings;
 pub use self::operation::{LogFormat, OperationSettings};
@@ -76,6 +76,7 @@ pub struct BrokerSettings {
     /// Groups of the consumer protocol.
     pub consumer_groups: ConsumerGroups,
     pub streams_groups: StreamsGroups,
+    pub transactions: TransactionSettings,
     /// How what clients use is measured.
     pub quotas: QuotaSettings,
     /// The settings of a group that has none of its own.
@@ -194,6 +195,7 @@ impl BrokerSettings {
             classic_groups: coordination::classic_groups(&reader)?,
             consumer_groups: coordination::consumer_groups(&reader)?,
             streams_groups: coordination::streams_groups(&reader)?,
+            transactions: coordination::transactions(&reader)?,
             quotas: quotas::read(&reader)?,
             group_defaults: GroupSettings::over(&layers, &BTreeMap::new())?,
             layers,

@@ -14,7 +14,7 @@ use crate::config::{reader, typing};
 /// `memory.bytes` on a machine so small that a quarter of it would be less.
 const MEMORY_BYTES_MIN: u64 = 256 << 20;
 /// More is taken only when it is asked for: memory that is touched for the first time costs more
-/// than writing the record (`ARCHITECTURE.md`), and serves only readers that are further behind.
+/// than writing the record (`docs/decisions.md`), and serves only readers that are further behind.
 const MEMORY_BYTES_PER_CORE_MAX: u64 = 1 << 30;
 
 const ONE_LISTENER_LIKE_ANOTHER: &str = "listeners have no settings of their own yet";

@@ -61,7 +61,7 @@ pub(super) const CHECKPOINTS: Effect =
 pub(super) const COMPACTION: Effect =
     NoEffect("each core compacts its own partitions, one at a time");
 pub(super) const COORDINATOR: Effect =
-    NoEffect("groups are written and read like all other partitions");
+    NoEffect("internal topics are written and read like all other partitions");
 pub(super) const EVERY_ROLE: Effect = NoEffect("a node is broker and controller at once");
 pub(super) const FLUSHES: Effect =
     NoEffect("appends go to disk at once; ack.durability says whether clients wait for it");
@@ -92,4 +92,6 @@ pub(super) const STABLE_ONLY: Effect = NoEffect("only stable versions are served
 pub(super) const TIERED: Effect = NoEffect("there is no tiered storage yet");
 pub(super) const TLS: Effect = NoEffect("there is no TLS yet");
 pub(super) const TOKENS: Effect = NoEffect("there are no delegation tokens yet");
-pub(super) const TRANSACTIONS: Effect = NoEffect("there are no transactions yet");
+pub(super) const TRANSACTION_WAITS: Effect =
+    NoEffect("requests wait up to 1 s for the end of the previous transaction, without retries");
+pub(super) const TWO_PHASE: Effect = NoEffect("two-phase commit (KIP-939) is not supported");

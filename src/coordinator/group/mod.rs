@@ -34,7 +34,9 @@ mod streams;
 mod timers;
 mod turn;
 
+pub(crate) use self::consumer::whole as whole_name_pattern;
 pub use self::error::{AppendFailure, GroupError, Refused};
+pub(super) use self::records::{encode as encode_record, prefix as record_prefix};
 pub use self::report::GroupReport;
 pub use self::request::{
     CommitPartition, CommitRequest, CommitTopic, ConsumerHeartbeatRequest, DeleteOffsetsRequest,

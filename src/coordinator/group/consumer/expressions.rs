@@ -60,7 +60,7 @@ pub(super) fn check(expression: &str) -> Result<(), Refused> {
     })
 }
 
-pub(super) fn whole(expression: &str) -> Result<Regex, String> {
+pub(crate) fn whole(expression: &str) -> Result<Regex, String> {
     compile(&format!(r"\A(?:{})\z", re2::translated(expression)?))
 }
 

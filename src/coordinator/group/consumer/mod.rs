@@ -24,6 +24,7 @@ use std::sync::Arc;
 pub(super) use self::changes::Change;
 use self::counts::Counts;
 use self::expressions::Resolution;
+pub(crate) use self::expressions::whole;
 pub(super) use self::records::decode;
 use super::ownership;
 use super::roster::{FIRST_EPOCH, Roster};

@@ -1,19 +1,28 @@
-//! Reading the records of groups back from their partition, when a coordinator begins.
+//! Decodes the batches of a coordinator's partition while it is loaded.
 
 use super::job::SMALL_BYTES;
-use crate::coordinator::group::APPEND_BYTES_MAX;
-use crate::record::{Batch, Batches};
-use crate::types::Offset;
+use crate::coordinator::{APPEND_BYTES_MAX, CoordinatorRecord};
+use crate::record::{Batch, Batches, EndTransactionMarker};
+use crate::types::{Offset, ProducerId};
 
 /// Records are taken up to about this many bytes at a time: a batch may be many times what it is
 /// compressed.
 const RECORDS_BYTES_MAX: usize = 1 << 20;
 
+#[derive(Debug)]
+pub enum LoadedEntry {
+    /// A record, and its producer if it was written in a transaction.
+    Record(CoordinatorRecord, Option<ProducerId>),
+    Marker {
+        producer: ProducerId,
+        committed: bool,
+    },
+}
+
 /// Records read back.
 #[derive(Debug, Default)]
-pub struct GroupRecords {
-    /// Key and value of each.
-    pub records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+pub struct LoadedBatches {
+    pub entries: Vec<LoadedEntry>,
     /// Where to go on; none if there was no whole batch.
     pub next: Option<Offset>,
     /// Batches that could not be read.
@@ -26,18 +35,15 @@ pub(super) fn is_small(bytes: &[u8]) -> bool {
 }
 
 /// The records of the first batches in `bytes`, of which the last may be cut off.
-pub(super) fn group_records(bytes: &[u8]) -> GroupRecords {
-    let mut read = GroupRecords::default();
+pub(super) fn load_batches(bytes: &[u8]) -> LoadedBatches {
+    let mut read = LoadedBatches::default();
     let mut scratch = Vec::new();
     let mut taken = 0;
     for batch in Batches::new(bytes) {
         let header = batch.header();
         read.next = Some(Offset::new(header.last_offset().get() + 1));
-        if header.attributes.is_control() {
-            continue;
-        }
         scratch.clear();
-        match records_of(&batch, &mut scratch, &mut read.records) {
+        match records_of(&batch, &mut scratch, &mut read.entries) {
             Some(bytes) => taken += bytes,
             None => read.damaged += 1,
         }
@@ -52,9 +58,10 @@ pub(super) fn group_records(bytes: &[u8]) -> GroupRecords {
 fn records_of(
     batch: &Batch<'_>,
     scratch: &mut Vec<u8>,
-    out: &mut Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    out: &mut Vec<LoadedEntry>,
 ) -> Option<usize> {
     let before = out.len();
+    let (attributes, producer) = (batch.header().attributes, batch.header().producer_id);
     let records = batch.records(APPEND_BYTES_MAX, scratch).ok()?;
     let mut bytes = 0;
     for record in records {
@@ -62,10 +69,17 @@ fn records_of(
             out.truncate(before);
             return None;
         };
+        if attributes.is_control() {
+            let marker = EndTransactionMarker::from_record(&record);
+            out.extend(marker.map(|it| LoadedEntry::Marker { producer, committed: it.committed }));
+            continue;
+        }
         // A record without a key says nothing about anyone.
         let Some(key) = record.key else { continue };
         bytes += key.len() + record.value.map_or(0, <[u8]>::len);
-        out.push((key.to_vec(), record.value.map(<[u8]>::to_vec)));
+        let record =
+            CoordinatorRecord { key: key.to_vec(), value: record.value.map(<[u8]>::to_vec) };
+        out.push(LoadedEntry::Record(record, attributes.is_transactional().then_some(producer)));
     }
     Some(bytes)
 }

@@ -1,0 +1,391 @@
+//! One transactional id: its state, and everything that waits for a commit, a marker or the clock.
+
+use core::time::Duration;
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use super::metadata::PartitionName;
+use super::transitions::Obstacle;
+use super::{
+    ProducerRequest, TransactionEffect, TransactionError, TransactionMetadata, TransactionNotice,
+    TransactionProtocol, TransactionResponse, TransactionStatus,
+};
+use crate::config::TransactionSettings;
+use crate::coordinator::{ReplyId, TransactionalProducer};
+use crate::metadata::Image;
+use crate::planted::{Bug, planted};
+use crate::types::{Instant, Now, ProducerId, Timestamp, TopicPartition};
+
+/// How long a request waits for the end of the previous transaction.
+const BUSY_WAIT: Duration = Duration::from_secs(1);
+/// How long a response waits for the commit of the state that it reports.
+const COMMIT_WAIT: Duration = Duration::from_secs(5);
+/// The first pause after a failed record or marker. It doubles with each further failure.
+const RETRY_PAUSE: Duration = Duration::from_millis(25);
+const RETRY_DOUBLINGS_MAX: u8 = 5;
+/// Memory of an id in the maps of the coordinator, beside the entry and the id's text.
+const INDEX_BYTES: usize = 160;
+/// Partitions take about this many times their size in a record.
+const PARTITION_MEMORY_FACTOR: usize = 8;
+
+/// What an entry sees of its coordinator during one call.
+pub(super) struct TransactionTurn<'a> {
+    pub(super) now: Now,
+    pub(super) settings: &'a TransactionSettings,
+    pub(super) image: &'a Image,
+    /// Whether transactions may get more partitions.
+    pub(super) has_memory: bool,
+    pub(super) out: &'a mut Vec<TransactionEffect>,
+}
+
+impl TransactionTurn<'_> {
+    pub(super) fn notice(&mut self, notice: TransactionNotice) {
+        self.out.push(TransactionEffect::Notice(notice));
+    }
+}
+
+/// A request that met [`Obstacle::Busy`].
+#[derive(Debug)]
+struct DeferredRequest {
+    reply: ReplyId,
+    request: ProducerRequest,
+    until: Instant,
+}
+
+/// A response that is sent when `revision` is committed.
+#[derive(Debug)]
+struct HeldResponse {
+    reply: ReplyId,
+    response: TransactionResponse,
+    revision: u64,
+    until: Instant,
+}
+
+/// The markers of an ending transaction that are not committed yet.
+#[derive(Debug, Default)]
+struct MissingMarkers {
+    unsent: Vec<PartitionName>,
+    sent: BTreeSet<PartitionName>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum SpareProducerId {
+    None,
+    Requested,
+    Granted(ProducerId),
+}
+
+#[derive(Debug)]
+pub(super) struct TransactionEntry {
+    pub(super) id: Arc<str>,
+    /// The newest state, which may not be committed yet.
+    pub(super) metadata: TransactionMetadata,
+    /// The id and epoch that the latest InitProducerId replaced at their owner's request (KIP-360).
+    /// Records have no field for it, so a retry across a restart is fenced, as in Kafka.
+    pub(super) renewed: Option<TransactionalProducer>,
+    /// Counts the changes of `metadata`.
+    revision: u64,
+    appended_revision: u64,
+    committed_revision: u64,
+    appends_in_flight: u32,
+    deferred: VecDeque<DeferredRequest>,
+    held: VecDeque<HeldResponse>,
+    /// Set from the commit of the outcome until the transaction is complete.
+    markers: Option<Box<MissingMarkers>>,
+    spare: SpareProducerId,
+    /// When the open transaction times out, or the idle id expires.
+    expires: Option<Instant>,
+    /// After a failure, no record or marker is sent until then.
+    paused_until: Option<Instant>,
+    failures: u8,
+}
+
+impl TransactionEntry {
+    /// An entry whose state is committed.
+    pub(super) fn new(id: Arc<str>, metadata: TransactionMetadata) -> Self {
+        Self {
+            id,
+            metadata,
+            renewed: None,
+            revision: 0,
+            appended_revision: 0,
+            committed_revision: 0,
+            appends_in_flight: 0,
+            deferred: VecDeque::new(),
+            held: VecDeque::new(),
+            markers: None,
+            spare: SpareProducerId::None,
+            expires: None,
+            paused_until: None,
+            failures: 0,
+        }
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        let partitions = self.metadata.partitions.encoded_bytes() * PARTITION_MEMORY_FACTOR;
+        size_of::<Self>() + INDEX_BYTES + self.id.len() + partitions
+    }
+
+    /// Whether the entry can be dropped.
+    pub(super) fn is_vacant(&self) -> bool {
+        self.metadata.status == TransactionStatus::Dead
+            && self.committed_revision == self.revision
+            && self.appends_in_flight == 0
+            && self.deferred.is_empty()
+            && self.spare != SpareProducerId::Requested
+    }
+
+    /// When the entry needs a tick. A new state needs one at the end of this turn.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let append = (self.appended_revision < self.revision).then_some(Instant::new(0));
+        let deadlines = [
+            self.paused_until.or(append),
+            self.deferred.front().map(|request| request.until),
+            self.held.front().map(|response| response.until),
+            self.expires.filter(|_| self.spare != SpareProducerId::Requested),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// Starts the clock of a replayed state, less the time that it has run before.
+    pub(super) fn loaded(&mut self, turn: &TransactionTurn<'_>) {
+        let age = |now: Timestamp, since: Timestamp| millis(now.get().saturating_sub(since.get()));
+        let elapsed = match self.metadata.status {
+            TransactionStatus::Ongoing => age(turn.now.timestamp, self.metadata.started),
+            _ => age(turn.now.trusted, self.metadata.updated),
+        };
+        self.start_clock(turn, elapsed);
+        if self.metadata.status.is_ending() && planted(Bug::ForgetMarkers) {
+            self.markers = Some(Box::default());
+        }
+    }
+
+    /// Deadlines are rounded up to the interval at which Kafka would look for them.
+    fn start_clock(&mut self, turn: &TransactionTurn<'_>, elapsed: Duration) {
+        let settings = turn.settings;
+        let limit = match self.metadata.status {
+            TransactionStatus::Ongoing if planted(Bug::NeverTimeOut) => None,
+            TransactionStatus::Ongoing => {
+                Some((millis(self.metadata.timeout_ms.into()), settings.timeout_check_interval))
+            }
+            TransactionStatus::Empty
+            | TransactionStatus::CompleteCommit
+            | TransactionStatus::CompleteAbort => {
+                Some((settings.id_expiry, settings.expiry_check_interval))
+            }
+            _ => None,
+        };
+        self.expires = limit.map(|(limit, interval)| {
+            let exact = turn.now.instant.after(limit.saturating_sub(elapsed));
+            Instant::new(exact.get().next_multiple_of(interval.as_nanos() as u64))
+        });
+    }
+
+    pub(super) fn enter(&mut self, turn: &TransactionTurn<'_>, status: TransactionStatus) {
+        self.metadata.status = status;
+        self.start_clock(turn, Duration::ZERO);
+        self.changed(turn);
+    }
+
+    pub(super) fn changed(&mut self, turn: &TransactionTurn<'_>) {
+        self.metadata.updated = turn.now.timestamp;
+        self.revision += 1;
+    }
+
+    /// An unused producer id. If none is at hand, the host is asked for one.
+    pub(super) fn take_producer_id(
+        &mut self,
+        turn: &mut TransactionTurn<'_>,
+    ) -> Result<ProducerId, Obstacle> {
+        match std::mem::replace(&mut self.spare, SpareProducerId::Requested) {
+            SpareProducerId::Granted(id) => {
+                self.spare = SpareProducerId::None;
+                return Ok(id);
+            }
+            SpareProducerId::None => {
+                turn.out.push(TransactionEffect::AllocateProducerId(Arc::clone(&self.id)));
+            }
+            SpareProducerId::Requested => {}
+        }
+        Err(Obstacle::Busy)
+    }
+
+    pub(super) fn producer_id_allocated(&mut self, id: ProducerId) {
+        self.spare = SpareProducerId::Granted(id);
+    }
+
+    /// Takes a request. Requests that change the state are decided in the order of their arrival.
+    pub(super) fn handle(
+        &mut self,
+        turn: &mut TransactionTurn<'_>,
+        request: ProducerRequest,
+        reply: ReplyId,
+    ) {
+        let is_next = self.deferred.is_empty() || matches!(request, ProducerRequest::Verify { .. });
+        if !is_next || !self.serve(turn, &request, reply) {
+            let until = turn.now.instant.after(BUSY_WAIT);
+            self.deferred.push_back(DeferredRequest { reply, request, until });
+        }
+    }
+
+    /// Returns false if the request has to wait.
+    fn serve(
+        &mut self,
+        turn: &mut TransactionTurn<'_>,
+        request: &ProducerRequest,
+        reply: ReplyId,
+    ) -> bool {
+        let response = match self.decide(turn, request) {
+            Ok(producer) => TransactionResponse::Granted(producer),
+            Err(Obstacle::Refused(error)) => TransactionResponse::Refused(error),
+            Err(Obstacle::Busy) => return false,
+        };
+        let is_early = match request {
+            ProducerRequest::Init { .. } => false,
+            ProducerRequest::End { .. } => planted(Bug::EndBeforePrepare),
+            _ => planted(Bug::VerifyBeforeCommit),
+        };
+        if self.committed_revision == self.revision || is_early {
+            turn.out.push(TransactionEffect::Respond { reply, response });
+        } else {
+            let (revision, until) = (self.revision, turn.now.instant.after(COMMIT_WAIT));
+            self.held.push_back(HeldResponse { reply, response, revision, until });
+        }
+        true
+    }
+
+    /// Does everything that the latest input has made possible.
+    pub(super) fn advance(&mut self, turn: &mut TransactionTurn<'_>) {
+        if self.metadata.status.is_ending() && self.committed_revision == self.revision {
+            self.send_markers(turn);
+        }
+        while let Some(next) = self.deferred.pop_front() {
+            if !self.serve(turn, &next.request, next.reply) {
+                return self.deferred.push_front(next);
+            }
+        }
+        // Most ids are idle, and `memory_bytes` does not count the queues.
+        self.deferred.shrink_to_fit();
+        if self.held.is_empty() {
+            self.held.shrink_to_fit();
+        }
+    }
+
+    /// Sends the markers that are missing, and completes the transaction if there are none.
+    fn send_markers(&mut self, turn: &mut TransactionTurn<'_>) {
+        let metadata = &self.metadata;
+        let markers = self.markers.get_or_insert_with(|| {
+            let unsent = metadata.partitions.iter().collect();
+            Box::new(MissingMarkers { unsent, sent: BTreeSet::new() })
+        });
+        if self.paused_until.is_some() {
+            return;
+        }
+        for name in markers.unsent.drain(..) {
+            let topic = turn.image.topic_named(&name.0);
+            let id = topic.map(|topic| TopicPartition { topic: topic.id, partition: name.1 });
+            // The records of a deleted topic need no marker.
+            let Some(partition) = id.filter(|id| turn.image.partition(*id).is_some()) else {
+                continue;
+            };
+            markers.sent.insert(name.clone());
+            turn.out.push(TransactionEffect::WriteMarker {
+                id: super::MarkerId { transactional_id: Arc::clone(&self.id), partition: name },
+                partition,
+                producer: metadata.producer,
+                committed: metadata.status == TransactionStatus::PrepareCommit,
+                protocol: metadata.protocol,
+            });
+        }
+        if markers.sent.is_empty() || planted(Bug::CompleteBeforeMarkers) {
+            self.markers = None;
+            self.complete(turn);
+        }
+    }
+
+    pub(super) fn marker_answered(&mut self, now: Now, partition: PartitionName, is_done: bool) {
+        let Some(markers) = &mut self.markers else { return };
+        if markers.sent.remove(&partition) && !is_done {
+            markers.unsent.push(partition);
+            self.pause(now);
+        }
+    }
+
+    fn pause(&mut self, now: Now) {
+        if self.paused_until.is_none() {
+            self.paused_until = Some(now.instant.after(RETRY_PAUSE * (1 << self.failures)));
+            self.failures = RETRY_DOUBLINGS_MAX.min(self.failures + 1);
+        }
+    }
+
+    /// The revision to append now, if any.
+    pub(super) fn begin_append(&mut self) -> Option<u64> {
+        if self.appended_revision == self.revision || self.paused_until.is_some() {
+            return None;
+        }
+        self.appended_revision = self.revision;
+        self.appends_in_flight += 1;
+        Some(self.revision)
+    }
+
+    pub(super) fn committed(&mut self, revision: u64, out: &mut Vec<TransactionEffect>) {
+        self.committed_revision = self.committed_revision.max(revision);
+        self.appends_in_flight -= 1;
+        self.failures = 0;
+        while let Some(held) = self.held.pop_front_if(|held| held.revision <= revision) {
+            out.push(TransactionEffect::Respond { reply: held.reply, response: held.response });
+        }
+    }
+
+    /// The state is never rolled back: it is appended again, and clients retry until it is committed.
+    pub(super) fn append_failed(
+        &mut self,
+        turn: &mut TransactionTurn<'_>,
+        error: TransactionError,
+    ) {
+        self.appends_in_flight -= 1;
+        self.appended_revision = self.committed_revision;
+        self.pause(turn.now);
+        turn.out.extend(self.held.drain(..).map(|it| TransactionEffect::refusal(it.reply, error)));
+    }
+
+    pub(super) fn tick(&mut self, turn: &mut TransactionTurn<'_>) {
+        let now = turn.now.instant;
+        self.paused_until.take_if(|until| *until <= now);
+        while let Some(late) = self.deferred.pop_front_if(|request| request.until <= now) {
+            turn.out.push(TransactionEffect::refusal(late.reply, TransactionError::Concurrent));
+        }
+        while let Some(late) = self.held.pop_front_if(|response| response.until <= now) {
+            turn.out.push(TransactionEffect::refusal(late.reply, TransactionError::Unavailable));
+        }
+        if self.expires.is_none_or(|expires| now < expires) {
+            return;
+        }
+        if self.metadata.status != TransactionStatus::Ongoing {
+            (self.metadata, self.renewed) = (TransactionMetadata::dead(), None);
+            self.enter(turn, TransactionStatus::Dead);
+            turn.notice(TransactionNotice::IdExpired);
+        } else if self.prepare(turn, false, TransactionProtocol::V2).is_ok() {
+            let (transactional_id, timeout_ms) = (Arc::clone(&self.id), self.metadata.timeout_ms);
+            turn.notice(TransactionNotice::TimedOut { transactional_id, timeout_ms });
+        }
+    }
+
+    /// The state for DescribeTransactions: of an ending transaction, the partitions without a marker.
+    pub(super) fn describe(&self) -> TransactionMetadata {
+        let mut described = self.metadata.clone();
+        if let Some(markers) = &self.markers {
+            described.partitions = markers.unsent.iter().chain(&markers.sent).cloned().collect();
+        }
+        described
+    }
+
+    /// The requests that have no response yet.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = ReplyId> {
+        self.held.iter().map(|it| it.reply).chain(self.deferred.iter().map(|it| it.reply))
+    }
+}
+
+fn millis(number: i64) -> Duration {
+    Duration::from_millis(u64::try_from(number).unwrap_or(0))
+}

@@ -1,0 +1,383 @@
+//! The transactional ids of one partition of `__transaction_state`. A pure state machine: requests,
+//! finished appends, written markers and time go in; responses, records and markers come out.
+//!
+//! A request changes the state of its id at once, and the state is appended at the end of the turn, so
+//! that all changes of a turn cost one record and no append waits for an earlier one. Producers and
+//! partitions learn nothing of a state before its record is committed.
+
+mod entry;
+mod listing;
+mod metadata;
+mod request;
+mod transitions;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use self::entry::{TransactionEntry, TransactionTurn};
+use self::listing::TransactionListing;
+use super::{AppendFailure, AppendId, CoordinatorRecord, ReplyId, TransactionalProducer};
+use crate::config::TransactionSettings;
+use crate::metadata::{Image, TRANSACTION_VERSION};
+use crate::protocol::DecodeError;
+use crate::types::{Instant, Now, ProducerId, TopicPartition};
+
+pub use self::listing::{ListedTransaction, TransactionFilter};
+pub use self::metadata::{
+    PartitionName, TransactionMetadata, TransactionPartitions, TransactionStatus,
+};
+pub use self::request::{
+    ProducerRequest, TransactionError, TransactionProtocol, TransactionRequest, TransactionResponse,
+};
+
+/// Ids that get a tick in one turn.
+const TICKS_PER_TURN: usize = 1000;
+/// Listings in progress; further ones are refused, and their clients retry.
+const LISTINGS_MAX: usize = 64;
+
+/// Names a marker in flight.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MarkerId {
+    pub transactional_id: Arc<str>,
+    pub partition: PartitionName,
+}
+
+/// What the coordinator asks its host to do.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TransactionEffect {
+    /// Answer a request. Each is answered once.
+    Respond {
+        reply: ReplyId,
+        response: TransactionResponse,
+    },
+    /// Append a record, and report to [`Transactions::appended`].
+    Append {
+        id: AppendId,
+        record: CoordinatorRecord,
+        /// The record ends an open transaction, so it has to find room on a full device too.
+        is_decision: bool,
+    },
+    /// Have a partition's leader append a marker, and report to [`Transactions::marker_answered`].
+    WriteMarker {
+        id: MarkerId,
+        partition: TopicPartition,
+        producer: TransactionalProducer,
+        committed: bool,
+        protocol: TransactionProtocol,
+    },
+    /// Get an unused producer id for this transactional id: [`Transactions::producer_id_allocated`].
+    AllocateProducerId(Arc<str>),
+    Notice(TransactionNotice),
+}
+
+impl TransactionEffect {
+    fn refusal(reply: ReplyId, error: TransactionError) -> Self {
+        Self::Respond { reply, response: TransactionResponse::Refused(error) }
+    }
+}
+
+/// An event for the metrics or the log.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TransactionNotice {
+    Ended {
+        committed: bool,
+    },
+    TimedOut {
+        transactional_id: Arc<str>,
+        timeout_ms: i32,
+    },
+    IdExpired,
+    /// A request was refused because the coordinator's memory is used up.
+    MemoryFull,
+}
+
+/// What a coordinator holds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct TransactionCensus {
+    pub ids: usize,
+    pub open: usize,
+    /// Transactions whose outcome is decided and whose markers are not all written.
+    pub ending: usize,
+    pub memory_bytes: usize,
+}
+
+impl TransactionCensus {
+    fn of(entry: &TransactionEntry) -> Self {
+        let status = entry.metadata.status;
+        Self {
+            ids: usize::from(status != TransactionStatus::Dead),
+            open: usize::from(status == TransactionStatus::Ongoing),
+            ending: usize::from(status.is_ending()),
+            memory_bytes: entry.memory_bytes(),
+        }
+    }
+
+    fn replace(&mut self, before: Self, after: Self) {
+        self.ids = self.ids + after.ids - before.ids;
+        self.open = self.open + after.open - before.open;
+        self.ending = self.ending + after.ending - before.ending;
+        self.memory_bytes = self.memory_bytes + after.memory_bytes - before.memory_bytes;
+    }
+
+    pub fn add(&mut self, other: Self) {
+        self.replace(Self::default(), other);
+    }
+}
+
+/// The coordinator of one partition of `__transaction_state`.
+///
+/// Call [`Transactions::replay`] for each record of the partition, then [`Transactions::loaded`];
+/// requests are refused until then.
+#[derive(Debug)]
+pub struct Transactions {
+    settings: TransactionSettings,
+    image: Arc<Image>,
+    memory_bytes_max: usize,
+    is_loaded: bool,
+    entries: BTreeMap<Arc<str>, Box<TransactionEntry>>,
+    /// The deadline of each entry that has one.
+    deadlines: BTreeSet<(Instant, Arc<str>)>,
+    /// The transactional id and the revision of each append in flight.
+    appends: BTreeMap<AppendId, (Arc<str>, u64)>,
+    next_append: u64,
+    listings: VecDeque<TransactionListing>,
+    census: TransactionCensus,
+}
+
+impl Transactions {
+    /// New ids may fill three quarters of `memory_bytes_max`, so that known ids can still have
+    /// transactions. Everything in the log is loaded, whatever the bound.
+    pub fn new(settings: TransactionSettings, image: Arc<Image>, memory_bytes_max: usize) -> Self {
+        Self {
+            settings,
+            image,
+            memory_bytes_max,
+            is_loaded: false,
+            entries: BTreeMap::new(),
+            deadlines: BTreeSet::new(),
+            appends: BTreeMap::new(),
+            next_append: 0,
+            listings: VecDeque::new(),
+            census: TransactionCensus::default(),
+        }
+    }
+
+    /// Takes the next record of the log. Records of unknown types are skipped.
+    ///
+    /// # Errors
+    /// The record is damaged; nothing has changed.
+    ///
+    /// # Panics
+    /// When the coordinator is loaded already.
+    pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), DecodeError> {
+        assert!(!self.is_loaded, "records are replayed first");
+        let Some((id, metadata)) = TransactionMetadata::decode(key, value)? else { return Ok(()) };
+        self.remove(id);
+        if metadata.status != TransactionStatus::Dead {
+            self.insert(id.into(), metadata);
+        }
+        Ok(())
+    }
+
+    fn insert(&mut self, id: Arc<str>, metadata: TransactionMetadata) {
+        let entry = Box::new(TransactionEntry::new(Arc::clone(&id), metadata));
+        self.census.add(TransactionCensus::of(&entry));
+        self.entries.insert(id, entry);
+    }
+
+    fn remove(&mut self, id: &str) {
+        if let Some(entry) = self.entries.remove(id) {
+            self.census.replace(TransactionCensus::of(&entry), TransactionCensus::default());
+        }
+    }
+
+    /// The whole log has been replayed: starts the clocks, and resumes the markers of transactions
+    /// whose outcome is decided.
+    pub fn loaded(&mut self, now: Now, out: &mut Vec<TransactionEffect>) {
+        self.is_loaded = true;
+        let ids: Vec<Arc<str>> = self.entries.keys().cloned().collect();
+        for id in ids {
+            self.update(now, &id, out, |entry, turn| entry.loaded(turn));
+        }
+    }
+
+    /// Gives an input to an entry, if it exists, and keeps the deadlines and the census in step.
+    fn update(
+        &mut self,
+        now: Now,
+        id: &str,
+        out: &mut Vec<TransactionEffect>,
+        input: impl FnOnce(&mut TransactionEntry, &mut TransactionTurn<'_>),
+    ) {
+        let Some(entry) = self.entries.get_mut(id) else { return };
+        let (deadline, census) = (entry.deadline(), TransactionCensus::of(entry));
+        let has_memory = self.census.memory_bytes < self.memory_bytes_max;
+        let (settings, image) = (&self.settings, &*self.image);
+        let mut turn = TransactionTurn { now, settings, image, has_memory, out };
+        input(entry, &mut turn);
+        entry.advance(&mut turn);
+        self.census.replace(census, TransactionCensus::of(entry));
+        let next = entry.deadline().filter(|_| !entry.is_vacant());
+        if next != deadline {
+            deadline.map(|at| self.deadlines.remove(&(at, Arc::clone(&entry.id))));
+            next.map(|at| self.deadlines.insert((at, Arc::clone(&entry.id))));
+        }
+        if entry.is_vacant() {
+            self.remove(id);
+        }
+    }
+
+    /// Serves a request. It is answered at once, or by the later call that completes it.
+    pub fn handle(
+        &mut self,
+        now: Now,
+        request: TransactionRequest,
+        reply: ReplyId,
+        out: &mut Vec<TransactionEffect>,
+    ) {
+        if let Err(error) = self.serve(now, request, reply, out) {
+            out.push(TransactionEffect::refusal(reply, error));
+        }
+    }
+
+    fn serve(
+        &mut self,
+        now: Now,
+        request: TransactionRequest,
+        reply: ReplyId,
+        out: &mut Vec<TransactionEffect>,
+    ) -> Result<(), TransactionError> {
+        request.check(&self.settings)?;
+        if !self.is_loaded {
+            return Err(TransactionError::Loading);
+        }
+        match request {
+            TransactionRequest::Producer(id, request) => {
+                if !self.entries.contains_key(&id) {
+                    if !matches!(request, ProducerRequest::Init { .. }) {
+                        return Err(TransactionError::UnknownProducer);
+                    }
+                    if self.census.memory_bytes >= self.memory_bytes_max / 4 * 3 {
+                        out.push(TransactionEffect::Notice(TransactionNotice::MemoryFull));
+                        return Err(TransactionError::Unavailable);
+                    }
+                    self.insert(Arc::clone(&id), TransactionMetadata::dead());
+                }
+                self.update(now, &id, out, |entry, turn| entry.handle(turn, request, reply));
+            }
+            TransactionRequest::Describe(id) => {
+                let described = self.entries.get(&id).map(|entry| Box::new(entry.describe()));
+                let described = described.filter(|it| it.status != TransactionStatus::Dead);
+                let described = described.ok_or(TransactionError::NotFound)?;
+                let response = TransactionResponse::Described(described);
+                out.push(TransactionEffect::Respond { reply, response });
+            }
+            TransactionRequest::List(_) if self.listings.len() >= LISTINGS_MAX => {
+                return Err(TransactionError::Loading);
+            }
+            TransactionRequest::List(filter) => {
+                self.listings.push_back(TransactionListing::new(reply, filter));
+            }
+        }
+        Ok(())
+    }
+
+    /// An append is committed, or has failed.
+    ///
+    /// # Panics
+    /// When there is no such append.
+    pub fn appended(
+        &mut self,
+        now: Now,
+        append: AppendId,
+        result: Result<(), AppendFailure>,
+        out: &mut Vec<TransactionEffect>,
+    ) {
+        let (id, revision) = self.appends.remove(&append).expect("each append ends once");
+        self.update(now, &id, out, |entry, turn| match result {
+            Ok(()) => entry.committed(revision, turn.out),
+            Err(AppendFailure::NotLeader) => {
+                entry.append_failed(turn, TransactionError::NotCoordinator);
+            }
+            Err(_) => entry.append_failed(turn, TransactionError::Unavailable),
+        });
+    }
+
+    /// A partition has answered a marker. Unless it `is_done`, the marker is sent again after a pause.
+    pub fn marker_answered(
+        &mut self,
+        now: Now,
+        marker: MarkerId,
+        is_done: bool,
+        out: &mut Vec<TransactionEffect>,
+    ) {
+        self.update(now, &marker.transactional_id, out, |entry, _| {
+            entry.marker_answered(now, marker.partition, is_done);
+        });
+    }
+
+    pub fn producer_id_allocated(
+        &mut self,
+        now: Now,
+        transactional_id: &str,
+        producer_id: ProducerId,
+        out: &mut Vec<TransactionEffect>,
+    ) {
+        self.update(now, transactional_id, out, |entry, _| {
+            entry.producer_id_allocated(producer_id)
+        });
+    }
+
+    pub fn metadata_changed(&mut self, image: &Arc<Image>) {
+        self.image = Arc::clone(image);
+    }
+
+    /// When to call [`Transactions::tick`].
+    pub fn deadline(&self) -> Option<Instant> {
+        if !self.listings.is_empty() {
+            return Some(Instant::new(0));
+        }
+        self.deadlines.first().map(|(at, _)| *at)
+    }
+
+    /// Appends the states that have changed, aborts transactions that have timed out, expires idle
+    /// ids, and refuses requests that have waited too long.
+    pub fn tick(&mut self, now: Now, out: &mut Vec<TransactionEffect>) {
+        self.continue_listing(out);
+        let level = self.image.features.get(TRANSACTION_VERSION).copied().unwrap_or(0);
+        for _ in 0..TICKS_PER_TURN {
+            let due = self.deadlines.first().filter(|(at, _)| *at <= now.instant);
+            let Some((_, id)) = due.cloned() else { return };
+            let mut changed = None;
+            self.update(now, &id, out, |entry, turn| {
+                entry.tick(turn);
+                changed = entry.begin_append().map(|revision| {
+                    let state = &entry.metadata;
+                    let is_decision =
+                        state.status.is_ending() && state.partitions.encoded_bytes() > 0;
+                    (revision, state.record(&id, level), is_decision)
+                });
+            });
+            if let Some((revision, record, is_decision)) = changed {
+                let append = AppendId(self.next_append);
+                self.next_append += 1;
+                self.appends.insert(append, (id, revision));
+                out.push(TransactionEffect::Append { id: append, record, is_decision });
+            }
+        }
+    }
+
+    pub fn census(&self) -> TransactionCensus {
+        self.census
+    }
+
+    /// Another broker takes over, or this one stops: refuses all waiting requests. Appends and markers
+    /// in flight need no report.
+    pub fn unload(self, out: &mut Vec<TransactionEffect>) {
+        let waiting = self.entries.values().flat_map(|entry| entry.waiting());
+        let waiting = waiting.chain(self.listings.iter().map(|listing| listing.reply));
+        out.extend(
+            waiting.map(|it| TransactionEffect::refusal(it, TransactionError::NotCoordinator)),
+        );
+    }
+}

@@ -1,0 +1,154 @@
+//! Requests to the transaction coordinator, and its responses.
+
+use std::sync::Arc;
+
+use super::listing::{ListedTransaction, TransactionFilter};
+use super::metadata::TransactionMetadata;
+use crate::config::TransactionSettings;
+use crate::coordinator::TransactionalProducer;
+use crate::types::TopicPartition;
+
+/// The longest id that the key of a record can hold.
+const ID_BYTES_MAX: usize = i16::MAX as usize;
+
+/// The rules that a request follows. The version of the request decides, not the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TransactionProtocol {
+    /// The client adds partitions before it writes, and keeps its epoch across transactions.
+    V1,
+    /// Writes add their partitions, and each transaction has an epoch of its own (KIP-890).
+    V2,
+}
+
+impl TransactionProtocol {
+    /// The protocol of a request of an API that has [`Self::V2`] from `v2_from` on.
+    pub fn of_version(version: i16, v2_from: i16) -> Self {
+        if version >= v2_from { Self::V2 } else { Self::V1 }
+    }
+
+    /// The number that Kafka writes into records and WriteTxnMarkers.
+    pub fn level(self) -> i8 {
+        match self {
+            Self::V1 => 0,
+            Self::V2 => 2,
+        }
+    }
+}
+
+/// What a producer, or a partition on its behalf, asks about one transactional id.
+#[derive(Clone, Debug)]
+pub enum ProducerRequest {
+    /// InitProducerId: fences earlier producers and aborts their transaction.
+    Init {
+        timeout_ms: i32,
+        /// The id and epoch of a producer that recovers from an error (KIP-360).
+        expected: Option<TransactionalProducer>,
+    },
+    /// Adds partitions, and begins a transaction if none is open.
+    Add {
+        producer: TransactionalProducer,
+        partitions: Vec<TopicPartition>,
+        protocol: TransactionProtocol,
+    },
+    /// Checks that the open transaction includes a partition.
+    Verify { producer: TransactionalProducer, partition: TopicPartition },
+    /// EndTxn.
+    End { producer: TransactionalProducer, commit: bool, protocol: TransactionProtocol },
+}
+
+#[derive(Clone, Debug)]
+pub enum TransactionRequest {
+    /// Answered by [`TransactionResponse::Granted`].
+    Producer(Arc<str>, ProducerRequest),
+    Describe(Arc<str>),
+    List(Arc<TransactionFilter>),
+}
+
+impl TransactionRequest {
+    /// The transactional id that selects the coordinator; none for a listing.
+    pub fn transactional_id(&self) -> Option<&str> {
+        match self {
+            Self::Producer(id, _) | Self::Describe(id) => Some(id),
+            Self::List(_) => None,
+        }
+    }
+
+    /// Checks what does not depend on any state.
+    ///
+    /// # Errors
+    /// The id or the timeout is invalid.
+    pub fn check(&self, settings: &TransactionSettings) -> Result<(), TransactionError> {
+        if self.transactional_id().is_some_and(|id| id.is_empty() || id.len() > ID_BYTES_MAX) {
+            return Err(TransactionError::InvalidId);
+        }
+        match self {
+            Self::Producer(_, ProducerRequest::Init { timeout_ms, .. })
+                if !(1..=settings.timeout_ms_max).contains(timeout_ms) =>
+            {
+                Err(TransactionError::InvalidTimeout)
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TransactionResponse {
+    /// The request is done; the producer continues with this id and epoch.
+    Granted(TransactionalProducer),
+    Described(Box<TransactionMetadata>),
+    Listed(Vec<ListedTransaction>),
+    /// The response to any request that fails.
+    Refused(TransactionError),
+}
+
+impl TransactionResponse {
+    /// The result of a [`ProducerRequest`].
+    ///
+    /// # Errors
+    /// Why the request was refused.
+    ///
+    /// # Panics
+    /// When this is the response to another request.
+    pub fn granted(self) -> Result<TransactionalProducer, TransactionError> {
+        match self {
+            Self::Granted(producer) => Ok(producer),
+            Self::Refused(error) => Err(error),
+            other => unreachable!("a producer's request was answered by {other:?}"),
+        }
+    }
+}
+
+/// Why a request is refused.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TransactionError {
+    Loading,
+    NotCoordinator,
+    /// The state cannot be stored now. The request may still take effect.
+    Unavailable,
+    /// The previous transaction has not ended in time.
+    Concurrent,
+    /// The transactional id is empty, or too long for a record's key.
+    InvalidId,
+    /// The timeout is not positive, or above `transaction.max.timeout.ms`.
+    InvalidTimeout,
+    /// There is no such transactional id to describe.
+    NotFound,
+    /// The transactional id is unknown, has expired, or belongs to another producer id.
+    UnknownProducer,
+    /// The epoch is not the current one.
+    Fenced,
+    /// No transaction is open, or it has ended with the other outcome.
+    InvalidState,
+    /// The partition is not in the open transaction.
+    NotAdded,
+    /// The transaction's partitions would not fit one record.
+    TooLarge,
+}
+
+impl TransactionError {
+    /// Whether the same request may succeed later.
+    pub fn is_transient(self) -> bool {
+        matches!(self, Self::Loading | Self::NotCoordinator | Self::Unavailable | Self::Concurrent)
+    }
+}

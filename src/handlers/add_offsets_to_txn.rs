@@ -1,0 +1,79 @@
+//! AddOffsetsToTxn: adds a group's partition of `__consumer_offsets` to a transaction. Producers send it
+//! before they look for the group's coordinator, so it may have to create that topic.
+
+use std::sync::Arc;
+
+use super::context::{Context, Frame, Handled};
+use super::coordinator_call::{Caller, Respond, only};
+use super::coordinator_topics::CoordinatorKind;
+use super::error::transaction_error_code;
+use super::operation::Kind;
+use crate::controller::Answer;
+use crate::coordinator::TransactionalProducer;
+use crate::coordinator::transaction::{
+    ProducerRequest, TransactionError, TransactionProtocol, TransactionRequest, TransactionResponse,
+};
+use crate::protocol::messages::add_offsets_to_txn::{
+    AddOffsetsToTxnRequest, AddOffsetsToTxnResponse,
+};
+use crate::protocol::{ApiKey, Message as _};
+
+/// A request before it goes to the coordinator.
+#[derive(Debug)]
+pub struct AddOffsetsToTxn {
+    caller: Caller,
+    transactional_id: Arc<str>,
+    producer: TransactionalProducer,
+    group: String,
+}
+
+#[derive(Debug)]
+struct OffsetsAdded;
+
+/// Handles a request.
+pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    let Ok(request) = AddOffsetsToTxnRequest::decode(frame.body, frame.version) else {
+        return Handled::Close("an AddOffsetsToTxn request that cannot be decoded");
+    };
+    let add = AddOffsetsToTxn {
+        caller: Caller::of(frame),
+        transactional_id: request.transactional_id.into(),
+        producer: TransactionalProducer::new(request.producer_id, request.producer_epoch),
+        group: request.group_id.to_owned(),
+    };
+    if ctx.partition_of_group(&add.group).is_some() {
+        return add.ask(ctx).into();
+    }
+    ctx.create_coordinator_topic(CoordinatorKind::Groups);
+    Handled::Pending(Kind::AddOffsetsToTxn(Box::new(add)))
+}
+
+impl AddOffsetsToTxn {
+    /// Returns what the request waits for next; none if the response is written.
+    pub(super) fn commanded(&self, ctx: &mut Context<'_>, answer: Answer) -> Option<Kind> {
+        // The response has no field for the reason of a failure, which is logged.
+        ctx.coordinator_topic_created(CoordinatorKind::Groups, answer).ok();
+        self.ask(ctx)
+    }
+
+    fn ask(&self, ctx: &mut Context<'_>) -> Option<Kind> {
+        let Some(partition) = ctx.partition_of_group(&self.group) else {
+            let refused = TransactionResponse::Refused(TransactionError::Unavailable);
+            return OffsetsAdded.go_on(ctx, vec![refused], self.caller);
+        };
+        let (producer, protocol) = (self.producer, TransactionProtocol::V1);
+        let add = ProducerRequest::Add { producer, partitions: vec![partition], protocol };
+        let add = TransactionRequest::Producer(Arc::clone(&self.transactional_id), add);
+        ctx.ask_transactions(self.caller, [add], OffsetsAdded)
+    }
+}
+
+impl Respond<TransactionResponse> for OffsetsAdded {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
+        let code =
+            |error| transaction_error_code(error, ApiKey::AddOffsetsToTxn, to.version).code();
+        let error_code = only(answers).granted().err().map_or(0, code);
+        let response = AddOffsetsToTxnResponse { error_code, ..Default::default() };
+        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    }
+}

@@ -1,0 +1,130 @@
+//! AddPartitionsToTxn: from clients for one transaction, from brokers (version 4 on) for many, and also
+//! only to verify. One unknown partition fails the others of its transaction, as in Kafka.
+
+use std::sync::Arc;
+
+use super::context::{Context, Frame, Handled};
+use super::coordinator_call::{Caller, QUESTIONS_MAX, Respond};
+use super::error::transaction_error_code;
+use crate::coordinator::TransactionalProducer;
+use crate::coordinator::transaction::{
+    ProducerRequest, TransactionProtocol, TransactionRequest, TransactionResponse,
+};
+use crate::protocol::messages::add_partitions_to_txn::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
+    AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult, AddPartitionsToTxnTransaction,
+};
+use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
+use crate::types::{ClientFault, TopicPartition};
+
+/// The first version that brokers send.
+const BATCHED_FROM: i16 = 4;
+
+/// A topic's partitions, each with the number of the question that decides it, or with its refusal.
+type AddedTopic = (String, Vec<(i32, Result<usize, ErrorCode>)>);
+
+#[derive(Debug)]
+struct AddPartitionsToTxn {
+    transactions: Vec<(Arc<str>, Vec<AddedTopic>)>,
+}
+
+/// Handles a request.
+pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    let Ok(request) = AddPartitionsToTxnRequest::decode(frame.body, frame.version) else {
+        return Handled::Close("an AddPartitionsToTxn request that cannot be decoded");
+    };
+    let single = (frame.version < BATCHED_FROM).then_some(AddPartitionsToTxnTransaction {
+        transactional_id: request.v3_and_below_transactional_id,
+        producer_id: request.v3_and_below_producer_id,
+        producer_epoch: request.v3_and_below_producer_epoch,
+        verify_only: false,
+        topics: request.v3_and_below_topics,
+    });
+    let transactions = || request.transactions.iter().chain(single);
+    let parts = transactions().flat_map(|it| it.topics).map(|topic| 1 + topic.partitions.len());
+    if request.transactions.len() + parts.sum::<usize>() > QUESTIONS_MAX {
+        let problem = "an AddPartitionsToTxn request of too many partitions";
+        return Handled::Refuse(ClientFault::TooLarge, problem);
+    }
+    let protocol = TransactionProtocol::of_version(frame.version, BATCHED_FROM);
+    let mut questions = Vec::new();
+    let transactions = transactions().map(|it| look_up(ctx, &it, protocol, &mut questions));
+    let api = AddPartitionsToTxn { transactions: transactions.collect() };
+    ctx.ask_transactions(Caller::of(frame), questions, api).into()
+}
+
+/// Adds the questions for one transaction, and returns the outline of its result.
+fn look_up(
+    ctx: &Context<'_>,
+    transaction: &AddPartitionsToTxnTransaction<'_>,
+    protocol: TransactionProtocol,
+    questions: &mut Vec<TransactionRequest>,
+) -> (Arc<str>, Vec<AddedTopic>) {
+    let id: Arc<str> = transaction.transactional_id.into();
+    let producer = TransactionalProducer::new(transaction.producer_id, transaction.producer_epoch);
+    let mut ask = |request| {
+        questions.push(TransactionRequest::Producer(Arc::clone(&id), request));
+        questions.len() - 1
+    };
+    let all = transaction.topics.iter().flat_map(|topic| {
+        topic.partitions.into_iter().map(move |index| ctx.topics.partition(topic.name, index))
+    });
+    let all: Option<Vec<TopicPartition>> = all.collect();
+    let are_known = all.is_some();
+    let to_add = all.filter(|_| !transaction.verify_only);
+    let added =
+        to_add.map(|partitions| ask(ProducerRequest::Add { producer, partitions, protocol }));
+    let mut decided_by = |name, index| match (ctx.topics.partition(name, index), added) {
+        (None, _) => Err(ErrorCode::UnknownTopicOrPartition),
+        _ if !are_known => Err(ErrorCode::OperationNotAttempted),
+        (_, Some(question)) => Ok(question),
+        (Some(partition), None) => Ok(ask(ProducerRequest::Verify { producer, partition })),
+    };
+    let topics = transaction.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|it| (it, decided_by(topic.name, it)));
+        (topic.name.to_owned(), partitions.collect())
+    });
+    let topics = topics.collect();
+    (id, topics)
+}
+
+impl Respond<TransactionResponse> for AddPartitionsToTxn {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
+        let result = |&(partition_index, question): &(i32, Result<usize, ErrorCode>)| {
+            let code = match question.map(|question| &answers[question]) {
+                Ok(TransactionResponse::Refused(error)) => {
+                    transaction_error_code(*error, ApiKey::AddPartitionsToTxn, to.version)
+                }
+                Ok(_) => ErrorCode::None,
+                Err(code) => code,
+            };
+            AddPartitionsToTxnPartitionResult { partition_index, partition_error_code: code.code() }
+        };
+        let topics = || self.transactions.iter().flat_map(|(_, topics)| topics);
+        let partitions: Vec<Vec<_>> =
+            topics().map(|(_, partitions)| partitions.iter().map(result).collect()).collect();
+        let topics: Vec<_> = topics()
+            .zip(&partitions)
+            .map(|((name, _), results)| AddPartitionsToTxnTopicResult {
+                name,
+                results_by_partition: Array::new(results),
+            })
+            .collect();
+        let mut rest = &topics[..];
+        let transactions: Vec<_> = self
+            .transactions
+            .iter()
+            .map(|(transactional_id, own)| {
+                let own = rest.split_off(..own.len()).expect("each topic has its result");
+                AddPartitionsToTxnResult { transactional_id, topic_results: Array::new(own) }
+            })
+            .collect();
+        // Each version has only one of the two fields.
+        let response = AddPartitionsToTxnResponse {
+            results_by_transaction: Array::new(&transactions),
+            results_by_topic_v3_and_below: Array::new(&topics),
+            ..Default::default()
+        };
+        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    }
+}

@@ -1,0 +1,235 @@
+//! Requests to coordinators: every part goes to the shard that owns its partition, and the response is
+//! written when all have answered.
+
+use core::fmt::Debug;
+use std::collections::BTreeMap;
+
+use super::context::{Context, Frame, Handled};
+use super::coordinator_topics::CoordinatorKind;
+use super::operation::Kind;
+use super::peer::Answer;
+use super::verification::VerificationRequest;
+use crate::coordinator::group::{GroupError, Request, Response};
+use crate::coordinator::transaction::{TransactionError, TransactionRequest, TransactionResponse};
+use crate::store::{AppendAnswer, AppendError, Marker, Reply};
+use crate::types::TopicPartition;
+
+/// What the host of coordinators is asked about one partition of its shard.
+#[derive(Debug)]
+pub enum CoordinatorRequest {
+    /// For a partition of `__consumer_offsets`; answered by [`Answer::Group`].
+    Groups(Box<Request>),
+    /// For a partition of `__transaction_state`; answered by [`Answer::Transaction`].
+    Transactions(Box<TransactionRequest>),
+    /// For any partition, as in WriteTxnMarkers; answered by [`Answer::Appended`].
+    Marker(Marker),
+    /// For any partition; answered by [`Answer::Transaction`].
+    Verify(Box<VerificationRequest>),
+}
+
+impl CoordinatorRequest {
+    /// The answer where the partition is missing. Clients then look for the coordinator again, which
+    /// creates its topic.
+    pub fn without_partition(self) -> Answer {
+        match self {
+            Self::Groups(request) => {
+                Answer::Group(Box::new(request.refused(GroupError::NotCoordinator)))
+            }
+            Self::Transactions(_) | Self::Verify(_) => {
+                let refused = TransactionResponse::Refused(TransactionError::NotCoordinator);
+                Answer::Transaction(Box::new(refused))
+            }
+            Self::Marker(_) => AppendError::NotHere.into(),
+        }
+    }
+}
+
+/// A request on its way to the shard that owns partition `id`.
+#[derive(Debug)]
+pub struct CoordinatorQuestion {
+    pub id: TopicPartition,
+    pub request: CoordinatorRequest,
+    pub reply: Reply,
+}
+
+/// How an API makes its response from answers of type `A`.
+pub(super) trait Respond<A = Response>: Debug + Send {
+    /// Writes the response. The answers are in the order of the questions.
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<A>, to: Caller);
+
+    /// Writes the response, or returns what the request waits for next.
+    fn go_on(&self, ctx: &mut Context<'_>, answers: Vec<A>, to: Caller) -> Option<Kind> {
+        self.respond(ctx, answers, to);
+        None
+    }
+}
+
+/// An API, by the type of its answers.
+#[derive(Debug)]
+pub(super) enum CallingApi {
+    Groups(Box<dyn Respond>),
+    Transactions(Box<dyn Respond<TransactionResponse>>),
+    Markers(Box<dyn Respond<AppendAnswer>>),
+}
+
+/// The request that a response is for.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Caller {
+    pub(super) correlation_id: i32,
+    pub(super) version: i16,
+    request_bytes: usize,
+}
+
+impl Caller {
+    pub(super) fn of(frame: &Frame<'_>) -> Self {
+        let Frame { correlation_id, version, body, .. } = *frame;
+        Self { correlation_id, version, request_bytes: body.len() }
+    }
+}
+
+/// A pending request.
+#[derive(Debug)]
+pub struct CoordinatorCall {
+    caller: Caller,
+    answers: Vec<Option<Answer>>,
+    /// Questions without an answer.
+    waiting: usize,
+    api: CallingApi,
+}
+
+/// Parts of a request for one partition; for none while there is no topic.
+pub(super) type Share<T> = (Option<TopicPartition>, Vec<T>);
+
+/// The parts of one request that may each become a question.
+pub(super) const QUESTIONS_MAX: usize = 100_000;
+
+impl From<Option<Kind>> for Handled {
+    fn from(pending: Option<Kind>) -> Self {
+        pending.map_or(Self::Responded, Self::Pending)
+    }
+}
+
+impl Context<'_> {
+    /// Sends a request to the shard that owns a partition. The answer never comes at once.
+    pub fn ask_host(&mut self, id: TopicPartition, request: CoordinatorRequest, reply: Reply) {
+        self.outbound.coordinator_questions.push(CoordinatorQuestion { id, request, reply });
+    }
+
+    /// Asks all questions. Returns what the request waits for; none if the response is written.
+    pub(super) fn call_coordinators(
+        &mut self,
+        caller: Caller,
+        questions: impl IntoIterator<Item = (Option<TopicPartition>, CoordinatorRequest)>,
+        api: CallingApi,
+    ) -> Option<Kind> {
+        let mut call = CoordinatorCall { caller, answers: Vec::new(), waiting: 0, api };
+        for (item, (id, request)) in questions.into_iter().enumerate() {
+            let Some(id) = id else {
+                call.answers.push(Some(request.without_partition()));
+                continue;
+            };
+            call.answers.push(None);
+            call.waiting += 1;
+            self.ask_host(id, request, self.reply(item));
+        }
+        if call.waiting > 0 { Some(Kind::Coordinator(Box::new(call))) } else { call.respond(self) }
+    }
+
+    /// Asks the groups of each partition.
+    pub(super) fn ask_groups(
+        &mut self,
+        frame: &Frame<'_>,
+        questions: Vec<(Option<TopicPartition>, Request)>,
+        api: impl Respond + 'static,
+    ) -> Handled {
+        let questions =
+            questions.into_iter().map(|(id, it)| (id, CoordinatorRequest::Groups(Box::new(it))));
+        self.call_coordinators(Caller::of(frame), questions, CallingApi::Groups(Box::new(api)))
+            .into()
+    }
+
+    /// Asks the coordinator of each request's transactional id.
+    pub(super) fn ask_transactions(
+        &mut self,
+        caller: Caller,
+        requests: impl IntoIterator<Item = TransactionRequest>,
+        api: impl Respond<TransactionResponse> + 'static,
+    ) -> Option<Kind> {
+        let topics = self.topics;
+        let questions = requests.into_iter().map(|request| {
+            let key = request.transactional_id().unwrap_or_default();
+            let id = CoordinatorKind::Transactions.partition_of(topics, key);
+            (id, CoordinatorRequest::Transactions(Box::new(request)))
+        });
+        self.call_coordinators(caller, questions, CallingApi::Transactions(Box::new(api)))
+    }
+
+    /// Sorts parts of a request by the partitions of their groups. Also answers the place in the
+    /// request of each part, for [`in_order`].
+    pub(super) fn shares<T>(
+        &self,
+        parts: impl Iterator<Item = T>,
+        group: impl Fn(&T) -> &str,
+    ) -> (Vec<Share<T>>, Vec<usize>) {
+        let mut shares = BTreeMap::<Option<TopicPartition>, Vec<(usize, T)>>::new();
+        for (place, part) in parts.enumerate() {
+            shares.entry(self.partition_of_group(group(&part))).or_default().push((place, part));
+        }
+        let mut places = Vec::new();
+        let shares = shares.into_iter().map(|(id, parts)| {
+            let (of_share, parts): (Vec<usize>, Vec<T>) = parts.into_iter().unzip();
+            places.extend(of_share);
+            (id, parts)
+        });
+        (shares.collect(), places)
+    }
+}
+
+/// Answers to the parts that [`Context::shares`] has sorted, in the order of the request.
+pub(super) fn in_order<T>(places: &[usize], answers: impl Iterator<Item = T>) -> Vec<T> {
+    let mut placed: Vec<(usize, T)> = places.iter().copied().zip(answers).collect();
+    placed.sort_by_key(|(place, _)| *place);
+    placed.into_iter().map(|(_, answer)| answer).collect()
+}
+
+/// The answer to the only question.
+pub(super) fn only<A>(answers: Vec<A>) -> A {
+    let mut answers = answers.into_iter();
+    let only = answers.next().expect("a question was asked");
+    assert!(answers.next().is_none(), "one question was asked");
+    only
+}
+
+impl CoordinatorCall {
+    /// Takes an answer; `true` when it was the last.
+    pub(super) fn answered(&mut self, item: u32, answer: Answer) -> bool {
+        let place = &mut self.answers[item as usize];
+        assert!(place.is_none(), "each question is answered once");
+        *place = Some(answer);
+        self.waiting -= 1;
+        self.waiting == 0
+    }
+
+    /// About the memory that it takes.
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.caller.request_bytes + size_of_val(&*self.answers)
+    }
+
+    /// Writes the response, unless there is more to wait for.
+    pub(super) fn respond(&mut self, ctx: &mut Context<'_>) -> Option<Kind> {
+        let (mut groups, mut transactions, mut markers) = (Vec::new(), Vec::new(), Vec::new());
+        for answer in self.answers.drain(..) {
+            match answer.expect("all have answered") {
+                Answer::Group(response) => groups.push(*response),
+                Answer::Transaction(response) => transactions.push(*response),
+                Answer::Appended(answer) => markers.push(answer),
+                other => unreachable!("a coordinator answered {other:?}"),
+            }
+        }
+        match &self.api {
+            CallingApi::Groups(api) => api.go_on(ctx, groups, self.caller),
+            CallingApi::Transactions(api) => api.go_on(ctx, transactions, self.caller),
+            CallingApi::Markers(api) => api.go_on(ctx, markers, self.caller),
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! The internal topics that hold the state of coordinators, one partition for each. They are created
+//! on first use.
+
+use super::context::Context;
+use super::topics::Topics;
+use crate::config::BrokerSettings;
+use crate::controller::{Allowance, Answer, Command, CreateTopicError, NewTopic};
+use crate::coordinator::partition_of;
+use crate::metadata::{Image, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::trace::{Event, TransactionEvent};
+use crate::types::{PartitionIndex, TopicPartition};
+
+/// Replicas where the setting does not say: as many as there are brokers, up to this.
+const REPLICAS_MAX: usize = 3;
+/// The same for `transaction.state.log.min.isr`, as there are replicas.
+const IN_SYNC_REPLICAS_MAX: i16 = 2;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CoordinatorKind {
+    Groups,
+    Transactions,
+}
+
+impl CoordinatorKind {
+    pub fn topic_name(self) -> &'static str {
+        match self {
+            Self::Groups => OFFSETS_TOPIC,
+            Self::Transactions => TRANSACTIONS_TOPIC,
+        }
+    }
+
+    /// The partition that holds a group or a transactional id; none while there is no topic.
+    pub fn partition_of(self, topics: &Topics, key: &str) -> Option<TopicPartition> {
+        let topic = &topics.by_name(self.topic_name())?.topic;
+        let partition = partition_of(key, topic.partitions.len() as i32);
+        Some(TopicPartition { topic: topic.id, partition })
+    }
+
+    /// All partitions of the topic.
+    pub(super) fn partitions(self, topics: &Topics) -> impl Iterator<Item = TopicPartition> {
+        topics.by_name(self.topic_name()).into_iter().flat_map(|entry| {
+            let indexes = (0..entry.topic.partitions.len() as i32).map(PartitionIndex::new);
+            indexes.map(|partition| TopicPartition { topic: entry.topic.id, partition })
+        })
+    }
+
+    fn new_topic(self, broker: &BrokerSettings, image: &Image) -> NewTopic {
+        let (offsets, states) = (&broker.offsets, &broker.transactions);
+        let (partitions, replicas, segment_bytes) = match self {
+            Self::Groups => {
+                (offsets.partitions, offsets.replication_factor, offsets.segment_bytes_max)
+            }
+            Self::Transactions => {
+                (states.partitions, states.replication_factor, states.segment_bytes_max)
+            }
+        };
+        let replicas = replicas.unwrap_or(image.brokers.len().min(REPLICAS_MAX) as i16);
+        let setting = |name: &str, value: &str| (name.to_owned(), Some(value.to_owned()));
+        let compression = if self == Self::Groups { "producer" } else { "uncompressed" };
+        let mut settings = vec![
+            setting("cleanup.policy", "compact"),
+            setting("compression.type", compression),
+            setting("segment.bytes", &segment_bytes.to_string()),
+        ];
+        if self == Self::Transactions {
+            let in_sync =
+                states.in_sync_replicas_min.unwrap_or(replicas.min(IN_SYNC_REPLICAS_MAX).into());
+            settings.push(setting("min.insync.replicas", &in_sync.to_string()));
+        }
+        let name = self.topic_name().to_owned();
+        NewTopic {
+            name,
+            partitions,
+            replication_factor: replicas,
+            assignments: Vec::new(),
+            settings,
+        }
+    }
+}
+
+impl Context<'_> {
+    pub(super) fn partition_of_group(&self, group: &str) -> Option<TopicPartition> {
+        CoordinatorKind::Groups.partition_of(self.topics, group)
+    }
+
+    /// Asks the controller for the topic; give the answer to [`Context::coordinator_topic_created`].
+    pub(super) fn create_coordinator_topic(&mut self, kind: CoordinatorKind) {
+        let topics = vec![kind.new_topic(self.settings, self.image)];
+        let allowance = Allowance::UNLIMITED;
+        self.command(Command::CreateTopics { topics, validate_only: false, allowance });
+    }
+
+    /// Logs and returns the reason if the topic could not be created.
+    pub(super) fn coordinator_topic_created(
+        &mut self,
+        kind: CoordinatorKind,
+        answer: Answer,
+    ) -> Result<(), String> {
+        let Answer::Created(results) = answer else {
+            unreachable!("a creation was answered by {answer:?}")
+        };
+        match results.into_iter().next().expect("one topic was asked for") {
+            // Another client asked for it at the same time.
+            Ok(_) | Err(CreateTopicError::Exists(_)) => Ok(()),
+            Err(error) => {
+                let problem = error.to_string();
+                self.outbound.events.push(match kind {
+                    CoordinatorKind::Groups => Event::NoOffsetsTopic { problem },
+                    CoordinatorKind::Transactions => {
+                        Event::Transactions(TransactionEvent::NoTopic { problem })
+                    }
+                });
+                Err(error.to_string())
+            }
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! EndTxn: commits or aborts a transaction. The response leaves when the outcome is committed in
+//! `__transaction_state`; the markers follow.
+
+use super::context::{Context, Frame, Handled};
+use super::coordinator_call::{Caller, Respond, only};
+use super::error::transaction_error_code;
+use crate::coordinator::TransactionalProducer;
+use crate::coordinator::transaction::{
+    ProducerRequest, TransactionProtocol, TransactionRequest, TransactionResponse,
+};
+use crate::protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
+use crate::protocol::{ApiKey, Message as _};
+
+/// The first version that gives each transaction an epoch of its own (KIP-890).
+const RAISES_EPOCH_FROM: i16 = 5;
+
+#[derive(Debug)]
+struct EndTxn;
+
+/// Handles a request.
+pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    let Ok(request) = EndTxnRequest::decode(frame.body, frame.version) else {
+        return Handled::Close("an EndTxn request that cannot be decoded");
+    };
+    let end = ProducerRequest::End {
+        producer: TransactionalProducer::new(request.producer_id, request.producer_epoch),
+        commit: request.committed,
+        protocol: TransactionProtocol::of_version(frame.version, RAISES_EPOCH_FROM),
+    };
+    let end = TransactionRequest::Producer(request.transactional_id.into(), end);
+    ctx.ask_transactions(Caller::of(frame), [end], EndTxn).into()
+}
+
+impl Respond<TransactionResponse> for EndTxn {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
+        let response = match only(answers).granted() {
+            Ok(next) => EndTxnResponse {
+                producer_id: next.id.get(),
+                producer_epoch: next.epoch.get(),
+                ..Default::default()
+            },
+            Err(error) => EndTxnResponse {
+                error_code: transaction_error_code(error, ApiKey::EndTxn, to.version).code(),
+                ..Default::default()
+            },
+        };
+        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    }
+}

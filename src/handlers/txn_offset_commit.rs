@@ -1,0 +1,138 @@
+//! TxnOffsetCommit: commits a group's offsets in a transaction. The group's partition of
+//! `__consumer_offsets` is verified first, as for Produce; then the group writes the offsets.
+
+use super::context::{Context, Frame, Handled};
+use super::coordinator_call::{Caller, CallingApi, CoordinatorRequest, Respond, only};
+use super::error::{group_error_code, transaction_error_code};
+use super::offset_commit::{CommitOutline, commit_codes};
+use super::operation::Kind;
+use super::verification::{TransactionalWrite, VerificationRequest, offsets_batch_options};
+use crate::coordinator::TransactionalProducer;
+use crate::coordinator::group::{CommitPartition, CommitRequest, GroupError, Request, Response};
+use crate::coordinator::transaction::{TransactionError, TransactionProtocol, TransactionResponse};
+use crate::protocol::messages::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition,
+    TxnOffsetCommitResponseTopic,
+};
+use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
+use crate::record::BatchBuilder;
+use crate::types::{LeaderEpoch, Offset, PartitionIndex};
+
+/// The first version that adds the group to the transaction (KIP-890).
+const ADDS_GROUP_FROM: i16 = 5;
+
+/// A request that waits for its verification.
+#[derive(Debug)]
+struct UnverifiedCommit {
+    outline: CommitOutline,
+    commit: CommitRequest,
+    producer: TransactionalProducer,
+}
+
+/// A request that waits for the group.
+#[derive(Debug)]
+struct VerifiedCommit(CommitOutline);
+
+/// Handles a request.
+pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    let Ok(request) = TxnOffsetCommitRequest::decode(frame.body, frame.version) else {
+        return Handled::Close("a TxnOffsetCommit request that cannot be decoded");
+    };
+    let mut outline = CommitOutline::default();
+    let topics = request.topics.iter().filter_map(|topic| {
+        let partitions = topic.partitions.iter().map(|partition| CommitPartition {
+            partition: PartitionIndex::new(partition.partition_index),
+            offset: Offset::new(partition.committed_offset),
+            leader_epoch: LeaderEpoch::new(partition.committed_leader_epoch),
+            metadata: partition.committed_metadata.map(str::to_owned),
+        });
+        outline.look_up(ctx, topic.name, None, partitions)
+    });
+    let commit = CommitRequest {
+        group: request.group_id.to_owned(),
+        generation: request.generation_id_or_member_epoch,
+        knows_epochs: true,
+        member_id: request.member_id.to_owned(),
+        instance_id: request.group_instance_id.map(str::to_owned),
+        retention: None,
+        topics: topics.collect(),
+    };
+    let producer = TransactionalProducer::new(request.producer_id, request.producer_epoch);
+    let api = UnverifiedCommit { outline, commit, producer };
+    if request.producer_id < 0 || request.producer_epoch < 0 {
+        let error = if request.producer_id < 0 {
+            TransactionError::UnknownProducer
+        } else {
+            TransactionError::Fenced
+        };
+        return api.go_on(ctx, vec![TransactionResponse::Refused(error)], Caller::of(frame)).into();
+    }
+    let header = BatchBuilder::new(offsets_batch_options(producer)).finish(&mut Vec::new());
+    let verification = VerificationRequest {
+        transaction: TransactionalWrite {
+            transactional_id: request.transactional_id.into(),
+            protocol: TransactionProtocol::of_version(frame.version, ADDS_GROUP_FROM),
+        },
+        header: header.expect("an empty batch is not too large"),
+    };
+    let id = ctx.partition_of_group(request.group_id);
+    let question = (id, CoordinatorRequest::Verify(Box::new(verification)));
+    let api = CallingApi::Transactions(Box::new(api));
+    ctx.call_coordinators(Caller::of(frame), [question], api).into()
+}
+
+impl Respond<TransactionResponse> for UnverifiedCommit {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
+        let error = only(answers).granted().expect_err("a verified commit goes to its group");
+        let code = transaction_error_code(error, ApiKey::TxnOffsetCommit, to.version);
+        write(ctx, &self.outline, core::iter::repeat(code), to);
+    }
+
+    fn go_on(
+        &self,
+        ctx: &mut Context<'_>,
+        answers: Vec<TransactionResponse>,
+        to: Caller,
+    ) -> Option<Kind> {
+        if let [TransactionResponse::Refused(_)] = answers[..] {
+            self.respond(ctx, answers, to);
+            return None;
+        }
+        let id = ctx.partition_of_group(&self.commit.group);
+        let commit = Box::new(Request::CommitInTransaction(self.commit.clone(), self.producer));
+        let api = CallingApi::Groups(Box::new(VerifiedCommit(self.outline.clone())));
+        ctx.call_coordinators(to, [(id, CoordinatorRequest::Groups(commit))], api)
+    }
+}
+
+impl Respond for VerifiedCommit {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) {
+        let codes = commit_codes(only(answers), |error| match error {
+            GroupError::CoordinatorLoadInProgress => transaction_error_code(
+                TransactionError::Loading,
+                ApiKey::TxnOffsetCommit,
+                to.version,
+            ),
+            error => group_error_code(error),
+        });
+        write(ctx, &self.0, codes, to);
+    }
+}
+
+fn write(
+    ctx: &mut Context<'_>,
+    outline: &CommitOutline,
+    codes: impl Iterator<Item = ErrorCode>,
+    to: Caller,
+) {
+    let partitions = outline.results(codes, |partition_index, error_code| {
+        TxnOffsetCommitResponsePartition { partition_index, error_code }
+    });
+    let topics = outline.topics.iter().zip(&partitions).map(|(topic, partitions)| {
+        let partitions = Array::new(partitions);
+        TxnOffsetCommitResponseTopic { name: &topic.name, partitions, ..Default::default() }
+    });
+    let topics: Vec<_> = topics.collect();
+    let response = TxnOffsetCommitResponse { topics: Array::new(&topics), ..Default::default() };
+    ctx.responder.respond(to.correlation_id, to.version, &response, []);
+}

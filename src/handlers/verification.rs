@@ -1,0 +1,66 @@
+//! What a write in a transaction asks of its partition before the append (`shard/verification.rs`).
+
+use std::sync::Arc;
+
+use super::context::Context;
+use super::coordinator_call::CoordinatorRequest;
+use crate::coordinator::TransactionalProducer;
+use crate::coordinator::transaction::TransactionProtocol;
+use crate::record::{BatchHeader, BatchOptions, Producer};
+use crate::store::Reply;
+use crate::types::{ConnectionId, TopicPartition};
+
+/// The item of replies for batches in the append order: no request has as many items.
+const ITEM: u32 = u32::MAX - 3;
+
+/// Whether an answer is for [`super::AppendOrder::verification_ended`].
+pub fn is_for_verification(reply: Reply) -> bool {
+    reply.item == ITEM
+}
+
+/// The transaction that a request writes in.
+#[derive(Clone, Debug)]
+pub struct TransactionalWrite {
+    pub transactional_id: Arc<str>,
+    pub protocol: TransactionProtocol,
+}
+
+#[derive(Debug)]
+pub struct VerificationRequest {
+    pub transaction: TransactionalWrite,
+    /// The header of the batch that is to be appended.
+    pub header: BatchHeader,
+}
+
+impl VerificationRequest {
+    pub fn producer(&self) -> TransactionalProducer {
+        TransactionalProducer { id: self.header.producer_id, epoch: self.header.producer_epoch }
+    }
+}
+
+/// Offsets in a transaction are written under the producer's id, without sequences.
+pub fn offsets_batch_options(producer: TransactionalProducer) -> BatchOptions {
+    let producer = Producer { id: producer.id, epoch: producer.epoch, base_sequence: -1 };
+    BatchOptions { producer, transactional: true, ..Default::default() }
+}
+
+impl Context<'_> {
+    /// Whether a batch may need a verification. Only the partition's owner can rule it out.
+    pub(super) fn may_need_verification(&self, id: TopicPartition, header: BatchHeader) -> bool {
+        let partition = self.store.slot(id).map(|slot| self.store.partition(slot));
+        header.attributes.is_transactional()
+            && partition.is_none_or(|partition| partition.producers.needs_verification(&header))
+    }
+
+    /// Begins the verification of a batch that waits in the append order under `reply`.
+    pub fn verify_batch(
+        &mut self,
+        route: (ConnectionId, TopicPartition),
+        reply: Reply,
+        request: VerificationRequest,
+    ) {
+        let operation = self.append_order.begin_verification(route, reply);
+        let reply = Reply { shard: self.shard, operation, item: ITEM };
+        self.ask_host(route.1, CoordinatorRequest::Verify(Box::new(request)), reply);
+    }
+}

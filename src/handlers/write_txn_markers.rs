@@ -1,0 +1,93 @@
+//! WriteTxnMarkers: appends the markers that end transactions. Other brokers' coordinators send it, and
+//! tools that abort a hanging transaction (KIP-664).
+
+use super::context::{Context, Frame, Handled};
+use super::coordinator_call::{Caller, CallingApi, CoordinatorRequest, QUESTIONS_MAX, Respond};
+use super::error::append_error_code;
+use crate::protocol::messages::write_txn_markers::{
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
+    WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+};
+use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::store::{AppendAnswer, Marker};
+use crate::types::{ClientFault, ProducerEpoch, ProducerId};
+
+/// A topic's partitions, each with its refusal if no marker was sent to it.
+type MarkedTopic = (String, Vec<(i32, Option<ErrorCode>)>);
+
+#[derive(Debug)]
+struct WriteTxnMarkers {
+    /// The producer id and the topics of each marker.
+    markers: Vec<(i64, Vec<MarkedTopic>)>,
+}
+
+/// Handles a request.
+pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    let Ok(request) = WriteTxnMarkersRequest::decode(frame.body, frame.version) else {
+        return Handled::Close("a WriteTxnMarkers request that cannot be decoded");
+    };
+    let topics = request.markers.iter().flat_map(|marker| marker.topics);
+    let parts = topics.map(|topic| 1 + topic.partition_indexes.len());
+    if request.markers.len() + parts.sum::<usize>() > QUESTIONS_MAX {
+        let problem = "a WriteTxnMarkers request of too many partitions";
+        return Handled::Refuse(ClientFault::TooLarge, problem);
+    }
+    let (mut questions, mut markers) = (Vec::new(), Vec::new());
+    for written in request.markers {
+        let marker = Marker {
+            producer_id: ProducerId::new(written.producer_id),
+            producer_epoch: ProducerEpoch::new(written.producer_epoch),
+            committed: written.transaction_result,
+            coordinator_epoch: written.coordinator_epoch,
+            transaction_version: written.transaction_version,
+        };
+        let mut send = |name, index| match ctx.topics.partition(name, index) {
+            None => Some(ErrorCode::UnknownTopicOrPartition),
+            _ if written.producer_id < 0 => Some(ErrorCode::InvalidRequest),
+            _ if written.producer_epoch < 0 => Some(ErrorCode::InvalidProducerEpoch),
+            id => {
+                questions.push((id, CoordinatorRequest::Marker(marker)));
+                None
+            }
+        };
+        let topics = written.topics.iter().map(|topic| {
+            let partitions = topic.partition_indexes.iter().map(|it| (it, send(topic.name, it)));
+            (topic.name.to_owned(), partitions.collect())
+        });
+        markers.push((written.producer_id, topics.collect()));
+    }
+    let api = CallingApi::Markers(Box::new(WriteTxnMarkers { markers }));
+    ctx.call_coordinators(Caller::of(frame), questions, api).into()
+}
+
+impl Respond<AppendAnswer> for WriteTxnMarkers {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<AppendAnswer>, to: Caller) {
+        let mut errors = answers.into_iter().map(|it| it.err().map(|it| append_error_code(it).0));
+        let mut result = |&(partition_index, refused): &(i32, Option<ErrorCode>)| {
+            let error = refused.or_else(|| errors.next().expect("each marker is answered"));
+            let error_code = error.map_or(0, ErrorCode::code);
+            WritableTxnMarkerPartitionResult { partition_index, error_code }
+        };
+        let topics = || self.markers.iter().flat_map(|(_, topics)| topics);
+        let partitions: Vec<Vec<_>> =
+            topics().map(|(_, partitions)| partitions.iter().map(&mut result).collect()).collect();
+        let topics: Vec<_> = topics()
+            .zip(&partitions)
+            .map(|((name, _), it)| WritableTxnMarkerTopicResult {
+                name,
+                partitions: Array::new(it),
+            })
+            .collect();
+        let mut rest = &topics[..];
+        let markers: Vec<_> = self
+            .markers
+            .iter()
+            .map(|(producer_id, own)| {
+                let own = rest.split_off(..own.len()).expect("each topic has its result");
+                WritableTxnMarkerResult { producer_id: *producer_id, topics: Array::new(own) }
+            })
+            .collect();
+        let response = WriteTxnMarkersResponse { markers: Array::new(&markers) };
+        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    }
+}

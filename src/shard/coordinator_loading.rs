@@ -1,0 +1,222 @@
+//! Loading a coordinator: its partition is replayed a piece in a turn, so that a long log keeps no other
+//! request waiting.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+
+use super::coordinators::{HostedMachine, Wait};
+use super::{Effect, Shard};
+use crate::handlers::{
+    Ask, AskError, CoordinatorKind, Job, JobResult, LoadedBatches, LoadedEntry, ReadResult,
+};
+use crate::io::{DiskDone, DiskOp, DiskQueue, DiskResult};
+use crate::log::Part;
+use crate::planted::{Bug, planted};
+use crate::protocol::DecodeError;
+use crate::store::Owner;
+use crate::trace::{Event, TransactionEvent};
+use crate::types::{LeaderEpoch, Now, Offset, ProducerId, TopicPartition};
+
+/// Bytes read at once, or one batch if that is larger.
+const PIECE_BYTES: u64 = 1 << 20;
+/// Disk requests of the loading, apart from those of the start.
+const OUTSIDE: u32 = 1;
+/// How long after a failure a partition is read again.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+/// How often a load looks whether the high watermark has moved on.
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How far a partition has been read.
+#[derive(Debug)]
+pub(super) struct Loading {
+    next: Offset,
+    /// The log end offset at the time of taking over. The previous leader may have acknowledged records
+    /// up to here, although the high watermark of this one is still below them.
+    end: Offset,
+    /// What is to be read of the present piece.
+    parts: VecDeque<Part>,
+    /// What has been read of it.
+    bytes: Vec<u8>,
+    /// Topics that were deleted meanwhile.
+    pub(super) deleted: Vec<String>,
+    /// Producers whose markers were appended meanwhile, and whether they committed.
+    pub(super) ended: BTreeMap<ProducerId, bool>,
+}
+
+impl Loading {
+    pub(super) fn new(start: Offset, end: Offset) -> Self {
+        Self {
+            next: start,
+            end,
+            parts: VecDeque::new(),
+            bytes: Vec::new(),
+            deleted: Vec::new(),
+            ended: BTreeMap::new(),
+        }
+    }
+}
+
+impl Shard {
+    /// Reads the next piece of one partition.
+    pub(super) fn load_next_piece(&mut self, now: Now) {
+        self.coordinators.retry_due(now.instant);
+        let Some(id) = self.coordinators.to_load.pop_front() else { return };
+        let Some(loading) = self.loading(id) else { return };
+        if loading.next >= loading.end {
+            return self.loading_ended(now, id);
+        }
+        let ask = Ask::Read {
+            offset: loading.next,
+            bytes_max: PIECE_BYTES,
+            first_whole: true,
+            current_leader_epoch: LeaderEpoch::UNKNOWN,
+            last_fetched_epoch: LeaderEpoch::UNKNOWN,
+            read_committed: false,
+        };
+        let reply = self.reply_to_host(Wait::Load(id));
+        self.serve_partition(now, id, ask, reply);
+    }
+
+    pub(super) fn loading(&mut self, id: TopicPartition) -> Option<&mut Loading> {
+        self.coordinators.by_partition.get_mut(&id)?.loading.as_mut()
+    }
+
+    /// A piece has been found.
+    pub(super) fn loading_piece_found(
+        &mut self,
+        now: Now,
+        id: TopicPartition,
+        result: Result<ReadResult, AskError>,
+    ) {
+        let read = match result {
+            Ok(read) => read,
+            Err(error) => return self.loading_failed(now, id, &error),
+        };
+        let Some(loading) = self.loading(id) else { return };
+        if loading.next >= read.bounds.high_watermark {
+            return self.coordinators.retry_later(now.instant, CATCH_UP_INTERVAL, id);
+        }
+        loading.parts.extend(read.parts);
+        self.read_parts(now, id);
+    }
+
+    /// Puts the piece together, as far as the disk need not be asked.
+    fn read_parts(&mut self, now: Now, id: TopicPartition) {
+        let Some(loading) = self.loading(id) else { return };
+        while let Some(part) = loading.parts.pop_front() {
+            match part {
+                Part::Memory(range) => loading.bytes.extend_from_slice(&range),
+                Part::File { file, position, len } => {
+                    let len = usize::try_from(len).expect("a piece fits the memory");
+                    let key = self.coordinators.wait(Wait::Load(id));
+                    let token = u32::try_from(key & u64::from(u32::MAX)).expect("masked");
+                    self.coordinators.reading.insert(token, (key, len));
+                    let owner = Owner::Outside(OUTSIDE).encode();
+                    let op = DiskOp::Read { file, position, len };
+                    return DiskQueue::new(owner, &mut self.disk_requests).push(token, op);
+                }
+            }
+        }
+        let bytes = std::mem::take(&mut loading.bytes);
+        let reply = self.reply_to_host(Wait::Load(id));
+        let job = Job::load_batches(id, reply, bytes);
+        if !job.is_small() {
+            return self.parts.outbound.jobs.push(job);
+        }
+        let JobResult::LoadedBatches(read) = job.run() else {
+            unreachable!("records were asked for")
+        };
+        self.batches_loaded(now, reply.operation, read);
+    }
+
+    /// The disk has read a part of a piece.
+    pub(super) fn loading_part_read(&mut self, now: Now, token: u32, result: DiskResult) {
+        let asked = self.coordinators.reading.remove(&token);
+        let (key, len) = asked.expect("the disk answers what was asked");
+        let Some(Wait::Load(id)) = self.coordinators.take_wait(key) else { return };
+        match result {
+            Ok(DiskDone::Read(bytes)) if bytes.len() == len => {
+                if let Some(loading) = self.loading(id) {
+                    loading.bytes.extend_from_slice(&bytes);
+                }
+                self.read_parts(now, id);
+            }
+            Ok(done) => self.loading_failed(now, id, &done),
+            Err(error) => self.loading_failed(now, id, &error),
+        }
+    }
+
+    /// The records of a piece are here.
+    pub(super) fn batches_loaded(&mut self, now: Now, key: u64, read: LoadedBatches) {
+        let Some(Wait::Load(id)) = self.coordinators.take_wait(key) else { return };
+        if read.damaged > 0 {
+            self.records_ignored(id, format!("{} batches cannot be read", read.damaged));
+        }
+        let Some(coordinator) = self.coordinators.by_partition.get_mut(&id) else { return };
+        let Some(loading) = &mut coordinator.loading else { return };
+        let Some(next) = read.next else {
+            return self.loading_failed(now, id, &"no batch where one should be");
+        };
+        loading.next = next;
+        let machine = &mut coordinator.machine;
+        let errors: Vec<_> =
+            read.entries.iter().filter_map(|it| machine.replay(it).err()).collect();
+        for error in errors {
+            self.records_ignored(id, format!("a record before offset {next}: {error}"));
+        }
+        if planted(Bug::LoadFirstPiece) {
+            return self.loading_ended(now, id);
+        }
+        self.coordinators.to_load.push_back(id);
+    }
+
+    fn loading_ended(&mut self, now: Now, id: TopicPartition) {
+        let Some(coordinator) = self.coordinators.by_partition.get_mut(&id) else { return };
+        let Some(loading) = coordinator.loading.take() else { return };
+        self.groups_loaded(now, id, &loading);
+        self.with_transactions(now, id, |transactions, out| transactions.loaded(now, out));
+    }
+
+    fn records_ignored(&mut self, id: TopicPartition, problem: String) {
+        let partition = id.partition;
+        if self.coordinators.kind(id) == Some(CoordinatorKind::Transactions) {
+            return self.log_transactions(TransactionEvent::RecordsIgnored { partition, problem });
+        }
+        self.effects.push(Effect::Log(Event::GroupRecordsIgnored { partition, problem }));
+    }
+
+    /// The coordinator keeps loading and reads the piece again later: serving an older state would take
+    /// back offsets and outcomes.
+    fn loading_failed(&mut self, now: Now, id: TopicPartition, why: &dyn core::fmt::Debug) {
+        let Some(loading) = self.loading(id) else { return };
+        loading.parts.clear();
+        loading.bytes.clear();
+        self.coordinators.retry_later(now.instant, RETRY_AFTER, id);
+        let (partition, problem) = (id.partition, format!("{why:?}"));
+        if self.coordinators.kind(id) == Some(CoordinatorKind::Transactions) {
+            return self.log_transactions(TransactionEvent::NotLoaded { partition, problem });
+        }
+        self.effects.push(Effect::Log(Event::GroupsLost { partition, problem }));
+    }
+}
+
+impl HostedMachine {
+    fn replay(&mut self, entry: &LoadedEntry) -> Result<(), DecodeError> {
+        match (self, entry) {
+            (Self::Groups(groups), LoadedEntry::Record(record, None)) => {
+                groups.replay(&record.key, record.value.as_deref())
+            }
+            (Self::Groups(groups), LoadedEntry::Record(record, Some(producer))) => {
+                groups.replay_in_transaction(*producer, &record.key, record.value.as_deref())
+            }
+            (Self::Groups(groups), LoadedEntry::Marker { producer, committed }) => {
+                groups.end_transaction(*producer, *committed);
+                Ok(())
+            }
+            (Self::Transactions(transactions), LoadedEntry::Record(record, _)) => {
+                transactions.replay(&record.key, record.value.as_deref())
+            }
+            (Self::Transactions(_), LoadedEntry::Marker { .. }) => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,443 @@
+//! The host of coordinators: one state machine for each partition of `__consumer_offsets` and
+//! `__transaction_state` that this shard owns. The host routes requests and responses, appends records,
+//! reports commits and runs timers. `groups.rs` and `transactions.rs` carry out the machines' effects.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use super::Shard;
+use super::coordinator_loading::Loading;
+use super::verification::PendingVerification;
+use crate::coordinator::group::Groups;
+use crate::coordinator::transaction::{MarkerId, Transactions};
+use crate::coordinator::{APPEND_BYTES_MAX, AppendFailure, AppendId, CoordinatorRecord, ReplyId};
+use crate::handlers::{Answer, CoordinatorKind, CoordinatorRequest};
+use crate::io::MemoryRange;
+use crate::metadata::Topic;
+use crate::record::{BatchBuilder, BatchHeader, BatchOptions, HEADER_BYTES, NewRecord};
+use crate::store::{AppendAnswer, AppendError, Batch, Marker, Outcome, Reply, Store};
+use crate::types::{Instant, Now, TopicPartition};
+
+/// The item of replies that are for the host: no request has as many items.
+const ITEM: u32 = u32::MAX;
+/// Bytes of appends that may wait for room: more are refused, and clients try again.
+const QUEUED_BYTES_MAX: usize = 16 << 20;
+
+/// Whether an answer is for the host, not for an operation.
+pub(super) fn is_for_host(reply: Reply) -> bool {
+    reply.item == ITEM
+}
+
+/// An answer that the host waits for.
+#[derive(Debug)]
+pub(super) enum Wait {
+    /// A coordinator's append, and its bytes if it had to wait for room.
+    Append(TopicPartition, AppendId, usize),
+    /// A piece of a partition that is being loaded.
+    Load(TopicPartition),
+    /// A marker that the transaction coordinator of this partition has sent.
+    SentMarker(TopicPartition, MarkerId),
+    /// A marker that is being appended to a partition with groups, and its sender.
+    GroupMarker(TopicPartition, Marker, Reply),
+    Verification(Box<PendingVerification>),
+    /// A block of producer ids from the controller.
+    ProducerIds,
+}
+
+#[derive(Debug)]
+pub(super) enum HostedMachine {
+    Groups(Box<Groups>),
+    Transactions(Box<Transactions>),
+}
+
+/// The coordinator of one partition.
+#[derive(Debug)]
+pub(super) struct Coordinator {
+    pub(super) machine: HostedMachine,
+    /// How far the partition has been read; none once it has been.
+    pub(super) loading: Option<Loading>,
+    /// When something is to be done, as [`Coordinators::due`] has it.
+    due: Option<Instant>,
+}
+
+/// All coordinators of a shard.
+#[derive(Debug, Default)]
+pub(super) struct Coordinators {
+    pub(super) by_partition: BTreeMap<TopicPartition, Coordinator>,
+    /// When something is to be done, for each partition where there is.
+    due: BTreeSet<(Instant, TopicPartition)>,
+    /// Partitions whose next piece is to be read in the next turn.
+    pub(super) to_load: VecDeque<TopicPartition>,
+    /// Partitions that could not be read, and when to try again.
+    to_retry: BTreeSet<(Instant, TopicPartition)>,
+    /// The sender of each request that a machine has not answered yet.
+    asked: BTreeMap<u64, Reply>,
+    waits: BTreeMap<u64, Wait>,
+    queued_bytes: usize,
+    /// For each token of a disk request, the key of the wait and the bytes wanted.
+    pub(super) reading: BTreeMap<u32, (u64, usize)>,
+    /// Transactional ids that wait for a block of producer ids, with their coordinators.
+    pub(super) lack_producer_ids: Vec<(TopicPartition, Arc<str>)>,
+    /// The last key of `asked` and `waits`.
+    next: u64,
+}
+
+impl Coordinators {
+    fn next(&mut self) -> u64 {
+        self.next += 1;
+        self.next
+    }
+
+    /// Notes what is asked of the store or the disk; answers its key.
+    pub(super) fn wait(&mut self, wait: Wait) -> u64 {
+        let key = self.next();
+        self.waits.insert(key, wait);
+        key
+    }
+
+    pub(super) fn take_wait(&mut self, key: u64) -> Option<Wait> {
+        let wait = self.waits.remove(&key);
+        if let Some(Wait::Append(_, _, queued_bytes)) = wait {
+            self.queued_bytes -= queued_bytes;
+        }
+        wait
+    }
+
+    /// Drops the waits of a partition's coordinator.
+    fn end_waits(&mut self, id: TopicPartition) {
+        let of_partition = self.waits.iter().filter(|(_, wait)| match wait {
+            Wait::Append(of, ..) | Wait::Load(of) | Wait::SentMarker(of, _) => *of == id,
+            Wait::GroupMarker(..) | Wait::Verification(_) | Wait::ProducerIds => false,
+        });
+        let keys: Vec<u64> = of_partition.map(|(key, _)| *key).collect();
+        for key in keys {
+            self.take_wait(key);
+        }
+    }
+
+    /// Takes over when something is to be done for a partition.
+    pub(super) fn schedule(&mut self, id: TopicPartition) {
+        let Some(coordinator) = self.by_partition.get_mut(&id) else { return };
+        let next = match &coordinator.machine {
+            HostedMachine::Groups(groups) => groups.deadline(),
+            HostedMachine::Transactions(transactions) => transactions.deadline(),
+        };
+        let before = std::mem::replace(&mut coordinator.due, next);
+        if before != next {
+            before.map(|before| self.due.remove(&(before, id)));
+            next.map(|next| self.due.insert((next, id)));
+        }
+    }
+
+    pub(super) fn machine(&mut self, id: TopicPartition) -> Option<&mut HostedMachine> {
+        self.by_partition.get_mut(&id).map(|coordinator| &mut coordinator.machine)
+    }
+
+    pub(super) fn kind(&self, id: TopicPartition) -> Option<CoordinatorKind> {
+        self.by_partition.get(&id).map(|coordinator| match coordinator.machine {
+            HostedMachine::Groups(_) => CoordinatorKind::Groups,
+            HostedMachine::Transactions(_) => CoordinatorKind::Transactions,
+        })
+    }
+
+    /// Notes the sender of a request; the machine names it by the result.
+    fn register(&mut self, reply: Reply) -> ReplyId {
+        let key = self.next();
+        self.asked.insert(key, reply);
+        ReplyId(key)
+    }
+
+    /// Continues to load a partition after a pause.
+    pub(super) fn retry_later(&mut self, now: Instant, pause: Duration, id: TopicPartition) {
+        self.to_retry.insert((now.after(pause), id));
+    }
+
+    /// Partitions that could not be read are read again when some time has passed.
+    pub(super) fn retry_due(&mut self, now: Instant) {
+        let due = self.to_retry.extract_if(.., |(instant, _)| *instant <= now);
+        self.to_load.extend(due.map(|(_, id)| id));
+    }
+
+    /// When something is to be done.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        if !self.to_load.is_empty() {
+            return Some(Instant::new(0));
+        }
+        let next = [self.due.first(), self.to_retry.first()];
+        next.into_iter().flatten().map(|(instant, _)| *instant).min()
+    }
+}
+
+impl Shard {
+    /// Coordinates every partition of the internal topics that this shard has.
+    pub(super) fn coordinate_all(&mut self) {
+        for kind in [CoordinatorKind::Groups, CoordinatorKind::Transactions] {
+            let Some(entry) = self.parts.topics.by_name(kind.topic_name()) else { continue };
+            let partitions = entry.topic.partitions.len();
+            for id in super::images::partitions_of(&entry.topic) {
+                self.coordinate(id, kind, partitions);
+            }
+        }
+    }
+
+    /// Takes over one of a topic's `partitions`, which is loaded first.
+    fn coordinate(&mut self, id: TopicPartition, kind: CoordinatorKind, partitions: usize) {
+        let Some(slot) = self.parts.store.slot(id) else { return };
+        if self.stopping || self.coordinators.by_partition.contains_key(&id) {
+            return;
+        }
+        let partition = self.parts.store.partition(slot);
+        let loading = Some(Loading::new(partition.log.start_offset(), partition.end().offset));
+        let machine = match kind {
+            CoordinatorKind::Groups => HostedMachine::Groups(self.new_groups()),
+            CoordinatorKind::Transactions => {
+                HostedMachine::Transactions(self.new_transactions(partitions))
+            }
+        };
+        self.coordinators.by_partition.insert(id, Coordinator { machine, loading, due: None });
+        self.coordinators.to_load.push_back(id);
+    }
+
+    /// Gives all coordinators the new image, and groups their settings if those have changed.
+    pub(super) fn tell_coordinators(&mut self, topics_created: bool, configured: bool) {
+        let settings = configured.then(|| self.settings_of_groups());
+        let image = &self.parts.image;
+        for coordinator in self.coordinators.by_partition.values_mut() {
+            match &mut coordinator.machine {
+                HostedMachine::Groups(groups) => {
+                    groups.metadata_changed(image, topics_created);
+                    settings.iter().for_each(|settings| groups.configure(settings.clone()));
+                }
+                HostedMachine::Transactions(transactions) => transactions.metadata_changed(image),
+            }
+        }
+    }
+
+    /// Takes a request about a partition of this shard.
+    pub(super) fn host_asked(
+        &mut self,
+        now: Now,
+        id: TopicPartition,
+        request: CoordinatorRequest,
+        reply: Reply,
+    ) {
+        match (request, self.coordinators.kind(id)) {
+            (CoordinatorRequest::Groups(request), Some(CoordinatorKind::Groups)) => {
+                let reply = self.coordinators.register(reply);
+                self.with_groups(now, id, |groups, out| groups.handle(now, *request, reply, out));
+            }
+            (CoordinatorRequest::Transactions(request), Some(CoordinatorKind::Transactions)) => {
+                let reply = self.coordinators.register(reply);
+                self.with_transactions(now, id, |it, out| it.handle(now, *request, reply, out));
+            }
+            (CoordinatorRequest::Marker(marker), _) => self.append_marker(now, id, marker, reply),
+            (CoordinatorRequest::Verify(request), _) => self.verify(now, id, *request, reply),
+            (request, _) => self.deliver(now, reply, request.without_partition()),
+        }
+    }
+
+    /// Delivers a machine's response.
+    pub(super) fn host_respond(&mut self, now: Now, reply: ReplyId, answer: Answer) {
+        let reply = self.coordinators.asked.remove(&reply.0);
+        self.deliver(now, reply.expect("each request is answered once"), answer);
+    }
+
+    /// Takes an answer that [`is_for_host`].
+    pub(super) fn host_answered(&mut self, now: Now, key: u64, answer: Answer) {
+        // The coordinator that waited may have been unloaded.
+        let Some(wait) = self.coordinators.take_wait(key) else { return };
+        match (wait, answer) {
+            (Wait::Append(id, append, _), Answer::Appended(answer)) => {
+                let result = result_of(answer);
+                self.with_groups(now, id, |groups, out| groups.appended(now, append, result, out));
+                self.with_transactions(now, id, |it, out| it.appended(now, append, result, out));
+            }
+            (Wait::Load(id), Answer::Read(result)) => self.loading_piece_found(now, id, result),
+            (Wait::SentMarker(id, marker), Answer::Appended(answer)) => {
+                self.marker_answered(now, id, marker, answer);
+            }
+            (Wait::GroupMarker(id, marker, reply), Answer::Appended(answer)) => {
+                if answer.is_ok() {
+                    self.end_group_transaction(now, id, marker);
+                }
+                self.deliver(now, reply, Answer::Appended(answer));
+            }
+            (Wait::Verification(pending), Answer::Transaction(response)) => {
+                self.verification_answered(now, *pending, *response);
+            }
+            (wait, answer) => unreachable!("{wait:?} was answered by {answer:?}"),
+        }
+    }
+
+    /// Appends records as one batch; answers when that is decided at once.
+    pub(super) fn append_records(
+        &mut self,
+        now: Now,
+        id: TopicPartition,
+        append: AppendId,
+        records: &[CoordinatorRecord],
+        options: BatchOptions,
+        is_decision: bool,
+    ) -> Option<Result<(), AppendFailure>> {
+        let entry = self.parts.topics.by_id(id.topic);
+        let (Some(slot), Some(entry)) = (self.parts.store.slot(id), entry) else {
+            return Some(Err(AppendFailure::NotLeader));
+        };
+        if self.coordinators.queued_bytes > QUEUED_BYTES_MAX {
+            return Some(Err(AppendFailure::Unavailable));
+        }
+        let bytes_max = match self.coordinators.kind(id) {
+            Some(CoordinatorKind::Groups) => entry.settings.message_bytes_max.min(APPEND_BYTES_MAX),
+            _ if entry.lacks_replicas(id.partition.get()) => {
+                return Some(Err(AppendFailure::Unavailable));
+            }
+            // A lowered `max.message.bytes` must not keep an open transaction from ending.
+            _ => APPEND_BYTES_MAX,
+        };
+        let Some((header, body)) = batch_of(now, records, options, bytes_max) else {
+            return Some(Err(AppendFailure::TooLarge));
+        };
+        let batch = Batch { header: &header, body: &body, log_append_time: None };
+        let operation = self.coordinators.wait(Wait::Append(id, append, 0));
+        let reply = Reply { shard: self.parts.shard, operation, item: ITEM };
+        let store_append =
+            if is_decision { Store::append_decision } else { Store::append_or_queue };
+        match store_append(&mut self.parts.store, slot, &batch, &body, reply, now) {
+            Outcome::Pending => None,
+            Outcome::NoRoom => {
+                self.coordinators.queued_bytes += body.len();
+                self.coordinators.waits.insert(operation, Wait::Append(id, append, body.len()));
+                None
+            }
+            Outcome::Answered(answer) => {
+                self.coordinators.take_wait(operation);
+                Some(result_of(answer))
+            }
+        }
+    }
+
+    /// The reply by which an answer comes to the host.
+    pub(super) fn reply_to_host(&mut self, wait: Wait) -> Reply {
+        let operation = self.coordinators.wait(wait);
+        Reply { shard: self.parts.shard, operation, item: ITEM }
+    }
+
+    /// Does what is due.
+    pub(super) fn tick_coordinators(&mut self, now: Now) {
+        self.load_next_piece(now);
+        let due = self.coordinators.due.iter().take_while(|(at, _)| *at <= now.instant);
+        let ids: Vec<TopicPartition> = due.map(|(_, id)| *id).collect();
+        for id in ids {
+            self.with_groups(now, id, |groups, out| groups.tick(now, out));
+            self.with_transactions(now, id, |transactions, out| transactions.tick(now, out));
+        }
+    }
+
+    /// A topic is deleted: its own coordinators end, and groups forget their offsets in it.
+    pub(super) fn coordinators_without_topic(&mut self, now: Now, topic: &Topic) {
+        let ids: Vec<TopicPartition> = self.coordinators.by_partition.keys().copied().collect();
+        for id in ids {
+            if id.topic == topic.id {
+                self.uncoordinate(now, id);
+            } else if let Some(loading) = self.loading(id) {
+                loading.deleted.push(topic.name.to_string());
+            } else {
+                self.with_groups(now, id, |it, out| it.topics_deleted(now, &[&topic.name], out));
+            }
+        }
+    }
+
+    /// Ends the coordinators of partitions that have left the store.
+    pub(super) fn uncoordinate_lost(&mut self, now: Now) {
+        let store = &self.parts.store;
+        let ids = self.coordinators.by_partition.keys().copied();
+        let gone: Vec<TopicPartition> = ids.filter(|id| store.slot(*id).is_none()).collect();
+        for id in gone {
+            self.uncoordinate(now, id);
+        }
+    }
+
+    /// The shard stops: everybody who waits is told to look elsewhere.
+    pub(super) fn uncoordinate_all(&mut self, now: Now) {
+        let ids: Vec<TopicPartition> = self.coordinators.by_partition.keys().copied().collect();
+        for id in ids {
+            self.uncoordinate(now, id);
+        }
+    }
+
+    fn uncoordinate(&mut self, now: Now, id: TopicPartition) {
+        let coordinator = self.coordinators.by_partition.remove(&id).expect("it is there");
+        coordinator.due.map(|due| self.coordinators.due.remove(&(due, id)));
+        self.coordinators.to_load.retain(|other| *other != id);
+        self.coordinators.to_retry.retain(|(_, other)| *other != id);
+        self.coordinators.end_waits(id);
+        match coordinator.machine {
+            HostedMachine::Groups(groups) => {
+                let mut effects = Vec::new();
+                groups.unload(&mut effects);
+                self.carry_out_for_groups(now, id, effects);
+            }
+            HostedMachine::Transactions(transactions) => {
+                let mut effects = Vec::new();
+                transactions.unload(&mut effects);
+                self.carry_out_for_transactions(now, id, effects);
+            }
+        }
+    }
+}
+
+fn result_of(answer: AppendAnswer) -> Result<(), AppendFailure> {
+    answer.map(drop).map_err(|error| match error {
+        AppendError::LargerThanSegment { .. } => AppendFailure::TooLarge,
+        AppendError::NotHere | AppendError::Offline | AppendError::Stopping => {
+            AppendFailure::NotLeader
+        }
+        AppendError::OldProducerEpoch { .. } => AppendFailure::FencedProducer,
+        AppendError::NotInTransaction => AppendFailure::NotInTransaction,
+        _ => AppendFailure::Unavailable,
+    })
+}
+
+/// One batch of records, unless it is larger than `bytes_max` without compression: what is read
+/// back has to fit the memory.
+fn batch_of(
+    now: Now,
+    records: &[CoordinatorRecord],
+    options: BatchOptions,
+    bytes_max: usize,
+) -> Option<(BatchHeader, MemoryRange)> {
+    let mut builder = BatchBuilder::new(options);
+    for record in records {
+        let timestamp = now.timestamp;
+        let (key, value) = (Some(&record.key[..]), record.value.as_deref());
+        builder.append(&NewRecord { timestamp, key, value, headers: &[] }).ok()?;
+    }
+    if builder.total_bytes() > bytes_max {
+        return None;
+    }
+    let mut bytes = Vec::new();
+    let header = builder.finish(&mut bytes).ok()?;
+    Some((header, MemoryRange::copy_of(&bytes[HEADER_BYTES..])))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partition_that_could_not_be_read_is_read_again_after_a_while() {
+        let (mut coordinators, id) = (Coordinators::default(), TopicPartition::default());
+        let failed = Instant::new(7);
+        let pause = Duration::from_secs(5);
+        coordinators.retry_later(failed, pause, id);
+        let due = failed.after(pause);
+        assert_eq!(coordinators.deadline(), Some(due));
+        coordinators.retry_due(Instant::new(due.get() - 1));
+        assert!(coordinators.to_load.is_empty());
+        coordinators.retry_due(due);
+        assert_eq!(coordinators.to_load, [id]);
+        coordinators.to_load.clear();
+        assert_eq!(coordinators.deadline(), None, "once for each failure");
+    }
+}

@@ -1,0 +1,162 @@
+//! The part of the host (`coordinators.rs`) that is particular to transaction coordinators: markers,
+//! producer ids, metrics.
+
+use std::sync::Arc;
+
+use super::coordinators::{HostedMachine, Wait};
+use super::{Effect, Shard};
+use crate::controller::{self, Command};
+use crate::coordinator::transaction::{
+    MarkerId, TransactionEffect, TransactionNotice, Transactions,
+};
+use crate::handlers::{Answer, CoordinatorRequest};
+use crate::record::BatchOptions;
+use crate::store::{AppendAnswer, AppendError, Marker};
+use crate::trace::{Event, TransactionEvent};
+use crate::types::{Now, TopicPartition};
+
+/// All transactional ids together may take one part in this many of `memory.bytes`, in addition to it.
+const MEMORY_SHARE: usize = 4;
+/// Characters of a transactional id in a log line.
+const LOGGED_ID_CHARS_MAX: usize = 200;
+
+impl Shard {
+    /// A coordinator for one of `partitions`.
+    pub(super) fn new_transactions(&self, partitions: usize) -> Box<Transactions> {
+        let (settings, image) = (&self.parts.settings, Arc::clone(&self.parts.image));
+        let memory_bytes_max = settings.storage.memory_bytes / MEMORY_SHARE / partitions;
+        Box::new(Transactions::new(settings.transactions, image, memory_bytes_max))
+    }
+
+    /// Gives an input to the transaction coordinator of a partition, if it has one, and carries out the
+    /// effects.
+    pub(super) fn with_transactions(
+        &mut self,
+        now: Now,
+        id: TopicPartition,
+        input: impl FnOnce(&mut Transactions, &mut Vec<TransactionEffect>),
+    ) {
+        let Some(HostedMachine::Transactions(transactions)) = self.coordinators.machine(id) else {
+            return;
+        };
+        let mut effects = Vec::new();
+        input(transactions, &mut effects);
+        self.carry_out_for_transactions(now, id, effects);
+    }
+
+    pub(super) fn carry_out_for_transactions(
+        &mut self,
+        now: Now,
+        id: TopicPartition,
+        effects: Vec<TransactionEffect>,
+    ) {
+        for effect in effects {
+            match effect {
+                TransactionEffect::Respond { reply, response } => {
+                    self.host_respond(now, reply, Answer::Transaction(Box::new(response)));
+                }
+                TransactionEffect::Append { id: append, record, is_decision } => {
+                    let options = BatchOptions::default();
+                    if let Some(result) =
+                        self.append_records(now, id, append, &[record], options, is_decision)
+                    {
+                        self.with_transactions(now, id, |it, out| {
+                            it.appended(now, append, result, out)
+                        });
+                    }
+                }
+                TransactionEffect::WriteMarker {
+                    id: sent,
+                    partition,
+                    producer,
+                    committed,
+                    protocol,
+                } => {
+                    let state = self.parts.image.partition(id).expect("it is coordinated here");
+                    let marker = Marker {
+                        producer_id: producer.id,
+                        producer_epoch: producer.epoch,
+                        committed,
+                        coordinator_epoch: state.leader_epoch.get(),
+                        transaction_version: protocol.level(),
+                    };
+                    let reply = self.reply_to_host(Wait::SentMarker(id, sent));
+                    let mut context = self.parts.context(now, reply.operation);
+                    context.ask_host(partition, CoordinatorRequest::Marker(marker), reply);
+                }
+                TransactionEffect::AllocateProducerId(transactional_id) => {
+                    self.allocate_producer_id(now, id, transactional_id);
+                }
+                TransactionEffect::Notice(notice) => self.take_notice(notice),
+            }
+        }
+        self.coordinators.schedule(id);
+    }
+
+    /// A marker of a fenced producer epoch can never be written, and the newer epoch's marker ends its
+    /// transaction. Every other refusal is retried for as long as this is the coordinator.
+    pub(super) fn marker_answered(
+        &mut self,
+        now: Now,
+        id: TopicPartition,
+        marker: MarkerId,
+        answer: AppendAnswer,
+    ) {
+        let is_obsolete = matches!(answer, Err(AppendError::OldProducerEpoch { .. }));
+        if is_obsolete || answer == Err(AppendError::OldCoordinatorEpoch) {
+            let transactional_id = logged(&marker.transactional_id);
+            let partition = format!("{}-{}", marker.partition.0, marker.partition.1);
+            self.log_transactions(TransactionEvent::MarkerFenced { transactional_id, partition });
+        }
+        let is_done = answer.is_ok() || is_obsolete;
+        self.with_transactions(now, id, |it, out| it.marker_answered(now, marker, is_done, out));
+    }
+
+    fn allocate_producer_id(&mut self, now: Now, id: TopicPartition, transactional_id: Arc<str>) {
+        if let Some(producer_id) = self.parts.producer_ids.take() {
+            return self.with_transactions(now, id, |transactions, out| {
+                transactions.producer_id_allocated(now, &transactional_id, producer_id, out);
+            });
+        }
+        if self.coordinators.lack_producer_ids.is_empty() {
+            let reply = self.reply_to_host(Wait::ProducerIds);
+            self.parts.outbound.commands.push((reply, Command::AllocateProducerIds));
+        }
+        self.coordinators.lack_producer_ids.push((id, transactional_id));
+    }
+
+    /// The controller has handed out a block of producer ids.
+    pub(super) fn host_commanded(&mut self, now: Now, key: u64, answer: &controller::Answer) {
+        let controller::Answer::ProducerIds(first) = answer else {
+            unreachable!("producer ids were answered by {answer:?}")
+        };
+        self.coordinators.take_wait(key);
+        self.parts.producer_ids.refill(*first);
+        for (id, transactional_id) in std::mem::take(&mut self.coordinators.lack_producer_ids) {
+            self.allocate_producer_id(now, id, transactional_id);
+        }
+    }
+
+    fn take_notice(&mut self, notice: TransactionNotice) {
+        let metrics = &mut self.metrics;
+        match notice {
+            TransactionNotice::Ended { committed: true } => metrics.transactions_committed += 1,
+            TransactionNotice::Ended { committed: false } => metrics.transactions_aborted += 1,
+            TransactionNotice::IdExpired => metrics.transactional_ids_expired += 1,
+            TransactionNotice::TimedOut { transactional_id, timeout_ms } => {
+                metrics.transactions_timed_out += 1;
+                let transactional_id = logged(&transactional_id);
+                self.log_transactions(TransactionEvent::TimedOut { transactional_id, timeout_ms });
+            }
+            TransactionNotice::MemoryFull => self.log_transactions(TransactionEvent::MemoryFull),
+        }
+    }
+
+    pub(super) fn log_transactions(&mut self, event: TransactionEvent) {
+        self.effects.push(Effect::Log(Event::Transactions(event)));
+    }
+}
+
+fn logged(transactional_id: &str) -> String {
+    transactional_id.chars().take(LOGGED_ID_CHARS_MAX).collect()
+}

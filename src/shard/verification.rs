@@ -1,0 +1,93 @@
+//! Verification (KIP-890): before a batch opens a transaction in a partition, the partition's owner asks
+//! the coordinator whether the transaction includes the partition, or has it added. Otherwise a late
+//! batch could open a transaction that no marker ever ends.
+//!
+//! The batch waits on its connection's shard (`handlers/append_order.rs`). The store checks the
+//! verification again at the moment of the append.
+
+use std::sync::Arc;
+
+use super::Shard;
+use super::coordinators::Wait;
+use crate::coordinator::transaction::{
+    ProducerRequest, TransactionProtocol, TransactionRequest, TransactionResponse,
+};
+use crate::handlers::{Answer, CoordinatorKind, CoordinatorRequest, VerificationRequest};
+use crate::partition::VerificationGuard;
+use crate::store::Reply;
+use crate::types::{Now, TopicPartition};
+
+/// A verification that the coordinator has not answered yet.
+#[derive(Debug)]
+pub(super) struct PendingVerification {
+    id: TopicPartition,
+    request: VerificationRequest,
+    guard: VerificationGuard,
+    reply: Reply,
+}
+
+impl Shard {
+    /// Answers when the store can judge the batch, or with the coordinator's refusal.
+    pub(super) fn verify(
+        &mut self,
+        now: Now,
+        id: TopicPartition,
+        request: VerificationRequest,
+        reply: Reply,
+    ) {
+        let (producer, protocol) = (request.producer(), request.transaction.protocol);
+        let granted = TransactionResponse::Granted(producer);
+        let store = &mut self.parts.store;
+        let producers = store.slot(id).map(|slot| &mut store.partition_mut(slot).producers);
+        // If the partition is not here, the append says so.
+        let Some(producers) = producers.filter(|it| it.needs_verification(&request.header)) else {
+            return self.deliver(now, reply, Answer::Transaction(Box::new(granted)));
+        };
+        let guard = producers.begin_verification(producer.id, producer.epoch);
+        let transactional_id = Arc::clone(&request.transaction.transactional_id);
+        let pending = PendingVerification { id, request, guard, reply };
+        let verifies = self.parts.settings.transactions.verifies_partitions;
+        let question = match protocol {
+            TransactionProtocol::V2 => {
+                ProducerRequest::Add { producer, partitions: vec![id], protocol }
+            }
+            TransactionProtocol::V1 if verifies => {
+                ProducerRequest::Verify { producer, partition: id }
+            }
+            TransactionProtocol::V1 => return self.verification_answered(now, pending, granted),
+        };
+        let coordinator =
+            CoordinatorKind::Transactions.partition_of(&self.parts.topics, &transactional_id);
+        let question = TransactionRequest::Producer(transactional_id, question);
+        let question = CoordinatorRequest::Transactions(Box::new(question));
+        let reply = self.reply_to_host(Wait::Verification(Box::new(pending)));
+        match coordinator {
+            Some(id) => self.parts.context(now, reply.operation).ask_host(id, question, reply),
+            None => self.deliver(now, reply, question.without_partition()),
+        }
+    }
+
+    pub(super) fn verification_answered(
+        &mut self,
+        now: Now,
+        pending: PendingVerification,
+        response: TransactionResponse,
+    ) {
+        let PendingVerification { id, request, guard, reply } = pending;
+        if let Some(slot) = self.parts.store.slot(id) {
+            let producers = &mut self.parts.store.partition_mut(slot).producers;
+            let is_v2 = request.transaction.protocol == TransactionProtocol::V2;
+            if let TransactionResponse::Refused(error) = response {
+                producers.abandon_verification(guard);
+                // The producer's next batch must not be taken for its first.
+                if error.is_transient() && request.header.base_sequence >= 0 {
+                    producers.refused(&request.header, now);
+                }
+            } else {
+                // If a marker has voided the guard, the store refuses the batch.
+                producers.verified(guard, is_v2);
+            }
+        }
+        self.deliver(now, reply, Answer::Transaction(Box::new(response)));
+    }
+}
