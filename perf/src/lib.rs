@@ -4,6 +4,7 @@
 mod broker;
 mod chart;
 mod figures;
+mod file_system;
 mod foreign_load;
 mod groups;
 mod kafka;

@@ -10,6 +10,7 @@ use serde::Serialize;
 use crate::Result;
 use crate::chart::chart;
 use crate::figures::{self, Figures};
+use crate::file_system::{JournaledFileSystem, isolate_mounts};
 use crate::table::table;
 use crate::turn::{Contender, Generator, Turn};
 use crate::workload::{self, Workload};
@@ -41,6 +42,9 @@ pub(crate) struct RunArgs {
     /// Where brokers keep their data meanwhile
     #[arg(long, default_value = "target/perf")]
     data: PathBuf,
+    /// Run each turn on a new journaled file system, on a loop device whose image is in --data. Needs root
+    #[arg(long, value_enum, value_delimiter = ',')]
+    file_systems: Vec<JournaledFileSystem>,
     /// Keep the results in this directory, as JSON, as a table and as a picture
     #[arg(long)]
     results: Option<PathBuf>,
@@ -67,6 +71,7 @@ struct PeerResults<'a> {
 /// A workload, and what has been measured with it so far.
 struct Measured {
     workload: Workload,
+    file_system: Option<JournaledFileSystem>,
     peers: Vec<Contender>,
     rounds: Vec<(String, Vec<Figures>)>,
     /// Of each peer's last turn.
@@ -81,8 +86,18 @@ struct Measured {
 pub(crate) fn run(args: &RunArgs) -> Result<()> {
     let found =
         args.workloads.iter().map(|text| workload::find(text)).collect::<Result<Vec<_>>>()?;
-    let new = |workload| Measured::new(workload, &args.peers);
-    let mut all = found.into_iter().flatten().map(new).collect::<Result<Vec<_>>>()?;
+    let mut file_systems: Vec<_> = args.file_systems.iter().copied().map(Some).collect();
+    if file_systems.is_empty() {
+        file_systems.push(None);
+    } else {
+        isolate_mounts()?;
+    }
+    let mut all = Vec::new();
+    for workload in found.iter().flatten() {
+        for file_system in &file_systems {
+            all.push(Measured::new(workload.clone(), *file_system, &args.peers)?);
+        }
+    }
     let mut failed = 0;
     for round in 1..=args.rounds {
         for measured in &mut all {
@@ -110,11 +125,19 @@ fn without_paths(mut manifest: Manifest) -> Manifest {
 
 impl Measured {
     /// Nothing yet, with these peers or else with the workload's own.
-    fn new(workload: Workload, peers: &[String]) -> Result<Self> {
+    fn new(
+        mut workload: Workload,
+        file_system: Option<JournaledFileSystem>,
+        peers: &[String],
+    ) -> Result<Self> {
+        if let Some(kind) = file_system {
+            workload.name = format!("{}-{}", workload.name, kind.name());
+        }
         let names = if peers.is_empty() { &workload.peers[..] } else { peers };
         let peers = names.iter().map(|name| Contender::find(name)).collect::<Result<Vec<_>>>()?;
         let rounds = names.iter().map(|name| (name.clone(), Vec::new())).collect();
-        Ok(Self { rounds, manifests: vec![Manifest::new(); peers.len()], peers, workload })
+        let manifests = vec![Manifest::new(); peers.len()];
+        Ok(Self { workload, file_system, peers, rounds, manifests })
     }
 
     /// Lets each peer have a turn. Answers how many failed.
@@ -124,6 +147,7 @@ impl Measured {
             warm_up: args.warm_up,
             generator: args.generator,
             directory: args.data.join("turn"),
+            file_system: self.file_system,
         };
         let mut failed = 0;
         for (at, peer) in self.peers.iter().enumerate() {

@@ -12,6 +12,7 @@ use rustix::fs::{Advice, fadvise};
 
 use crate::broker::{Broker, free_address};
 use crate::figures::{self, Figures};
+use crate::file_system::{JournaledFileSystem, LoopMount};
 use crate::limit::Limit;
 use crate::load::{Load, Seen};
 use crate::peer::Peer;
@@ -39,6 +40,8 @@ pub(crate) struct Turn {
     pub(crate) generator: Generator,
     /// Emptied before and after.
     pub(crate) directory: PathBuf,
+    /// Mounted over the directory for this turn.
+    pub(crate) file_system: Option<JournaledFileSystem>,
 }
 
 /// Who has a turn.
@@ -64,6 +67,8 @@ impl Contender {
             fs::remove_dir_all(&turn.directory)?;
         }
         fs::create_dir_all(&turn.directory)?;
+        let mount = turn.file_system.map(|kind| LoopMount::over(&turn.directory, kind));
+        let mount = mount.transpose()?;
         // The device is still busy with what the one before has left.
         rustix::fs::sync();
         let figures = match self {
@@ -76,6 +81,7 @@ impl Contender {
                 figures.map(|figures| (figures, Manifest::new()))
             }
         };
+        drop(mount);
         fs::remove_dir_all(&turn.directory)?;
         figures
     }

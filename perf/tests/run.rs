@@ -24,11 +24,12 @@ fn program() -> PathBuf {
 }
 
 /// Runs a workload once, and answers what was printed.
-fn run(directory: &Path, name: &str, text: &str, (peers, seconds): (&str, &str)) -> String {
+fn run(directory: &Path, name: &str, text: &str, options: &str) -> String {
     let workload = directory.join(format!("{name}.toml"));
     fs::write(&workload, text).unwrap();
     let output = Command::new(program())
-        .args(["run", "--peers", peers, "--rounds", "1", "--seconds", seconds, "--warm-up", "0"])
+        .args(["run", "--rounds", "1", "--warm-up", "0"])
+        .args(options.split(' '))
         .arg("--data")
         .arg(directory.join("data"))
         .arg("--results")
@@ -66,7 +67,7 @@ before = ['--topic before --rate 1000 --duration 0.2 --warm-up 0 --groups 0']
 restart = 'kill'
 settings = ['num.partitions=2']
 ";
-    let said = run(&directory, "tiny", text, ("millstream,limit:send", "1"));
+    let said = run(&directory, "tiny", text, "--peers millstream,limit:send --seconds 1");
     assert!(said.contains("| tiny | millstream | limit:send |"), "{said}");
     let round = round(&directory, "tiny");
     // 1,000 records of 1 KiB in a second; a slow machine may answer for some behind it.
@@ -86,6 +87,25 @@ settings = ['num.partitions=2']
     assert!(!manifest.to_string().contains(directory.to_str().unwrap()), "{manifest}");
 }
 
+#[test]
+fn a_turn_runs_on_the_file_system_that_was_asked_for() {
+    // `tests/run` is root, and installs the tools before this test.
+    if !rustix::process::geteuid().is_root() {
+        return eprintln!("skipped: mounting needs root");
+    }
+    let directory = scratch("mounted");
+    let text = "asks = 'Where is it?'\nload = '--rate 100 --groups 0'\n";
+    run(&directory, "on", text, "--peers millstream --seconds 1 --file-systems ext4,xfs");
+    for kind in ["ext4", "xfs"] {
+        let results = fs::read(directory.join(format!("results/on-{kind}.json"))).unwrap();
+        let results: Value = serde_json::from_slice(&results).unwrap();
+        let broker = &results["peers"][0]["manifest"]["broker"];
+        assert!(broker["file system"].as_str().unwrap().contains(kind), "{broker}");
+        assert_eq!(round(&directory, &format!("on-{kind}"))["errors"], 0.0);
+    }
+    assert!(!directory.join("data/turn").exists());
+}
+
 const TOPICS: &str = "[[topics]]\nname = 'few'\ncount = 1\npartitions = 4\n";
 
 #[test]
@@ -96,7 +116,7 @@ fn a_group_rebalances_and_beats_in_both_protocols() {
          settings = ['group.initial.rebalance.delay.ms=10']\n{TOPICS}\
          [variants]\nclassic = '--protocol classic'\nconsumer = '--protocol consumer'\n"
     );
-    run(&directory, "members", &text, ("millstream", "1"));
+    run(&directory, "members", &text, "--peers millstream --seconds 1");
     for name in ["members-classic", "members-consumer"] {
         let names = ["topics made ms", "rebalance ms", "heartbeat p99 ms"];
         are_there(&round(&directory, name), &names);
@@ -110,7 +130,7 @@ fn groups_consume_beside_producers_to_the_same_topics() {
         "asks = 'Do they consume?'\nload = '--rate 1000 --producers 2 --groups 0'\neach = 4\n\
          beside = 'consumers --groups 2 --members 2 --stay 2 --pause 10'\n{TOPICS}"
     );
-    run(&directory, "consumers", &text, ("millstream", "8"));
+    run(&directory, "consumers", &text, "--peers millstream --seconds 8");
     let round = round(&directory, "consumers");
     assert_eq!(round["failures"], 0.0, "{round}");
     are_there(&round, &["records consumed a second", "members joined a second", "memory KiB each"]);

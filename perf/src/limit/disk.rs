@@ -20,7 +20,7 @@ const RECORD_BYTES: usize = 1 << 10;
 const SEGMENT_BYTES: usize = 1 << 30;
 
 /// `OFlags::DSYNC` of rustix 1.1 is `O_SYNC`, which waits for the file system's journal too.
-const DSYNC: OFlags = OFlags::from_bits_retain(0o10_000);
+pub(super) const DSYNC: OFlags = OFlags::from_bits_retain(0o10_000);
 
 /// Writes past the page cache, each write durable when it returns.
 struct Durable {
@@ -32,7 +32,7 @@ struct Durable {
 }
 
 impl Durable {
-    fn new(directory: &Path, bytes_max: usize) -> Result<Self> {
+    fn new(directory: &Path, bytes_max: usize, sync: OFlags) -> Result<Self> {
         let path = directory.join("durable");
         let zeros = vec![0; 1 << 20];
         let file = File::create(&path)?;
@@ -40,7 +40,7 @@ impl Durable {
             file.write_all_at(&zeros, at as u64)?;
         }
         file.sync_all()?;
-        let flags = (OFlags::DIRECT | DSYNC).bits() as i32;
+        let flags = (OFlags::DIRECT | sync).bits() as i32;
         let file = File::options().write(true).custom_flags(flags).open(path)?;
         let memory = vec![7; bytes_max + DEVICE_BLOCK_BYTES];
         let from = memory.as_ptr().align_offset(DEVICE_BLOCK_BYTES);
@@ -63,7 +63,7 @@ fn histogram() -> Result<Histogram<u64>> {
 
 /// As fast as the device takes blocks of this size.
 pub(super) fn write_durably(directory: &Path, time: Duration, block: usize) -> Result<Figures> {
-    let mut target = Durable::new(directory, block)?;
+    let mut target = Durable::new(directory, block, DSYNC)?;
     let (start, used, mut took, mut bytes) = (Instant::now(), Used::now()?, histogram()?, 0);
     while start.elapsed() < time {
         let asked = Instant::now();
@@ -75,8 +75,13 @@ pub(super) fn write_durably(directory: &Path, time: Duration, block: usize) -> R
 }
 
 /// So many records a second, all that are due in one write. Latencies count from when each was due.
-pub(super) fn write_at_rate(directory: &Path, time: Duration, rate: u64) -> Result<Figures> {
-    let mut target = Durable::new(directory, FILE_BYTES / 4)?;
+pub(super) fn write_at_rate(
+    directory: &Path,
+    time: Duration,
+    rate: u64,
+    sync: OFlags,
+) -> Result<Figures> {
+    let mut target = Durable::new(directory, FILE_BYTES / 4, sync)?;
     let (start, used, mut took) = (Instant::now(), Used::now()?, histogram()?);
     let due = |count: u64| start + Duration::from_nanos(count * 1_000_000_000 / rate);
     let mut written = 0;

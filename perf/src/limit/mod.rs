@@ -9,8 +9,10 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use rustix::fs::OFlags;
 use rustix::time::{ClockId, clock_gettime};
 
+use self::disk::DSYNC;
 use self::echo::Shape;
 use crate::Result;
 use crate::figures::Figures;
@@ -18,10 +20,14 @@ use crate::figures::Figures;
 /// Runs for some time, with a directory of its own. Some are told by the workload's load what to do.
 type Program = fn(&Path, Duration, &str) -> Result<Figures>;
 
-const PROGRAMS: [(&str, Program); 14] = [
+const PROGRAMS: [(&str, Program); 16] = [
     ("write-16k", |directory, time, _| disk::write_durably(directory, time, 16 << 10)),
     ("write-1m", |directory, time, _| disk::write_durably(directory, time, 1 << 20)),
-    ("write-5000", |directory, time, _| disk::write_at_rate(directory, time, 5_000)),
+    ("write-5000", |directory, time, _| disk::write_at_rate(directory, time, 5_000, DSYNC)),
+    ("write-100", |directory, time, _| disk::write_at_rate(directory, time, 100, DSYNC)),
+    ("write-100-sync", |directory, time, _| {
+        disk::write_at_rate(directory, time, 100, OFlags::SYNC)
+    }),
     ("pwrite-16k", |directory, time, _| disk::write_to_cache(directory, time, 16 << 10)),
     ("pwrite-1m", |directory, time, _| disk::write_to_cache(directory, time, 1 << 20)),
     ("copy", |_, time, _| copy::copy(time)),

@@ -1,0 +1,95 @@
+//! Journaled file systems on loop devices. Most users have one, and a machine without a journal hides
+//! what it costs a commit.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use rustix::thread::{UnshareFlags, unshare_unsafe};
+
+use crate::Result;
+
+/// The image is sparse: only written blocks take space.
+const IMAGE_BYTES_MAX: u64 = 32 << 30;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub(crate) enum JournaledFileSystem {
+    Ext4,
+    Xfs,
+}
+
+impl JournaledFileSystem {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Ext4 => "ext4",
+            Self::Xfs => "xfs",
+        }
+    }
+
+    fn format(self, device: &str) -> Result<String> {
+        match self {
+            // Lazy initialization would write in the background during the measurement.
+            Self::Ext4 => output_of(
+                Command::new("mkfs.ext4")
+                    .args(["-q", "-O", "has_journal", "-E"])
+                    .args(["lazy_itable_init=0,lazy_journal_init=0", device]),
+            ),
+            Self::Xfs => output_of(Command::new("mkfs.xfs").args(["-q", device])),
+        }
+    }
+}
+
+/// Moves this process into a mount namespace of its own, so that even `kill -9` leaves no mount behind.
+pub(crate) fn isolate_mounts() -> Result<()> {
+    // SAFETY: only the mount table is unshared; descriptors and memory stay as they are.
+    unsafe { unshare_unsafe(UnshareFlags::NEWNS) }
+        .map_err(|error| format!("--file-systems needs root to mount them: {error}"))?;
+    output_of(Command::new("mount").args(["--make-rprivate", "/"])).map(drop)
+}
+
+/// A new file system. Its loop device and image are released when it is unmounted.
+pub(crate) struct LoopMount(PathBuf);
+
+impl LoopMount {
+    /// Mounts it over `directory`, whose own file system holds the image.
+    pub(crate) fn over(directory: &Path, kind: JournaledFileSystem) -> Result<Self> {
+        let space = rustix::fs::statvfs(directory)?;
+        let bytes = IMAGE_BYTES_MAX.min(space.f_bavail * space.f_frsize / 2);
+        let image = directory.join("image");
+        File::create(&image)?.set_len(bytes.next_multiple_of(1 << 20))?;
+        let attach = |direct: &str| {
+            output_of(Command::new("losetup").args(["--find", "--show", direct]).arg(&image))
+        };
+        // tmpfs has no direct I/O before Linux 6.6.
+        let device = attach("--direct-io=on").or_else(|_| attach("--direct-io=off"))?;
+        let mount = || -> Result<Self> {
+            fs::remove_file(&image)?;
+            kind.format(&device)?;
+            output_of(Command::new("mount").args(["-t", kind.name(), &device]).arg(directory))?;
+            Ok(Self(directory.to_owned()))
+        };
+        let mounted = mount();
+        // The kernel defers this until the device is unmounted.
+        output_of(Command::new("losetup").args(["--detach", &device]))?;
+        mounted
+    }
+}
+
+impl Drop for LoopMount {
+    fn drop(&mut self) {
+        // Lazily, because the ring of a killed broker holds its files a moment longer.
+        if let Err(error) = output_of(Command::new("umount").arg("--lazy").arg(&self.0)) {
+            eprintln!("perf: {error}");
+        }
+    }
+}
+
+fn output_of(command: &mut Command) -> Result<String> {
+    let program = command.get_program().display().to_string();
+    let output = command.output().map_err(|error| format!("could not run {program}: {error}"))?;
+    if !output.status.success() {
+        let reason = String::from_utf8_lossy(&output.stderr);
+        return Err(format!("{program} failed: {}", reason.trim()).into());
+    }
+    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
+}
