@@ -79,13 +79,41 @@ fn the_example_settings_are_known_and_show_the_defaults() {
 /// What a container would run, line by line, with these variables and arguments.
 fn entrypoint(variables: &[(&str, &str)], arguments: &[&str]) -> Vec<String> {
     let directory = scratch(&format!("entrypoint-{}", variables.len() + 10 * arguments.len()));
+    entrypoint_in(&directory, variables, arguments)
+}
+
+/// The same in a container whose mounted configuration and data volume are both `directory`.
+fn entrypoint_in(directory: &Path, variables: &[(&str, &str)], arguments: &[&str]) -> Vec<String> {
+    let (place, data) = (directory.to_str().unwrap(), "/var/lib/millstream");
+    let script = fs::read_to_string("packaging/entrypoint").unwrap();
+    let script = script.replace("/mnt/shared/config", place).replace(data, place);
     let program = directory.join("millstream");
     fs::write(&program, "#!/bin/sh\nprintf '%s\\n' \"$@\"\n").unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     let path = format!("{}:/usr/bin:/bin", directory.display());
-    let mut command = Command::new("packaging/entrypoint");
+    let mut command = Command::new("bash");
+    command.args(["-c", &script, "entrypoint"]);
     command.args(arguments).env_clear().env("PATH", path).envs(variables.iter().copied());
-    text(command.output().unwrap()).lines().map(str::to_owned).collect()
+    text(command.output().unwrap()).lines().map(|line| line.replace(place, data)).collect()
+}
+
+#[test]
+fn a_container_keeps_its_data_where_the_mounted_file_or_a_variable_says() {
+    let directory = scratch("entrypoint-file");
+    let overrides = |file: &str, variables: &[(&str, &str)]| {
+        fs::write(directory.join("server.properties"), file).unwrap();
+        entrypoint_in(&directory, variables, &[])[3..].join(" ").replace("--set ", "")
+    };
+    let (admin, data) = ("admin.listen=0.0.0.0:9644", "log.dirs=/var/lib/millstream");
+    let own = "\u{feff}log.dirs = /volume\r\nadmin.listen=\r\n";
+    assert_eq!(overrides(own, &[]), "");
+    assert_eq!(overrides("#log.dirs=/a\nmetadata.log.dir=/b\n", &[]), format!("{admin} {data}"));
+    assert_eq!(overrides("", &[("KAFKA_LOG_DIR", "/volume")]), format!("{admin} log.dir=/volume"));
+    // An earlier image has left records in the default directory.
+    fs::write(directory.join("meta.properties"), "").unwrap();
+    assert_eq!(overrides(own, &[]), data);
+    assert_eq!(overrides(own, &[("KAFKA_LOG_DIRS", "/other")]), "log.dirs=/other");
+    assert_eq!(overrides(&format!("log.dirs={},/second\n", directory.display()), &[]), admin);
 }
 
 #[test]
@@ -105,6 +133,7 @@ fn a_container_takes_the_variables_of_kafkas_image() {
         ("KAFKA_LOG_DIRS", "/data one"),
         ("KAFKA_A__B___C", ""),
         ("KAFKA_HEAP_OPTS", "-Xmx1G"),
+        ("KAFKA_PORT_9092_TCP_PROTO", "tcp"),
     ];
     let told = "advertised.listeners=IN://kafka:19092,OUT://example.com:9092";
     let listens = "listeners=IN://0.0.0.0:19092,OUT://0.0.0.0:9092";
