@@ -173,8 +173,6 @@ bugs! {
     IgnoreRequireStable,
     /// Confirms a partition of a transaction before the coordinator's record is committed.
     VerifyBeforeCommit,
-    /// Appends a batch while an earlier one of its producer waits for the coordinator.
-    OvertakeVerification,
     /// Leaves transactions open after their timeout.
     NeverTimeOut,
     /// Gives a new instance of a producer the epoch of the old one.

@@ -124,7 +124,7 @@ pub(super) fn shard_configs(
                 checkpoint_bytes,
                 checkpoint_interval: core::time::Duration::from_millis(20),
                 reserve_bytes: 256 << 10,
-                producer_expiry: core::time::Duration::from_secs(86_400),
+                producer_expiry: settings.storage.producer_id_expiry,
                 retention_interval: core::time::Duration::from_millis(25),
                 compaction: CompactionLimits {
                     enabled: true,

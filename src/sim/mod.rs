@@ -10,11 +10,14 @@ mod model;
 mod names;
 mod report;
 mod settings;
+mod transactions;
 mod world;
 
 pub use disk::{DiskCounts, DiskFaults, SimDisk};
 pub use faults::{Fault, Planned, plan};
 pub use report::{Phase, RunReport, Violation};
+pub use settings::has_transactions;
+pub use transactions::TransactionCounts;
 pub use world::RunConfig;
 
 use crate::prng::Prng;
@@ -23,6 +26,11 @@ pub fn config_of(seed: u64, faults: u32) -> RunConfig {
     let mut prng = Prng::new(seed ^ 0x5eed);
     let faults = plan(&mut prng, faults);
     let (producers, consumers) = (1 + prng.below(4) as u32, 1 + prng.below(2) as u32);
+    if has_transactions(seed) {
+        // Transactions have to survive power cuts with `ack.durability=memory`; plain records do not.
+        let plain = u32::from(!settings::acknowledges_from_memory(seed));
+        return RunConfig { seed, faults, producers: producers % 2 * plain, consumers: plain };
+    }
     RunConfig { seed, faults, producers, consumers }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::report::Violation;
+use super::transactions::TransactionModel;
 use crate::record::Record;
 use crate::types::Uuid;
 
@@ -127,6 +128,7 @@ pub(super) struct Model {
     /// Topics that were deleted, or may be: nothing is promised of them any more.
     pub(super) deleted: BTreeSet<Uuid>,
     pub(super) groups: BTreeMap<&'static str, GroupModel>,
+    pub(super) transactions: TransactionModel,
     /// What is lost on purpose.
     pub(super) cleanup: Cleanup,
     /// Topics have a compression of their own, for which large batches are prepared by jobs. Producers
@@ -155,6 +157,13 @@ impl Model {
     /// Notes which property is broken, unless one was before.
     pub(super) fn broken(&mut self, property: &'static str, message: String) {
         self.violation.get_or_insert(Violation { property, message });
+    }
+
+    /// Notes the result of a property's check.
+    pub(super) fn judge(&mut self, property: &'static str, result: Result<(), String>) {
+        if let Err(message) = result {
+            self.broken(property, message);
+        }
     }
 
     /// A batch was acknowledged.

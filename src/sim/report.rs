@@ -4,6 +4,7 @@ use core::fmt;
 
 use super::disk::DiskCounts;
 use super::faults::Fault;
+use super::transactions::TransactionCounts;
 
 /// What a broker was doing when a fault came.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,6 +53,7 @@ pub struct RunReport {
     pub expired: u64,
     /// Segments that were removed before a log start.
     pub removed: u64,
+    pub transactions: TransactionCounts,
     pub events: u64,
     pub happened: [[u64; PHASES.len()]; Fault::KINDS.len()],
     /// What the disk did.
@@ -94,6 +96,7 @@ impl RunReport {
         ]
         .map(|(name, count)| (name.to_owned(), count))
         .to_vec();
+        counters.extend(self.transactions.named().map(|(name, count)| (name.to_owned(), count)));
         for (kind, counts) in Fault::KINDS.iter().zip(self.happened) {
             for (phase, count) in PHASES.iter().zip(counts) {
                 if !Fault::NEVER.contains(&(*kind, *phase)) {
@@ -126,6 +129,7 @@ impl RunReport {
         for (own, others) in self.happened.iter_mut().flatten().zip(other.happened.as_flattened()) {
             *own += others;
         }
+        self.transactions.add(&other.transactions);
         self.disk.add(&other.disk);
         self.trace = self.trace.wrapping_add(other.trace);
     }

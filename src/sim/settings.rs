@@ -47,7 +47,7 @@ pub(super) fn cleanup(seed: u64) -> (Cleanup, Vec<String>) {
 /// starts.
 pub(super) fn members(seed: u64, cleanup: Cleanup) -> (Vec<(&'static str, bool)>, Vec<String>) {
     let mut prng = Prng::new(seed ^ 0x3e3b);
-    if cleanup.moves_starts() || prng.below(5) >= 2 {
+    if cleanup.moves_starts() || loses_memory(seed) || prng.below(5) >= 2 {
         return (Vec::new(), Vec::new());
     }
     let mut members = Vec::new();
@@ -70,6 +70,31 @@ pub(super) fn members(seed: u64, cleanup: Cleanup) -> (Vec<(&'static str, bool)>
     (members, settings.to_vec())
 }
 
+/// Whether a run has transactional clients.
+pub fn has_transactions(seed: u64) -> bool {
+    matches!(seed % 10, 0 | 3 | 7)
+}
+
+/// The settings for a run's durability and transactions.
+pub(super) fn modes(seed: u64, plain_producers: u32) -> impl Iterator<Item = String> {
+    let mut settings = Vec::new();
+    if acknowledges_from_memory(seed) {
+        settings.push("ack.durability=memory");
+    }
+    if has_transactions(seed) {
+        settings.extend([
+            "offsets.topic.num.partitions=2",
+            "transaction.state.log.num.partitions=2",
+            "transaction.abort.timed.out.transaction.cleanup.interval.ms=10",
+        ]);
+    }
+    // A plain producer that is forgotten may write duplicates; a transactional one may not.
+    if plain_producers == 0 && Prng::new(seed ^ 0xe791).percent(30) {
+        settings.push("producer.id.expiration.ms=20");
+    }
+    settings.into_iter().map(str::to_owned)
+}
+
 /// The log directories of a run: one in most, each on a disk of its own. From dice of their own too.
 pub(super) fn directories(seed: u64) -> Vec<String> {
     let count = match Prng::new(seed ^ 0xd15c).below(10) {
@@ -90,10 +115,14 @@ pub(super) fn sets_clock(seed: u64) -> bool {
     Prng::new(seed ^ 0xc10c).percent(20)
 }
 
-/// Whether a run's broker acknowledges from memory. Nothing happens then by which memory is lost. From dice
-/// of its own too.
+/// Whether a run's broker acknowledges from memory. From dice of its own too.
 pub(super) fn acknowledges_from_memory(seed: u64) -> bool {
     Prng::new(seed ^ 0xac4e).percent(10)
+}
+
+/// Whether such a broker loses its memory by power cuts and kills. All records are transactional then.
+pub(super) fn loses_memory(seed: u64) -> bool {
+    acknowledges_from_memory(seed) && has_transactions(seed)
 }
 
 /// The compression of all topics in a run whose producers also read back what they have just written;
@@ -124,5 +153,8 @@ pub(super) fn settings(
         strict: true,
     };
     let resolved = BrokerSettings::resolve(&sources).expect("settings of a simulation");
-    resolved.settings.with_segment_bytes(segment_bytes)
+    let mut settings = resolved.settings.with_segment_bytes(segment_bytes);
+    // Most transactional ids exhaust their first producer id within a run.
+    settings.transactions.first_producer_epoch = i16::MAX - 8;
+    settings
 }

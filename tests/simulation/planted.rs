@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use millstream::planted::Bug;
+use millstream::sim::has_transactions;
 
 use crate::run::{ASSERTION, Case, DISK, parallel};
 
@@ -77,6 +78,37 @@ fn catchers(bug: Bug) -> &'static [&'static str] {
         Bug::ForgetRoom => &["finish"],
         // Or it is a group's log that stands still, and nobody else waits for it.
         Bug::ForgetRelease => &["finish", "processed"],
+        _ => transaction_catchers(bug),
+    }
+}
+
+/// The same for the bugs that only runs with transactions can catch.
+fn transaction_catchers(bug: Bug) -> &'static [&'static str] {
+    match bug {
+        Bug::StableIsHighWatermark
+        | Bug::ShowPendingOffsets
+        | Bug::CommitAbortedOffsets
+        | Bug::KeepAbortedInCompaction
+        | Bug::ForgetAbortedAtRestart
+        | Bug::LoseAbortedAtRoll
+        | Bug::AbortedOfOneSegment => &["isolated"],
+        Bug::ForgetOpenTransactions | Bug::EvictOpenProducer => &["isolated", "ends"],
+        Bug::StableBeforeMarker => &["stable"],
+        Bug::AbortedOffByOne | Bug::DropMarkerEarly => &["index", "atomic"],
+        Bug::AcceptOldMarker => &["atomic", "isolated"],
+        // The transaction hangs, or the producer's next marker ends it.
+        Bug::AcceptOldEpochData
+        | Bug::SkipVerification
+        | Bug::AcceptStaleGuard
+        | Bug::VerifyBeforeCommit
+        | Bug::CompleteBeforeMarkers => &["ends", "isolated", "atomic"],
+        Bug::CompactPastStable | Bug::AbortedKeysInMap => &["acknowledged", "shown", "atomic"],
+        Bug::TransactionFromMemory => &["acknowledged", "atomic"],
+        Bug::EndBeforePrepare | Bug::LosePendingOffsets | Bug::IgnoreRequireStable => &["atomic"],
+        Bug::ForgetMarkers | Bug::NeverTimeOut => &["ends"],
+        Bug::KeepExhaustedId => &["answers"],
+        Bug::OlderCommitWins => &["pending"],
+        Bug::InitKeepsEpoch => &["one_owner"],
         _ => &[],
     }
 }
@@ -107,25 +139,27 @@ pub(crate) fn run(name: &str, seeds: u64) -> bool {
     count == bugs.len()
 }
 
-/// Where to look first for bugs that few seeds catch, near the seed that caught them last, and for one that
-/// a client notices before a start does in the first seed.
+/// The seed that caught a bug last, where the search begins.
 fn first_seed(bug: Bug) -> u64 {
-    match bug {
-        Bug::ForgetRoom => 328,
-        Bug::DecideBeforeCommit => 611,
-        Bug::RemoveBeforeLogStart => 892,
-        Bug::IgnoreTopicId | Bug::RecycleBeforeSync | Bug::RecycleOffByOne => 2,
-        _ => 1,
-    }
+    let name = format!("{bug:?} ");
+    let seed = include_str!("planted.txt").lines().find_map(|line| line.strip_prefix(&name));
+    seed.map_or(1, |seed| seed.parse().expect("a seed follows the name"))
 }
 
 fn hunt(bug: Bug, seeds: u64) -> (bool, String) {
     let first = first_seed(bug).min(seeds);
-    for seed in (first..=seeds).chain(1..first) {
+    let needs_transactions = !transaction_catchers(bug).is_empty();
+    let all = (first..=seeds).chain(1..first);
+    for seed in all.filter(|seed| has_transactions(*seed) == needs_transactions) {
         let case = Case { seed, faults: None, bug: Some(bug) };
         let Err(violation) = case.run() else { continue };
         let line = format!("{:<26} seed {seed:<4} {violation}", format!("{bug:?}"));
         if !catchers(bug).contains(&violation.property) {
+            if needs_transactions {
+                // Producers often meet a refusal first. The search goes on until the harm itself shows.
+                println!("  not counted: {line}");
+                continue;
+            }
             return (false, format!("{line}\n  which is not about it: {:?}", catchers(bug)));
         }
         if let Err(violation) = Case::of(seed).run() {

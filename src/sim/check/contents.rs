@@ -7,11 +7,11 @@ use super::Contents;
 use super::kept::Starts;
 use crate::config::BrokerSettings;
 use crate::log::{Part, ReadLimits};
-use crate::metadata::OFFSETS_TOPIC;
 use crate::prng::Prng;
 use crate::record::Batches;
 use crate::shard::{Exit, Input, Message};
 use crate::sim::broker::{SimBroker, Wish, shard_configs};
+use crate::sim::client::TOPICS;
 use crate::sim::disks::Disks;
 use crate::sim::model::{Identity, Key, identity_of};
 use crate::sim::report::Violation;
@@ -70,7 +70,7 @@ fn contents(
     let shard = broker.shard(0).ok_or("the shard is gone")?;
     let image = Arc::clone(shard.image());
     let (mut contents, mut starts) = (Contents::new(), Starts::new());
-    for topic in image.topics().filter(|topic| &*topic.name != OFFSETS_TOPIC) {
+    for topic in image.topics().filter(|topic| TOPICS.contains(&&*topic.name)) {
         for index in 0..topic.partitions.len() as i32 {
             let id = crate::types::TopicPartition {
                 topic: topic.id,
@@ -166,6 +166,9 @@ fn decode(bytes: &[u8], compacts: bool) -> Result<BTreeMap<i64, Identity>, Strin
             return Err(format!("{} follows {next:?}", header.base_offset));
         }
         next = Some(header.next_offset());
+        if header.attributes.is_control() {
+            continue;
+        }
         let records = batch.records(SECTION_BYTES_MAX, &mut scratch);
         for record in records.map_err(|error| format!("{error:?}"))? {
             let record = record.map_err(|error| format!("{error:?}"))?;

@@ -1,4 +1,5 @@
-//! What is gone may be gone: it lies before the log start, or a later record of its key is there.
+//! What is gone may be gone: it lies before the log start, a later record of its key is there, or it
+//! is aborted and its topic compacted.
 
 use std::collections::BTreeMap;
 
@@ -55,29 +56,32 @@ pub(in crate::sim) fn may_be_gone(
 ) -> bool {
     let before_start = starts.get(key).is_some_and(|start| offset < *start);
     let log = contents.get(key);
+    let is_visible = |record: &Identity| model.transactions.is_visible(*record);
     let follows = |log: &BTreeMap<i64, Identity>| {
-        log.range(offset + 1..).any(|(_, later)| later.key() == identity.key())
+        log.range(offset + 1..).any(|(_, later)| later.key() == identity.key() && is_visible(later))
     };
     // A tombstone that nobody was told of may have deleted it, and be gone itself.
     let expires = model.cleanup == Cleanup::CompactionAndExpiry;
     let deleted = expires && (identity.is_tombstone() || identity.shares_key());
-    before_start || deleted || (model.cleanup.compacts() && log.is_some_and(follows))
+    let is_obsolete = || !is_visible(&identity) || log.is_some_and(follows);
+    before_start || deleted || (model.cleanup.compacts() && is_obsolete())
 }
 
 /// Compaction takes a key's records from the oldest on: nothing that was replaced or deleted stays
 /// when what did that is gone. Answers how many tombstones have expired.
 pub(in crate::sim) fn check_order(model: &Model, contents: &Contents) -> Result<u64, String> {
     let mut expired = 0;
+    let is_visible = |(_, record): &(&i64, &Identity)| model.transactions.is_visible(**record);
     for (key, partition) in &model.partitions {
         let Some(log) = contents.get(key).filter(|_| !model.deleted.contains(&key.0)) else {
             continue;
         };
         let mut first = BTreeMap::new();
-        for (offset, identity) in log {
+        for (offset, identity) in log.iter().filter(is_visible) {
             first.entry(identity.key()).or_insert(*offset);
         }
         let gone = partition.acknowledged.iter().filter(|it| !log.contains_key(it.0));
-        for (offset, identity) in gone {
+        for (offset, identity) in gone.filter(is_visible) {
             let first = first.get(&identity.key());
             if let Some(older) = first.filter(|first| *first < offset) {
                 return Err(format!(

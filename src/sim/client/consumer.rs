@@ -22,9 +22,9 @@ use crate::types::Uuid;
 const METADATA_VERSION: i16 = 12;
 const OFFSETS_VERSION: i16 = 7;
 /// Asks where a log starts.
-const EARLIEST: i64 = -2;
+pub(super) const EARLIEST: i64 = -2;
 const TOPIC_IDS_FROM: i16 = 13;
-const SECTION_BYTES_MAX: usize = 1 << 20;
+pub(super) const SECTION_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
 enum Asked {
@@ -346,6 +346,9 @@ pub(super) fn take_batches(
         let records = batch.records(SECTION_BYTES_MAX, &mut scratch);
         for record in records.map_err(|error| format!("{key:?}: {error:?}"))? {
             let record = record.map_err(|error| format!("{key:?}: {error:?}"))?;
+            if header.attributes.is_control() {
+                continue;
+            }
             let identity = identity_of(&record);
             let identity = identity.ok_or("a record without identity")?;
             view.model.show(key, record.offset.get(), identity);

@@ -6,6 +6,8 @@ mod deleter;
 mod member;
 mod mover;
 mod producer;
+mod scripted;
+mod transactional;
 
 use crate::prng::Prng;
 use crate::protocol::{Request, Response, ResponseHeader, Writer, write_request};
@@ -19,6 +21,10 @@ pub(super) use self::deleter::Deleter;
 pub(super) use self::member::{Member, SESSION_MILLIS};
 pub(super) use self::mover::Mover;
 pub(super) use self::producer::Producer;
+pub(super) use self::scripted::{Script, ScriptedClient};
+pub(super) use self::transactional::{
+    CommittedReader, Courier, INPUT, ProducerRole, TIMEOUT_MILLIS_MAX, TransactionWriter,
+};
 
 /// The topics that exist, or may be made.
 pub(super) const TOPICS: [&str; 3] = ["one", "two", "fleeting"];
@@ -120,6 +126,7 @@ pub(super) enum Client {
     Deleter(Box<Deleter>),
     Member(Box<Member>),
     Mover(Box<Mover>),
+    Scripted(ScriptedClient),
 }
 
 impl Client {
@@ -132,6 +139,7 @@ impl Client {
             Self::Deleter(client) => client.connected(view),
             Self::Member(client) => client.connected(view),
             Self::Mover(client) => client.connected(view),
+            Self::Scripted(client) => client.work(view),
         }
     }
 
@@ -144,6 +152,7 @@ impl Client {
             Self::Deleter(client) => client.disconnected(),
             Self::Member(client) => client.disconnected(),
             Self::Mover(client) => client.disconnected(),
+            Self::Scripted(client) => client.disconnected(),
         }
     }
 
@@ -156,6 +165,7 @@ impl Client {
             Self::Deleter(client) => client.received(view, bytes),
             Self::Member(client) => client.received(view, bytes),
             Self::Mover(client) => client.received(view, bytes),
+            Self::Scripted(client) => client.received(view, bytes),
         }
     }
 
@@ -168,6 +178,7 @@ impl Client {
             Self::Deleter(client) => client.woken(view),
             Self::Member(client) => client.woken(view),
             Self::Mover(client) => client.woken(view),
+            Self::Scripted(client) => client.work(view),
         }
     }
 
@@ -180,6 +191,7 @@ impl Client {
             Self::Deleter(client) => client.is_done(),
             Self::Member(client) => client.is_done(),
             Self::Mover(client) => client.is_done(),
+            Self::Scripted(client) => client.is_done(),
         }
     }
 }

@@ -346,21 +346,7 @@ impl Producer {
         let mut identities = Vec::new();
         for _ in 0..count {
             let identity = Identity { client: self.client, number: *number };
-            let mut value = identity.encode().to_vec();
-            value.resize(12 + view.prng.below(most) as usize, *number as u8);
-            let timestamp = view.timestamp;
-            let (key, header) = (identity.key(), identity.encode());
-            let headers = [Header { key: IDENTITY_HEADER, value: Some(&header) }];
-            let record = match view.model.cleanup.compacts() {
-                false => NewRecord { timestamp, key: None, value: Some(&value), headers: &[] },
-                true => NewRecord {
-                    timestamp,
-                    key: Some(&key),
-                    value: (!identity.is_tombstone()).then_some(&value),
-                    headers: &headers,
-                },
-            };
-            builder.append(&record).expect("a small record");
+            append_record(view, &mut builder, identity, most);
             identities.push(identity);
             *number += 1;
         }
@@ -390,4 +376,28 @@ impl Producer {
         let correlation = stream.send(wants, self.version, &request);
         self.asked.push_back((correlation, Asked::Batch(batch)));
     }
+}
+
+/// Appends a record that names its identity, with a key where topics are compacted.
+pub(super) fn append_record(
+    view: &mut View<'_>,
+    builder: &mut BatchBuilder,
+    identity: Identity,
+    padding_bytes_max: u64,
+) {
+    let mut value = identity.encode().to_vec();
+    value.resize(12 + view.prng.below(padding_bytes_max) as usize, identity.number as u8);
+    let timestamp = view.timestamp;
+    let (key, header) = (identity.key(), identity.encode());
+    let headers = [Header { key: IDENTITY_HEADER, value: Some(&header) }];
+    let record = match view.model.cleanup.compacts() {
+        false => NewRecord { timestamp, key: None, value: Some(&value), headers: &[] },
+        true => NewRecord {
+            timestamp,
+            key: Some(&key),
+            value: (!identity.is_tombstone()).then_some(&value),
+            headers: &headers,
+        },
+    };
+    builder.append(&record).expect("a small record");
 }

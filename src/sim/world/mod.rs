@@ -3,6 +3,7 @@
 
 mod lives;
 mod network;
+mod transactions;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -16,8 +17,8 @@ use super::faults::{Fault, Planned};
 use super::model::{Cleanup, Model};
 use super::report::{RunReport, Violation};
 use super::settings::{
-    acknowledges_from_memory, cleanup, compression, copies_on_write, directories, members,
-    sets_clock, settings,
+    acknowledges_from_memory, cleanup, compression, copies_on_write, directories, has_transactions,
+    loses_memory, members, modes, sets_clock, settings,
 };
 use crate::config::BrokerSettings;
 use crate::handlers::Job;
@@ -90,6 +91,17 @@ pub struct RunConfig {
     pub consumers: u32,
 }
 
+impl RunConfig {
+    /// The faults, with milder ones where acknowledged records would be lost with the memory.
+    fn planned(&self) -> VecDeque<Planned> {
+        let mut planned: VecDeque<Planned> = self.faults.iter().copied().collect();
+        if acknowledges_from_memory(self.seed) && !loses_memory(self.seed) {
+            planned.iter_mut().for_each(|planned| planned.fault = planned.fault.sparing_memory());
+        }
+        planned
+    }
+}
+
 /// A connection on its way through the network.
 #[derive(Debug)]
 struct Link {
@@ -157,17 +169,13 @@ impl World {
         let (cleanup, for_cleanup) = cleanup(config.seed);
         let (members, for_members) = members(config.seed, cleanup);
         let mut others = [for_cleanup, for_members].concat();
-        let mut planned: VecDeque<Planned> = config.faults.iter().copied().collect();
-        if acknowledges_from_memory(config.seed) {
-            others.push("ack.durability=memory".to_owned());
-            planned.iter_mut().for_each(|planned| planned.fault = planned.fault.sparing_memory());
-        }
+        others.extend(modes(config.seed, config.producers));
         let compression = compression(config.seed);
         others.extend(compression.map(|codec| format!("compression.type={codec}")));
         let settings = settings(&mut prng, &directories, &others);
         let sets_clock = sets_clock(config.seed);
         let mut world = Self {
-            planned,
+            planned: config.planned(),
             config,
             prng,
             now: 1,
@@ -204,6 +212,9 @@ impl World {
         world.make_clients(members);
         if directories.len() > 1 {
             world.add_client(Client::Mover(Box::new(Mover::new(directories))));
+        }
+        if has_transactions(world.config.seed) {
+            world.make_transactional_clients();
         }
         world.start();
         world.plan_next_fault();
@@ -283,6 +294,9 @@ impl World {
             }
             if self.winding_down && self.is_serving() && self.has_offline() {
                 self.stop();
+            }
+            if let Some(deadline) = deadline {
+                self.await_transactions(self.now + FINISH_NANOS - deadline)?;
             }
             if self.winding_down && self.is_finished() {
                 break;
@@ -365,6 +379,7 @@ impl World {
         self.report.commits = self.model.commits;
         self.report.absences = self.model.absences;
         self.report.resets = self.model.resets;
+        self.report.transactions = self.model.transactions.counts;
         self.report.disk = self.disks.counts();
         let (before, starts) = self.read_all()?;
         let (again, starts_again) = self.read_all()?;
@@ -379,6 +394,7 @@ impl World {
         check::duplicates::check(&self.model, &before).map_err(Violation::of("duplicates"))?;
         check::order::check(&self.model, &before).map_err(Violation::of("order"))?;
         check::processed::check(&self.model, &before).map_err(Violation::of("processed"))?;
+        check::copied_once::check(&self.model, &before).map_err(Violation::of("copied_once"))?;
         if self.model.cleanup.compacts() {
             let expired = check::kept::check_order(&self.model, &before);
             self.report.expired = expired.map_err(Violation::of("deleted"))?;

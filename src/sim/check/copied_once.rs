@@ -1,0 +1,28 @@
+//! The committed transactions of a copier hold each committed input record once, in order. That
+//! their records are in the output follows from `atomic` and `acknowledged`.
+
+use super::Contents;
+use crate::sim::client::INPUT;
+use crate::sim::model::{Cleanup, Model};
+
+pub(in crate::sim) fn check(model: &Model, contents: &Contents) -> Result<(), String> {
+    let known = &model.transactions;
+    for (id, end) in known.ids.iter().filter_map(|(id, it)| Some((id, it.copied_to?))) {
+        let committed = known.all.iter().filter(|it| it.id == *id && it.is_committed());
+        let copies: Vec<i64> = committed.flat_map(|it| &it.copies).copied().collect();
+        if let Some(pair) = copies.windows(2).find(|pair| pair[0] >= pair[1]) {
+            return Err(format!("{id} has copied offset {} after {}", pair[1], pair[0]));
+        }
+        // A copier skips what retention has removed, and a power cut may bring that back.
+        if model.cleanup == Cleanup::Retention {
+            continue;
+        }
+        let input = contents.get(&(known.topics[INPUT].0, 0));
+        for (offset, record) in input.into_iter().flat_map(|log| log.range(..end)) {
+            if known.is_visible(*record) && copies.binary_search(offset).is_err() {
+                return Err(format!("{id} has not copied offset {offset}"));
+            }
+        }
+    }
+    Ok(())
+}

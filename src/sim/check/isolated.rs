@@ -1,0 +1,45 @@
+//! A `read_committed` reader is shown nothing of open or aborted transactions, and misses nothing of
+//! committed ones.
+
+use core::ops::Range;
+
+use super::atomic;
+use crate::sim::model::{Identity, Key, Model};
+use crate::sim::transactions::KnownTransaction;
+
+pub(super) fn check(transaction: &KnownTransaction) -> Result<(), String> {
+    if transaction.is_committed() && !transaction.may_commit {
+        return Err("its producer has not asked to commit".to_owned());
+    }
+    Ok(())
+}
+
+/// A reader has received a record, which the list of aborted transactions hides or not.
+pub(in crate::sim) fn received(
+    model: &mut Model,
+    key: Key,
+    offset: i64,
+    record: Identity,
+    is_hidden: bool,
+) {
+    let Some(number) = model.transactions.of_record.get(&record) else { return };
+    let verb = if is_hidden { "hidden" } else { "shown" };
+    atomic::observe(model, *number, !is_hidden, || format!("offset {offset} of {key:?} is {verb}"));
+}
+
+/// A reader has moved over `range` and was shown the ascending offsets `shown`. A missing record
+/// that compaction cannot have replaced has to be aborted.
+pub(in crate::sim) fn passed(model: &mut Model, key: Key, range: Range<i64>, shown: &[i64]) {
+    let Some(partition) = model.partitions.get(&key) else { return };
+    let missing = partition.acknowledged.range(range).filter(|(offset, record)| {
+        shown.binary_search(offset).is_err() && !record.shares_key() && !record.is_tombstone()
+    });
+    let missing: Vec<_> = missing.map(|(offset, record)| (*offset, *record)).collect();
+    for (offset, record) in missing {
+        let evidence = || format!("offset {offset} of {key:?} is missing");
+        match model.transactions.of_record.get(&record) {
+            Some(number) => atomic::observe(model, *number, false, evidence),
+            None => model.broken("isolated", evidence()),
+        }
+    }
+}

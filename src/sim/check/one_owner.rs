@@ -1,0 +1,29 @@
+//! Once InitProducerId is answered, no earlier producer of the transactional id can commit.
+
+use crate::sim::transactions::{KnownId, KnownTransaction, TransactionModel, TransactionNumber};
+
+/// An InitProducerId request that was first sent at `sent` has succeeded.
+pub(in crate::sim) fn initialized(id: &mut KnownId, sent: u64) {
+    id.fenced_before = id.fenced_before.max(sent);
+}
+
+/// A producer that was initialized at `since` sends a commit. Retries do not count, since the first
+/// request may have succeeded.
+pub(in crate::sim) fn commit_sent(
+    model: &mut TransactionModel,
+    number: TransactionNumber,
+    since: u64,
+) {
+    let transaction = &mut model.all[number];
+    if !std::mem::replace(&mut transaction.may_commit, true) {
+        transaction.is_fenced = since < model.ids[transaction.id].fenced_before;
+        model.counts.fenced += u64::from(transaction.is_fenced);
+    }
+}
+
+pub(super) fn check(transaction: &KnownTransaction) -> Result<(), String> {
+    if transaction.is_committed() && transaction.is_fenced {
+        return Err("a newer producer had the transactional id".to_owned());
+    }
+    Ok(())
+}
