@@ -19,6 +19,8 @@ mod records;
 mod strays;
 #[path = "cli/topics.rs"]
 mod topics;
+#[path = "cli/transactions.rs"]
+mod transactions;
 #[path = "cli/verify.rs"]
 mod verify;
 #[path = "cli/watching.rs"]

@@ -8,6 +8,7 @@ use clap::Args;
 use self::template::Template;
 use super::escapes::{Separator, unescape};
 use super::from::From;
+use super::isolation::IsolationArg;
 use super::json::Json;
 use super::names::{TopicsArg, complete_group, nearest_group};
 use super::signals::Signals;
@@ -33,6 +34,7 @@ const OUTPUT_BYTES: usize = 256 << 10;
 Examples:
   millstream consume packages --max 3
   millstream consume visits --from -10
+  millstream consume orders --isolation read_committed
   millstream consume visits --from 2026-01-31T12:00:00Z --format json
   millstream consume visits --follow --from end --format '%T %p/%o %k: %v\\n'
   millstream consume 'visits-*' clicks --follow --format '%n: %v\\n'
@@ -62,6 +64,8 @@ pub struct ConsumeArgs {
     /// The same as --from beginning, which is the default
     #[arg(long, conflicts_with = "from")]
     from_beginning: bool,
+    #[command(flatten)]
+    isolation: IsolationArg,
     /// Keep waiting for new records
     #[arg(long, short = 'F')]
     follow: bool,
@@ -151,7 +155,7 @@ fn json(topic: &str, partition: i32, record: &Record<'_>) -> Json {
 /// # Errors
 /// A topic cannot be read, or the output is closed.
 pub fn run(args: &ConsumeArgs) -> Result<(), CliError> {
-    let mut cluster = args.bootstrap.patient_cluster()?;
+    let mut cluster = args.isolation.apply(args.bootstrap.patient_cluster()?);
     let timeout = cluster.timeout();
     if args.topics.names().next().is_none() {
         let words = "which topic? `millstream topics list` shows those that exist";

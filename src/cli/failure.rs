@@ -48,6 +48,11 @@ impl core::error::Error for CliError {}
 
 impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
+        if error.ends_transaction() {
+            let cause =
+                "it timed out, or another producer or an operator took over the transactional id";
+            return Self::Message(format!("{error}: {cause}"));
+        }
         Self::Message(error.to_string())
     }
 }

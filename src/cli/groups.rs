@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 
 use self::reset::ResetArgs;
 use self::standing::Standing;
+use super::isolation::IsolationArg;
 use super::json::Json;
 use super::names::GroupsArg;
 use super::output::{Progress, print, print_json, print_rows};
@@ -43,6 +44,8 @@ Examples:
         /// Show members, lag and lag time of each group
         #[arg(long)]
         lag: bool,
+        #[command(flatten)]
+        isolation: IsolationArg,
         /// Print JSON
         #[arg(long)]
         json: bool,
@@ -54,6 +57,7 @@ Examples:
 Examples:
   millstream groups describe billing
   millstream groups describe billing --members
+  millstream groups describe billing --isolation read_committed
   millstream groups describe --all-groups --json")]
     Describe {
         #[command(flatten)]
@@ -64,6 +68,8 @@ Examples:
         /// Show the members instead
         #[arg(long)]
         members: bool,
+        #[command(flatten)]
+        isolation: IsolationArg,
         /// Print JSON with offsets and members
         #[arg(long)]
         json: bool,
@@ -91,9 +97,11 @@ Example:
 /// The broker refuses, or does not answer.
 pub fn run(args: &GroupsArgs) -> Result<(), CliError> {
     match &args.action {
-        Action::List { lag, json, bootstrap } => show_all(&mut bootstrap.cluster()?, *lag, *json),
-        Action::Describe { groups, all_groups, members, json, bootstrap } => {
-            let mut cluster = bootstrap.cluster()?;
+        Action::List { lag, isolation, json, bootstrap } => {
+            show_all(&mut isolation.apply(bootstrap.cluster()?), *lag, *json)
+        }
+        Action::Describe { groups, all_groups, members, isolation, json, bootstrap } => {
+            let mut cluster = isolation.apply(bootstrap.cluster()?);
             let ids = match all_groups {
                 true => list(&mut cluster)?.into_iter().map(|group| group.id).collect(),
                 false => groups.names()?,
@@ -135,7 +143,7 @@ pub(super) fn with_remedy(group: &str, error: ClientError) -> CliError {
     CliError::Message(format!("{error}{remedy}"))
 }
 
-/// The log start offset and the high watermark of partitions; those that are gone are left out.
+/// The log start offset and the end of partitions; those that are gone are left out.
 pub(super) fn extents(
     cluster: &mut Cluster,
     partitions: impl IntoIterator<Item = NamedPartition>,

@@ -12,6 +12,7 @@ mod failure;
 mod from;
 pub mod groups;
 pub mod inspect;
+mod isolation;
 mod json;
 mod keys;
 pub mod log_dirs;
@@ -31,6 +32,7 @@ mod text;
 mod timestamp;
 pub mod top;
 pub mod topics;
+pub mod transactions;
 mod units;
 pub mod verify;
 
@@ -78,6 +80,7 @@ enum Command {
     Topics(topics::TopicsArgs),
     Groups(groups::GroupsArgs),
     Offsets(offsets::OffsetsArgs),
+    Transactions(transactions::TransactionsArgs),
     Cluster(cluster::ClusterArgs),
     Configs(configs::ConfigsArgs),
     Quotas(quotas::QuotasArgs),
@@ -144,6 +147,7 @@ pub fn run() -> ExitCode {
         Command::Topics(args) => topics::run(&args),
         Command::Groups(args) => groups::run(&args),
         Command::Offsets(args) => offsets::run(&args),
+        Command::Transactions(args) => transactions::run(&args),
         Command::Cluster(args) => cluster::run(&args),
         Command::Configs(args) => configs::run(&args),
         Command::Quotas(args) => quotas::run(&args),

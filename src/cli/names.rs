@@ -8,7 +8,7 @@ use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use regex::Regex;
 
 use super::CliError;
-use crate::client::{Cluster, TopicInfo, groups};
+use crate::client::{Cluster, TopicInfo, groups, transactions};
 use crate::config;
 
 /// The longest time that a completion may take.
@@ -185,6 +185,12 @@ pub(super) fn complete_topic_setting(current: &OsStr) -> Vec<CompletionCandidate
 pub(super) fn complete_group(current: &OsStr) -> Vec<CompletionCandidate> {
     let groups = cluster().and_then(|mut cluster| groups::list(&mut cluster).ok());
     matching(current, groups.unwrap_or_default().into_iter().map(|group| group.id))
+}
+
+/// The transactional ids that begin like this; none where no broker answers.
+pub(super) fn complete_transactional_id(current: &OsStr) -> Vec<CompletionCandidate> {
+    let all = cluster().and_then(|mut cluster| transactions::list(&mut cluster, &[], &[]).ok());
+    matching(current, all.unwrap_or_default().into_iter().map(|info| info.id))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use clap_complete::engine::ArgValueCompleter;
 
 use super::from::From;
 use super::groups::{extents, with_remedy};
+use super::isolation::IsolationArg;
 use super::json::Json;
 use super::names::{TopicsArg, complete_group, complete_topic};
 use super::output::{print, print_rows};
@@ -33,6 +34,7 @@ enum Action {
 Examples:
   millstream offsets list
   millstream offsets list visits 'clicks-*'
+  millstream offsets list orders --isolation read_committed
   millstream offsets list visits --at 2026-01-31T12:00:00Z")]
     List {
         #[command(flatten)]
@@ -41,6 +43,8 @@ Examples:
         /// 2026-01-31T12:00:00Z, or @ and milliseconds since 1970
         #[arg(long, value_name = "TIME")]
         at: Option<From>,
+        #[command(flatten)]
+        isolation: IsolationArg,
         /// Print JSON
         #[arg(long)]
         json: bool,
@@ -77,8 +81,8 @@ Examples:
 /// The broker refuses, or does not answer.
 pub fn run(args: &OffsetsArgs) -> Result<(), CliError> {
     match &args.action {
-        Action::List { topics, at, json, bootstrap } => {
-            let mut cluster = bootstrap.cluster()?;
+        Action::List { topics, at, isolation, json, bootstrap } => {
+            let mut cluster = isolation.apply(bootstrap.cluster()?);
             let found = match topics.names().next() {
                 Some(_) => topics.resolve(&mut cluster, topic)?,
                 None => cluster.topics()?.into_iter().filter(|topic| !topic.is_internal).collect(),

@@ -7,14 +7,16 @@ use clap::{Args, ValueEnum};
 use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
 
 use self::input::{Input, Piece, ReadAs};
+use self::transaction::{ProduceTransactionArgs, abort};
 use super::escapes::Separator;
 use super::names::TopicArg;
-use super::{Bootstrap, CliError, units};
+use super::signals::Signals;
+use super::{Bootstrap, CliError, timestamp, units};
 use crate::client::{Acks, OutgoingRecord, Producer, ProducerOptions, Sent};
 use crate::record::{Codec, Compression, Header};
-use crate::types::Timestamp;
 
 mod input;
+mod transaction;
 
 /// More than a broker could take.
 const RECORD_BYTES_MAX: usize = 1 << 30;
@@ -26,6 +28,7 @@ Examples:
   echo hello | millstream produce greetings
   millstream produce visits --file visits.csv --key-separator ,
   echo Ann | millstream produce users --key 17
+  millstream produce orders --file orders.txt --transactional-id import
   apt-cache dumpavail | millstream produce packages --separator '\\n\\n' --key-prefix 'Package: '")]
 pub struct ProduceArgs {
     #[command(flatten)]
@@ -67,6 +70,8 @@ pub struct ProduceArgs {
     /// Bytes of a batch before compression
     #[arg(long, value_name = "N", default_value_t = 512 << 10)]
     batch_bytes: usize,
+    #[command(flatten)]
+    transaction: ProduceTransactionArgs,
     #[command(flatten)]
     bootstrap: Bootstrap,
 }
@@ -148,12 +153,15 @@ pub fn run(args: &ProduceArgs) -> Result<(), CliError> {
         partition: args.partition,
         seed: SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |it| it.as_nanos() as u64),
     };
-    let mut producer = Producer::new(cluster, args.topic.name(), options)?;
-    let result = produce(args, &mut input, &mut producer);
-    let before = producer.sent();
-    let sent = match result {
-        Ok(()) => producer.finish().map_err(|error| failed(&error.into(), before))?,
-        Err(error) => return Err(failed(&error, before)),
+    let (topic, transaction) = (args.topic.name(), args.transaction.options());
+    let mut producer = match &transaction {
+        Some(transaction) => Producer::transactional(cluster, topic, options, transaction)?,
+        None => Producer::new(cluster, topic, options)?,
+    };
+    let sent = match (produce(args, &mut input, &mut producer), transaction) {
+        (Ok(sent), _) => sent,
+        (Err(error), Some(transaction)) => return Err(abort(producer, &transaction.id, &error)),
+        (Err(error), None) => return Err(failed(&error, producer.sent())),
     };
     eprintln!(
         "produced {}, {} in {:.3} s",
@@ -171,7 +179,11 @@ fn failed(error: &CliError, sent: Sent) -> CliError {
     CliError::Message(format!("{error} (acknowledged before that: {records}, {bytes})"))
 }
 
-fn produce(args: &ProduceArgs, input: &mut Input, producer: &mut Producer) -> Result<(), CliError> {
+fn produce(
+    args: &ProduceArgs,
+    input: &mut Input,
+    producer: &mut Producer,
+) -> Result<Sent, CliError> {
     let headers: Vec<Header<'_>> = args
         .headers
         .iter()
@@ -179,7 +191,7 @@ fn produce(args: &ProduceArgs, input: &mut Input, producer: &mut Producer) -> Re
         .collect();
     let separator = args.separator();
     let mut splitter = Splitter::new(&separator);
-    let mut number = 0;
+    let (mut number, mut appended) = (0, 0);
     let mut append = |record: &[u8], producer: &mut Producer| {
         number += 1;
         let (key, value) = match key_of(args, record) {
@@ -191,14 +203,24 @@ fn produce(args: &ProduceArgs, input: &mut Input, producer: &mut Producer) -> Re
                 return Err(CliError::Message(problem));
             }
         };
-        let timestamp = now();
+        let timestamp = timestamp::now();
         let value = Some(value);
         producer.append(&OutgoingRecord { key, value, headers: &headers, timestamp })?;
+        appended += 1;
+        if args.transaction.commits_after(appended) {
+            producer.end_transaction(true)?;
+        }
         Ok::<(), CliError>(())
     };
     input.begin()?;
+    let signals = args.transaction.options().map(|_| Signals::register()).transpose()?;
     loop {
-        match input.next()? {
+        let piece = input.next()?;
+        // Ctrl-C also ends the program that writes the input, which must not lead to a commit.
+        if signals.as_ref().is_some_and(Signals::asked_to_end) {
+            return Err(CliError::Message("interrupted".to_owned()));
+        }
+        match piece {
             Piece::Bytes(bytes) => splitter.push(&bytes),
             Piece::Pause => producer.flush()?,
             Piece::End => break,
@@ -215,12 +237,7 @@ fn produce(args: &ProduceArgs, input: &mut Input, producer: &mut Producer) -> Re
     if !splitter.rest().is_empty() {
         append(splitter.rest(), producer)?;
     }
-    Ok(())
-}
-
-fn now() -> Timestamp {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp::new(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+    Ok(producer.finish()?)
 }
 
 /// The key of a record, if there are keys, and its value; otherwise what is missing.

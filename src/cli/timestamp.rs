@@ -2,6 +2,8 @@
 
 use core::fmt::Write as _;
 
+use std::time::{SystemTime, UNIX_EPOCH};
+
 use crate::types::Timestamp;
 
 const DAY_SECONDS: i64 = 86_400;
@@ -104,6 +106,11 @@ pub(super) fn format(timestamp: Timestamp) -> String {
     let written = write!(text, "{hour:02}:{minute:02}:{second:02}.{:03}Z", of_day % 1000);
     written.expect("writing to a string");
     text
+}
+
+pub(super) fn now() -> Timestamp {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    Timestamp::new(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
 #[cfg(test)]

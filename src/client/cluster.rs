@@ -4,6 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::{Answer, ClientError, Connection, Patience};
+use crate::load::transaction_protocol::ProducerProtocol;
 use crate::protocol::messages::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseTopic,
 };
@@ -83,6 +84,7 @@ pub struct Cluster {
     /// By address: a node and a bootstrap server may be the same.
     connections: BTreeMap<String, Connection>,
     timeout: Duration,
+    read_committed: bool,
 }
 
 impl Cluster {
@@ -110,15 +112,21 @@ impl Cluster {
             return Err(ClientError::Invalid("--bootstrap is empty: write HOST:PORT".to_owned()));
         }
         let (brokers, connections) = (BTreeMap::new(), BTreeMap::new());
-        Ok(Self { bootstrap, brokers, controller: -1, connections, timeout: TIMEOUT })
+        Ok(Self {
+            bootstrap,
+            brokers,
+            controller: -1,
+            connections,
+            timeout: TIMEOUT,
+            read_committed: false,
+        })
     }
 
     /// The same cluster, over connections of its own.
     #[must_use]
     pub fn apart(&self) -> Self {
         let (bootstrap, brokers) = (self.bootstrap.clone(), self.brokers.clone());
-        let (controller, timeout) = (self.controller, self.timeout);
-        Self { bootstrap, brokers, controller, connections: BTreeMap::new(), timeout }
+        Self { bootstrap, brokers, connections: BTreeMap::new(), ..*self }
     }
 
     /// Gives up after this long without success: to connect, to get a response, and to find a leader
@@ -129,6 +137,24 @@ impl Cluster {
 
     pub fn timeout(&self) -> Duration {
         self.timeout
+    }
+
+    /// Kafka's `isolation.level`: if set, partitions end at their last stable offset, and fetchers skip
+    /// aborted records.
+    pub fn set_read_committed(&mut self, read_committed: bool) {
+        self.read_committed = read_committed;
+    }
+
+    pub fn reads_committed(&self) -> bool {
+        self.read_committed
+    }
+
+    /// The newest protocol that all connected brokers have enabled.
+    pub fn transaction_protocol(&self) -> ProducerProtocol {
+        match self.connections.values().map(|it| it.transaction_version).min() {
+            Some(2..) => ProducerProtocol::V2,
+            _ => ProducerProtocol::V1,
+        }
     }
 
     /// For something that may have to be tried again.
@@ -303,6 +329,14 @@ impl Cluster {
             return Err(ClientError::refused("a partition has no leader", code, None));
         };
         self.connect(&address)
+    }
+
+    pub(super) fn ask_node<'a, R: Request<'a>>(
+        &mut self,
+        node: i32,
+        request: &R,
+    ) -> Result<Answer, ClientError> {
+        self.node(node)?.call(request).inspect_err(|_| self.disconnect(node))
     }
 
     /// Closes the connection to a node, on which something failed.

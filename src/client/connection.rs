@@ -56,6 +56,8 @@ pub struct Connection {
     response_timeout: Duration,
     /// What the broker offers: key, first and last version.
     offered: Vec<(i16, i16, i16)>,
+    /// The finalized level of the feature `transaction.version`.
+    pub(super) transaction_version: i16,
     next_correlation: i32,
     writer: Writer,
 }
@@ -81,6 +83,7 @@ impl Connection {
             address: address.to_owned(),
             response_timeout,
             offered: Vec::new(),
+            transaction_version: 0,
             next_correlation: 0,
             writer: Writer::new(),
         };
@@ -117,6 +120,10 @@ impl Connection {
         let response: ApiVersionsResponse<'_> = answer.decode()?;
         let keys = response.api_keys.iter();
         self.offered = keys.map(|api| (api.api_key, api.min_version, api.max_version)).collect();
+        let mut features = response.finalized_features.iter();
+        if let Some(feature) = features.find(|feature| feature.name == "transaction.version") {
+            self.transaction_version = feature.max_version_level;
+        }
         Ok(true)
     }
 

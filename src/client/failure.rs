@@ -63,6 +63,25 @@ impl ClientError {
         Self::Refused { what: what.into(), code: ErrorCode::from_code(code), detail }
     }
 
+    /// Fails unless the error code of a response is 0.
+    pub(super) fn check(code: i16, what: impl FnOnce() -> String) -> Result<(), Self> {
+        if code == 0 { Ok(()) } else { Err(Self::refused(what(), code, None)) }
+    }
+
+    /// Whether the transaction can no longer be committed: it timed out, or its producer was fenced.
+    pub fn ends_transaction(&self) -> bool {
+        matches!(
+            self.code(),
+            Some(
+                ErrorCode::ProducerFenced
+                    | ErrorCode::InvalidProducerEpoch
+                    | ErrorCode::InvalidProducerIdMapping
+                    | ErrorCode::InvalidTxnState
+                    | ErrorCode::TransactionAbortable
+            )
+        )
+    }
+
     /// The error code, if the broker answered with one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {

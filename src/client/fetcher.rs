@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::connection::Pending;
 use super::{ClientError, Cluster, OffsetAt, Patience, TopicInfo, offsets};
+use crate::load::AbortedFilter;
 use crate::protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
 };
@@ -197,8 +198,9 @@ impl Fetcher {
         let bytes = data.records.map_or(&[][..], |records| records.bytes());
         let mut batches = Batches::new(bytes);
         let mut scratch = Vec::new();
+        let mut aborted = AbortedFilter::new(data);
         for batch in &mut batches {
-            if take_batch(name, &batch, span, &mut scratch, take)? == Flow::Enough {
+            if take_batch(name, &batch, &mut aborted, span, &mut scratch, take)? == Flow::Enough {
                 return Ok(Flow::Enough);
             }
         }
@@ -306,6 +308,7 @@ fn send(
         max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
         min_bytes: 1,
         max_bytes: bytes_max,
+        isolation_level: cluster.reads_committed().into(),
         session_epoch: -1,
         topics: Array::new(&topics),
         ..Default::default()
@@ -319,6 +322,7 @@ fn send(
 fn take_batch(
     topic: &str,
     batch: &Batch<'_>,
+    aborted: &mut AbortedFilter,
     span: &mut Span,
     scratch: &mut Vec<u8>,
     take: &mut impl FnMut(&Span, &Record<'_>) -> Flow,
@@ -328,8 +332,7 @@ fn take_batch(
     if !batch.checksum_holds() {
         return Err(fault());
     }
-    // Control records are of the brokers' own business.
-    if !header.attributes.is_control() {
+    if !aborted.hides(header) {
         for record in batch.records(DECOMPRESSED_BYTES_MAX, scratch).map_err(|_| fault())? {
             let record = record.map_err(|_| fault())?;
             let behind = span.end.is_some_and(|end| record.offset >= end);

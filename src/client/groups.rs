@@ -2,14 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use super::coordinator::{Coordinated, find_coordinator};
 use super::{ClientError, Cluster, consumer_groups, streams_groups};
-use crate::protocol::ErrorCode::{GroupIdNotFound, UnsupportedVersion};
+use crate::protocol::ErrorCode::{GroupIdNotFound, UnstableOffsetCommit, UnsupportedVersion};
 use crate::protocol::messages::consumer_protocol::ConsumerProtocolAssignment;
 use crate::protocol::messages::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use crate::protocol::messages::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
-use crate::protocol::messages::find_coordinator::{
-    FindCoordinatorRequest, FindCoordinatorResponse,
-};
 use crate::protocol::messages::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use crate::protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -126,36 +124,16 @@ pub(super) fn ask<'a, R: Request<'a>, T>(
 ) -> Result<T, ClientError> {
     let mut patience = cluster.patience();
     loop {
-        let attempt = coordinator(cluster, group).and_then(|address| {
-            let answer = cluster.ask_at_most(&address, NAMES_UNTIL, request)?;
-            read(&answer)
-        });
+        let attempt =
+            find_coordinator(cluster, Coordinated::Group(group)).and_then(|(_, address)| {
+                let answer = cluster.ask_at_most(&address, NAMES_UNTIL, request)?;
+                read(&answer)
+            });
         match attempt {
             Err(error) if error.code().is_some() => patience.after(error)?,
             other => return other,
         }
     }
-}
-
-fn coordinator(cluster: &mut Cluster, group: &str) -> Result<String, ClientError> {
-    let keys = [group];
-    let request =
-        FindCoordinatorRequest { key: group, key_type: 0, coordinator_keys: Array::new(&keys) };
-    let answer = cluster.ask_any(&request)?;
-    let response: FindCoordinatorResponse<'_> = answer.decode()?;
-    let (code, message, host, port) = match response.coordinators.iter().next() {
-        Some(found) => (found.error_code, found.error_message, found.host, found.port),
-        None => (response.error_code, response.error_message, response.host, response.port),
-    };
-    if code != 0 {
-        let message = message.filter(|message| !message.is_empty());
-        return Err(ClientError::refused(
-            format!("could not find the coordinator of group {group}"),
-            code,
-            message,
-        ));
-    }
-    Ok(super::cluster::join(host, port))
 }
 
 /// A group's state and members.
@@ -221,41 +199,48 @@ pub fn committed(
     cluster: &mut Cluster,
     id: &str,
 ) -> Result<BTreeMap<NamedPartition, Offset>, ClientError> {
+    fetch_offsets(cluster, id, false)
+}
+
+/// With `require_stable` it waits while a transaction holds offsets of the group (KIP-447).
+pub(super) fn fetch_offsets(
+    cluster: &mut Cluster,
+    id: &str,
+    require_stable: bool,
+) -> Result<BTreeMap<NamedPartition, Offset>, ClientError> {
     let groups = [OffsetFetchRequestGroup { group_id: id, topics: None, ..Default::default() }];
     let request = OffsetFetchRequest {
         group_id: id,
         topics: None,
         groups: Array::new(&groups),
-        require_stable: false,
+        require_stable,
     };
     ask(cluster, id, &request, |answer| {
         let response: OffsetFetchResponse<'_> = answer.decode()?;
         let group = response.groups.iter().next();
         let code = group.as_ref().map_or(response.error_code, |group| group.error_code);
-        if code != 0 {
-            return Err(ClientError::refused(
-                format!("could not read the offsets of group {id}"),
-                code,
-                None,
-            ));
-        }
+        let what = || format!("could not read the offsets of group {id}");
+        ClientError::check(code, what)?;
         let mut committed = BTreeMap::new();
-        let mut note = |topic: &str, index: i32, offset: i64| {
+        let mut note = |topic: &str, index: i32, offset: i64, code: i16| {
             if offset >= 0 {
                 committed.insert((topic.to_owned(), index), Offset::new(offset));
             }
+            if code == UnstableOffsetCommit.code() {
+                ClientError::check(code, what)
+            } else {
+                Ok(())
+            }
         };
         for topic in group.iter().flat_map(|group| group.topics) {
-            topic
-                .partitions
-                .iter()
-                .for_each(|it| note(topic.name, it.partition_index, it.committed_offset));
+            for it in topic.partitions {
+                note(topic.name, it.partition_index, it.committed_offset, it.error_code)?;
+            }
         }
         for topic in response.topics {
-            topic
-                .partitions
-                .iter()
-                .for_each(|it| note(topic.name, it.partition_index, it.committed_offset));
+            for it in topic.partitions {
+                note(topic.name, it.partition_index, it.committed_offset, it.error_code)?;
+            }
         }
         Ok(committed)
     })

@@ -14,7 +14,7 @@ use crate::types::{Offset, Timestamp};
 pub enum OffsetAt {
     /// The log start offset.
     Start,
-    /// The high watermark: behind the last record that may be seen.
+    /// The high watermark, or the last stable offset if the client reads committed records only.
     End,
     /// The first record of this time or later; the end when there is none.
     Time(Timestamp),
@@ -91,9 +91,9 @@ fn ask(
     let topics = [ListOffsetsTopic { name: topic, partitions: Array::new(&partitions) }];
     let request = ListOffsetsRequest {
         replica_id: -1,
+        isolation_level: cluster.reads_committed().into(),
         topics: Array::new(&topics),
         timeout_ms: 30_000,
-        ..Default::default()
     };
     let connection = cluster.node(leader)?;
     let version = connection.version(ApiKey::ListOffsets, i16::MAX)?;

@@ -35,6 +35,22 @@ impl Patience {
         self.limit.checked_sub(self.since.elapsed()).filter(|left| !left.is_zero())
     }
 
+    /// Repeats an attempt until it succeeds.
+    ///
+    /// # Errors
+    /// As for [`Patience::after`].
+    pub fn retry<T>(
+        &mut self,
+        mut attempt: impl FnMut() -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        loop {
+            match attempt() {
+                Err(error) => self.after(error)?,
+                done => return done,
+            }
+        }
+    }
+
     /// Pauses after a failure. People are told when nothing has worked for a second.
     ///
     /// # Errors

@@ -8,7 +8,8 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::connection::Pending;
-use super::{ClientError, Cluster, Partitioner, Patience, TopicInfo};
+use super::transactor::Transactor;
+use super::{ClientError, Cluster, Partitioner, Patience, TopicInfo, TransactionOptions};
 use crate::protocol::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use crate::protocol::messages::produce::{
     PartitionProduceData, PartitionProduceResponse, ProduceRequest, ProduceResponse,
@@ -25,6 +26,8 @@ use crate::types::{ProducerEpoch, ProducerId, Timestamp, Uuid};
 const BUFFERED_BYTES_MAX: usize = 32 << 20;
 /// How long a broker may wait for the replicas.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a producer that has failed tries to abort its transaction.
+const ABANDON_TIMEOUT: Duration = Duration::from_secs(5);
 /// The last version that names topics instead of giving their ids.
 const LAST_VERSION_WITH_NAMES: i16 = 12;
 
@@ -118,6 +121,10 @@ pub struct Producer {
     lanes: Vec<Lane>,
     buffered_bytes: usize,
     sent: Sent,
+    transactor: Option<Transactor>,
+    /// The part of `sent` that belongs to committed transactions.
+    committed: Sent,
+    is_commit_in_doubt: bool,
 }
 
 impl Producer {
@@ -126,6 +133,39 @@ impl Producer {
     /// # Errors
     /// The topic or the partition does not exist, or no broker answers in time.
     pub fn new(
+        cluster: Cluster,
+        topic: &str,
+        options: ProducerOptions,
+    ) -> Result<Self, ClientError> {
+        let mut producer = Self::without_identity(cluster, topic, options)?;
+        if options.acks == Acks::All {
+            producer.identity = Some(obtain_identity(&mut producer.cluster, options.timeout)?);
+        }
+        Ok(producer)
+    }
+
+    /// A producer that writes all records in transactions. It fences earlier producers with the same id.
+    ///
+    /// # Errors
+    /// As for [`Producer::new`], or the coordinator refuses the options.
+    pub fn transactional(
+        cluster: Cluster,
+        topic: &str,
+        options: ProducerOptions,
+        transaction: &TransactionOptions,
+    ) -> Result<Self, ClientError> {
+        if options.acks != Acks::All {
+            return Err(ClientError::Invalid("transactions need --acks all".to_owned()));
+        }
+        let mut producer = Self::without_identity(cluster, topic, options)?;
+        let patience = producer.cluster.patience();
+        let transactor = Transactor::take_over(&mut producer.cluster, transaction, patience)?;
+        producer.identity = Some((transactor.identity.id, transactor.identity.epoch));
+        producer.transactor = Some(transactor);
+        Ok(producer)
+    }
+
+    fn without_identity(
         mut cluster: Cluster,
         topic: &str,
         options: ProducerOptions,
@@ -140,22 +180,65 @@ impl Producer {
             let reason = format!("{name} has no partition {partition}, only 0 to {}", count - 1);
             return Err(ClientError::Invalid(reason));
         }
-        let identity = match options.acks {
-            Acks::All => Some(obtain_identity(&mut cluster, options.timeout)?),
-            Acks::None | Acks::Leader => None,
-        };
         let indexes = topic.partitions.iter().map(|info| info.index);
         let lanes = indexes
             .map(|partition| Lane { partition, builder: None, payload_bytes: 0, next_sequence: 0 })
             .collect();
         let partitioner = Partitioner::new(count, options.seed);
-        let (buffered_bytes, sent) = (0, Sent::default());
-        Ok(Self { cluster, topic, options, identity, partitioner, lanes, buffered_bytes, sent })
+        Ok(Self {
+            cluster,
+            topic,
+            options,
+            identity: None,
+            partitioner,
+            lanes,
+            buffered_bytes: 0,
+            sent: Sent::default(),
+            transactor: None,
+            committed: Sent::default(),
+            is_commit_in_doubt: false,
+        })
     }
 
-    /// What was acknowledged so far.
+    /// What was acknowledged so far; with transactions, what was committed.
     pub fn sent(&self) -> Sent {
-        self.sent
+        if self.transactor.is_some() { self.committed } else { self.sent }
+    }
+
+    /// Whether a commit failed without an answer that says how the transaction ended.
+    pub fn is_commit_in_doubt(&self) -> bool {
+        self.is_commit_in_doubt
+    }
+
+    /// Sends what was taken, and then commits or aborts the transaction, if there is one.
+    ///
+    /// # Errors
+    /// As for [`Producer::flush`], or the coordinator refuses. Only [`Producer::abandon`] may follow.
+    pub fn end_transaction(&mut self, commits: bool) -> Result<(), ClientError> {
+        self.flush()?;
+        let Some(transactor) = &mut self.transactor else { return Ok(()) };
+        let ended = transactor.end(&mut self.cluster, commits);
+        ended
+            .inspect_err(|error| self.is_commit_in_doubt = commits && !error.ends_transaction())?;
+        let next = (transactor.identity.id, transactor.identity.epoch);
+        if self.identity.replace(next) != Some(next) {
+            self.lanes.iter_mut().for_each(|lane| lane.next_sequence = 0);
+        }
+        if commits {
+            self.committed = self.sent;
+        }
+        self.sent = self.committed;
+        Ok(())
+    }
+
+    /// Aborts the transaction without sending anything more.
+    ///
+    /// # Errors
+    /// The coordinator refuses, or does not answer within a few seconds.
+    pub fn abandon(self) -> Result<(), ClientError> {
+        let mut cluster = self.cluster.apart();
+        cluster.set_timeout(self.options.timeout.min(ABANDON_TIMEOUT));
+        self.transactor.map_or(Ok(()), |mut transactor| transactor.end(&mut cluster, false))
     }
 
     /// Takes a record, and sends when enough has come together.
@@ -163,16 +246,30 @@ impl Producer {
     /// # Errors
     /// The record is too large, or sending fails for good.
     pub fn append(&mut self, record: &OutgoingRecord<'_>) -> Result<(), ClientError> {
-        let place = match self.options.partition {
+        self.append_to(self.options.partition, record)
+    }
+
+    /// As [`Producer::append`], to this partition, or to the one that the key selects.
+    ///
+    /// # Errors
+    /// As for [`Producer::append`], or the partition does not exist.
+    pub fn append_to(
+        &mut self,
+        partition: Option<i32>,
+        record: &OutgoingRecord<'_>,
+    ) -> Result<(), ClientError> {
+        let place = match partition {
             Some(partition) => self.lanes.iter().position(|lane| lane.partition == partition),
             None => Some(self.partitioner.place(record.key)),
         };
-        let lane = &mut self.lanes[place.expect("looked up at the start")];
+        let missing = || ClientError::Invalid(format!("{} has no such partition", self.topic.name));
+        let lane = &mut self.lanes[place.ok_or_else(missing)?];
         let options = &self.options;
         let identity = self.identity;
         let builder = lane.builder.get_or_insert_with(|| {
             BatchBuilder::new(BatchOptions {
                 producer: sequenced(identity, lane.next_sequence),
+                transactional: self.transactor.is_some(),
                 compression: options.compression,
                 ..BatchOptions::default()
             })
@@ -202,6 +299,10 @@ impl Producer {
     /// Sending fails for good, or no broker takes it in time.
     pub fn flush(&mut self) -> Result<(), ClientError> {
         let mut waiting = self.seal()?;
+        if let Some(transactor) = &mut self.transactor {
+            let partitions = waiting.iter().map(|batch| batch.partition);
+            transactor.add(&mut self.cluster, &self.topic.name, partitions)?;
+        }
         let mut patience = Patience::new(self.options.timeout);
         while !waiting.is_empty() {
             let before = self.sent;
@@ -220,12 +321,13 @@ impl Producer {
         Ok(())
     }
 
-    /// Sends the rest. Without acknowledgements waits at least until the brokers have read it all.
+    /// Sends the rest and commits it. Without acknowledgements waits at least until the brokers have
+    /// read it all.
     ///
     /// # Errors
     /// As for [`Producer::flush`].
-    pub fn finish(mut self) -> Result<Sent, ClientError> {
-        self.flush()?;
+    pub fn finish(&mut self) -> Result<Sent, ClientError> {
+        self.end_transaction(true)?;
         if self.options.acks == Acks::None {
             let mut leaders: Vec<i32> =
                 self.topic.partitions.iter().map(|info| info.leader).collect();
@@ -313,13 +415,16 @@ impl Producer {
         }];
         let wait = REPLICATION_TIMEOUT.min(self.options.timeout).as_millis();
         let request = ProduceRequest {
+            transactional_id: self.transactor.as_ref().map(|it| it.id.as_str()),
             acks: self.options.acks.wire(),
             timeout_ms: i32::try_from(wait).unwrap_or(i32::MAX),
             topic_data: Array::new(&topics),
-            ..Default::default()
         };
         let by_id = self.topic.id != Uuid::ZERO;
-        let version_max = if by_id { i16::MAX } else { LAST_VERSION_WITH_NAMES };
+        let mut version_max = if by_id { i16::MAX } else { LAST_VERSION_WITH_NAMES };
+        if let Some(transactor) = &self.transactor {
+            version_max = version_max.min(transactor.protocol.version_max(ApiKey::Produce));
+        }
         let connection = self.cluster.node(leader)?;
         let version = connection.version(ApiKey::Produce, version_max)?;
         let pending = connection.send(version, &request)?;

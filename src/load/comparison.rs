@@ -74,7 +74,7 @@ struct Measure {
     of_moment: Option<fn(&Moment) -> f64>,
 }
 
-const MEASURES: [Measure; 8] = [
+const MEASURES: [Measure; 11] = [
     Measure {
         name: "acknowledged MB/s",
         is_latency: false,
@@ -123,6 +123,27 @@ const MEASURES: [Measure; 8] = [
         better: Better::Less,
         of_part: |part| part.end_to_end.quantile_ms(0.99),
         of_moment: Some(|moment| moment.end_to_end_ms[1]),
+    },
+    Measure {
+        name: "transactions/s",
+        is_latency: false,
+        better: Better::More,
+        of_part: |part| part.transactions.as_ref().map_or(0.0, |it| it.per_second),
+        of_moment: None,
+    },
+    Measure {
+        name: "commit p50 ms",
+        is_latency: true,
+        better: Better::Less,
+        of_part: |part| part.transactions.as_ref().map_or(0.0, |it| it.commit.quantile_ms(0.5)),
+        of_moment: None,
+    },
+    Measure {
+        name: "commit p99 ms",
+        is_latency: true,
+        better: Better::Less,
+        of_part: |part| part.transactions.as_ref().map_or(0.0, |it| it.commit.quantile_ms(0.99)),
+        of_moment: None,
     },
     Measure {
         name: "broker CPU s/GiB",

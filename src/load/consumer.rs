@@ -3,6 +3,7 @@
 
 use core::time::Duration;
 
+use super::aborted::AbortedFilter;
 use super::link::Request;
 use super::observed::{Amount, Fault, Observed, Window};
 use super::template::STAMP_BYTES;
@@ -29,6 +30,7 @@ pub(super) struct ConsumerRules {
     pub(super) partition_bytes_max: i32,
     /// Bytes of an average record, for those that nobody decompresses.
     pub(super) record_bytes: f64,
+    pub(super) read_committed: bool,
     /// What is there is read again and again, as nobody produces.
     pub(super) again: bool,
     pub(super) window: Window,
@@ -155,6 +157,7 @@ impl Consumer {
             max_wait_ms: rules.wait.as_millis() as i32,
             min_bytes: rules.bytes_min,
             max_bytes: rules.bytes_max,
+            isolation_level: rules.read_committed.into(),
             session_id: session,
             session_epoch: epoch,
             topics: Array::new(topics),
@@ -237,15 +240,20 @@ fn read(
     rules: &ConsumerRules,
     observed: &mut Observed,
 ) {
+    let mut aborted = AbortedFilter::new(data);
     for batch in Batches::new(data.records.map_or(&[][..], |records| records.bytes())) {
         let header = batch.header();
+        let is_hidden = aborted.hides(header);
         // A batch may begin before the position when that is in its midst.
         if header.next_offset() > reading.position {
             (reading.position, reading.is_news) = (header.next_offset(), true);
-            observe(&batch, now, rules, observed);
+            if !is_hidden {
+                observe(&batch, now, rules, observed);
+            }
         }
     }
-    let is_at_end = reading.position.get() >= data.high_watermark;
+    let end = if rules.read_committed { data.last_stable_offset } else { data.high_watermark };
+    let is_at_end = reading.position.get() >= end;
     if rules.again && is_at_end && reading.position > reading.from {
         (reading.position, reading.is_news) = (reading.from, true);
     }

@@ -13,12 +13,15 @@ use super::link::{Link, Outgoing};
 use super::observed::{Fault, Observed};
 use super::producer::{Producer, ProducerRules, produce_request};
 use super::topology::Topology;
+use super::workload::TransactionShape;
 use crate::prng::Prng;
 use crate::protocol::messages::fetch::FetchResponse;
 use crate::protocol::messages::produce::ProduceResponse;
 use crate::protocol::{ApiKey, Message as _, ResponseHeader, Writer};
 use crate::record::Producer as Identity;
 use crate::types::{Instant, Offset};
+
+mod coordinators;
 
 /// Records that wait for a broker. More stay in the schedule, which takes no memory and forgets no
 /// time.
@@ -60,8 +63,18 @@ pub enum Action {
 
 #[derive(Clone, Copy, Debug)]
 enum Owner {
-    Producer { index: usize, node: usize },
-    Consumer { index: usize, node: usize },
+    Producer {
+        index: usize,
+        node: usize,
+    },
+    Consumer {
+        index: usize,
+        node: usize,
+    },
+    /// A producer, for the requests to its transaction coordinator.
+    Coordinator {
+        index: usize,
+    },
 }
 
 /// What all generators of a run share.
@@ -70,6 +83,7 @@ pub struct Rules {
     pub(super) producers: ProducerRules,
     pub(super) consumers: ConsumerRules,
     pub(super) keys: Keys,
+    pub(super) transactions: Option<TransactionShape>,
     /// Requests of a producer that a broker may have at once.
     pub(super) in_flight_max: usize,
 }
@@ -141,9 +155,14 @@ impl Generator {
     /// Adds a producer to a topic. `first` is the partition that it begins with.
     pub fn add_producer(&mut self, topic: usize, identity: Identity, first: usize) {
         let partitions = self.topology.topics[topic].leaders.len();
-        let only_full = self.arrivals.is_none();
+        let only_full = self.fills_batches();
         self.producers.push(Producer::new(topic, partitions, identity, first, only_full));
         self.lead_producer(self.producers.len() - 1);
+    }
+
+    /// Whether this is a closed loop of batches, and not of transactions.
+    fn fills_batches(&self) -> bool {
+        self.arrivals.is_none() && self.rules.transactions.is_none()
     }
 
     /// Adds a consumer of partitions of a topic, each from an offset on.
@@ -171,6 +190,7 @@ impl Generator {
         for (node, id) in (known..).zip(new) {
             self.add_link(Owner::Producer { index, node }, id);
         }
+        self.follow_coordinator(index);
     }
 
     fn lead_consumer(&mut self, index: usize) {
@@ -282,7 +302,10 @@ impl Generator {
             return self.pump_at(at, link);
         }
         let next = match self.owners[link] {
-            Owner::Producer { .. } if now < self.start => Some(self.start),
+            Owner::Producer { .. } | Owner::Coordinator { .. } if now < self.start => {
+                Some(self.start)
+            }
+            Owner::Coordinator { index } => self.pump_coordinator(link, index, now),
             Owner::Producer { index, node } => self.pump_producer(link, (index, node), now),
             Owner::Consumer { index, node } => self.pump_consumer(link, (index, node), now),
         };
@@ -298,13 +321,13 @@ impl Generator {
         (index, node): (usize, usize),
         now: Instant,
     ) -> Option<Instant> {
+        let is_closed_loop = self.fills_batches() && now < self.until;
         let rules = &self.rules.producers;
         let producer = &mut self.producers[index];
         let topic = &self.topology.topics[producer.topic];
         let version = self.topology.produce_version;
         let mut wrote = false;
         while self.links[link].under_way() < self.rules.in_flight_max {
-            let is_closed_loop = self.arrivals.is_none() && now < self.until;
             if is_closed_loop && producer.next_at(node).is_none_or(|at| at > now) {
                 if self.rules.keys == Keys::None {
                     producer.fill(node, now, rules);
@@ -324,7 +347,8 @@ impl Generator {
             let of = &mut self.links[link];
             let correlation = of.next_correlation();
             let (frame, how) = (self.frames.pop().unwrap_or_default(), (version, rules.acks));
-            of.push(produce_request(frame, batches, topic, how, (correlation, now)));
+            let id = producer.transactional.as_ref().map(|own| own.id.as_str());
+            of.push(produce_request(frame, batches, (topic, id), how, (correlation, now)));
             wrote = true;
         }
         if wrote {
@@ -376,6 +400,12 @@ impl Generator {
                 self.ask_identity(index);
             }
             Owner::Consumer { index, node } => self.consumers[index].disconnected(node),
+            Owner::Coordinator { index } => {
+                if !requests.is_empty() {
+                    self.producers[index].coordinator_failed();
+                }
+                self.ask_identity(index);
+            }
         }
         self.pump(link, now);
     }
@@ -411,17 +441,34 @@ impl Generator {
         let (api, version) = match self.owners[link] {
             Owner::Producer { .. } => (ApiKey::Produce, self.topology.produce_version),
             Owner::Consumer { .. } => (ApiKey::Fetch, self.topology.fetch_version),
+            Owner::Coordinator { index } => {
+                self.producers[index].transactional.as_ref()?.pending(&self.topology)
+            }
         };
         let (header, body) = ResponseHeader::split_frame(frame, api, version).ok()?;
         let mut request = self.links[link].answered(header.correlation_id)?;
-        request.frame.clear();
-        self.frames.push(request.frame);
+        // Requests to coordinators take no frame from the pool, so they return none.
+        if matches!(api, ApiKey::Produce | ApiKey::Fetch) {
+            request.frame.clear();
+            self.frames.push(request.frame);
+        }
         let (moved, throttle_ms) = match self.owners[link] {
             Owner::Producer { index, .. } => {
                 let response = ProduceResponse::decode(body, version).ok()?;
                 let moved = self.produced(index, request.batches, &response, now);
                 self.ask_identity(index);
                 (moved, response.throttle_time_ms)
+            }
+            Owner::Coordinator { index } => {
+                let (producer, rules) = (&mut self.producers[index], &self.rules.producers);
+                let outcome = producer.coordinator_answered(
+                    (body, version),
+                    now,
+                    rules,
+                    &mut self.observed,
+                )?;
+                self.ask_identity(index);
+                outcome
             }
             Owner::Consumer { index, node } => {
                 let response = FetchResponse::decode(body, version).ok()?;
@@ -444,6 +491,9 @@ impl Generator {
             self.links[link].throttled_until = now.after(throttle);
         }
         self.pump(link, now);
+        if let Owner::Producer { index, .. } = self.owners[link] {
+            self.advance_transaction(index, now);
+        }
         Some(())
     }
 
@@ -475,6 +525,9 @@ impl Generator {
 
     fn ask_identity(&mut self, producer: usize) {
         if self.producers[producer].asks_identity() {
+            if self.rules.transactions.is_some() {
+                self.observed.fault(Fault::Aborted);
+            }
             self.actions.push(Action::Identify { producer });
         }
     }
@@ -506,6 +559,7 @@ impl Generator {
     pub fn stop(&mut self, now: Instant) {
         self.until = self.until.min(now);
         self.producers.iter_mut().for_each(|producer| producer.stop(&self.rules.producers));
+        (0..self.producers.len()).for_each(|index| self.advance_transaction(index, now));
     }
 
     /// Whether all records are acknowledged or given up.

@@ -3,6 +3,7 @@
 //!
 //! Instants are nanoseconds since 1970 here, so that records can carry them.
 
+mod aborted;
 mod amount;
 mod arrivals;
 mod capacity;
@@ -19,8 +20,10 @@ pub mod report;
 mod sizes;
 mod template;
 mod topology;
+pub mod transaction_protocol;
 mod workload;
 
+pub use aborted::AbortedFilter;
 pub use amount::{PerSecond, bytes};
 pub use arrivals::{Arrivals, Pace, Rate, Spacing};
 pub use capacity::{CapacitySearch, Step};
@@ -32,8 +35,8 @@ pub use observed::{Amount, Fault, Latencies, Observed, Window};
 pub use payload::Payload;
 pub use sizes::Sizes;
 pub use template::RecordShape;
-pub use topology::{Topic, Topology};
-pub use workload::{FetchShape, Workload};
+pub use topology::{Topic, Topology, TransactionCoordinators};
+pub use workload::{FetchShape, TransactionShape, Workload};
 
 /// What brokers are told that the clients are called.
 const CLIENT_ID: &str = "millstream-bench";

@@ -82,6 +82,8 @@ pub enum Fault {
     Malformed,
     /// Records were given up.
     GivenUp,
+    /// A transaction could not be committed.
+    Aborted,
 }
 
 impl fmt::Display for Fault {
@@ -96,6 +98,7 @@ impl fmt::Display for Fault {
             Self::Unanswered => f.write_str("no answer in time"),
             Self::Malformed => f.write_str("not an answer of a broker"),
             Self::GivenUp => f.write_str("records given up"),
+            Self::Aborted => f.write_str("transaction aborted"),
         }
     }
 }
@@ -115,6 +118,12 @@ pub struct Observed {
     pub end_to_end: Latencies,
     /// How much later than they should have been records were taken up here.
     pub schedule_lag: Latencies,
+    /// Transactions that were committed within the window.
+    pub transactions: u64,
+    /// From a transaction's last record until its commit was acknowledged.
+    pub commit: Latencies,
+    /// The part of that from the first EndTxn request on.
+    pub end_request: Latencies,
     /// How often each thing went wrong.
     pub faults: BTreeMap<Fault, u64>,
     /// How long brokers told clients to wait for their quotas, all clients together.
@@ -154,6 +163,9 @@ impl Observed {
         self.ack.add(&other.ack);
         self.end_to_end.add(&other.end_to_end);
         self.schedule_lag.add(&other.schedule_lag);
+        self.transactions += other.transactions;
+        self.commit.add(&other.commit);
+        self.end_request.add(&other.end_request);
         for (fault, count) in &other.faults {
             self.faults_of(*fault, *count);
         }

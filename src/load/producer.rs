@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use smallvec::SmallVec;
 
+pub(super) use self::transaction::Transactional;
 use super::link::{Outgoing, Request};
 use super::observed::{Amount, Fault, Observed, Window};
 use super::template::{Due, Template};
@@ -16,6 +17,8 @@ use crate::protocol::messages::produce::{
 use crate::protocol::{Array, ErrorCode, Records, Writer, write_request};
 use crate::record::{BatchHeader, Producer as Identity, murmur2, seal};
 use crate::types::Instant;
+
+mod transaction;
 
 /// What one request carries: `max.request.size` of Kafka's producer.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
@@ -85,6 +88,7 @@ pub(super) struct Producer {
     /// Records that no batch has yet.
     pub(super) records_waiting: usize,
     spare: Vec<Outgoing>,
+    pub(super) transactional: Option<Transactional>,
 }
 
 impl Producer {
@@ -119,12 +123,17 @@ impl Producer {
             under_way: 0,
             records_waiting: 0,
             spare: Vec::new(),
+            transactional: None,
         }
     }
 
     /// How many nodes are known.
     pub(super) fn nodes_len(&self) -> usize {
         self.nodes.len()
+    }
+
+    pub(super) fn link_to(&self, node: usize) -> usize {
+        self.nodes[node].link
     }
 
     /// Learns who leads what. Returns the nodes that were not known before: their connections are
@@ -172,6 +181,14 @@ impl Producer {
         key: Option<u32>,
         rules: &ProducerRules,
     ) -> Option<usize> {
+        self.records_waiting += 1;
+        let Some(own) = &mut self.transactional else { return self.place(at, key, rules) };
+        own.backlog.push_back((at, key));
+        (!own.is_committing()).then_some(own.link)
+    }
+
+    /// Puts a record into the lane of its partition.
+    fn place(&mut self, at: Instant, key: Option<u32>, rules: &ProducerRules) -> Option<usize> {
         let index = match key {
             Some(key) => {
                 let hash = murmur2(&super::keys::key_bytes(key)) & 0x7fff_ffff;
@@ -182,7 +199,9 @@ impl Producer {
         let full = rules.templates[self.lanes[index].template % rules.templates.len()].len();
         let lane = &mut self.lanes[index];
         lane.records.push_back(Due { at, key: key.unwrap_or(0) });
-        self.records_waiting += 1;
+        if let Some(own) = &mut self.transactional {
+            own.include(index, 1);
+        }
         let count = lane.records.len();
         if key.is_none() && count.is_multiple_of(full) {
             self.sticky = (index + 1) % self.lanes.len();
@@ -199,9 +218,10 @@ impl Producer {
         let lane = &mut self.lanes[index];
         let Some(node) = lane.node else { return };
         let full = rules.templates[lane.template % rules.templates.len()].len();
+        let flushes = self.transactional.as_ref().is_some_and(Transactional::is_committing);
         let wanted = match (lane.again.is_empty(), lane.records.front()) {
             (false, _) => (lane.under_way == 0).then_some(lane.again_at),
-            (true, Some(record)) if lane.records.len() >= full => Some(record.at),
+            (true, Some(record)) if lane.records.len() >= full || flushes => Some(record.at),
             (true, _) if self.only_full => None,
             (true, record) => record.map(|record| record.at.after(rules.linger)),
         };
@@ -228,7 +248,8 @@ impl Producer {
     /// When the next batch may go to a node.
     pub(super) fn next_at(&self, node: usize) -> Option<Instant> {
         let next = self.nodes[node].waiting.first().map(|(at, _)| *at);
-        next.filter(|_| !self.lost_identity)
+        let is_held = self.transactional.as_ref().is_some_and(Transactional::holds_batches);
+        next.filter(|_| !self.lost_identity && !is_held)
     }
 
     /// Makes one request of what may go to a node.
@@ -330,12 +351,16 @@ impl Producer {
             return false;
         }
         observed.fault(Fault::Refused(answer.error_code));
-        let after_another = !self.lanes[batch.partition as usize].again.is_empty();
+        let first_failed = self.lanes[batch.partition as usize].again.front();
+        let after_another = first_failed.is_some_and(|other| other.number < batch.number);
         match code {
             Some(
                 ErrorCode::OutOfOrderSequenceNumber
                 | ErrorCode::UnknownProducerId
-                | ErrorCode::InvalidProducerEpoch,
+                | ErrorCode::InvalidProducerEpoch
+                | ErrorCode::ProducerFenced
+                | ErrorCode::InvalidTxnState
+                | ErrorCode::TransactionAbortable,
             ) => {
                 // Behind a batch that failed this is expected. Otherwise the broker has forgotten.
                 self.lost_identity |= !after_another;
@@ -413,8 +438,13 @@ impl Producer {
 
     /// Goes on under another identity, whose sequences start from zero.
     pub(super) fn identify(&mut self, identity: Identity) {
-        self.identity = identity;
         (self.lost_identity, self.asked_identity) = (false, false);
+        self.restart_sequences(identity);
+        self.restart_transaction();
+    }
+
+    fn restart_sequences(&mut self, identity: Identity) {
+        self.identity = identity;
         for lane in &mut self.lanes {
             lane.next_sequence = 0;
             for batch in &mut lane.again {
@@ -441,6 +471,9 @@ impl Producer {
             due.extend(lane.again.drain(..).flat_map(|batch| batch.due));
             due.extend(lane.records.drain(..).map(|record| record.at));
         }
+        if let Some(own) = &mut self.transactional {
+            due.extend(own.backlog.drain(..).map(|(at, _)| at));
+        }
         due
     }
 
@@ -448,6 +481,7 @@ impl Producer {
     pub(super) fn is_idle(&self) -> bool {
         self.under_way == 0
             && self.records_waiting == 0
+            && self.transactional.as_ref().is_none_or(Transactional::is_idle)
             && self.lanes.iter().all(|lane| lane.again.is_empty())
     }
 }
@@ -456,7 +490,7 @@ impl Producer {
 pub(super) fn produce_request(
     mut frame: Writer,
     batches: Vec<Outgoing>,
-    topic: &Topic,
+    (topic, transactional_id): (&Topic, Option<&str>),
     (version, acks): (i16, i16),
     (correlation, now): (i32, Instant),
 ) -> Request {
@@ -473,10 +507,10 @@ pub(super) fn produce_request(
         partition_data: Array::new(&partitions),
     }];
     let request = ProduceRequest {
+        transactional_id,
         acks,
         timeout_ms: REPLICATION_TIMEOUT_MS,
         topic_data: Array::new(&topics),
-        ..Default::default()
     };
     write_request(&mut frame, correlation, Some(super::CLIENT_ID), version, &request)
         .expect("names and batches are far below the limits");

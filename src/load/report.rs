@@ -72,6 +72,9 @@ pub struct Part {
     pub end_to_end: Distribution,
     /// How late the generator itself was.
     pub schedule_lag: Distribution,
+    /// None in a run without transactions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transactions: Option<TransactionFigures>,
     /// Which objectives held.
     pub judgements: Vec<Judgement>,
     /// How often each thing went wrong, the warm-up included.
@@ -86,6 +89,18 @@ pub struct Part {
     pub stolen_share: Option<f64>,
     /// Second by second.
     pub timeline: Vec<Moment>,
+}
+
+/// The transactions of a run.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub struct TransactionFigures {
+    pub committed: u64,
+    pub per_second: f64,
+    /// From a transaction's last record until its commit was acknowledged: the time that
+    /// `commitTransaction()` of Kafka's Java client takes.
+    pub commit: Distribution,
+    /// The EndTxn request alone.
+    pub end_request: Distribution,
 }
 
 /// What processes used, all together.
@@ -319,6 +334,14 @@ impl Part {
             ack: Distribution::of(&total.ack),
             end_to_end: Distribution::of(&total.end_to_end),
             schedule_lag: Distribution::of(&total.schedule_lag),
+            transactions: (total.transactions + total.commit.count() > 0).then(|| {
+                TransactionFigures {
+                    committed: total.transactions,
+                    per_second: total.transactions as f64 / seconds.max(1e-9),
+                    commit: Distribution::of(&total.commit),
+                    end_request: Distribution::of(&total.end_request),
+                }
+            }),
             judgements: Vec::new(),
             errors: errors.collect(),
             throttled_seconds: total.throttled.as_secs_f64(),

@@ -44,6 +44,7 @@ pub(super) struct Template {
     compression: Compression,
     /// The same with all records compressed.
     compressed: Vec<u8>,
+    pub(super) is_transactional: bool,
 }
 
 /// Where a record's parts are within the batch.
@@ -96,7 +97,7 @@ impl Template {
         if shape.compression.codec() != Codec::None {
             compress_section(shape.compression, &bytes, &mut compressed);
         }
-        Self { bytes, records, compression: shape.compression, compressed }
+        Self { bytes, records, compression: shape.compression, compressed, is_transactional: false }
     }
 
     /// How many records it has.
@@ -155,7 +156,9 @@ impl Template {
             batch_length: 0,
             leader_epoch: LeaderEpoch::UNKNOWN,
             crc: 0,
-            attributes: Attributes::default().with_codec(self.compression.codec()),
+            attributes: Attributes::default()
+                .with_codec(self.compression.codec())
+                .with_transactional(self.is_transactional),
             last_offset_delta: count as i32 - 1,
             base_timestamp: timestamp,
             max_timestamp: timestamp,

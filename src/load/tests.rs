@@ -66,6 +66,7 @@ fn workload(pace: Pace) -> Workload {
         producers: 2,
         acks: -1,
         idempotent: true,
+        transactions: None,
         linger: Duration::ZERO,
         in_flight_max: 5,
         delivery_timeout: Duration::from_secs(60),
@@ -89,7 +90,12 @@ impl World {
         let rules = Arc::new(Rules::new(workload, window, 1));
         let topic = Topic { name: "t".to_owned(), id: Uuid::ZERO, leaders: vec![1; 3] };
         let (produce_version, fetch_version) = (PRODUCE_VERSION, FETCH_VERSION);
-        let topology = Arc::new(Topology { topics: vec![topic], produce_version, fetch_version });
+        let topology = Arc::new(Topology {
+            topics: vec![topic],
+            produce_version,
+            fetch_version,
+            ..Topology::default()
+        });
         let arrivals = match workload.pace {
             Pace::Unlimited => None,
             Pace::Rate(rate) => Some(Arrivals::new(rate, START, 0.0, Prng::new(1))),

@@ -1,5 +1,7 @@
 //! What a generator has to know of the cluster.
 
+use std::collections::BTreeMap;
+
 use crate::types::Uuid;
 
 /// Topics and who leads their partitions.
@@ -11,6 +13,16 @@ pub struct Topology {
     pub produce_version: i16,
     /// The same of Fetch.
     pub fetch_version: i16,
+    pub coordinators: TransactionCoordinators,
+}
+
+/// Where transactional producers send their requests, and in which versions.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct TransactionCoordinators {
+    /// By transactional id.
+    pub nodes: BTreeMap<String, i32>,
+    pub add_partitions_version: i16,
+    pub end_version: i16,
 }
 
 /// A topic.

@@ -9,6 +9,7 @@ use super::keys::Keys;
 use super::observed::Window;
 use super::producer::ProducerRules;
 use super::template::{RecordShape, Template};
+use super::transaction_protocol::ProducerProtocol;
 use crate::prng::Prng;
 
 /// How records are produced and consumed.
@@ -25,6 +26,8 @@ pub struct Workload {
     pub acks: i16,
     /// Whether brokers store each batch once, however often it is sent.
     pub idempotent: bool,
+    /// With transactions, consumers read committed records only.
+    pub transactions: Option<TransactionShape>,
     /// How long a record waits for others.
     pub linger: Duration,
     /// Requests that a producer has under way at each broker.
@@ -45,6 +48,14 @@ pub struct Workload {
     pub warm_up: Duration,
     /// The time that counts.
     pub duration: Duration,
+}
+
+/// How producers group records into transactions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TransactionShape {
+    /// Records in each transaction, at least one.
+    pub records: usize,
+    pub protocol: ProducerProtocol,
 }
 
 /// How consumers fetch, by Kafka's settings.
@@ -74,7 +85,10 @@ impl Default for FetchShape {
 impl Rules {
     /// Makes the records of a workload, and what else its generators share.
     pub fn new(workload: &Workload, window: Window, seed: u64) -> Self {
-        let templates = Template::pool(&workload.records, &mut Prng::new(seed));
+        let mut templates = Template::pool(&workload.records, &mut Prng::new(seed));
+        for template in &mut templates {
+            template.is_transactional = workload.transactions.is_some();
+        }
         let records: usize = templates.iter().map(Template::len).sum();
         let bytes: u64 = templates.iter().map(|it| it.payload_bytes(it.len())).sum();
         let fetch = workload.fetch;
@@ -92,10 +106,12 @@ impl Rules {
                 bytes_max: fetch.bytes_max,
                 partition_bytes_max: fetch.partition_bytes_max,
                 record_bytes: bytes as f64 / records as f64,
+                read_committed: workload.transactions.is_some(),
                 again: workload.producers == 0 && workload.from_beginning,
                 window,
             },
             keys: workload.keys,
+            transactions: workload.transactions,
             in_flight_max: workload.in_flight_max.max(1),
         }
     }

@@ -31,6 +31,12 @@ pub enum Finding {
     Misplaced { identity: Identity, partition: i32, offset: Offset },
     /// A record was changed.
     Damaged { partition: i32, offset: Offset },
+    /// A record of an aborted transaction was read.
+    Aborted { partition: i32, offset: Offset },
+    /// Transactions wrote equally many records to two partitions, and different numbers were read.
+    Torn { producer: u32, partitions: [i32; 2], records: [u64; 2] },
+    /// The last stable offset stays below the high watermark.
+    Unstable { partition: i32, offset: Offset },
     /// There are records that nobody has written.
     Invented {
         /// Who should have written them.
@@ -69,6 +75,16 @@ impl fmt::Display for Finding {
             ),
             Self::Damaged { partition, offset } => {
                 write!(f, "partition {partition}, offset {offset}: the record was changed")
+            }
+            Self::Aborted { partition, offset } => {
+                write!(f, "partition {partition}, offset {offset}: an aborted record was read")
+            }
+            Self::Torn { producer, partitions: [one, other], records: [here, there] } => {
+                write!(f, "partition {one}: a transaction of producer {producer} is not atomic: ")?;
+                write!(f, "{here} records here, {there} in partition {other}")
+            }
+            Self::Unstable { partition, offset } => {
+                write!(f, "partition {partition}, offset {offset}: a transaction does not end")
             }
             Self::Invented { producer, partition, numbers } => {
                 let count = numbers.end - numbers.start;

@@ -26,6 +26,11 @@ pub struct Identity {
 pub struct Damaged;
 
 impl Identity {
+    /// The number of each record in a transaction that its producer will abort.
+    pub const ABORTED: u64 = 1 << 63;
+    /// The length of a value without filler.
+    pub const BYTES_MIN: usize = HEAD_BYTES;
+
     /// A value of this identity, `filler_bytes` longer than it must be.
     pub fn encode(self, filler_bytes: usize) -> Vec<u8> {
         let mut value = Vec::with_capacity(HEAD_BYTES + filler_bytes);

@@ -14,13 +14,17 @@ const FINDINGS_MAX: usize = 1_000;
 const GAPS_MAX: usize = 100_000;
 
 /// What a producer knows of its records. Each writes to one partition.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Written {
     pub partition: i32,
     /// Numbers below this are acknowledged.
     pub acknowledged: u64,
     /// No number from this on was ever sent.
     pub end: u64,
+    /// The producer that has equally many records in each transaction. Only the first of the two names
+    /// the other.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub twin: Option<u32>,
 }
 
 /// Whether a record may be read more than once.
@@ -87,6 +91,9 @@ impl Ledger {
             Err(_) => return self.found(Finding::Damaged { partition, offset }),
         };
         self.records += 1;
+        if identity.number == Identity::ABORTED {
+            return self.found(Finding::Aborted { partition, offset });
+        }
         if identity.partition != partition {
             return self.found(Finding::Misplaced { identity, partition, offset });
         }
@@ -108,7 +115,8 @@ impl Ledger {
         }
     }
 
-    fn found(&mut self, finding: Finding) {
+    /// Notes something that is wrong.
+    pub fn found(&mut self, finding: Finding) {
         self.findings_count += 1;
         if self.findings.len() < FINDINGS_MAX {
             self.findings.push(finding);
@@ -132,8 +140,8 @@ impl Ledger {
     /// What is wrong now that no more is read: the first findings, and how many there are.
     pub fn judge(mut self, written: &BTreeMap<u32, Written>) -> (Vec<Finding>, usize) {
         for (producer, reading) in core::mem::take(&mut self.readings) {
-            let nothing = Written { partition: 0, acknowledged: 0, end: 0 };
-            let Written { partition, end, .. } = *written.get(&producer).unwrap_or(&nothing);
+            let Written { partition, end, .. } =
+                written.get(&producer).copied().unwrap_or_default();
             for Gap { numbers, before } in reading.gaps {
                 self.found(Finding::Lost { producer, partition, numbers, before: Some(before) });
             }
@@ -143,8 +151,15 @@ impl Ledger {
             }
             self.readings.insert(producer, Reading { next: reading.next, gaps: Vec::new() });
         }
-        for (&producer, &Written { partition, acknowledged, .. }) in written {
+        for (&producer, &Written { partition, acknowledged, twin, .. }) in written {
             let read = self.readings.get(&producer).map_or(0, |reading| reading.next);
+            if let Some((twin, other)) = twin.and_then(|twin| written.get_key_value(&twin)) {
+                let records = [read, self.readings.get(twin).map_or(0, |reading| reading.next)];
+                if records[0] != records[1] {
+                    let partitions = [partition, other.partition];
+                    self.found(Finding::Torn { producer, partitions, records });
+                }
+            }
             if read < acknowledged {
                 let numbers = read..acknowledged;
                 self.found(Finding::Lost { producer, partition, numbers, before: None });

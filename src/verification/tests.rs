@@ -15,7 +15,8 @@ fn judged(numbers: impl IntoIterator<Item = u64>, repeats: Repeats) -> Vec<Strin
     for (offset, number) in (0..).zip(numbers) {
         ledger.take(1, Offset::new(offset), Some(&identity(number).encode(5)));
     }
-    let written = BTreeMap::from([(3, Written { partition: 1, acknowledged: 10, end: 12 })]);
+    let written =
+        BTreeMap::from([(3, Written { partition: 1, acknowledged: 10, end: 12, twin: None })]);
     let has_all = ledger.has_all(&written);
     let (findings, count) = ledger.judge(&written);
     assert_eq!(findings.len(), count);
@@ -94,4 +95,24 @@ fn damaged_and_misplaced_records_are_found() {
             "partition 2, offset 0: a record that was written to partition 1",
         ]
     );
+}
+
+#[test]
+fn aborted_records_and_torn_transactions_are_found() {
+    let numbers = (0..10).chain([Identity::ABORTED]);
+    assert_eq!(
+        judged(numbers, Repeats::Expected),
+        ["partition 1, offset 10: an aborted record was read"]
+    );
+
+    // The commit was never acknowledged, so nothing counts as lost.
+    let unknown = |partition, twin| Written { partition, acknowledged: 0, end: u64::MAX, twin };
+    let written = BTreeMap::from([(3, unknown(1, Some(4))), (4, unknown(2, None))]);
+    let mut ledger = Ledger::new(RUN, Repeats::Wrong);
+    ledger.take(1, Offset::ZERO, Some(&identity(0).encode(0)));
+    let torn = Finding::Torn { producer: 3, partitions: [1, 2], records: [1, 0] };
+    assert_eq!(ledger.clone().judge(&written).0, [torn]);
+    let twin = Identity { producer: 4, partition: 2, ..identity(0) };
+    ledger.take(2, Offset::ZERO, Some(&twin.encode(0)));
+    assert_eq!(ledger.judge(&written).0, []);
 }

@@ -105,6 +105,10 @@ fn load(workload: &Workload, threads: &Threads, topics: &[TopicInfo]) -> Subject
     ]
     .map(|(name, value)| (name.to_owned(), value))
     .into();
+    if let Some(shape) = workload.transactions {
+        subject.insert("transaction records".to_owned(), shape.records.to_string());
+        subject.insert("transaction version".to_owned(), (shape.protocol as u8).to_string());
+    }
     if !threads.cpus.is_empty() {
         let cpus: Vec<String> = threads.cpus.iter().map(usize::to_string).collect();
         subject.insert("cores of the threads".to_owned(), cpus.join(","));

@@ -41,6 +41,7 @@ Examples:
   millstream bench
   millstream bench --rate 5000 --linger 0 --slo 'ack.p99.9<5ms' --slo 'e2e.p99<20ms'
   millstream bench --find-capacity --slo 'e2e.p99<20ms' --html report.html
+  millstream bench --transaction-records 100 --producers 10 --flat-out
   millstream bench --repeat 5 --json > before.json
   millstream bench compare before.json after.json
 
@@ -109,12 +110,14 @@ fn measure(args: &BenchArgs) -> Result<(), CliError> {
     raise_descriptor_limit();
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let started_at = timestamp::format(Timestamp::new(since.as_millis() as i64));
-    let load = &with_files(args)?;
+    let mut load = with_files(args)?;
+    let mut cluster = args.bootstrap.patient_cluster()?;
+    load.choose_protocol(&mut cluster)?;
+    let load = &load;
     let workload = load.workload(load.pace())?;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let count = args.threads.unwrap_or(cores.div_ceil(CORES_PER_THREAD));
     let threads = Threads { count, cpus: args.cpus.clone() };
-    let mut cluster = args.bootstrap.patient_cluster()?;
     let topics = topics::prepare(&mut cluster, load)?;
     let manifest = manifest::gather(&mut cluster, &topics.names, &workload, &threads);
     let (names, objectives) = (&topics.names[..], &args.objectives[..]);
@@ -180,7 +183,9 @@ fn write(path: &Path, text: &str) -> Result<(), CliError> {
 fn write_histograms(directory: &Path, report: &Report) -> Result<(), CliError> {
     fs::create_dir_all(directory).map_err(|error| CliError::io(directory.display(), &error))?;
     for (at, part) in report.parts.iter().enumerate() {
-        for (name, of) in [("ack", &part.ack), ("e2e", &part.end_to_end)] {
+        let commit = part.transactions.as_ref().map(|it| ("commit", &it.commit));
+        for (name, of) in [("ack", &part.ack), ("e2e", &part.end_to_end)].into_iter().chain(commit)
+        {
             if of.count > 0 {
                 write(&directory.join(format!("{}-{name}.hgrm", at + 1)), &of.hgrm())?;
             }

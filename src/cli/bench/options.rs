@@ -9,9 +9,11 @@ use clap_complete::engine::{ArgValueCandidates, ArgValueCompleter};
 use crate::cli::CliError;
 use crate::cli::names::complete_topic;
 use crate::cli::produce::{AcksArg, codec, codecs, key_and_value};
-use crate::client::Acks;
+use crate::client::{Acks, Cluster};
+use crate::load::transaction_protocol::ProducerProtocol;
 use crate::load::{
-    FetchShape, Keys, Pace, Payload, PerSecond, Rate, RecordShape, Sizes, Spacing, Workload, bytes,
+    FetchShape, Keys, Pace, Payload, PerSecond, Rate, RecordShape, Sizes, Spacing,
+    TransactionShape, Workload, bytes,
 };
 use crate::record::{Codec, Compression};
 
@@ -85,6 +87,15 @@ pub(super) struct LoadOptions {
     /// Maximum number of requests in flight for each producer [default: 5]
     #[arg(long, value_name = "N", help_heading = "Producers")]
     pub(super) in_flight: Option<usize>,
+    /// Write transactions of N records each, and consume with read_committed
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000),
+        help_heading = "Producers")]
+    pub(super) transaction_records: Option<u32>,
+    /// The transaction protocol: 1 as librdkafka speaks it, or 2 (KIP-890) as the Java client does
+    /// [default: the newest that the cluster has enabled]
+    #[arg(long, value_name = "1|2", value_parser = protocol, requires = "transaction_records",
+        help_heading = "Producers")]
+    pub(super) transaction_version: Option<ProducerProtocol>,
 
     /// Number of consumer groups; 0 for no consumers [default: 1]
     #[arg(long, value_name = "N", help_heading = "Consumers")]
@@ -141,6 +152,14 @@ fn spacing(text: &str) -> Result<Spacing, String> {
     }
 }
 
+fn protocol(text: &str) -> Result<ProducerProtocol, String> {
+    match text {
+        "1" => Ok(ProducerProtocol::V1),
+        "2" => Ok(ProducerProtocol::V2),
+        _ => Err("1 or 2".to_owned()),
+    }
+}
+
 fn payload(text: &str) -> Result<Payload, String> {
     if let Some(path) = text.strip_prefix("file:") {
         return payload_file(&PathBuf::from(path));
@@ -187,6 +206,8 @@ impl LoadOptions {
             batch_bytes: self.batch_bytes.or(other.batch_bytes),
             linger: self.linger.or(other.linger),
             in_flight: self.in_flight.or(other.in_flight),
+            transaction_records: self.transaction_records.or(other.transaction_records),
+            transaction_version: self.transaction_version.or(other.transaction_version),
             groups: self.groups.or(other.groups),
             consumers: self.consumers.or(other.consumers),
             backlog: self.backlog.or(other.backlog),
@@ -199,6 +220,23 @@ impl LoadOptions {
             from_beginning: self.from_beginning || other.from_beginning,
             settings: self.settings,
         }
+    }
+
+    /// Chooses the newest transaction protocol of the cluster, unless one was asked for.
+    ///
+    /// # Errors
+    /// No broker answers, or the cluster has not enabled the protocol.
+    pub(super) fn choose_protocol(&mut self, cluster: &mut Cluster) -> Result<(), CliError> {
+        if self.transaction_records.is_none() {
+            return Ok(());
+        }
+        cluster.brokers()?;
+        let newest = cluster.transaction_protocol();
+        if *self.transaction_version.get_or_insert(newest) > newest {
+            let words = "the cluster's transaction.version is below 2: use --transaction-version 1";
+            return Err(CliError::Message(words.to_owned()));
+        }
+        Ok(())
     }
 
     pub(super) fn partitions(&self) -> i32 {
@@ -246,6 +284,11 @@ impl LoadOptions {
                 "there is nothing to do: --producers and --groups or --consumers are 0".into(),
             ));
         }
+        // Kafka allows idempotence only with acks=all.
+        let idempotent = acks == Acks::All && !self.no_idempotence;
+        if self.transaction_records.is_some() && !idempotent {
+            return Err(CliError::Message("transactions need --acks all and idempotence".into()));
+        }
         let fetch_bytes = self.fetch_bytes.map(|bytes| bytes as i32);
         let fetch = FetchShape::default();
         let seconds = if pace == Pace::Unlimited { 5 } else { 8 };
@@ -261,8 +304,11 @@ impl LoadOptions {
             keys: self.keys.unwrap_or(Keys::None),
             producers,
             acks: acks.wire(),
-            // Only with all replicas does Kafka allow it.
-            idempotent: acks == Acks::All && !self.no_idempotence,
+            idempotent,
+            transactions: self.transaction_records.map(|records| TransactionShape {
+                records: records as usize,
+                protocol: self.transaction_version.unwrap_or(ProducerProtocol::V1),
+            }),
             linger: self.linger.unwrap_or(Duration::from_millis(5)),
             in_flight_max: self.in_flight.unwrap_or(5),
             delivery_timeout: Duration::from_secs(120),

@@ -66,6 +66,11 @@ fn of_part(part: &Part) -> String {
     let names = ["latency in ms"].into_iter().chain(COLUMNS);
     let mut table = Table::new(&names.collect::<Vec<_>>());
     latencies(&mut table, "acknowledged", &part.ack);
+    if let Some(transactions) = &part.transactions {
+        text += &format!("  {:.1} transactions/s\n", transactions.per_second);
+        latencies(&mut table, "commit", &transactions.commit);
+        latencies(&mut table, "EndTxn alone", &transactions.end_request);
+    }
     latencies(&mut table, "end to end", &part.end_to_end);
     // A closed loop has no schedule to be late for.
     latencies(&mut table, "generator delay", &part.schedule_lag);

@@ -65,6 +65,7 @@ impl Standing {
             partition,
         };
         let mut positions: Vec<Position> = partitions.into_iter().map(position).collect();
+        pass_open_transactions(cluster, &mut positions)?;
         let ages = ages(cluster, positions.iter().filter_map(Position::first_unread))?;
         for position in &mut positions {
             let is_at_end = position.lag() == Some(0);
@@ -116,6 +117,29 @@ impl Standing {
             ))
         })
     }
+}
+
+/// A committed offset between the last stable offset and the high watermark is within the log: the group
+/// has no lag there, and needs no warning.
+fn pass_open_transactions(
+    cluster: &Cluster,
+    positions: &mut [Position],
+) -> Result<(), ClientError> {
+    if !cluster.reads_committed() {
+        return Ok(());
+    }
+    let mut cluster = cluster.apart();
+    cluster.set_read_committed(false);
+    let beyond = positions.iter().filter(|it| it.lag().is_some_and(|lag| lag < 0));
+    let whole = extents(&mut cluster, beyond.map(|it| it.partition.clone()))?;
+    for position in positions {
+        if let Some((&(start, end), committed)) =
+            whole.get(&position.partition).zip(position.committed)
+        {
+            position.extent = Some((start, end.min(committed)));
+        }
+    }
+    Ok(())
 }
 
 /// How long ago the records at these offsets were written, in nanoseconds.

@@ -6,6 +6,7 @@ mod directories;
 mod disk;
 mod plan;
 mod segments;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,10 +18,13 @@ use clap::Args;
 use self::contents::Contents;
 use self::plan::Plan;
 use self::segments::Scan;
+use self::transactions::{TransactionScan, snapshots, states};
 use super::CliError;
 use super::json::Json;
 use crate::io::FileName;
 use crate::log::{FileKind, LEADER_EPOCHS_FILE, parse_file_name};
+use crate::metadata::TRANSACTIONS_TOPIC;
+use crate::record::Batch;
 use crate::types::{Offset, PartitionIndex, TopicPartition};
 
 /// Show what a stopped broker has stored, and what its next start would do
@@ -42,7 +46,8 @@ pub struct InspectArgs {
     /// Only this partition
     #[arg(long, value_name = "N")]
     partition: Option<i32>,
-    /// List the records in the segments
+    /// List the records and markers in the segments, and the entries of transaction indexes and
+    /// producer snapshots
     #[arg(long)]
     records: bool,
     /// Print JSON
@@ -147,16 +152,25 @@ fn partition(
     let files = file_lengths(&directory)?;
     let source = id.and_then(|id| contents.sources.partitions.get(&id));
     let plan = Plan::of(source, &files);
+    let mut transactions = TransactionScan::new(&directory, &files);
+    let has_states = split_name(name).is_some_and(|(topic, _)| topic == TRANSACTIONS_TOPIC);
+    let mut decoded = (args.records && has_states).then(Vec::new);
+    let mut visit = |batch: &Batch<'_>| {
+        transactions.take(batch);
+        decoded.iter_mut().for_each(|rows| rows.extend(states(batch)));
+    };
     let mut scans = Vec::new();
     for ((base, _), len) in files.iter().filter(|((_, kind), _)| *kind == FileKind::Log) {
         let believed = plan.believed(*base).unwrap_or(*len).min(*len);
-        scans.push(Scan::of(&directory, *base, *len, believed, args.records)?);
+        scans.push(Scan::of(&directory, *base, *len, believed, args.records, &mut visit)?);
     }
     let records = scans.iter_mut().flat_map(Scan::take_records).collect();
     let topic = id.zip(contents.image.as_ref()).and_then(|(id, image)| image.topic(id.topic));
     let policy = topic.and_then(|topic| topic.settings.get("cleanup.policy"));
     let is_compacted = policy.is_some_and(|policy| policy.contains("compact"));
     let record = source.and_then(|source| source.record.as_ref());
+    let unsealed = scans.iter().find(|scan| plan.believed(scan.base()).is_some()).or(scans.last());
+    let unsealed = unsealed.map_or(Offset::ZERO, Scan::base);
     let mut fields = vec![
         ("partition".to_owned(), Json::text(name)),
         ("topic_id".to_owned(), id.map_or(Json::Null, |id| Json::text(id.topic))),
@@ -164,9 +178,13 @@ fn partition(
         ("segments".to_owned(), Json::list(scans.iter().map(Scan::json))),
         ("leader_epochs".to_owned(), leader_epochs(&directory)),
         ("compaction".to_owned(), compaction::json(record, is_compacted, &scans)),
+        ("transactions".to_owned(), transactions.json(unsealed)),
         ("recovery".to_owned(), plan.json()),
     ];
     if args.records {
+        fields.push(("transaction_index".to_owned(), transactions.index_entries()));
+        fields.push(("producer_snapshots".to_owned(), snapshots(&directory, &files)));
+        fields.extend(decoded.map(|rows| ("transaction_states".to_owned(), Json::List(rows))));
         fields.push(("records".to_owned(), Json::List(records)));
     }
     Ok(Json::Object(fields))

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::path::Path;
 
 use super::disk::read_at;
+use super::transactions::commits;
 use crate::cli::CliError;
 use crate::cli::json::Json;
 use crate::cli::timestamp;
@@ -13,7 +14,7 @@ use crate::types::{Offset, Timestamp};
 
 /// How much is read at once; a larger batch is read whole.
 const WINDOW_BYTES: usize = 8 << 20;
-const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
+pub(super) const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 const OFFSET_ENTRY_BYTES: usize = 8;
 const TIME_ENTRY_BYTES: usize = 12;
 
@@ -48,6 +49,7 @@ impl Scan {
         file_bytes: u64,
         believed: u64,
         list_records: bool,
+        visit: &mut impl FnMut(&Batch<'_>),
     ) -> Result<Self, CliError> {
         let path = directory.join(file_name(base, FileKind::Log));
         let failed = |error| CliError::io(path.display(), &error);
@@ -67,7 +69,7 @@ impl Scan {
         while position < believed && scan.fault.is_none() {
             let len = usize::try_from(believed - position).unwrap_or(window).min(window);
             let bytes = read_at(&file, position, len).map_err(failed)?;
-            let taken = scan.take(&bytes, position, list_records);
+            let taken = scan.take(&bytes, position, list_records, visit);
             position += taken.0;
             // Nothing whole in the window: a larger one, or the believed bytes end within a batch.
             window = if taken.0 == 0 { taken.1 } else { WINDOW_BYTES };
@@ -83,7 +85,13 @@ impl Scan {
     }
 
     /// Takes the whole batches of a window; the bytes they have, and those that the next one needs.
-    fn take(&mut self, bytes: &[u8], at: u64, list_records: bool) -> (u64, usize) {
+    fn take(
+        &mut self,
+        bytes: &[u8],
+        at: u64,
+        list_records: bool,
+        visit: &mut impl FnMut(&Batch<'_>),
+    ) -> (u64, usize) {
         let mut batches = Batches::new(bytes);
         loop {
             let position = at + batches.position() as u64;
@@ -100,6 +108,7 @@ impl Scan {
                 last_offset: header.last_offset(),
                 max_timestamp: header.max_timestamp,
             });
+            visit(&batch);
             if list_records {
                 self.list(&batch);
             }
@@ -123,13 +132,18 @@ impl Scan {
                 Some(format!("records at offset {} are damaged", batch.header().base_offset));
             return;
         };
+        let header = batch.header();
+        let producer = header.has_producer().then(|| header.producer_id.get());
+        let marker = commits(batch).map(|commits| if commits { "commit" } else { "abort" });
         for record in records.map_while(Result::ok) {
             let time = timestamp::format(record.timestamp);
             self.listed.push(Json::Object(vec![
                 ("offset".to_owned(), record.offset.get().into()),
                 ("timestamp".to_owned(), Json::Text(time)),
-                Json::bytes("key", record.key),
-                Json::bytes("value", record.value),
+                ("producer_id".to_owned(), producer.into()),
+                ("marker".to_owned(), marker.map_or(Json::Null, Json::text)),
+                Json::bytes("key", record.key.filter(|_| marker.is_none())),
+                Json::bytes("value", record.value.filter(|_| marker.is_none())),
             ]));
         }
     }
@@ -213,7 +227,7 @@ fn word(bytes: &[u8]) -> u32 {
     u32::from_be_bytes(bytes.try_into().expect("four bytes"))
 }
 
-fn verdict((good, bad): (usize, usize)) -> String {
+pub(super) fn verdict((good, bad): (usize, usize)) -> String {
     match bad {
         0 => format!("{good} verified"),
         _ => format!("{good} verified, {bad} that do not match the batches"),

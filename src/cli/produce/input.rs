@@ -18,6 +18,8 @@ const READ_BYTES: usize = 256 << 10;
 const READS_AHEAD: usize = 8;
 /// A pause in the input after which everything is sent.
 const LINGER: Duration = Duration::from_millis(20);
+/// A pause is reported again this often, so that the caller notices signals.
+const IDLE: Duration = Duration::from_millis(200);
 
 /// How the input's bytes become records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -136,12 +138,9 @@ impl Input {
         text.map(Piece::Bytes).ok_or_else(|| self.damaged())
     }
 
-    /// Waits for a moment, and after a pause for as long as it takes.
+    /// Waits for a moment, and longer after a pause.
     fn receive(&mut self) -> Result<io::Result<Vec<u8>>, RecvTimeoutError> {
-        let received = match self.is_paused {
-            true => self.reads.recv().map_err(|_| RecvTimeoutError::Disconnected),
-            false => self.reads.recv_timeout(LINGER),
-        };
+        let received = self.reads.recv_timeout(if self.is_paused { IDLE } else { LINGER });
         self.is_paused = matches!(received, Err(RecvTimeoutError::Timeout));
         received
     }

@@ -24,6 +24,11 @@ impl Journal {
         self.producers.values().map(|written| written.acknowledged).sum()
     }
 
+    /// The first number of each producer that writes transactions.
+    pub(super) fn transactional(&self) -> impl Iterator<Item = u32> {
+        self.producers.iter().filter_map(|(producer, written)| written.twin.map(|_| *producer))
+    }
+
     /// Writes it over the one before, which stays whole if this fails.
     ///
     /// # Errors

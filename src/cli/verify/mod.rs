@@ -2,6 +2,7 @@
 
 mod journal;
 mod readers;
+mod transactions;
 mod writers;
 
 use core::time::Duration;
@@ -21,6 +22,7 @@ use super::output::{print, print_json};
 use super::produce::{codec, codecs, key_and_value};
 use super::{Bootstrap, CliError, units};
 use crate::client::admin::{NewTopic, create_topic, delete_topic};
+use crate::client::transactions::fence;
 use crate::client::{ClientError, Cluster, Patience, TopicInfo};
 use crate::load::bytes;
 use crate::protocol::ErrorCode;
@@ -39,6 +41,7 @@ const SHOWN_MAX: usize = 20;
 #[command(after_help = "\
 Examples:
   millstream verify
+  millstream verify --transactions
   millstream verify --duration 600 --journal written.json     then cut the power
   millstream verify --again written.json                      once the broker is back
 
@@ -61,6 +64,10 @@ pub struct VerifyArgs {
     #[arg(long, value_name = "N", default_value_t = 6,
         value_parser = clap::value_parser!(u32).range(1..=10_000))]
     producers: u32,
+    /// Write transactions over two partitions, abort a quarter of them, and read with read_committed.
+    /// Also reports aborted records that are read, and transactions that are committed in part or never end
+    #[arg(long, conflicts_with = "again")]
+    transactions: bool,
     /// Maximum size of a value
     #[arg(long, short = 's', value_name = "BYTES", default_value = "1KiB", value_parser = bytes)]
     record_size: usize,
@@ -103,12 +110,18 @@ struct Verdict {
 pub fn run(args: &VerifyArgs) -> Result<(), CliError> {
     let mut cluster = args.bootstrap.patient_cluster()?;
     let timeout = cluster.timeout();
+    cluster.set_read_committed(args.transactions);
     let mut verdicts = Vec::new();
     let (journal, is_ours) = match &args.again {
         Some(path) => (Journal::read(path)?, false),
         None => write(args, &mut cluster, &mut verdicts)?,
     };
     let topic = cluster.await_topic(&journal.topic, false, Patience::new(timeout))?;
+    // Transactions that an interrupted run left open would hide committed records after them.
+    for producer in journal.transactional() {
+        cluster.set_read_committed(true);
+        fence(&mut cluster, &transactions::options(journal.run, producer))?;
+    }
     let reader = Reader { cluster: cluster.apart(), topic, run: journal.run, timeout };
     verdicts.push(reader.read_to_the_end(&journal.producers)?);
     tell(args, &journal, &verdicts)?;
@@ -146,7 +159,7 @@ fn write(
     }
     let topic = prepare(args, cluster, run)?;
     eprintln!("writing to topic {}", topic.name);
-    let progress = Arc::new(Progress::new(&topic, run, args.producers)?);
+    let progress = Arc::new(Progress::new(&topic, run, args.producers, args.transactions)?);
     let reader = || Reader { cluster: cluster.apart(), topic: topic.clone(), run, timeout };
     let follower = reader().follow(Arc::clone(&progress))?;
     let members = reader().share(args.members, &progress)?;

@@ -14,7 +14,7 @@ use crate::client::{
     TopicInfo, groups, offsets,
 };
 use crate::protocol::ErrorCode;
-use crate::verification::{Ledger, Repeats, Written};
+use crate::verification::{Finding, Ledger, Repeats, Written};
 
 const WAIT: Duration = Duration::from_millis(200);
 /// How long a member of the group stays that comes and goes.
@@ -56,6 +56,26 @@ impl Reader {
         Ok(starts.into_iter().map(span).collect())
     }
 
+    /// Waits until the transactions that are open now have ended, and returns those that do not.
+    fn await_stable(&mut self) -> Result<Vec<Finding>, ClientError> {
+        let mut uncommitted = self.apart();
+        uncommitted.cluster.set_read_committed(false);
+        let (whole, patience) = (uncommitted.spans(true)?, Patience::new(self.timeout));
+        loop {
+            let short =
+                self.spans(true)?.into_iter().zip(&whole).filter(|(it, of)| it.end < of.end);
+            let open: Vec<Finding> = short
+                .filter_map(|(it, _)| {
+                    Some(Finding::Unstable { partition: it.partition, offset: it.end? })
+                })
+                .collect();
+            if open.is_empty() || patience.left().is_none() {
+                return Ok(open);
+            }
+            thread::sleep(WAIT);
+        }
+    }
+
     /// Reads everything that is there now.
     ///
     /// # Errors
@@ -65,6 +85,9 @@ impl Reader {
         written: &BTreeMap<u32, Written>,
     ) -> Result<Verdict, CliError> {
         let mut ledger = Ledger::new(self.run, Repeats::Wrong);
+        if self.cluster.reads_committed() {
+            self.await_stable()?.into_iter().for_each(|finding| ledger.found(finding));
+        }
         let spans = self.spans(true)?;
         let mut fetcher = Fetcher::new(self.cluster, vec![self.topic], spans, self.timeout);
         while fetcher.poll(WAIT, |span, record| {

@@ -6,15 +6,15 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
-use std::time::{Instant, SystemTime};
+use std::time::Instant;
 
 use super::journal::Journal;
-use crate::cli::CliError;
+use super::transactions::transact;
+use crate::cli::{CliError, timestamp};
 use crate::client::{
     Acks, ClientError, Cluster, OutgoingRecord, Producer, ProducerOptions, TopicInfo,
 };
 use crate::record::Compression;
-use crate::types::Timestamp;
 use crate::verification::{Identity, Written};
 
 const JOURNAL_EVERY: Duration = Duration::from_secs(1);
@@ -30,6 +30,26 @@ pub(super) struct Shape {
     pub(super) timeout: Duration,
 }
 
+impl Shape {
+    pub(super) fn options(self, first: Identity) -> ProducerOptions {
+        ProducerOptions {
+            acks: Acks::All,
+            compression: self.compression,
+            timeout: self.timeout,
+            batch_bytes: self.batch_bytes,
+            partition: Some(first.partition),
+            seed: first.run,
+        }
+    }
+
+    pub(super) fn append(self, producer: &mut Producer, of: Identity) -> Result<(), ClientError> {
+        let value = of.encode(self.value_bytes.saturating_sub(Identity::BYTES_MIN));
+        let (value, timestamp) = (Some(&value[..]), timestamp::now());
+        let record = OutgoingRecord { key: None, value, headers: &[], timestamp };
+        producer.append_to(Some(of.partition), &record)
+    }
+}
+
 /// What is written so far, for those who read meanwhile.
 #[derive(Debug)]
 pub(super) struct Progress {
@@ -38,8 +58,14 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Nothing yet. Producers are spread over the partitions.
-    pub(super) fn new(topic: &TopicInfo, run: u64, producers: u32) -> Result<Self, CliError> {
+    /// Nothing yet. Producers are spread over the partitions; a transactional one has two numbers, one
+    /// for each of its partitions.
+    pub(super) fn new(
+        topic: &TopicInfo,
+        run: u64,
+        producers: u32,
+        transactions: bool,
+    ) -> Result<Self, CliError> {
         let count = topic.partitions.len();
         if count == 0 {
             return Err(CliError::Message(format!("topic {} has no partitions", topic.name)));
@@ -47,9 +73,11 @@ impl Progress {
         // Until a producer has ended, nobody knows how far it will come.
         let lane = |producer: u32| {
             let partition = topic.partitions[producer as usize % count].index;
-            (producer, Written { partition, acknowledged: 0, end: u64::MAX })
+            let twin = (transactions && producer.is_multiple_of(2)).then_some(producer + 1);
+            (producer, Written { partition, acknowledged: 0, end: u64::MAX, twin })
         };
-        let producers = (0..producers).map(lane).collect();
+        let numbers = if transactions { 2 * producers } else { producers };
+        let producers = (0..numbers).map(lane).collect();
         let journal = Mutex::new(Journal { topic: topic.name.clone(), run, producers });
         Ok(Self { journal, is_over: AtomicBool::new(false) })
     }
@@ -64,7 +92,7 @@ impl Progress {
         self.is_over.load(Ordering::Acquire).then(|| self.journal().producers)
     }
 
-    fn know(&self, producer: u32, change: impl FnOnce(&mut Written)) {
+    pub(super) fn know(&self, producer: u32, change: impl FnOnce(&mut Written)) {
         let mut journal = self.journal.lock().unwrap_or_else(PoisonError::into_inner);
         journal.producers.entry(producer).and_modify(change);
     }
@@ -82,21 +110,22 @@ impl Progress {
     ) -> Result<Journal, CliError> {
         let begun = self.journal();
         let note = |journal: Journal| path.map_or(Ok(()), |path| journal.write(path));
+        let first = |producer: u32| {
+            let partition = begun.producers[&producer].partition;
+            Identity { run: begun.run, producer, partition, number: 0 }
+        };
+        let topic = begun.topic.as_str();
+        let write = &|producer: u32| match begun.producers[&producer].twin {
+            Some(twin) => {
+                transact(self, (cluster, topic), [producer, twin].map(first), shape, until)
+            }
+            None => self.produce(cluster.apart(), topic, first(producer), shape, until),
+        };
+        let step = if begun.transactional().next().is_some() { 2 } else { 1 };
         let result = thread::scope(|scope| {
-            let threads: Vec<_> = begun
-                .producers
-                .iter()
-                .map(|(&producer, written)| {
-                    let first = Identity {
-                        run: begun.run,
-                        producer,
-                        partition: written.partition,
-                        number: 0,
-                    };
-                    let topic = &begun.topic;
-                    scope.spawn(move || self.produce(cluster.apart(), topic, first, shape, until))
-                })
-                .collect();
+            let writers = begun.producers.keys().step_by(step);
+            let threads: Vec<_> =
+                writers.map(|producer| scope.spawn(move || write(*producer))).collect();
             let mut noted = Ok(());
             while noted.is_ok() && !threads.iter().all(thread::ScopedJoinHandle::is_finished) {
                 noted = note(self.journal());
@@ -120,23 +149,10 @@ impl Progress {
         shape: Shape,
         until: Instant,
     ) -> Result<(), ClientError> {
-        let options = ProducerOptions {
-            acks: Acks::All,
-            compression: shape.compression,
-            timeout: shape.timeout,
-            batch_bytes: shape.batch_bytes,
-            partition: Some(next.partition),
-            seed: next.run,
-        };
-        let mut producer = Producer::new(cluster, topic, options)?;
-        let empty_bytes = next.encode(0).len();
+        let mut producer = Producer::new(cluster, topic, shape.options(next))?;
         while Instant::now() < until {
-            let value = next.encode(shape.value_bytes.saturating_sub(empty_bytes));
-            let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-            let timestamp = Timestamp::new(since.unwrap_or_default().as_millis() as i64);
+            shape.append(&mut producer, next)?;
             next.number += 1;
-            let value = Some(&value[..]);
-            producer.append(&OutgoingRecord { key: None, value, headers: &[], timestamp })?;
             let acknowledged = producer.sent().records;
             self.know(next.producer, |written| written.acknowledged = acknowledged);
         }

@@ -17,7 +17,7 @@ use std::time::Duration;
 use self::clock::Clock;
 use self::driver::{Addresses, Command, Driver, News};
 use self::gathering::Gathering;
-use self::preparation::{Member, PATIENCE, identity, learn, members};
+use self::preparation::{Member, PATIENCE, identity, learn, members, transactional_ids};
 pub use self::processes::BrokerProcesses;
 use super::{ClientError, Cluster, OffsetAt, Patience, TopicInfo, offsets};
 use crate::load::report::{Moment, Part};
@@ -69,21 +69,20 @@ pub fn run(
     for name in topics {
         infos.push(cluster.await_topic(name, false, Patience::new(PATIENCE))?);
     }
-    let (topology, addresses) = learn(cluster, &infos)?;
     let (members, behind) = members(cluster, &mut infos, workload)?;
-    let mut identities = Vec::new();
-    for _ in 0..workload.producers {
-        identities.push(identity(cluster, workload, PATIENCE)?);
-    }
-    let brokers = BrokerProcesses::find(addresses.values());
     let clock = Clock::new();
+    let seed = clock.now().get();
+    let ids = transactional_ids(workload, seed);
+    let identify = |producer| identity(cluster, workload, ids.get(producer), PATIENCE);
+    let identities = (0..workload.producers).map(identify).collect::<Result<_, _>>()?;
+    let (topology, addresses) = learn(cluster, &infos, workload, &ids)?;
+    let brokers = BrokerProcesses::find(addresses.values());
     // A whole millisecond: some records say in such only when they were due.
     let start = clock.now().after(CONNECTING).get() / 1_000_000 * 1_000_000;
     let start = Instant::new(start);
     let from = start.after(workload.warm_up);
     let window = Window { from, until: from.after(workload.duration) };
-    let seed = clock.now().get();
-    let cast = Cast { identities, members, seed, topics: infos.len() };
+    let cast = Cast { identities, transactional_ids: ids, members, seed, topics: infos.len() };
     let count = threads.count.clamp(1, cast.identities.len().max(cast.members.len()).max(1));
     let (news_sender, news) = channel();
     let rules = Arc::new(Rules::new(workload, window, seed));
@@ -113,6 +112,7 @@ pub fn run(
         cluster,
         workload,
         topics: infos,
+        transactional_ids: cast.transactional_ids,
         consumers,
         commands,
         news,
@@ -129,6 +129,7 @@ pub fn run(
 struct Cast {
     /// Of each producer.
     identities: Vec<Identity>,
+    transactional_ids: Vec<String>,
     members: Vec<Member>,
     seed: u64,
     topics: usize,
@@ -159,6 +160,9 @@ impl Cast {
         for producer in producers {
             let (topic, first) = (producer % self.topics, producer / self.topics);
             generator.add_producer(topic, self.identities[producer], first);
+            if let Some(id) = self.transactional_ids.get(producer) {
+                generator.make_transactional(id);
+            }
         }
         if workload.backlog_bytes > 0 {
             generator.hold_consumers();
@@ -175,6 +179,7 @@ struct Run<'a> {
     cluster: &'a mut Cluster,
     workload: &'a Workload,
     topics: Vec<TopicInfo>,
+    transactional_ids: Vec<String>,
     /// The topic of each consumer, by thread and place there.
     consumers: BTreeMap<(usize, usize), usize>,
     commands: Vec<Sender<Command>>,
@@ -294,13 +299,15 @@ impl Run<'_> {
                 for topic in &mut self.topics {
                     *topic = self.cluster.topic(&topic.name, false)?;
                 }
-                let (topology, addresses): (_, Addresses) = learn(self.cluster, &self.topics)?;
+                let (topology, addresses): (_, Addresses) =
+                    learn(self.cluster, &self.topics, self.workload, &self.transactional_ids)?;
                 let topology = Arc::new(topology);
                 self.tell_all(|| Command::Topology(Arc::clone(&topology), addresses.clone()));
                 return Ok(());
             }
             Action::Identify { producer } => {
-                let identity = identity(self.cluster, self.workload, Duration::ZERO)?;
+                let id = self.transactional_ids.get(driver + producer * self.commands.len());
+                let identity = identity(self.cluster, self.workload, id, Duration::ZERO)?;
                 Command::Identify { producer, identity }
             }
             Action::Locate { consumer, partition } => {

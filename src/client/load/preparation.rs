@@ -1,12 +1,17 @@
 //! What a run has to know of the cluster before it begins.
 
+use std::collections::BTreeMap;
 use std::net::ToSocketAddrs as _;
 use std::time::Duration;
 
 use super::driver::Addresses;
+use crate::client::coordinator::{Coordinated, find_coordinator};
 use crate::client::producer::obtain_identity;
-use crate::client::{ClientError, Cluster, OffsetAt, Patience, TopicInfo, offsets};
-use crate::load::{Topic, Topology, Workload};
+use crate::client::transactor::Transactor;
+use crate::client::{
+    ClientError, Cluster, OffsetAt, Patience, TopicInfo, TransactionOptions, offsets,
+};
+use crate::load::{Topic, Topology, TransactionCoordinators, Workload};
 use crate::protocol::ApiKey;
 use crate::record::Producer as Identity;
 use crate::types::{Offset, Uuid};
@@ -40,7 +45,7 @@ pub(super) fn members(
         let mut at = |at| offsets(cluster, info, &partitions, at, Patience::new(PATIENCE));
         let ends = at(OffsetAt::End)?;
         let positions = if workload.from_beginning { at(OffsetAt::Start)? } else { ends.clone() };
-        let sum = |offsets: &std::collections::BTreeMap<i32, Offset>| {
+        let sum = |offsets: &BTreeMap<i32, Offset>| {
             offsets.values().map(|offset| offset.get()).sum::<i64>()
         };
         records += (sum(&ends) - sum(&positions)) * workload.groups as i64;
@@ -56,12 +61,23 @@ pub(super) fn members(
     Ok((members, records))
 }
 
+/// The transactional id of each producer; none without transactions.
+pub(super) fn transactional_ids(workload: &Workload, seed: u64) -> Vec<String> {
+    let count = workload.transactions.map_or(0, |_| workload.producers);
+    (0..count).map(|number| format!("millstream-bench-{seed:x}-{number}")).collect()
+}
+
 /// A producer's identity, none without idempotence.
 pub(super) fn identity(
     cluster: &mut Cluster,
     workload: &Workload,
+    transactional_id: Option<&String>,
     patience: Duration,
 ) -> Result<Identity, ClientError> {
+    if let Some(id) = transactional_id {
+        let options = TransactionOptions::new(id);
+        return Ok(Transactor::take_over(cluster, &options, Patience::new(patience))?.identity);
+    }
     if !workload.idempotent {
         return Ok(Identity::NONE);
     }
@@ -73,23 +89,42 @@ pub(super) fn identity(
 pub(super) fn learn(
     cluster: &mut Cluster,
     topics: &[TopicInfo],
+    workload: &Workload,
+    transactional_ids: &[String],
 ) -> Result<(Topology, Addresses), ClientError> {
     let mut addresses = Addresses::new();
     let is_named = topics.iter().any(|topic| topic.id == Uuid::ZERO);
     let version_max = if is_named { LAST_VERSION_WITH_NAMES } else { i16::MAX };
-    let (mut produce_version, mut fetch_version) = (version_max, version_max);
+    let limit = |api| workload.transactions.map_or(i16::MAX, |it| it.protocol.version_max(api));
+    let (mut produce_version, mut fetch_version) =
+        (version_max.min(limit(ApiKey::Produce)), version_max);
+    let mut add_partitions_version = limit(ApiKey::AddPartitionsToTxn);
+    let mut end_version = limit(ApiKey::EndTxn);
     for (node, address) in cluster.brokers()?.clone() {
         let connection = cluster.node(node)?;
         produce_version = connection.version(ApiKey::Produce, produce_version)?;
         fetch_version = connection.version(ApiKey::Fetch, fetch_version)?;
+        if workload.transactions.is_some() {
+            add_partitions_version =
+                connection.version(ApiKey::AddPartitionsToTxn, add_partitions_version)?;
+            end_version = connection.version(ApiKey::EndTxn, end_version)?;
+        }
         let unreachable = |error| ClientError::Unreachable { address: address.clone(), error };
         let found = address.to_socket_addrs().map_err(unreachable)?.next();
         addresses.extend(found.map(|found| (node, found)));
     }
+    let mut nodes = BTreeMap::new();
+    for id in transactional_ids {
+        nodes.insert(id.clone(), find_coordinator(cluster, Coordinated::TransactionalId(id))?.0);
+    }
+    let coordinators = TransactionCoordinators { nodes, add_partitions_version, end_version };
     let topics = topics.iter().map(|info| Topic {
         name: info.name.clone(),
         id: info.id,
         leaders: info.partitions.iter().map(|partition| partition.leader).collect(),
     });
-    Ok((Topology { topics: topics.collect(), produce_version, fetch_version }, addresses))
+    Ok((
+        Topology { topics: topics.collect(), produce_version, fetch_version, coordinators },
+        addresses,
+    ))
 }

@@ -197,7 +197,8 @@ impl Member {
                  read them all"
             ));
         }
-        let committed = groups::committed(&mut self.cluster, &self.group)?;
+        let stable = self.cluster.reads_committed();
+        let committed = groups::fetch_offsets(&mut self.cluster, &self.group, stable)?;
         self.committed.clear();
         let mut spans = Vec::new();
         for partition in partitions {

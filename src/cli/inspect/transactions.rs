@@ -1,0 +1,193 @@
+//! Follows the transactions in a partition's segments, and compares the transaction indexes with them.
+
+use core::ops::RangeInclusive;
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use super::FileLengths;
+use super::segments::{DECOMPRESSED_BYTES_MAX, verdict};
+use crate::cli::json::Json;
+use crate::coordinator::transaction::TransactionMetadata;
+use crate::log::{AbortedTransaction, FileKind, file_name};
+use crate::partition::Producers;
+use crate::record::{Batch, EndTransactionMarker};
+use crate::types::{Instant, Now, Offset, ProducerId, Timestamp};
+
+/// An abort marker in a segment.
+#[derive(Debug)]
+struct AbortMarker {
+    producer: ProducerId,
+    /// Where its transaction may have begun: its first records may have been deleted since.
+    first_offsets: RangeInclusive<Offset>,
+    has_records: bool,
+}
+
+/// The transactions of one partition.
+#[derive(Debug, Default)]
+pub(super) struct TransactionScan {
+    /// The first offset of each transaction without a marker.
+    open: BTreeMap<ProducerId, Offset>,
+    last_markers: BTreeMap<ProducerId, Offset>,
+    commits: usize,
+    aborts: BTreeMap<Offset, AbortMarker>,
+    end_offset: Offset,
+    indexed: Vec<AbortedTransaction>,
+    damaged_indexes: Vec<String>,
+}
+
+/// Whether the batch is a commit marker or an abort marker; none for other batches.
+pub(super) fn commits(batch: &Batch<'_>) -> Option<bool> {
+    if !batch.header().attributes.is_control() {
+        return None;
+    }
+    let mut scratch = Vec::new();
+    let record = batch.records(0, &mut scratch).ok()?.next()?.ok()?;
+    Some(EndTransactionMarker::from_record(&record)?.committed)
+}
+
+/// The name and content of each file of a kind.
+fn contents(
+    directory: &Path,
+    files: &FileLengths,
+    kind: FileKind,
+) -> impl Iterator<Item = (String, Option<Vec<u8>>)> {
+    files.iter().filter(move |((_, of), _)| *of == kind).map(move |((base, _), _)| {
+        let name = file_name(*base, kind);
+        let bytes = fs::read(directory.join(&name)).ok();
+        (name, bytes)
+    })
+}
+
+impl TransactionScan {
+    /// Reads the indexes.
+    pub(super) fn new(directory: &Path, files: &FileLengths) -> Self {
+        let mut scan = Self::default();
+        for (name, bytes) in contents(directory, files, FileKind::TransactionIndex) {
+            match bytes.and_then(|bytes| AbortedTransaction::parse_index(&bytes)) {
+                Some(entries) => scan.indexed.extend(entries),
+                None => scan.damaged_indexes.push(name),
+            }
+        }
+        scan
+    }
+
+    /// Call it for each batch of the partition, in order.
+    pub(super) fn take(&mut self, batch: &Batch<'_>) {
+        let header = batch.header();
+        let (producer, offset) = (header.producer_id, header.base_offset);
+        self.end_offset = header.next_offset();
+        let Some(commits) = commits(batch) else {
+            // Compaction leaves empty batches of transactions that have ended.
+            if header.attributes.is_transactional() && header.record_count > 0 {
+                self.open.entry(producer).or_insert(offset);
+            }
+            return;
+        };
+        let first = self.open.remove(&producer);
+        let previous = self.last_markers.insert(producer, header.next_offset());
+        if commits {
+            self.commits += 1;
+        } else {
+            let first_offsets = previous.unwrap_or_default()..=first.unwrap_or(offset);
+            let has_records = first.is_some();
+            self.aborts.insert(offset, AbortMarker { producer, first_offsets, has_records });
+        }
+    }
+
+    /// Markers from `unsealed` on need no entry yet: checkpoints carry those of the active segment.
+    fn check_index(&self, unsealed: Offset) -> String {
+        let mut unindexed: BTreeMap<_, _> = self.aborts.iter().collect();
+        let (mut good, mut bad) = (0, 0);
+        for entry in self.indexed.iter().filter(|entry| entry.marker_offset < self.end_offset) {
+            let holds = unindexed.remove(&entry.marker_offset).is_some_and(|it| {
+                it.producer == entry.producer_id && it.first_offsets.contains(&entry.first_offset)
+            });
+            *(if holds { &mut good } else { &mut bad }) += 1;
+        }
+        let mut verdict = verdict((good, bad));
+        let missing =
+            unindexed.iter().filter(|(at, it)| ***at < unsealed && it.has_records).count();
+        if missing > 0 {
+            verdict += &format!(", {missing} missing");
+        }
+        self.damaged_indexes.iter().for_each(|name| verdict += &format!(", {name} is damaged"));
+        verdict
+    }
+
+    /// Null for a partition without transactions.
+    pub(super) fn json(&self, unsealed: Offset) -> Json {
+        let has_index = !self.indexed.is_empty() || !self.damaged_indexes.is_empty();
+        if self.open.is_empty() && self.last_markers.is_empty() && !has_index {
+            return Json::Null;
+        }
+        let open = self.open.iter().map(|(id, first)| {
+            Json::object([("producer_id", id.get().into()), ("first_offset", first.get().into())])
+        });
+        Json::object([
+            ("commit_markers", self.commits.into()),
+            ("abort_markers", self.aborts.len().into()),
+            ("index", Json::Text(self.check_index(unsealed))),
+            ("open", Json::list(open)),
+        ])
+    }
+
+    pub(super) fn index_entries(&self) -> Json {
+        Json::list(self.indexed.iter().map(|entry| {
+            Json::object([
+                ("producer_id", entry.producer_id.get().into()),
+                ("first_offset", entry.first_offset.get().into()),
+                ("marker_offset", entry.marker_offset.get().into()),
+                ("last_stable_offset", entry.last_stable_offset.get().into()),
+            ])
+        }))
+    }
+}
+
+/// Each producer of each snapshot file.
+pub(super) fn snapshots(directory: &Path, files: &FileLengths) -> Json {
+    let (now, mut rows) = (Now::new(Instant::new(0), Timestamp::NONE), Vec::new());
+    for (name, bytes) in contents(directory, files, FileKind::ProducerSnapshot) {
+        let Some(producers) = bytes.and_then(|bytes| Producers::from_snapshot(&bytes, now)) else {
+            rows.push(Json::object([("file", Json::Text(name)), ("fault", Json::text("damaged"))]));
+            continue;
+        };
+        rows.extend(producers.sorted().into_iter().map(|(id, it)| {
+            Json::object([
+                ("file", Json::text(&name)),
+                ("producer_id", id.get().into()),
+                ("epoch", i32::from(it.epoch.get()).into()),
+                ("coordinator_epoch", it.coordinator_epoch.into()),
+                ("transaction_first_offset", it.transaction_first_offset.map(Offset::get).into()),
+            ])
+        }));
+    }
+    Json::List(rows)
+}
+
+/// The records of a batch of `__transaction_state`, as the coordinator reads them.
+pub(super) fn states(batch: &Batch<'_>) -> Vec<Json> {
+    let mut scratch = Vec::new();
+    let records = batch.records(DECOMPRESSED_BYTES_MAX, &mut scratch).into_iter().flatten();
+    let rows = records.map_while(Result::ok).map(|record| {
+        let offset = ("offset", record.offset.get().into());
+        let Ok(Some((id, it))) =
+            TransactionMetadata::decode(record.key.unwrap_or_default(), record.value)
+        else {
+            return Json::object([offset, ("fault", Json::text("damaged, or of an unknown type"))]);
+        };
+        let mut partitions = Vec::new();
+        for (topic, indexes) in it.partitions.by_topic() {
+            partitions.extend(indexes.iter().map(|index| format!("{topic}:{index}")));
+        }
+        Json::object([
+            offset,
+            ("transactional_id", Json::text(id)),
+            ("state", Json::text(it.status.name())),
+            ("producer_id", it.producer.id.get().into()),
+            ("epoch", i32::from(it.producer.epoch.get()).into()),
+            ("partitions", Json::Text(partitions.join(" "))),
+        ])
+    });
+    rows.collect()
+}

@@ -1,0 +1,294 @@
+//! `millstream transactions`.
+
+use core::time::Duration;
+use std::collections::BTreeSet;
+
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, Subcommand};
+use clap_complete::engine::ArgValueCompleter;
+
+use super::json::Json;
+use super::names::{complete_topic, complete_transactional_id};
+use super::output::{Progress, print, print_json, print_rows};
+use super::question::Consent;
+use super::{Bootstrap, CliError, timestamp};
+use crate::client::transactions::{
+    PartitionTransaction, TransactionInfo, abort_hanging, describe, fence, hanging_in, list,
+    open_in,
+};
+use crate::client::{Cluster, TransactionOptions};
+use crate::types::Timestamp;
+
+const STATES: [&str; 7] = [
+    "Empty",
+    "Ongoing",
+    "PrepareCommit",
+    "PrepareAbort",
+    "PrepareEpochFence",
+    "CompleteCommit",
+    "CompleteAbort",
+];
+
+/// Show transactions, find those that block read_committed consumers, and abort them
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  millstream transactions list --open-for 60
+  millstream transactions describe billing-1
+  millstream transactions abort billing-1
+  millstream transactions list --hanging")]
+pub struct TransactionsArgs {
+    #[command(subcommand)]
+    action: TransactionsAction,
+}
+
+#[derive(Debug, Subcommand)]
+enum TransactionsAction {
+    List(ListTransactionsArgs),
+    /// Show the state of a transactional id, and where its transaction starts in each partition
+    #[command(after_help = "\
+Example:
+  millstream transactions describe billing-1 --json")]
+    Describe {
+        #[command(flatten)]
+        id: TransactionalIdArg,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+    },
+    Abort(AbortArgs),
+}
+
+#[derive(Debug, Args)]
+#[group(id = "id", multiple = false)]
+struct TransactionalIdArg {
+    /// The transactional id
+    #[arg(value_name = "ID", value_parser = NonEmptyStringValueParser::new(),
+        add = ArgValueCompleter::new(complete_transactional_id))]
+    name: Option<String>,
+    /// The transactional id, as an option like in Kafka's tools
+    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new(),
+        add = ArgValueCompleter::new(complete_transactional_id))]
+    transactional_id: Option<String>,
+}
+
+/// List transactional ids, or hanging transactions
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  millstream transactions list
+  millstream transactions list --state ongoing --topic visits --json
+  millstream transactions list --hanging")]
+struct ListTransactionsArgs {
+    /// Only ids in this state; may be given several times
+    #[arg(long, value_parser = STATES, ignore_case = true)]
+    state: Vec<String>,
+    /// Only transactions that have been open for at least this many seconds
+    #[arg(long, value_name = "SECONDS")]
+    open_for: Option<u64>,
+    /// Only transactions that are open in this topic
+    #[arg(long, short = 't', add = ArgValueCompleter::new(complete_topic))]
+    topic: Option<String>,
+    /// List transactions that are open in a partition but unknown to their coordinator: no timeout ends
+    /// them
+    #[arg(long, conflicts_with_all = ["state", "open_for"])]
+    hanging: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    bootstrap: Bootstrap,
+}
+
+/// Abort an open or a hanging transaction
+///
+/// With a transactional id, its transaction is aborted in all partitions and its producer is fenced. A
+/// hanging transaction is named by topic, partition and start offset, as `list --hanging` shows them.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  millstream transactions abort billing-1
+  millstream transactions abort --topic visits --partition 3 --start-offset 1700")]
+struct AbortArgs {
+    #[command(flatten)]
+    id: TransactionalIdArg,
+    /// The topic of the hanging transaction
+    #[arg(long, short = 't', conflicts_with = "id", requires_all = ["partition", "start_offset"],
+        add = ArgValueCompleter::new(complete_topic))]
+    topic: Option<String>,
+    /// The partition of the hanging transaction
+    #[arg(long, value_name = "N", conflicts_with = "id", requires = "topic")]
+    partition: Option<i32>,
+    /// The first offset of the hanging transaction
+    #[arg(long, value_name = "OFFSET", conflicts_with = "id", requires = "topic")]
+    start_offset: Option<i64>,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    bootstrap: Bootstrap,
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// The broker refuses, or does not answer.
+pub fn run(args: &TransactionsArgs) -> Result<(), CliError> {
+    match &args.action {
+        TransactionsAction::List(args) if args.hanging => show_hanging(args),
+        TransactionsAction::List(args) => show_all(args),
+        TransactionsAction::Describe { id, json, bootstrap } => {
+            show(&mut bootstrap.cluster()?, id, *json)
+        }
+        TransactionsAction::Abort(args) => match (&args.topic, args.partition, args.start_offset) {
+            (Some(topic), Some(index), Some(offset)) => abort_at(args, topic, index, offset),
+            _ => abort_by_id(args),
+        },
+    }
+}
+
+impl TransactionalIdArg {
+    fn describe(&self, cluster: &mut Cluster) -> Result<TransactionInfo, CliError> {
+        let remedy = "`millstream transactions list` shows those that exist";
+        let Some(id) = self.name.as_ref().or(self.transactional_id.as_ref()) else {
+            return Err(CliError::Message(format!("which transactional id? {remedy}")));
+        };
+        let missing = || CliError::Message(format!("there is no transactional id {id}; {remedy}"));
+        describe(cluster, id)?.ok_or_else(missing)
+    }
+}
+
+fn age(since: Timestamp) -> Duration {
+    Duration::from_millis(timestamp::now().get().saturating_sub(since.get()).max(0).unsigned_abs())
+}
+
+fn timeout(info: &TransactionInfo) -> Duration {
+    Duration::from_millis(info.timeout_ms.unsigned_abs().into())
+}
+
+fn row(info: &TransactionInfo, partitions: Json) -> Json {
+    let seconds = |duration: Duration| Json::Nanos(duration.as_nanos() as u64);
+    Json::object([
+        ("transactional_id", Json::text(&info.id)),
+        ("state", Json::text(&info.state)),
+        ("coordinator", info.coordinator.into()),
+        ("producer_id", info.producer_id.into()),
+        ("epoch", i32::from(info.producer_epoch).into()),
+        ("open_seconds", info.open_since.map(age).map_or(Json::Null, seconds)),
+        ("timeout_ms", info.timeout_ms.into()),
+        ("partitions", partitions),
+    ])
+}
+
+fn show_all(args: &ListTransactionsArgs) -> Result<(), CliError> {
+    let is_named = |state: &&str| args.state.iter().any(|it| it.eq_ignore_ascii_case(state));
+    let states: Vec<&str> = STATES.into_iter().filter(is_named).collect();
+    let mut cluster = args.bootstrap.cluster()?;
+    let mut all = list(&mut cluster, &states, &[])?;
+    if let Some(seconds) = args.open_for {
+        all.retain(|info| info.open_since.is_some_and(|since| age(since).as_secs() >= seconds));
+    }
+    if let Some(name) = &args.topic {
+        cluster.topic(name, false)?;
+        all.retain(|info| info.partitions.iter().any(|(topic, _)| topic == name));
+    }
+    let none = match states.is_empty() && args.open_for.is_none() && args.topic.is_none() {
+        true => "there are no transactional ids yet: transactional producers create them",
+        false => "no transaction matches",
+    };
+    let rows = all.iter().map(|info| row(info, info.partitions.len().into()));
+    print_rows(rows.collect(), args.json, none)
+}
+
+fn show_hanging(args: &ListTransactionsArgs) -> Result<(), CliError> {
+    let mut cluster = args.bootstrap.cluster()?;
+    let topics = match &args.topic {
+        Some(name) => vec![cluster.topic(name, false)?],
+        None => cluster.topics()?,
+    };
+    let (mut progress, mut hanging) = (Progress::new(), Vec::new());
+    for (at, topic) in topics.iter().enumerate() {
+        progress.show("reading topics", at, topics.len());
+        hanging.extend(hanging_in(&mut cluster, &topic.name)?);
+    }
+    drop(progress);
+    let rows = hanging.iter().map(|open| {
+        Json::object([
+            ("topic", Json::text(&open.partition.0)),
+            ("partition", open.partition.1.into()),
+            ("start_offset", open.start_offset.get().into()),
+            ("producer_id", open.producer_id.into()),
+            ("epoch", i32::from(open.producer_epoch).into()),
+            ("last_timestamp", Json::Text(timestamp::format(open.last_timestamp))),
+        ])
+    });
+    print_rows(rows.collect(), args.json, "there are no hanging transactions")?;
+    if let Some(open) = hanging.first().filter(|_| !args.json) {
+        let ((topic, index), offset) = (&open.partition, open.start_offset);
+        eprintln!(
+            "to abort the first: millstream transactions abort --topic {topic} --partition {index} \
+             --start-offset {offset}"
+        );
+    }
+    Ok(())
+}
+
+fn show(cluster: &mut Cluster, id: &TransactionalIdArg, json: bool) -> Result<(), CliError> {
+    let info = id.describe(cluster)?;
+    let mut open = Vec::new();
+    for topic in info.partitions.iter().map(|(topic, _)| topic).collect::<BTreeSet<_>>() {
+        open.extend(open_in(cluster, topic)?.into_iter().filter(|it| info.covers(it)));
+    }
+    let partitions = info.partitions.iter().map(|partition| {
+        let found = open.iter().find(|it| it.partition == *partition);
+        Json::object([
+            ("topic", Json::text(&partition.0)),
+            ("partition", partition.1.into()),
+            ("start_offset", found.map(|it| it.start_offset.get()).into()),
+        ])
+    });
+    let report = row(&info, Json::list(partitions));
+    if json { print_json(&report) } else { print(report.outline()) }
+}
+
+fn abort_by_id(args: &AbortArgs) -> Result<(), CliError> {
+    let mut cluster = args.bootstrap.cluster()?;
+    let info = args.id.describe(&mut cluster)?;
+    let TransactionInfo { id, state, .. } = &info;
+    if state != "Ongoing" {
+        return Err(CliError::Message(format!("{id} has no open transaction: it is {state}")));
+    }
+    args.consent.ask(&format!("abort the transaction of {id} and fence its producer"))?;
+    let options = TransactionOptions { timeout: timeout(&info), ..TransactionOptions::new(id) };
+    fence(&mut cluster, &options)?;
+    print(format!("fenced the producer of {id}, and aborted what it had not committed\n"))
+}
+
+fn abort_at(args: &AbortArgs, topic: &str, index: i32, offset: i64) -> Result<(), CliError> {
+    let mut cluster = args.bootstrap.cluster()?;
+    cluster.topic(topic, false)?;
+    let place = format!("offset {offset} of {topic} partition {index}");
+    let is_it =
+        |it: &PartitionTransaction| (it.partition.1, it.start_offset.get()) == (index, offset);
+    // Asked first: what is found below has to be fresh when the marker is written.
+    args.consent.ask(&format!("abort the transaction at {place}"))?;
+    if let Some(open) = hanging_in(&mut cluster, topic)?.into_iter().find(is_it) {
+        abort_hanging(&mut cluster, &open)?;
+        return print(format!("aborted the transaction at {place}\n"));
+    }
+    let owner = match open_in(&mut cluster, topic)?.into_iter().find(is_it) {
+        Some(open) => list(&mut cluster, &[], &[open.producer_id])?.pop(),
+        None => None,
+    };
+    Err(CliError::Message(match owner {
+        Some(TransactionInfo { id, .. }) => format!(
+            "the transaction at {place} is not hanging, and may still be committed in other \
+             partitions; abort all of it with `millstream transactions abort {id}`"
+        ),
+        None => format!(
+            "no open transaction starts at {place}; `millstream transactions list --hanging` shows \
+             the hanging ones"
+        ),
+    }))
+}

@@ -1,0 +1,251 @@
+//! Transactions as an operator sees them: at their coordinators and in partitions (KIP-664).
+
+use std::collections::BTreeMap;
+
+use super::coordinator::{Coordinated, find_coordinator};
+use super::groups::NamedPartition;
+use super::transactor::Transactor;
+use super::{ClientError, Cluster, TransactionOptions};
+use crate::protocol::messages::describe_producers::{
+    DescribeProducersRequest, DescribeProducersResponse, TopicRequest,
+};
+use crate::protocol::messages::describe_transactions::{
+    DescribeTransactionsRequest, DescribeTransactionsResponse,
+};
+use crate::protocol::messages::list_transactions::{
+    ListTransactionsRequest, ListTransactionsResponse,
+};
+use crate::protocol::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+};
+use crate::protocol::{Array, ErrorCode};
+use crate::types::{Offset, Timestamp};
+
+/// Ids in one request: 4 MiB if all have the greatest length.
+const DESCRIBED_MAX: usize = 128;
+
+/// A transactional id as its coordinator describes it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TransactionInfo {
+    pub id: String,
+    /// The coordinator's node id.
+    pub coordinator: i32,
+    pub state: String,
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    pub timeout_ms: i32,
+    /// None unless a transaction is open or being completed.
+    pub open_since: Option<Timestamp>,
+    pub partitions: Vec<NamedPartition>,
+}
+
+/// An open transaction as the leader of one of its partitions describes it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PartitionTransaction {
+    pub partition: NamedPartition,
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    pub coordinator_epoch: i32,
+    pub start_offset: Offset,
+    pub last_timestamp: Timestamp,
+}
+
+impl TransactionInfo {
+    /// Whether the coordinator will end this transaction in its partition.
+    pub fn covers(&self, open: &PartitionTransaction) -> bool {
+        self.producer_id == open.producer_id && self.partitions.contains(&open.partition)
+    }
+}
+
+/// The transactional ids of all brokers, in these states and with these producer ids. An empty filter
+/// lets all pass.
+///
+/// # Errors
+/// A broker does not answer.
+pub fn list(
+    cluster: &mut Cluster,
+    states: &[&str],
+    producer_ids: &[i64],
+) -> Result<Vec<TransactionInfo>, ClientError> {
+    let request = ListTransactionsRequest {
+        state_filters: Array::new(states),
+        producer_id_filters: Array::new(producer_ids),
+        duration_filter: -1,
+        transactional_id_pattern: None,
+    };
+    let mut all = Vec::new();
+    for broker in cluster.brokers()?.clone() {
+        all.extend(cluster.patience().retry(|| {
+            let answer = cluster.ask_at_most(&broker.1, i16::MAX, &request)?;
+            let response: ListTransactionsResponse<'_> = answer.decode()?;
+            let what = || format!("could not list the transactions of broker {}", broker.0);
+            ClientError::check(response.error_code, what)?;
+            let ids = response.transaction_states.iter().map(|it| it.transactional_id);
+            describe_at(cluster, &broker, &ids.collect::<Vec<_>>())
+        })?);
+    }
+    all.retain(|info| states.is_empty() || states.contains(&info.state.as_str()));
+    all.sort_by(|one, other| one.id.cmp(&other.id));
+    Ok(all)
+}
+
+/// Describes a transactional id; none if it does not exist.
+///
+/// # Errors
+/// Its coordinator does not answer.
+pub fn describe(cluster: &mut Cluster, id: &str) -> Result<Option<TransactionInfo>, ClientError> {
+    // Fails at once if no broker is there.
+    cluster.brokers()?;
+    cluster.patience().retry(|| {
+        let coordinator = find_coordinator(cluster, Coordinated::TransactionalId(id))?;
+        Ok(describe_at(cluster, &coordinator, &[id])?.pop())
+    })
+}
+
+/// Leaves out the ids that do not exist.
+fn describe_at(
+    cluster: &mut Cluster,
+    (node, address): &(i32, String),
+    ids: &[&str],
+) -> Result<Vec<TransactionInfo>, ClientError> {
+    let mut found = Vec::new();
+    for ids in ids.chunks(DESCRIBED_MAX) {
+        let request = DescribeTransactionsRequest { transactional_ids: Array::new(ids) };
+        let answer = cluster.ask_at_most(address, i16::MAX, &request)?;
+        let response: DescribeTransactionsResponse<'_> = answer.decode()?;
+        for it in response.transaction_states {
+            if it.error_code == ErrorCode::TransactionalIdNotFound.code() {
+                continue;
+            }
+            let (id, state) = (it.transactional_id, it.transaction_state);
+            let what = || format!("could not describe transactional id {id}");
+            ClientError::check(it.error_code, what)?;
+            let mut partitions = Vec::new();
+            for of in it.topics {
+                partitions.extend(of.partitions.iter().map(|index| (of.topic.to_owned(), index)));
+            }
+            partitions.sort();
+            let is_open = state == "Ongoing" || state.starts_with("Prepare");
+            let start = it.transaction_start_time_ms;
+            found.push(TransactionInfo {
+                id: id.to_owned(),
+                coordinator: *node,
+                state: state.to_owned(),
+                producer_id: it.producer_id,
+                producer_epoch: it.producer_epoch,
+                timeout_ms: it.transaction_timeout_ms,
+                open_since: (is_open && start >= 0).then(|| Timestamp::new(start)),
+                partitions,
+            });
+        }
+    }
+    Ok(found)
+}
+
+/// The open transactions in the partitions of a topic; none if the topic does not exist.
+///
+/// # Errors
+/// A leader does not answer.
+pub fn open_in(
+    cluster: &mut Cluster,
+    name: &str,
+) -> Result<Vec<PartitionTransaction>, ClientError> {
+    cluster.patience().retry(|| {
+        let partitions = match cluster.topic(name, false) {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Vec::new(),
+            topic => topic?.partitions,
+        };
+        let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
+        for info in partitions {
+            by_leader.entry(info.leader).or_default().push(info.index);
+        }
+        let mut open = Vec::new();
+        for (leader, indexes) in by_leader {
+            let topics = [TopicRequest { name, partition_indexes: Array::new(&indexes) }];
+            let request = DescribeProducersRequest { topics: Array::new(&topics) };
+            let answer = cluster.ask_node(leader, &request)?;
+            let response: DescribeProducersResponse<'_> = answer.decode()?;
+            for partition in response.topics.iter().flat_map(|topic| topic.partitions) {
+                let index = partition.partition_index;
+                let what = || format!("could not list the producers of {name} partition {index}");
+                ClientError::check(partition.error_code, what)?;
+                let producers = partition.active_producers.iter();
+                let producers = producers.filter(|it| it.current_txn_start_offset >= 0);
+                open.extend(producers.map(|it| PartitionTransaction {
+                    partition: (name.to_owned(), index),
+                    producer_id: it.producer_id,
+                    producer_epoch: it.producer_epoch as i16,
+                    coordinator_epoch: it.coordinator_epoch,
+                    start_offset: Offset::new(it.current_txn_start_offset),
+                    last_timestamp: Timestamp::new(it.last_timestamp),
+                }));
+            }
+        }
+        open.sort_by_key(|it| (it.partition.1, it.start_offset));
+        Ok(open)
+    })
+}
+
+/// The open transactions in a topic that no coordinator will end.
+///
+/// # Errors
+/// A broker does not answer.
+pub fn hanging_in(
+    cluster: &mut Cluster,
+    topic: &str,
+) -> Result<Vec<PartitionTransaction>, ClientError> {
+    let mut suspects = open_in(cluster, topic)?;
+    if suspects.is_empty() {
+        return Ok(suspects);
+    }
+    let producer_ids: Vec<i64> = suspects.iter().map(|open| open.producer_id).collect();
+    let known = list(cluster, &[], &producer_ids)?;
+    suspects.retain(|open| !known.iter().any(|info| info.covers(open)));
+    // A coordinator forgets a partition after writing its marker, which may have happened meanwhile.
+    let mut still_open = open_in(cluster, topic)?;
+    let place = |open: &PartitionTransaction| (open.partition.1, open.start_offset);
+    still_open.retain(|open| suspects.iter().any(|suspect| place(suspect) == place(open)));
+    Ok(still_open)
+}
+
+/// Fences the producer of a transactional id, and waits until its transaction has ended: an open one is
+/// aborted, one that was being committed is completed.
+///
+/// # Errors
+/// The coordinator refuses, or does not answer.
+pub fn fence(cluster: &mut Cluster, options: &TransactionOptions) -> Result<(), ClientError> {
+    let patience = cluster.patience();
+    Transactor::take_over(cluster, options, patience).map(drop)
+}
+
+/// Writes an abort marker to one partition, without the coordinator. It is not retried: a second marker
+/// could end the producer's next transaction.
+///
+/// # Errors
+/// The leader refuses, or does not answer.
+pub fn abort_hanging(
+    cluster: &mut Cluster,
+    open: &PartitionTransaction,
+) -> Result<(), ClientError> {
+    let (name, index) = &open.partition;
+    let partition_indexes = Array::new(core::slice::from_ref(index));
+    let topics = [WritableTxnMarkerTopic { name, partition_indexes }];
+    let markers = [WritableTxnMarker {
+        producer_id: open.producer_id,
+        producer_epoch: open.producer_epoch,
+        transaction_result: false,
+        topics: Array::new(&topics),
+        // It is -1 until a coordinator has written a marker for this producer.
+        coordinator_epoch: open.coordinator_epoch.max(0),
+        transaction_version: 0,
+    }];
+    let leader = cluster.topic(name, false)?.leader(*index);
+    let request = WriteTxnMarkersRequest { markers: Array::new(&markers) };
+    let answer = cluster.ask_node(leader, &request)?;
+    let response: WriteTxnMarkersResponse<'_> = answer.decode()?;
+    let topics = response.markers.iter().flat_map(|marker| marker.topics);
+    let code = topics.flat_map(|topic| topic.partitions).next().map_or(-1, |it| it.error_code);
+    ClientError::check(code, || {
+        format!("could not abort the transaction in {name} partition {index}")
+    })
+}
