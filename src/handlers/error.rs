@@ -181,10 +181,7 @@ pub(super) fn group_error_code(error: GroupError) -> ErrorCode {
         GroupError::InvalidCommitOffsetSize => ErrorCode::InvalidCommitOffsetSize,
         GroupError::InvalidRequest => ErrorCode::InvalidRequest,
         GroupError::InvalidProducerEpoch => ErrorCode::InvalidProducerEpoch,
-        GroupError::InvalidProducerIdMapping => ErrorCode::InvalidProducerIdMapping,
         GroupError::InvalidTxnState => ErrorCode::InvalidTxnState,
-        GroupError::TransactionAbortable => ErrorCode::TransactionAbortable,
-        GroupError::ConcurrentTransactions => ErrorCode::ConcurrentTransactions,
         GroupError::UnknownServerError => ErrorCode::UnknownServerError,
     }
 }
@@ -207,6 +204,7 @@ pub(super) fn transaction_error_code(
         TransactionError::Concurrent if api != ApiKey::Produce || version >= 12 => {
             ErrorCode::ConcurrentTransactions
         }
+        TransactionError::NotLeader if api == ApiKey::Produce => ErrorCode::NotLeaderOrFollower,
         // Producers retry after this code without looking for another leader.
         _ if error.is_transient() && api == ApiKey::Produce => ErrorCode::NotEnoughReplicas,
         TransactionError::Loading if api != ApiKey::TxnOffsetCommit || version >= 2 => {
@@ -215,7 +213,7 @@ pub(super) fn transaction_error_code(
         TransactionError::Loading
         | TransactionError::Unavailable
         | TransactionError::Concurrent => ErrorCode::CoordinatorNotAvailable,
-        TransactionError::NotCoordinator => ErrorCode::NotCoordinator,
+        TransactionError::NotCoordinator | TransactionError::NotLeader => ErrorCode::NotCoordinator,
         TransactionError::InvalidId => ErrorCode::InvalidRequest,
         TransactionError::InvalidTimeout => ErrorCode::InvalidTransactionTimeout,
         TransactionError::NotFound => ErrorCode::TransactionalIdNotFound,
@@ -234,6 +232,7 @@ pub(super) fn transaction_error_text(error: TransactionError) -> &'static str {
         TransactionError::Loading
         | TransactionError::NotCoordinator
         | TransactionError::Unavailable => "the transaction coordinator is not available: retry",
+        TransactionError::NotLeader => "the partition is not here: look for its leader again",
         TransactionError::Concurrent => "the previous transaction has not ended yet: retry",
         TransactionError::InvalidId => "transactional.id must have 1 to 32767 bytes",
         TransactionError::InvalidTimeout => "the timeout is above transaction.max.timeout.ms",

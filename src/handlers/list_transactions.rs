@@ -8,10 +8,10 @@ use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, CallingApi, CoordinatorRequest, Respond};
 use super::coordinator_topics::CoordinatorKind;
 use super::error::transaction_error_code;
+use crate::coordinator::re2;
 use crate::coordinator::transaction::{
     TransactionError, TransactionFilter, TransactionRequest, TransactionResponse, TransactionStatus,
 };
-use crate::coordinator::whole_name_pattern;
 use crate::protocol::messages::list_transactions::{
     ListTransactionsRequest, ListTransactionsResponse, TransactionState,
 };
@@ -29,7 +29,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         return Handled::Close("a ListTransactions request that cannot be decoded");
     };
     let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
-    let Ok(pattern) = pattern.map(whole_name_pattern).transpose() else {
+    let Ok(pattern) = pattern.map(re2::whole).transpose() else {
         let error_code = ErrorCode::InvalidRegularExpression.code();
         return ctx.respond(frame, &ListTransactionsResponse { error_code, ..Default::default() });
     };

@@ -38,8 +38,8 @@ pub(super) enum Wait {
     Load(TopicPartition),
     /// A marker that the transaction coordinator of this partition has sent.
     SentMarker(TopicPartition, MarkerId),
-    /// A marker that is being appended to a partition with groups, and its sender.
-    GroupMarker(TopicPartition, Marker, Reply),
+    /// A marker that is being appended to this partition, and its sender.
+    ReceivedMarker(TopicPartition, Marker, Reply),
     Verification(Box<PendingVerification>),
     /// A block of producer ids from the controller.
     ProducerIds,
@@ -108,7 +108,7 @@ impl Coordinators {
     fn end_waits(&mut self, id: TopicPartition) {
         let of_partition = self.waits.iter().filter(|(_, wait)| match wait {
             Wait::Append(of, ..) | Wait::Load(of) | Wait::SentMarker(of, _) => *of == id,
-            Wait::GroupMarker(..) | Wait::Verification(_) | Wait::ProducerIds => false,
+            Wait::ReceivedMarker(..) | Wait::Verification(_) | Wait::ProducerIds => false,
         });
         let keys: Vec<u64> = of_partition.map(|(key, _)| *key).collect();
         for key in keys {
@@ -257,7 +257,7 @@ impl Shard {
             (Wait::SentMarker(id, marker), Answer::Appended(answer)) => {
                 self.marker_answered(now, id, marker, answer);
             }
-            (Wait::GroupMarker(id, marker, reply), Answer::Appended(answer)) => {
+            (Wait::ReceivedMarker(id, marker, reply), Answer::Appended(answer)) => {
                 if answer.is_ok() {
                     self.end_group_transaction(now, id, marker);
                 }

@@ -111,8 +111,8 @@ impl Shard {
         });
     }
 
-    /// Appends a marker to any partition. If the partition has groups, they learn of the commit before
-    /// the marker's sender does.
+    /// Appends a marker to any partition. If the partition has groups by the time of the commit, they
+    /// learn of it before the marker's sender does.
     pub(super) fn append_marker(
         &mut self,
         now: Now,
@@ -120,10 +120,7 @@ impl Shard {
         marker: Marker,
         sender: Reply,
     ) {
-        let reply = match self.groups(id) {
-            Some(_) => self.reply_to_host(Wait::GroupMarker(id, marker, sender)),
-            None => sender,
-        };
+        let reply = self.reply_to_host(Wait::ReceivedMarker(id, marker, sender));
         self.serve_partition(now, id, Ask::EndTransaction(marker), reply);
     }
 

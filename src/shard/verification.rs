@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::Shard;
 use super::coordinators::Wait;
 use crate::coordinator::transaction::{
-    ProducerRequest, TransactionProtocol, TransactionRequest, TransactionResponse,
+    ProducerRequest, TransactionError, TransactionProtocol, TransactionRequest, TransactionResponse,
 };
 use crate::handlers::{Answer, CoordinatorKind, CoordinatorRequest, VerificationRequest};
 use crate::partition::VerificationGuard;
@@ -37,12 +37,14 @@ impl Shard {
     ) {
         let (producer, protocol) = (request.producer(), request.transaction.protocol);
         let granted = TransactionResponse::Granted(producer);
-        let store = &mut self.parts.store;
-        let producers = store.slot(id).map(|slot| &mut store.partition_mut(slot).producers);
-        // If the partition is not here, the append says so.
-        let Some(producers) = producers.filter(|it| it.needs_verification(&request.header)) else {
-            return self.deliver(now, reply, Answer::Transaction(Box::new(granted)));
+        let Some(slot) = self.parts.store.slot(id) else {
+            let refused = TransactionResponse::Refused(TransactionError::NotLeader);
+            return self.deliver(now, reply, Answer::Transaction(Box::new(refused)));
         };
+        let producers = &mut self.parts.store.partition_mut(slot).producers;
+        if !producers.needs_verification(&request.header) {
+            return self.deliver(now, reply, Answer::Transaction(Box::new(granted)));
+        }
         let guard = producers.begin_verification(producer.id, producer.epoch);
         let transactional_id = Arc::clone(&request.transaction.transactional_id);
         let pending = PendingVerification { id, request, guard, reply };

@@ -12,7 +12,7 @@ use super::append::Purpose;
 use super::kind::{Group, Kind};
 use super::turn::Turn;
 use super::{
-    AppendFailure, GroupError, GroupRecord, ReplyId, Request, Response, consumer, streams,
+    AppendFailure, CoordinatorRecord, GroupError, ReplyId, Request, Response, consumer, streams,
 };
 
 /// Bytes of records after which a draft is appended and others wait for the next.
@@ -30,7 +30,7 @@ pub(super) enum Undo {
 /// What members have changed, and are to be told.
 #[derive(Debug, Default)]
 pub(super) struct Draft {
-    records: Vec<GroupRecord>,
+    records: Vec<CoordinatorRecord>,
     bytes: usize,
     pub(super) undo: Vec<Undo>,
     pub(super) answers: Vec<(ReplyId, Response)>,
@@ -39,7 +39,7 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    pub(super) fn add(&mut self, record: GroupRecord, undo: Option<Undo>) {
+    pub(super) fn add(&mut self, record: CoordinatorRecord, undo: Option<Undo>) {
         self.bytes += record.key.len() + record.value.as_ref().map_or(0, Vec::len);
         self.records.push(record);
         self.undo.extend(undo);

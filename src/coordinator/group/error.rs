@@ -49,14 +49,8 @@ pub enum GroupError {
     InvalidCommitOffsetSize,
     /// A newer epoch of the transactional producer exists.
     InvalidProducerEpoch,
-    /// The producer id does not belong to the transactional id.
-    InvalidProducerIdMapping,
     /// The group's partition is not part of an open transaction of the producer.
     InvalidTxnState,
-    /// The producer has to abort its transaction, and may then go on (KIP-890).
-    TransactionAbortable,
-    /// The producer's previous transaction has not ended yet.
-    ConcurrentTransactions,
     /// The request contradicts itself or what the group can do.
     InvalidRequest,
     /// The records of the group do not fit a batch; nothing that a client can mend.
@@ -81,19 +75,4 @@ impl Refused {
         let message = format!("Member {id} is not a member of group {group}.");
         Self::new(GroupError::UnknownMemberId, message)
     }
-}
-
-/// Why records of [`super::Effect::Append`] are not in the log and never will be.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum AppendFailure {
-    /// There is no room, too few replicas are in sync, or time is up.
-    Unavailable,
-    /// The partition is led by another broker now.
-    NotLeader,
-    /// The records do not fit a batch or a segment.
-    TooLarge,
-    /// The partition knows a newer epoch of the transactional producer.
-    FencedProducer,
-    /// The transaction ended between its verification and the append.
-    NotInTransaction,
 }

@@ -10,7 +10,7 @@ use super::commit::RECORD_BYTES;
 use super::kind::{Group, Kind};
 use super::offsets::{Committed, Offsets};
 use super::turn::Turn;
-use super::{GroupRecord, GroupState};
+use super::{CoordinatorRecord, GroupState};
 use crate::types::{PartitionIndex, Timestamp};
 
 /// Offsets looked at, and groups, before others get their turn.
@@ -80,7 +80,7 @@ impl Group {
 pub(super) struct Tombstones {
     changes: Vec<OffsetChange>,
     groups: Vec<Arc<str>>,
-    of_groups: Vec<GroupRecord>,
+    of_groups: Vec<CoordinatorRecord>,
     bytes: usize,
 }
 

@@ -9,7 +9,7 @@ use super::draft::{Changing, Undo};
 use super::offsets::Offsets;
 use super::streams::{self, STREAMS, StreamsGroup};
 use super::turn::Turn;
-use super::{GroupRecord, GroupState, ListedGroup};
+use super::{CoordinatorRecord, GroupState, ListedGroup};
 
 /// The protocol that a group's members speak. A group without members is of the kind of its last
 /// ones; one that only has offsets is classic.
@@ -143,7 +143,7 @@ impl Kind {
     }
 
     /// The records that forget a group without members.
-    pub(super) fn tombstones(&self, id: &str) -> Vec<GroupRecord> {
+    pub(super) fn tombstones(&self, id: &str) -> Vec<CoordinatorRecord> {
         match self {
             Self::Classic(_) => vec![classic::group_tombstone(id)],
             Self::Consumer(group) => group.tombstones(),

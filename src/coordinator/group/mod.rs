@@ -34,14 +34,12 @@ mod streams;
 mod timers;
 mod turn;
 
-pub(crate) use self::consumer::whole as whole_name_pattern;
-pub use self::error::{AppendFailure, GroupError, Refused};
-pub(super) use self::records::{encode as encode_record, prefix as record_prefix};
+pub use self::error::{GroupError, Refused};
 pub use self::report::GroupReport;
 pub use self::request::{
     CommitPartition, CommitRequest, CommitTopic, ConsumerHeartbeatRequest, DeleteOffsetsRequest,
     FetchGroup, FetchRequest, FetchTopic, HeartbeatRequest, JoinRequest, LeaveRequest,
-    LeavingMember, ListRequest, Request, SyncRequest, TransactionalProducer,
+    LeavingMember, ListRequest, Request, SyncRequest,
 };
 pub use self::response::{
     AssignedTopic, CommittedTopic, ConsumerHeartbeat, DeletedOffsets, DescribedConsumer,
@@ -54,6 +52,10 @@ pub use self::streams::{
     CopartitionGroup, DescribedStreamsGroup, DescribedStreamsMember, EndpointPartitions,
     InternalTopic, MemberTasks, StreamsHeartbeat, StreamsHeartbeatRequest, StreamsStatus,
     Subtopology, SubtopologyTasks, Topology,
+};
+pub use super::{
+    APPEND_BYTES_MAX, AppendFailure, AppendId, CoordinatorRecord, CoordinatorRecord as GroupRecord,
+    ReplyId, TransactionalProducer, partition_of,
 };
 
 use core::time::Duration;
@@ -70,32 +72,12 @@ use crate::metadata::Image;
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
 use crate::protocol::DecodeError;
-use crate::types::{Instant, Now, PartitionIndex, Uuid};
+use crate::types::{Instant, Now, Uuid};
 
 /// What is left to do is to go on as soon as others have had their turn.
 const NEXT_TURN: Duration = Duration::from_nanos(1);
 /// Timers that fire in one turn before others get theirs.
 const TIMERS_PER_TURN: usize = 1000;
-/// The records of one append are at most of this size, whatever the topic allows: what is larger
-/// could not be read back.
-pub const APPEND_BYTES_MAX: usize = 16 << 20;
-
-/// A request that waits for its answer, named by whoever asks: unique until answered.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct ReplyId(pub u64);
-
-/// An append under way: ascending, never used again.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct AppendId(pub u64);
-
-/// A record for the partition of `__consumer_offsets`.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct GroupRecord {
-    /// The key, in Kafka's format (`schema/kafka/group_records.txt`).
-    pub key: Vec<u8>,
-    /// The value; none for a tombstone.
-    pub value: Option<Vec<u8>>,
-}
 
 /// What a group wants done.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -112,7 +94,7 @@ pub enum Effect {
     Append {
         id: AppendId,
         /// The records, at least one.
-        records: Vec<GroupRecord>,
+        records: Vec<CoordinatorRecord>,
     },
 }
 
@@ -334,16 +316,4 @@ impl Groups {
     pub fn unload(self, out: &mut Vec<Effect>) {
         serve::refuse_waiting(self.groups, self.appends, GroupError::NotCoordinator, out);
     }
-}
-
-/// The partition of `__consumer_offsets` that holds a group: Java's hash of the name, without its
-/// sign, modulo the number of partitions (as `Utils.abs` of Kafka's clients has it).
-///
-/// # Panics
-/// When `partitions` is not positive.
-pub fn partition_of(group: &str, partitions: i32) -> PartitionIndex {
-    let hash = group
-        .encode_utf16()
-        .fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
-    PartitionIndex::new(hash.checked_abs().unwrap_or(0) % partitions)
 }

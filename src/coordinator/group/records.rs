@@ -5,14 +5,15 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use super::GroupRecord;
+use super::CoordinatorRecord;
 use super::classic::{RecordedGroup, recorded_group};
 use super::offsets::Committed;
 use super::{consumer, streams};
+pub(super) use crate::coordinator::framing::{encode, prefix};
 use crate::protocol::messages::group_records::{
     GroupMetadataKey, LegacyOffsetCommitKey, OffsetCommitKey, OffsetCommitValue,
 };
-use crate::protocol::{DecodeError, Message, Writer};
+use crate::protocol::{DecodeError, Message as _};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
 /// What a record says.
@@ -73,12 +74,6 @@ pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Replayed, Decod
     }
 }
 
-/// The number in front of a key or value, and the rest.
-pub(crate) fn prefix(bytes: &[u8]) -> Result<(i16, &[u8]), DecodeError> {
-    let (number, rest) = bytes.split_first_chunk().ok_or(DecodeError::Truncated)?;
-    Ok((i16::from_be_bytes(*number), rest))
-}
-
 fn committed(version: i16, bytes: &[u8]) -> Result<Committed, DecodeError> {
     let value = OffsetCommitValue::decode(bytes, version)?;
     Ok(Committed {
@@ -120,9 +115,9 @@ pub(super) fn offset_record(
     topic: &str,
     partition: PartitionIndex,
     value: Option<&Committed>,
-) -> GroupRecord {
+) -> CoordinatorRecord {
     let key = OffsetCommitKey { group, topic, partition: partition.get() };
-    GroupRecord {
+    CoordinatorRecord {
         key: encode(OffsetCommitKey::TYPE, &key, 0),
         value: value.map(|committed| {
             let value = OffsetCommitValue {
@@ -142,13 +137,4 @@ pub(super) fn offset_record(
             encode(version, &value, version)
         }),
     }
-}
-
-/// A key or value with the number that stands in front of it.
-pub(crate) fn encode<'a>(prefix: i16, message: &impl Message<'a>, version: i16) -> Vec<u8> {
-    let mut writer = Writer::new();
-    message.encode(version, &mut writer).expect("what came by the wire fits the same prefixes");
-    let mut bytes = prefix.to_be_bytes().to_vec();
-    bytes.extend_from_slice(writer.bytes());
-    bytes
 }

@@ -2,9 +2,8 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use super::StreamsHeartbeatRequest;
-use crate::types::{
-    LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicPartition, Uuid,
-};
+use super::TransactionalProducer;
+use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicPartition, Uuid};
 
 /// What may be asked about the groups of one partition of `__consumer_offsets`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -175,13 +174,6 @@ impl CommitRequest {
     pub(super) fn is_anonymous(&self) -> bool {
         self.generation < 0 && self.member_id.is_empty() && self.instance_id.is_none()
     }
-}
-
-/// The producer that commits offsets in its transaction.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct TransactionalProducer {
-    pub id: ProducerId,
-    pub epoch: ProducerEpoch,
 }
 
 /// A topic's offsets to commit. Names and ids were looked up and exist.

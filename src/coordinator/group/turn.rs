@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::append::{Append, Appends, OffsetChange, Purpose};
 use super::cluster::Cluster;
 use super::timers::{Timer, Timers};
-use super::{AppendFailure, Effect, GroupRecord, ReplyId, Response, Settings, records};
+use super::{AppendFailure, CoordinatorRecord, Effect, ReplyId, Response, Settings, records};
 use crate::prng::Prng;
 use crate::types::Now;
 
@@ -46,14 +46,14 @@ impl Turn<'_> {
     pub(super) fn append(
         &mut self,
         changes: Vec<OffsetChange>,
-        others: Vec<GroupRecord>,
+        others: Vec<CoordinatorRecord>,
         purpose: Purpose,
     ) {
         let of_offsets = changes.iter().map(|change| {
             let OffsetChange { group, topic, partition, value } = change;
             records::offset_record(group, topic, *partition, value.as_ref())
         });
-        let records: Vec<GroupRecord> = of_offsets.chain(others).collect();
+        let records: Vec<CoordinatorRecord> = of_offsets.chain(others).collect();
         assert!(!records.is_empty(), "an append has records");
         let begun = self.now.instant;
         let id = self.appends.begin(Append { changes, purpose, begun });

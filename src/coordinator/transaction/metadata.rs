@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::TransactionProtocol;
-use crate::coordinator::{CoordinatorRecord, TransactionalProducer, encode_record, record_prefix};
+use crate::coordinator::{CoordinatorRecord, TransactionalProducer, framing};
 use crate::protocol::messages::transaction_records::{
     PartitionsSchema, TransactionLogKey, TransactionLogValue,
 };
@@ -145,7 +145,7 @@ impl TransactionMetadata {
     /// whenever version 0 would lose the protocol and the next producer id.
     pub(super) fn record(&self, transactional_id: &str, feature_level: i16) -> CoordinatorRecord {
         let key = TransactionLogKey { transactional_id };
-        let key = encode_record(TransactionLogKey::TYPE, &key, 0);
+        let key = framing::encode(TransactionLogKey::TYPE, &key, 0);
         if self.status == TransactionStatus::Dead {
             return CoordinatorRecord { key, value: None };
         }
@@ -169,7 +169,7 @@ impl TransactionMetadata {
             ..Default::default()
         };
         let version = i16::from(feature_level >= 1 || self.protocol == TransactionProtocol::V2);
-        CoordinatorRecord { key, value: Some(encode_record(version, &value, version)) }
+        CoordinatorRecord { key, value: Some(framing::encode(version, &value, version)) }
     }
 
     /// The transactional id and state in a record; none for a record of an unknown type.
@@ -180,10 +180,10 @@ impl TransactionMetadata {
         key: &'a [u8],
         value: Option<&[u8]>,
     ) -> Result<Option<(&'a str, Self)>, DecodeError> {
-        let (TransactionLogKey::TYPE, key) = record_prefix(key)? else { return Ok(None) };
+        let (TransactionLogKey::TYPE, key) = framing::prefix(key)? else { return Ok(None) };
         let id = TransactionLogKey::decode(key, 0)?.transactional_id;
         let Some(value) = value else { return Ok(Some((id, Self::dead()))) };
-        let (version, value) = record_prefix(value)?;
+        let (version, value) = framing::prefix(value)?;
         let value = TransactionLogValue::decode(value, version)?;
         let written = &TransactionStatus::ALL[..=TransactionStatus::Dead as usize];
         let status = usize::try_from(value.transaction_status).ok().and_then(|it| written.get(it));

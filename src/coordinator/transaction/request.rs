@@ -124,6 +124,8 @@ impl TransactionResponse {
 pub enum TransactionError {
     Loading,
     NotCoordinator,
+    /// The partition that is to be verified is not led here.
+    NotLeader,
     /// The state cannot be stored now. The request may still take effect.
     Unavailable,
     /// The previous transaction has not ended in time.
@@ -149,6 +151,13 @@ pub enum TransactionError {
 impl TransactionError {
     /// Whether the same request may succeed later.
     pub fn is_transient(self) -> bool {
-        matches!(self, Self::Loading | Self::NotCoordinator | Self::Unavailable | Self::Concurrent)
+        matches!(
+            self,
+            Self::Loading
+                | Self::NotCoordinator
+                | Self::NotLeader
+                | Self::Unavailable
+                | Self::Concurrent
+        )
     }
 }

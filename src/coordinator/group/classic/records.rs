@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::ClassicGroup;
 use super::members::{Member, Members};
-use crate::coordinator::group::GroupRecord;
+use crate::coordinator::group::CoordinatorRecord;
 use crate::coordinator::group::records::{as_millis, encode, millis, timestamp};
 use crate::protocol::messages::group_records::{
     GroupMetadataKey, GroupMetadataValue, MemberMetadata,
@@ -64,7 +64,7 @@ fn recorded_member(recorded: &MemberMetadata<'_>, protocol: &str) -> Member {
 }
 
 impl ClassicGroup {
-    pub(crate) fn record(&self) -> GroupRecord {
+    pub(crate) fn record(&self) -> CoordinatorRecord {
         let members = self.members.iter().map(|member| (member, member.assignment.clone()));
         group_record(self, self.leader.as_deref(), &members.collect::<Vec<_>>())
     }
@@ -75,7 +75,7 @@ pub(super) fn group_record(
     group: &ClassicGroup,
     leader: Option<&str>,
     members: &[(&Member, Arc<[u8]>)],
-) -> GroupRecord {
+) -> CoordinatorRecord {
     let protocol = group.protocol.as_deref();
     let metadata: Vec<_> = members.iter().map(|(member, _)| member.metadata(protocol)).collect();
     let members: Vec<MemberMetadata<'_>> = members
@@ -101,11 +101,11 @@ pub(super) fn group_record(
         members: (&members).into(),
     };
     let value = Some(encode(GROUP_VERSION, &value, GROUP_VERSION));
-    GroupRecord { value, ..group_tombstone(&group.id) }
+    CoordinatorRecord { value, ..group_tombstone(&group.id) }
 }
 
 /// The record that forgets a group.
-pub(crate) fn group_tombstone(group: &str) -> GroupRecord {
+pub(crate) fn group_tombstone(group: &str) -> CoordinatorRecord {
     let key = encode(GroupMetadataKey::TYPE, &GroupMetadataKey { group }, 0);
-    GroupRecord { key, value: None }
+    CoordinatorRecord { key, value: None }
 }

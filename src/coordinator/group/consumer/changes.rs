@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{ConsumerGroup, GroupEpoch, Ownership, Partitions, Resolved, Subscription, records};
-use crate::coordinator::group::GroupRecord;
+use crate::coordinator::group::CoordinatorRecord;
 use crate::coordinator::group::conversion::Converted;
 use crate::coordinator::group::draft::{Draft, Undo};
 use crate::coordinator::group::roster::{TargetEpoch, put};
@@ -75,7 +75,7 @@ impl ConsumerGroup {
 
     /// The records that forget the group and its members, in the order in which Kafka's coordinator
     /// wants to read them.
-    pub(crate) fn tombstones(&self) -> Vec<GroupRecord> {
+    pub(crate) fn tombstones(&self) -> Vec<CoordinatorRecord> {
         let members = || self.roster.members.keys().cloned();
         let expressions = self.expressions.keys().cloned();
         let changes = members()

@@ -8,20 +8,19 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use regex::bytes::{Regex, RegexBuilder};
+use regex::bytes::Regex;
 
-use super::{Change, ConsumerGroup, Resolved, re2};
+use super::{Change, ConsumerGroup, Resolved};
 use crate::coordinator::group::draft::Draft;
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::turn::Turn;
 use crate::coordinator::group::{GroupError, NEXT_TURN, Refused};
+use crate::coordinator::re2::whole;
 use crate::metadata::Image;
 use crate::types::Timestamp;
 
 /// Names matched in a turn. The worst expression takes a millisecond for the longest name.
 const MATCHES_PER_TURN: usize = 32;
-/// Memory of a compiled expression: hundreds of topics, one by one, fit it.
-const EXPRESSION_BYTES_MAX: usize = 1 << 20;
 /// Topics may come and go, and members bring other expressions, more often than this.
 const INTERVAL_MIN: Duration = Duration::from_secs(10);
 
@@ -50,27 +49,11 @@ struct Present {
 /// # Errors
 /// [`GroupError::InvalidRegularExpression`] with what is wrong.
 pub(super) fn check(expression: &str) -> Result<(), Refused> {
-    // By itself first: a parenthesis must not end the group that is put around it.
-    let compiled = re2::translated(expression).and_then(|translated| compile(&translated));
-    compiled.and_then(|_| whole(expression)).map(drop).map_err(|problem| {
+    whole(expression).map(drop).map_err(|problem| {
         let message = format!(
             "SubscribedTopicRegex `{expression}` is not a valid regular expression: {problem}."
         );
         Refused::new(GroupError::InvalidRegularExpression, message)
-    })
-}
-
-pub(crate) fn whole(expression: &str) -> Result<Regex, String> {
-    compile(&format!(r"\A(?:{})\z", re2::translated(expression)?))
-}
-
-/// Names of topics are ASCII, so classes need to know no more.
-fn compile(expression: &str) -> Result<Regex, String> {
-    let mut builder = RegexBuilder::new(expression);
-    builder.unicode(false).size_limit(EXPRESSION_BYTES_MAX).build().map_err(|error| {
-        let text = error.to_string();
-        let problem = text.rsplit("error: ").next().unwrap_or_default();
-        problem.trim_end_matches('.').to_owned()
     })
 }
 

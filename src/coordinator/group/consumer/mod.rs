@@ -14,7 +14,6 @@ mod expressions;
 mod heartbeat;
 mod leaving;
 mod offsets;
-mod re2;
 mod records;
 
 use core::time::Duration;
@@ -24,7 +23,6 @@ use std::sync::Arc;
 pub(super) use self::changes::Change;
 use self::counts::Counts;
 use self::expressions::Resolution;
-pub(crate) use self::expressions::whole;
 pub(super) use self::records::decode;
 use super::ownership;
 use super::roster::{FIRST_EPOCH, Roster};

@@ -7,7 +7,7 @@ use super::{
     Change, ClassicMember, GroupEpoch, Owned, Ownership, Partitions, Resolved, Subscription,
 };
 use crate::config::Assignor;
-use crate::coordinator::group::GroupRecord;
+use crate::coordinator::group::CoordinatorRecord;
 use crate::coordinator::group::ownership::MemberState;
 use crate::coordinator::group::records::{as_millis, encode, millis, read, timestamp};
 use crate::coordinator::group::roster::TargetEpoch;
@@ -23,37 +23,37 @@ use crate::protocol::messages::group_records::{
 use crate::protocol::{Array, DecodeError, Message as _};
 use crate::types::{PartitionIndex, Timestamp, TopicPartition, Uuid};
 
-pub(super) fn record(group_id: &str, change: &Change) -> GroupRecord {
+pub(super) fn record(group_id: &str, change: &Change) -> CoordinatorRecord {
     match change {
         Change::Epoch(value) => {
             let key = ConsumerGroupMetadataKey { group_id };
             let key = encode(ConsumerGroupMetadataKey::TYPE, &key, 0);
-            GroupRecord { key, value: value.map(group_epoch) }
+            CoordinatorRecord { key, value: value.map(group_epoch) }
         }
         Change::TargetEpoch(value) => {
             let key = ConsumerGroupTargetAssignmentMetadataKey { group_id };
             let key = encode(ConsumerGroupTargetAssignmentMetadataKey::TYPE, &key, 0);
-            GroupRecord { key, value: value.map(target_epoch) }
+            CoordinatorRecord { key, value: value.map(target_epoch) }
         }
         Change::Subscription(member_id, value) => {
             let key = ConsumerGroupMemberMetadataKey { group_id, member_id };
             let key = encode(ConsumerGroupMemberMetadataKey::TYPE, &key, 0);
-            GroupRecord { key, value: value.as_deref().map(subscription) }
+            CoordinatorRecord { key, value: value.as_deref().map(subscription) }
         }
         Change::Target(member_id, value) => {
             let key = ConsumerGroupTargetAssignmentMemberKey { group_id, member_id };
             let key = encode(ConsumerGroupTargetAssignmentMemberKey::TYPE, &key, 0);
-            GroupRecord { key, value: value.as_deref().map(target) }
+            CoordinatorRecord { key, value: value.as_deref().map(target) }
         }
         Change::Ownership(member_id, value) => {
             let key = ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id };
             let key = encode(ConsumerGroupCurrentMemberAssignmentKey::TYPE, &key, 0);
-            GroupRecord { key, value: value.as_deref().map(ownership) }
+            CoordinatorRecord { key, value: value.as_deref().map(ownership) }
         }
         Change::Expression(regular_expression, value) => {
             let key = ConsumerGroupRegularExpressionKey { group_id, regular_expression };
             let key = encode(ConsumerGroupRegularExpressionKey::TYPE, &key, 0);
-            GroupRecord { key, value: value.as_deref().map(resolved) }
+            CoordinatorRecord { key, value: value.as_deref().map(resolved) }
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{GroupEpoch, Ownership, Profile, StreamsGroup, Task, Topology, records};
-use crate::coordinator::group::GroupRecord;
+use crate::coordinator::group::CoordinatorRecord;
 use crate::coordinator::group::draft::{Draft, Undo};
 use crate::coordinator::group::roster::{TargetEpoch, put};
 
@@ -73,7 +73,7 @@ impl StreamsGroup {
 
     /// The records that forget the group and its members, in the order in which Kafka's coordinator
     /// wants to read them.
-    pub(crate) fn tombstones(&self) -> Vec<GroupRecord> {
+    pub(crate) fn tombstones(&self) -> Vec<CoordinatorRecord> {
         let members = || self.roster.members.keys().cloned();
         let changes = members()
             .map(|id| Change::Ownership(id, None))

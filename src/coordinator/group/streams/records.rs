@@ -8,7 +8,7 @@ use super::{
     Change, CopartitionGroup, GroupEpoch, InternalTopic, MemberTasks, Ownership, Profile, Role,
     Subtopology, Task, Topology,
 };
-use crate::coordinator::group::GroupRecord;
+use crate::coordinator::group::CoordinatorRecord;
 use crate::coordinator::group::ownership::{MemberState, Owned};
 use crate::coordinator::group::records::{as_millis, encode, millis, read};
 use crate::coordinator::group::roster::TargetEpoch;
@@ -27,37 +27,37 @@ use crate::types::Timestamp;
 /// The one setting that assignments depend on.
 const STANDBY_REPLICAS: &str = "num.standby.replicas";
 
-pub(super) fn record(group_id: &str, change: &Change) -> GroupRecord {
+pub(super) fn record(group_id: &str, change: &Change) -> CoordinatorRecord {
     match change {
         Change::Epoch(value) => {
             let key = StreamsGroupMetadataKey { group_id };
             let key = encode(StreamsGroupMetadataKey::TYPE, &key, 0);
-            GroupRecord { key, value: value.map(group_epoch) }
+            CoordinatorRecord { key, value: value.map(group_epoch) }
         }
         Change::Topology(value) => {
             let key = StreamsGroupTopologyKey { group_id };
             let key = encode(StreamsGroupTopologyKey::TYPE, &key, 0);
-            GroupRecord { key, value: value.as_deref().map(topology) }
+            CoordinatorRecord { key, value: value.as_deref().map(topology) }
         }
         Change::TargetEpoch(value) => {
             let key = StreamsGroupTargetAssignmentMetadataKey { group_id };
             let key = encode(StreamsGroupTargetAssignmentMetadataKey::TYPE, &key, 0);
-            GroupRecord { key, value: value.map(target_epoch) }
+            CoordinatorRecord { key, value: value.map(target_epoch) }
         }
         Change::Profile(member_id, value) => {
             let key = StreamsGroupMemberMetadataKey { group_id, member_id };
             let key = encode(StreamsGroupMemberMetadataKey::TYPE, &key, 0);
-            GroupRecord { key, value: value.as_deref().map(profile) }
+            CoordinatorRecord { key, value: value.as_deref().map(profile) }
         }
         Change::Target(member_id, value) => {
             let key = StreamsGroupTargetAssignmentMemberKey { group_id, member_id };
             let key = encode(StreamsGroupTargetAssignmentMemberKey::TYPE, &key, 0);
-            GroupRecord { key, value: value.as_deref().map(target) }
+            CoordinatorRecord { key, value: value.as_deref().map(target) }
         }
         Change::Ownership(member_id, value) => {
             let key = StreamsGroupCurrentMemberAssignmentKey { group_id, member_id };
             let key = encode(StreamsGroupCurrentMemberAssignmentKey::TYPE, &key, 0);
-            GroupRecord { key, value: value.as_deref().map(ownership) }
+            CoordinatorRecord { key, value: value.as_deref().map(ownership) }
         }
     }
 }

@@ -1,8 +1,12 @@
-//! RE2's syntax, in which Kafka's clients subscribe, in the syntax of the `regex` crate.
+//! RE2's syntax, in which Kafka's clients write patterns, in the syntax of the `regex` crate.
 //!
-//! Only names of topics are matched, which have ASCII letters, digits, `.`, `_` and `-`. One character
+//! It is exact for names of topics, which have ASCII letters, digits, `.`, `_` and `-`. One character
 //! stands for all others, so that no Unicode tables are needed.
 
+use regex::bytes::{Regex, RegexBuilder};
+
+/// Memory of a compiled expression: hundreds of topics, one by one, fit it.
+const EXPRESSION_BYTES_MAX: usize = 1 << 20;
 /// Stands for each character that no topic's name has.
 const OTHER: &str = r"\x7F";
 /// `[:^xdigit:]`, the longest name of a class.
@@ -21,11 +25,29 @@ const OTHER_PROPERTIES: &str = "C Cc Cf Co Cs Lm Lo Lt M Mc Me Mn Nl No Pe Pf Pi
     Tagalog Tagbanwa Tai_Le Tai_Tham Tai_Viet Tamil Telugu Thaana Thai Tibetan Tifinagh Ugaritic \
     Unknown Vai Yi";
 
+/// Compiles an expression that a whole name has to match, or says what is wrong with it.
+pub(crate) fn whole(expression: &str) -> Result<Regex, String> {
+    let translated = translated(expression)?;
+    // By itself first: a parenthesis must not end the group that is put around it.
+    compile(&translated)?;
+    compile(&format!(r"\A(?:{translated})\z"))
+}
+
+/// Names of topics are ASCII, so classes need to know no more.
+fn compile(expression: &str) -> Result<Regex, String> {
+    let mut builder = RegexBuilder::new(expression);
+    builder.unicode(false).size_limit(EXPRESSION_BYTES_MAX).build().map_err(|error| {
+        let text = error.to_string();
+        let problem = text.rsplit("error: ").next().unwrap_or_default();
+        problem.trim_end_matches('.').to_owned()
+    })
+}
+
 /// Translates an expression. What is wrong with it otherwise, the library says when it compiles it.
 ///
 /// # Errors
 /// What is wrong with a Unicode property.
-pub(super) fn translated(expression: &str) -> Result<String, String> {
+fn translated(expression: &str) -> Result<String, String> {
     let mut translation = Translation { rest: expression, out: String::new() };
     while !translation.rest.is_empty() {
         translation.element()?;
@@ -191,7 +213,7 @@ fn is_repetition(rest: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::expressions::{check, whole};
+    use super::whole;
 
     const NAMES: [&str; 12] =
         ["a", "b", "A", "aa", "a.b", "a-b", "a_b", "orders", "ORDERS", "17", "-", "_"];
@@ -230,7 +252,6 @@ mod tests {
             (r"\<a\>|\b{start}a", ""),
             (r"\Qa.b\E|\Qa\E+", "a aa a.b"),
         ] {
-            check(expression).unwrap();
             let compiled = whole(expression).unwrap();
             let matched = NAMES.iter().filter(|name| compiled.is_match(name.as_bytes()));
             let matched: Vec<&str> = matched.copied().collect();
@@ -243,7 +264,7 @@ mod tests {
         let malformed =
             r"\p \p{ \p{} \p{Lu \p{Foo} \pé \x6 \x{110000} \1 \Z [\b] [a-\d] [.--] [b-a] [a";
         for expression in malformed.split(' ').chain(["*", "{1}", "a{2,1}"]) {
-            assert!(check(expression).is_err(), "{expression}");
+            assert!(whole(expression).is_err(), "{expression}");
         }
     }
 }
