@@ -24,5 +24,12 @@ mod memory;
 mod records;
 #[path = "bad_input/requests.rs"]
 mod requests;
+#[path = "serve/transactional.rs"]
+mod transactional;
+#[path = "bad_input/transactions.rs"]
+mod transactions;
+#[allow(dead_code, reason = "tests/serve uses the rest")]
+#[path = "serve/wire.rs"]
+mod wire;
 #[path = "bad_input/words.rs"]
 mod words;

@@ -35,6 +35,10 @@ mod settings;
 mod signals;
 #[path = "serve/streams_groups.rs"]
 mod streams_groups;
+#[path = "serve/transactional.rs"]
+mod transactional;
+#[path = "serve/transactions.rs"]
+mod transactions;
 #[path = "serve/versions.rs"]
 mod versions;
 #[path = "serve/watched.rs"]

@@ -93,7 +93,8 @@ fn good(api: ApiKey, version: i16) -> Option<Vec<u8>> {
         ApiKey::DescribeCluster => request(1, version, &DescribeClusterRequest::default()),
         _ => {
             return administration::good(api, version, NAME)
-                .or_else(|| groups::good(api, version, NAME));
+                .or_else(|| groups::good(api, version, NAME))
+                .or_else(|| crate::transactions::good(api, version, NAME));
         }
     })
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 
 use millstream::protocol::messages::alter_client_quotas::{
     self, AlterClientQuotasRequest, AlterClientQuotasResponse,
@@ -56,7 +56,7 @@ use millstream::protocol::messages::offset_fetch::{
 use millstream::protocol::messages::produce::{
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
 };
-use millstream::protocol::{Array, Records, Request, Writer, write_request};
+use millstream::protocol::{Array, Records};
 use millstream::record::{
     BatchBuilder, BatchOptions, Batches, NewRecord, Producer, SECTION_BYTES_MAX,
 };
@@ -64,7 +64,7 @@ use millstream::types::{ProducerEpoch, ProducerId, Timestamp, Uuid};
 
 use crate::groups::{find_coordinator, loaded};
 use crate::process::{Folder, Running, started};
-use crate::wire::{connect, create_topic, decode, receive};
+use crate::wire::{connect, create_topic, decode, frame, receive, together};
 
 const TWO_CORES: [&str; 2] = ["--cores", "2"];
 const TOPIC: &str = "t";
@@ -72,19 +72,6 @@ const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 /// More than a shard decompresses or compresses by itself.
 const LARGE_BYTES: usize = 400_000;
-
-fn frame<'a, M: Request<'a>>(version: i16, request: &M) -> Vec<u8> {
-    let mut writer = Writer::new();
-    write_request(&mut writer, 1, Some("serve"), version, request).unwrap();
-    writer.bytes().to_vec()
-}
-
-/// Sends requests together over a connection of their own.
-fn together(address: SocketAddr, requests: &[Vec<u8>]) -> TcpStream {
-    let mut stream = connect(address);
-    stream.write_all(&requests.concat()).unwrap();
-    stream
-}
 
 /// Sends two requests together; answers the frame of the second response.
 fn second(address: SocketAddr, first: Vec<u8>, second: Vec<u8>) -> Vec<u8> {
@@ -120,7 +107,7 @@ fn produce_all(acks: i16, index: i32, batches: &[Vec<u8>]) -> Vec<u8> {
     frame(9, &ProduceRequest { acks, timeout_ms: 30_000, topic_data, ..Default::default() })
 }
 
-fn one_record(acks: i16) -> Vec<u8> {
+pub fn one_record(acks: i16) -> Vec<u8> {
     produce(acks, 0, 0, 10, Producer::NONE)
 }
 

@@ -20,8 +20,13 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Sends a request over a connection of its own; answers the frame of the response.
 pub fn ask<'a, M: Request<'a>>(address: SocketAddr, version: i16, request: &M) -> Vec<u8> {
+    exchange(address, &frame(version, request))
+}
+
+/// The same for an encoded request.
+pub fn exchange(address: SocketAddr, request: &[u8]) -> Vec<u8> {
     let mut stream = connect(address);
-    send(&mut stream, version, request);
+    stream.write_all(request).unwrap();
     receive(&mut stream)
 }
 
@@ -32,9 +37,20 @@ pub fn connect(address: SocketAddr) -> TcpStream {
 }
 
 pub fn send<'a, M: Request<'a>>(stream: &mut TcpStream, version: i16, request: &M) {
+    stream.write_all(&frame(version, request)).unwrap();
+}
+
+pub fn frame<'a, M: Request<'a>>(version: i16, request: &M) -> Vec<u8> {
     let mut writer = Writer::new();
     write_request(&mut writer, 1, Some("serve"), version, request).unwrap();
-    stream.write_all(writer.bytes()).unwrap();
+    writer.bytes().to_vec()
+}
+
+/// Sends requests together over a connection of their own.
+pub fn together(address: SocketAddr, requests: &[Vec<u8>]) -> TcpStream {
+    let mut stream = connect(address);
+    stream.write_all(&requests.concat()).unwrap();
+    stream
 }
 
 /// The frame of the next response.
