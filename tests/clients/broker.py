@@ -23,13 +23,26 @@ def command(directory, port, settings):
     return [BINARY, "serve", "--data", directory, "--listen", listen, "--cores", "2", *options]
 
 
+def millstream(bootstrap, *arguments):
+    """What a command prints."""
+    command = [BINARY, *arguments, "--bootstrap", bootstrap]
+    ran = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
+    if ran.returncode:
+        raise RuntimeError(f"millstream {' '.join(arguments)}: {(ran.stdout + ran.stderr)[-1500:]}")
+    return ran.stdout
+
+
+def free_port():
+    with socket.socket() as free:
+        free.bind(("127.0.0.1", 0))
+        return free.getsockname()[1]
+
+
 class Broker:
     def __init__(self, settings=(), port=0):
         self.settings = settings
         self.directory = tempfile.mkdtemp(prefix="millstream-clients-")
-        with socket.socket() as free:
-            free.bind(("127.0.0.1", port))
-            self.port = free.getsockname()[1]
+        self.port = port or free_port()
         self.bootstrap = f"127.0.0.1:{self.port}"
         self.process = None
         self.start()
@@ -82,6 +95,9 @@ class Broker:
             self.kill()
         shutil.rmtree(self.directory, ignore_errors=True)
         pathlib.Path(f"{self.directory}.log").unlink(missing_ok=True)
+
+    def run(self, *arguments):
+        return millstream(self.bootstrap, *arguments)
 
     def committed(self, group):
         """What a group has committed, by partition; none when the broker does not say."""

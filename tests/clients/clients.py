@@ -107,13 +107,14 @@ def produce(name, bootstrap, topic, compression, path, told=lambda count: None):
     return acknowledged
 
 
-def consume(name, bootstrap, topic, count, output):
+def consume(name, bootstrap, topic, count, output, isolation="read_uncommitted"):
     """Runs a consumer to its end, with what it reads in a file."""
     command = [*command_of(name), "consume", bootstrap, topic, str(count)]
+    environment = {**ENVIRONMENT, "ISOLATION": isolation}
     with open(output, "wb") as out:
         try:
             ran = subprocess.run(
-                command, stdout=out, stderr=subprocess.PIPE, env=ENVIRONMENT, text=True,
+                command, stdout=out, stderr=subprocess.PIPE, env=environment, text=True,
                 timeout=TIMEOUT_SECONDS, check=False,
             )
         except subprocess.TimeoutExpired:

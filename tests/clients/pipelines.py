@@ -55,6 +55,13 @@ class Program:
         if self.process.wait(TIMEOUT_SECONDS):
             raise Failed(f"ended with {self.process.returncode}: {self.errors.read_text()[-1500:]}")
 
+    def said(self):
+        return self.errors.read_text(errors="replace")
+
+    def terminate(self):
+        self.process.terminate()
+        self.process.wait(TIMEOUT_SECONDS)
+
     def kill(self):
         self.process.kill()
         self.process.wait()
@@ -78,8 +85,7 @@ def connect(broker, records, directory):
         broker.kill()
         broker.start()
         program.wait_until(lambda: sink.stat().st_size >= size, "the last line")
-        program.process.terminate()
-        program.process.wait(TIMEOUT_SECONDS)
+        program.terminate()
     finally:
         program.kill()
     if source.read_bytes() != sink.read_bytes():

@@ -23,13 +23,14 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** Kafka's own client with the two verbs of ../README.md. */
+/** Kafka's own client with the verbs of ../README.md. */
 public class Client {
     public static void main(String[] args) throws Exception {
         switch (args[0]) {
             case "produce" -> produce(args[1], args[2], args[3], args[4]);
             case "consume" -> consume(args[1], args[2], Integer.parseInt(args[3]));
             case "join" -> join(args[1], args[2], args[3]);
+            case "transact" -> Transact.run(args[1], args[2]);
             default -> throw new IllegalArgumentException(args[0]);
         }
     }
@@ -123,7 +124,10 @@ public class Client {
     }
 
     static void consume(String bootstrap, String topic, int count) throws Exception {
-        Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "auto.offset.reset", "earliest");
+        Map<String, Object> settings = Map.of(
+            "bootstrap.servers", bootstrap,
+            "auto.offset.reset", "earliest",
+            "isolation.level", System.getenv("ISOLATION"));
         var bytes = new ByteArrayDeserializer();
         long end = System.nanoTime() + Duration.ofSeconds(60).toNanos();
         int read = 0;

@@ -1,5 +1,6 @@
-// kafkajs with the two verbs of ../README.md.
+// kafkajs with the verbs of ../README.md.
 const fs = require('fs')
+const readline = require('readline')
 const { Kafka, CompressionTypes, CompressionCodecs, logLevel } = require('kafkajs')
 
 CompressionCodecs[CompressionTypes.Snappy] = require('kafkajs-snappy')
@@ -71,8 +72,26 @@ async function join(bootstrap, topic, groupId) {
   await consumer.disconnect()
 }
 
+async function transact(bootstrap, topic) {
+  const producer = client(bootstrap).producer({ transactionalId: topic, idempotent: true, maxInFlightRequests: 1 })
+  await producer.connect()
+  let open
+  const steps = {
+    begin: async () => { open = await producer.transaction() },
+    send: (partition, value) => open.send({ topic, messages: [{ partition: Number(partition), key: value, value }] }),
+    offset: offset => open.sendOffsets({ consumerGroupId: topic, topics: [{ topic, partitions: [{ partition: 0, offset }] }] }),
+    commit: () => open.commit(),
+    abort: () => open.abort(),
+  }
+  for await (const line of readline.createInterface({ input: process.stdin })) {
+    const [name, ...words] = line.split(' ')
+    await steps[name](...words)
+    console.log('done')
+  }
+}
+
 const [verb, ...rest] = process.argv.slice(2)
-const verbs = { produce, join }
+const verbs = { produce, join, transact }
 if (!verbs[verb]) {
   console.error('kafkajs consumes only as a member of a group')
   process.exit(2)

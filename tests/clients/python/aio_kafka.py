@@ -1,6 +1,7 @@
 """aiokafka with the verbs of ../README.md."""
 
 import asyncio
+import os
 import sys
 import time
 
@@ -38,7 +39,8 @@ async def produce(bootstrap, topic, compression, path):
 
 async def consume(bootstrap, topic, count):
     consumer = aiokafka.AIOKafkaConsumer(
-        topic, bootstrap_servers=bootstrap, auto_offset_reset="earliest"
+        topic, bootstrap_servers=bootstrap, auto_offset_reset="earliest",
+        isolation_level=os.environ["ISOLATION"],
     )
     await consumer.start()
     end, read = time.monotonic() + 60, 0
@@ -76,5 +78,24 @@ async def join(bootstrap, topic, group):
     await consumer.stop()
 
 
-verb = {"produce": produce, "consume": consume, "join": join}[sys.argv[1]]
+async def transact(bootstrap, topic):
+    producer = aiokafka.AIOKafkaProducer(bootstrap_servers=bootstrap, transactional_id=topic)
+    await producer.start()
+
+    def send(partition, value):
+        return producer.send_and_wait(topic, value, value, partition)
+
+    def offset(position):
+        return producer.send_offsets_to_transaction({aiokafka.TopicPartition(topic, 0): position}, topic)
+
+    steps = {
+        "begin": producer.begin_transaction, "send": send, "offset": offset,
+        "commit": producer.commit_transaction, "abort": producer.abort_transaction,
+    }
+    script = lines.steps()
+    while step := await asyncio.to_thread(next, script, None):
+        await steps[step[0]](*step[1])
+
+
+verb = {"produce": produce, "consume": consume, "join": join, "transact": transact}[sys.argv[1]]
 asyncio.run(verb(*sys.argv[2:]))

@@ -1,4 +1,4 @@
-"""librdkafka, through confluent-kafka, with the two verbs of ../README.md."""
+"""librdkafka, through confluent-kafka, with the verbs of ../README.md."""
 
 import os
 import sys
@@ -87,4 +87,29 @@ def join(bootstrap, topic, group):
     member.work(poll, commit, consumer.close)
 
 
-{"produce": produce, "consume": lambda b, t, n: consume(b, t, int(n)), "join": join}[sys.argv[1]](*sys.argv[2:])
+def transact(bootstrap, topic):
+    settings = {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 500}
+    # After a re-bootstrap librdkafka 2.16 waits for its discarded connection to the group's coordinator, and
+    # never sends TxnOffsetCommit.
+    producer = kafka.Producer({**settings, "transactional.id": topic, "metadata.recovery.strategy": "none"})
+    consumer = kafka.Consumer({**settings, "group.id": topic})
+    producer.init_transactions()
+
+    def send(partition, value):
+        producer.produce(topic, value, value, partition)
+        producer.flush()
+
+    def offset(position):
+        offsets = [kafka.TopicPartition(topic, 0, position)]
+        producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata())
+
+    steps = {
+        "begin": producer.begin_transaction, "send": send, "offset": offset,
+        "commit": producer.commit_transaction, "abort": producer.abort_transaction,
+    }
+    for name, arguments in lines.steps():
+        steps[name](*arguments)
+
+
+verbs = {"produce": produce, "consume": lambda b, t, n: consume(b, t, int(n)), "join": join, "transact": transact}
+verbs[sys.argv[1]](*sys.argv[2:])

@@ -1,5 +1,6 @@
-"""kafka-python with the two verbs of ../README.md."""
+"""kafka-python with the verbs of ../README.md."""
 
+import os
 import sys
 import time
 
@@ -34,8 +35,10 @@ def produce(bootstrap, topic, compression, path):
 
 
 def consume(bootstrap, topic, count):
+    is_known = "isolation_level" in kafka.KafkaConsumer.DEFAULT_CONFIG
     consumer = kafka.KafkaConsumer(
-        bootstrap_servers=bootstrap, enable_auto_commit=False, auto_offset_reset="earliest"
+        bootstrap_servers=bootstrap, enable_auto_commit=False, auto_offset_reset="earliest",
+        **({"isolation_level": os.environ["ISOLATION"]} if is_known else {}),
     )
     partitions = [kafka.TopicPartition(topic, p) for p in consumer.partitions_for_topic(topic)]
     consumer.assign(partitions)
@@ -80,4 +83,24 @@ def join(bootstrap, topic, group):
     member.work(poll, commit, lambda: consumer.close(autocommit=False))
 
 
-{"produce": produce, "consume": lambda b, t, n: consume(b, t, int(n)), "join": join}[sys.argv[1]](*sys.argv[2:])
+def transact(bootstrap, topic):
+    producer = kafka.KafkaProducer(bootstrap_servers=bootstrap, transactional_id=topic)
+    producer.init_transactions()
+
+    def send(partition, value):
+        producer.send(topic, value, value, partition=partition).get()
+
+    def offset(position):
+        offsets = {kafka.TopicPartition(topic, 0): kafka.OffsetAndMetadata(position, "", -1)}
+        producer.send_offsets_to_transaction(offsets, topic)
+
+    steps = {
+        "begin": producer.begin_transaction, "send": send, "offset": offset,
+        "commit": producer.commit_transaction, "abort": producer.abort_transaction,
+    }
+    for name, arguments in lines.steps():
+        steps[name](*arguments)
+
+
+verbs = {"produce": produce, "consume": lambda b, t, n: consume(b, t, int(n)), "join": join, "transact": transact}
+verbs[sys.argv[1]](*sys.argv[2:])

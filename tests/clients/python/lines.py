@@ -34,3 +34,11 @@ class Acknowledged:
         # One write: others may write there too.
         sys.stderr.write(f"acked {self.count}\n")
         sys.stderr.flush()
+
+
+def steps():
+    """The name and arguments of each step of the verb `transact`; tells the driver when one is done."""
+    for step in sys.stdin:
+        name, *words = step.split()
+        yield name, [int(word) if word.isdigit() else word.encode() for word in words]
+        print("done", flush=True)

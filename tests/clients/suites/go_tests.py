@@ -24,7 +24,8 @@ class GoTests:
     def run(self, _bootstrap, scratch, left_out, only):
         output = scratch / "output"
         command = [CACHE / f"{self.name}.test", "-test.v", "-test.timeout=8m"]
-        command.append(f"-test.skip={pattern(left_out)}")
+        if left_out:
+            command.append(f"-test.skip={pattern(left_out)}")
         if only:
             command.append(f"-test.run={only if isinstance(only, str) else pattern(only)}")
         with open(output, "w", encoding="utf-8") as out:

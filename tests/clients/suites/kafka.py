@@ -6,6 +6,7 @@ import subprocess
 import tempfile
 import time
 
+from broker import free_port
 from clients import JAVA
 
 LOG = """appender.c.type=Console
@@ -37,7 +38,7 @@ class Kafka:
         self.bootstrap = f"127.0.0.1:{port}"
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix="millstream-kafka-"))
         file = self.directory / "server.properties"
-        text = PROPERTIES.format(port=port, controller=port + 1000, directory=self.directory)
+        text = PROPERTIES.format(port=port, controller=free_port(), directory=self.directory)
         file.write_text(text + "\n".join(settings) + "\n")
         (self.directory / "log4j2.properties").write_text(LOG)
         java = [*JAVA, f"-Dlog4j2.configurationFile={self.directory}/log4j2.properties"]

@@ -71,6 +71,8 @@ CHECKS = [
     ("transactions-describe", "CompleteCommit", "TransactionsCommand describe --transactional-id transfers"),
     ("transactions-producers", "ProducerId", "TransactionsCommand describe-producers --topic things --partition 0"),
     ("transactions-hanging", "", "TransactionsCommand find-hanging --broker-id 1"),
+    ("transactions-terminate", "", "TransactionsCommand forceTerminateTransaction --transactionalId transfers"),
+    ("transactions-terminated", "transfers.*Empty", "TransactionsCommand list --transactional-id-pattern trans.*"),
     ("producer-performance", "records sent", f"{PERFORM} --num-records 20000 --record-size 200"),
     ("consumer-performance", r"\b2\d{4}\b", "ConsumerPerformance --topic things --num-records 20000 --timeout 20000"),
     ("end-to-end-latency", "Avg latency", "EndToEndLatency --topic things --num-records 300 --producer-acks all --record-size 100"),

@@ -62,7 +62,12 @@ func write(fetches kgo.Fetches, out *lines.Writer) int {
 }
 
 func consume(limit context.Context, bootstrap, topic string, count int, out *lines.Writer) error {
+	isolation := kgo.ReadUncommitted()
+	if lines.ReadsCommitted() {
+		isolation = kgo.ReadCommitted()
+	}
 	client, err := kgo.NewClient(
+		kgo.FetchIsolationLevel(isolation),
 		kgo.SeedBrokers(bootstrap),
 		kgo.ConsumeTopics(topic),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
@@ -115,6 +120,24 @@ func join(ended context.Context, bootstrap, topic, group string, out *lines.Writ
 	return nil
 }
 
+func transact(bootstrap, topic string) (lines.Steps, error) {
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers(bootstrap),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.TransactionalID(topic),
+	)
+	ctx := context.Background()
+	return lines.Steps{
+		"begin": func(int32, []byte) error { return client.BeginTransaction() },
+		"send": func(partition int32, value []byte) error {
+			record := &kgo.Record{Topic: topic, Partition: partition, Key: value, Value: value}
+			return client.ProduceSync(ctx, record).FirstErr()
+		},
+		"commit": func(int32, []byte) error { return client.EndTransaction(ctx, kgo.TryCommit) },
+		"abort":  func(int32, []byte) error { return client.EndTransaction(ctx, kgo.TryAbort) },
+	}, err
+}
+
 func main() {
-	lines.Client{Produce: produce, Consume: consume, Join: join}.Main()
+	lines.Client{Produce: produce, Consume: consume, Join: join, Transact: transact}.Main()
 }

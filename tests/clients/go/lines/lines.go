@@ -29,7 +29,29 @@ type Client struct {
 	Consume func(ctx context.Context, bootstrap, topic string, count int, out *Writer) error
 	// Join works as a member of a group until ctx ends, and then leaves.
 	Join func(ctx context.Context, bootstrap, topic, group string, out *Writer) error
+	// Transact makes a transactional producer.
+	Transact func(bootstrap, topic string) (Steps, error)
 }
+
+// Steps has a function for each step of the verb transact.
+type Steps map[string]func(number int32, value []byte) error
+
+func (steps Steps) run() error {
+	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
+		var name, value string
+		var number int32
+		// Most steps have fewer words.
+		_, _ = fmt.Sscan(input.Text(), &name, &number, &value)
+		if err := steps[name](number, []byte(value)); err != nil {
+			return err
+		}
+		fmt.Println("done")
+	}
+	return nil
+}
+
+// ReadsCommitted says whether Consume has to skip open and aborted transactions.
+func ReadsCommitted() bool { return os.Getenv("ISOLATION") == "read_committed" }
 
 // Main runs the verb of the command line.
 func (client Client) Main() {
@@ -60,6 +82,12 @@ func (client Client) run(args []string) error {
 		limit, cancel := context.WithTimeout(context.Background(), 60*time.Second)
 		defer cancel()
 		return client.Consume(limit, args[1], args[2], count, out)
+	case "transact":
+		steps, err := client.Transact(args[1], args[2])
+		if err != nil {
+			return err
+		}
+		return steps.run()
 	case "join":
 		ended, end := context.WithCancel(context.Background())
 		go func() {

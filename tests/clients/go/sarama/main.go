@@ -24,10 +24,13 @@ func settings() *sarama.Config {
 	config := sarama.NewConfig()
 	config.Version = sarama.V4_0_0_0
 	config.Metadata.Retry.Max, config.Metadata.Retry.Backoff = 200, 100*time.Millisecond
+	if lines.ReadsCommitted() {
+		config.Consumer.IsolationLevel = sarama.ReadCommitted
+	}
 	return config
 }
 
-func produce(bootstrap, topic, compression string, records []lines.Line, told *lines.Acknowledged) error {
+func producerSettings(compression string) *sarama.Config {
 	config := settings()
 	config.Net.MaxOpenRequests = 1
 	config.Producer.Idempotent = true
@@ -37,7 +40,11 @@ func produce(bootstrap, topic, compression string, records []lines.Line, told *l
 	config.Producer.Flush.Frequency = 5 * time.Millisecond
 	config.Producer.Retry.Max, config.Producer.Retry.Backoff = 200, 100*time.Millisecond
 	config.Producer.Return.Successes = true
-	producer, err := sarama.NewAsyncProducer([]string{bootstrap}, config)
+	return config
+}
+
+func produce(bootstrap, topic, compression string, records []lines.Line, told *lines.Acknowledged) error {
+	producer, err := sarama.NewAsyncProducer([]string{bootstrap}, producerSettings(compression))
 	if err != nil {
 		return err
 	}
@@ -152,6 +159,27 @@ func join(ended context.Context, bootstrap, topic, group string, out *lines.Writ
 	return client.Close()
 }
 
+func transact(bootstrap, topic string) (lines.Steps, error) {
+	config := producerSettings("none")
+	config.Producer.Transaction.ID = topic
+	producer, err := sarama.NewSyncProducer([]string{bootstrap}, config)
+	return lines.Steps{
+		"begin": func(int32, []byte) error { return producer.BeginTxn() },
+		"send": func(partition int32, value []byte) error {
+			bytes := sarama.ByteEncoder(value)
+			message := &sarama.ProducerMessage{Topic: topic, Partition: partition, Key: bytes, Value: bytes}
+			_, _, err := producer.SendMessage(message)
+			return err
+		},
+		"offset": func(offset int32, _ []byte) error {
+			offsets := map[string][]*sarama.PartitionOffsetMetadata{topic: {{Offset: int64(offset)}}}
+			return producer.AddOffsetsToTxn(offsets, topic)
+		},
+		"commit": func(int32, []byte) error { return producer.CommitTxn() },
+		"abort":  func(int32, []byte) error { return producer.AbortTxn() },
+	}, err
+}
+
 func main() {
-	lines.Client{Produce: produce, Consume: consume, Join: join}.Main()
+	lines.Client{Produce: produce, Consume: consume, Join: join, Transact: transact}.Main()
 }
