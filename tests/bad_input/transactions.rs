@@ -12,8 +12,8 @@ use millstream::protocol::{ApiKey, ErrorCode};
 
 use crate::broker::Broker;
 use crate::client::{Client, Heard};
-use crate::transactional::{OK, WireProducer, code, listed, produced};
-use crate::wire::{decode, delete_topics, exchange, receive, together};
+use crate::transactional::{OK, WireProducer, code, listed, produced, wait_for};
+use crate::wire::{decode, delete_topics, exchange, metadata, receive, together};
 
 /// A well-formed request of an API of transactions; `None` for all other APIs.
 pub fn good(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {
@@ -32,6 +32,8 @@ pub fn good(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {
 /// A producer and a topic of two partitions, both of this name.
 fn started<'a>(broker: &Broker, name: &'a str) -> WireProducer<'a> {
     Client::connect(broker).create_topic(name, 2, &[]);
+    // Kafka's broker learns of a topic after the response.
+    wait_for(name, || metadata(broker.address).topics.remove(name));
     WireProducer::started(broker.address, name, name)
 }
 
@@ -88,8 +90,8 @@ fn as_in_kafka_writes_outside_a_transaction_are_refused() {
     let by_version = [InvalidTxnState, TransactionAbortable];
     assert_eq!([10, 11].map(|version| producer.produce(version, 0, 0, 0)), by_version);
     assert_eq!([3, 4].map(|version| producer.commit_offset(version, 0)), by_version);
-    assert_eq!(producer.produce(11, 1, -1, 0), InvalidRecord);
     assert_eq!(producer.produce(11, 1, 0, 0), OK);
+    assert_eq!(producer.produce(11, 1, -1, 0), InvalidRecord);
     assert_eq!([true, true, false].map(|it| producer.end(4, it)), [OK, OK, InvalidTxnState]);
     assert_eq!(producer.produce(11, 1, 1, 0), TransactionAbortable, "a late batch");
     assert_eq!(producer.produce(12, 0, 5, 0), OutOfOrderSequenceNumber);

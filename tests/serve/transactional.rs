@@ -40,6 +40,7 @@ pub fn retried(mut ask: impl FnMut() -> i16) -> ErrorCode {
         ErrorCode::NotCoordinator,
         ErrorCode::ConcurrentTransactions,
         ErrorCode::NotEnoughReplicas,
+        ErrorCode::NotLeaderOrFollower,
     ];
     wait_for("a final code", || Some(code(ask())).filter(|code| !transient.contains(code)))
 }
