@@ -12,12 +12,18 @@ use crate::Result;
 pub(crate) type Figures = BTreeMap<String, f64>;
 
 /// Their names in the order in which people read them.
-pub(crate) const NAMES: [&str; 32] = [
+pub(crate) const NAMES: [&str; 38] = [
     "topics made ms",
     "start ms",
     "all partitions served ms",
     "produced MB/s",
     "consumed MB/s",
+    "transactions a second",
+    "commit p50 ms",
+    "commit p99 ms",
+    "commit p99.9 ms",
+    "EndTxn p50 ms",
+    "EndTxn p99 ms",
     "ack p50 ms",
     "ack p99 ms",
     "ack p99.9 ms",
@@ -82,6 +88,11 @@ pub(crate) fn of(part: &Part, resident_bytes_max: u64) -> Figures {
         figures.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
     for (name, of) in [("ack", &part.ack), ("end to end", &part.end_to_end)] {
         figures.extend(latencies(name, of));
+    }
+    if let Some(transactions) = &part.transactions {
+        figures.insert("transactions a second".to_owned(), transactions.per_second);
+        figures.extend(latencies("commit", &transactions.commit));
+        figures.extend(latencies("EndTxn", &transactions.end_request));
     }
     let stolen = part.stolen_share.map(|share| share * 100.0);
     figures.extend(stolen.map(|percent| ("cores taken by the host %".to_owned(), percent)));

@@ -369,7 +369,7 @@ impl Producer {
             }
             Some(code) if code.is_retriable() => {
                 self.failed(batch, now, rules, observed);
-                true
+                code != ErrorCode::ConcurrentTransactions
             }
             _ => {
                 // They are never stored, however soon that was clear.
