@@ -90,7 +90,7 @@ def join(bootstrap, topic, group):
 def transact(bootstrap, topic):
     settings = {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 500}
     # After a re-bootstrap librdkafka 2.16 waits for its discarded connection to the group's coordinator, and
-    # never sends TxnOffsetCommit.
+    # never sends TxnOffsetCommit, also with Apache Kafka.
     producer = kafka.Producer({**settings, "transactional.id": topic, "metadata.recovery.strategy": "none"})
     consumer = kafka.Consumer({**settings, "group.id": topic})
     producer.init_transactions()

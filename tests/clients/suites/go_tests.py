@@ -18,15 +18,15 @@ class GoTests:
 
     CAN_REPEAT = True
 
-    def __init__(self, name, **environment):
-        self.name, self.environment = name, environment
+    def __init__(self, name, tests=None, **environment):
+        self.name, self.tests, self.environment = name, tests, environment
 
     def run(self, _bootstrap, scratch, left_out, only):
         output = scratch / "output"
         command = [CACHE / f"{self.name}.test", "-test.v", "-test.timeout=8m"]
         if left_out:
             command.append(f"-test.skip={pattern(left_out)}")
-        if only:
+        if only := only or self.tests:
             command.append(f"-test.run={only if isinstance(only, str) else pattern(only)}")
         with open(output, "w", encoding="utf-8") as out:
             subprocess.run(
