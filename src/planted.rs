@@ -17,6 +17,26 @@ macro_rules! bugs {
 }
 
 bugs! {
+    /// Acknowledges a batch that is durable here and missing on other replicas.
+    AcknowledgeUnreplicated,
+    /// Does the same for the retry of a batch.
+    AnswerDuplicateUnreplicated,
+    /// Lets a read go on to the durable end.
+    ReadUnreplicated,
+    /// Compacts up to the durable end.
+    CompactUnreplicated,
+    /// Ends the loading of a coordinator at the high watermark, which lags on a new leader.
+    LoadToHighWatermark,
+    /// Takes a gap in a follower's offsets for lost records at a restart.
+    RefuseGaps,
+    /// Replays entries of the write-ahead log that precede a truncation.
+    ReplayTruncated,
+    /// Shortens segments before the write-ahead log has the truncation.
+    ShortenBeforeCommit,
+    /// Does not sync the files and names that a truncation changes.
+    ShortenUnsynced,
+    /// Remembers the sequences of truncated batches.
+    KeepTruncatedProducers,
     /// Acknowledges appends before their commit is durable.
     AcknowledgeBeforeCommit,
     /// Recycles a WAL file before the segments it covers are synced.

@@ -1337,6 +1337,7 @@ impl<'a> Partition<'a> {
   pub const VT_ABORTED: ::flatbuffers::VOffsetT = 32;
   pub const VT_ENDED: ::flatbuffers::VOffsetT = 34;
   pub const VT_HIGH_WATERMARK: ::flatbuffers::VOffsetT = 36;
+  pub const VT_TRUNCATION_SEQUENCE: ::flatbuffers::VOffsetT = 38;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1348,6 +1349,7 @@ impl<'a> Partition<'a> {
     args: &'args PartitionArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Partition<'bldr>> {
     let mut builder = PartitionBuilder::new(_fbb);
+    builder.add_truncation_sequence(args.truncation_sequence);
     builder.add_high_watermark(args.high_watermark);
     builder.add_first_timestamp(args.first_timestamp);
     builder.add_first_dirty_offset(args.first_dirty_offset);
@@ -1488,6 +1490,13 @@ impl<'a> Partition<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<i64>(Partition::VT_HIGH_WATERMARK, Some(-1)).unwrap()}
   }
+  #[inline]
+  pub fn truncation_sequence(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Partition::VT_TRUNCATION_SEQUENCE, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Partition<'_> {
@@ -1513,6 +1522,7 @@ impl ::flatbuffers::Verifiable for Partition<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, AbortedTransaction>>>("aborted", Self::VT_ABORTED, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, EndedTransaction>>>("ended", Self::VT_ENDED, false)?
      .visit_field::<i64>("high_watermark", Self::VT_HIGH_WATERMARK, false)?
+     .visit_field::<u64>("truncation_sequence", Self::VT_TRUNCATION_SEQUENCE, false)?
      .finish();
     Ok(())
   }
@@ -1535,6 +1545,7 @@ pub struct PartitionArgs<'a> {
     pub aborted: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, AbortedTransaction>>>,
     pub ended: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, EndedTransaction>>>,
     pub high_watermark: i64,
+    pub truncation_sequence: u64,
 }
 impl<'a> Default for PartitionArgs<'a> {
   #[inline]
@@ -1557,6 +1568,7 @@ impl<'a> Default for PartitionArgs<'a> {
       aborted: None,
       ended: None,
       high_watermark: -1,
+      truncation_sequence: 0,
     }
   }
 }
@@ -1635,6 +1647,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PartitionBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<i64>(Partition::VT_HIGH_WATERMARK, high_watermark, -1);
   }
   #[inline]
+  pub fn add_truncation_sequence(&mut self, truncation_sequence: u64) {
+    self.fbb_.push_slot::<u64>(Partition::VT_TRUNCATION_SEQUENCE, truncation_sequence, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PartitionBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     PartitionBuilder {
@@ -1669,6 +1685,7 @@ impl ::core::fmt::Debug for Partition<'_> {
       ds.field("aborted", &self.aborted());
       ds.field("ended", &self.ended());
       ds.field("high_watermark", &self.high_watermark());
+      ds.field("truncation_sequence", &self.truncation_sequence());
       ds.finish()
   }
 }

@@ -50,8 +50,7 @@ impl Context<'_> {
             }
             Ask::Unwatch { fetch } => {
                 let partition = self.store.partition_mut(slot);
-                partition.waiting.remove(reply.shard, fetch);
-                partition.waiting_stable.remove(reply.shard, fetch);
+                partition.replica.unwatch(reply.shard, fetch);
                 None
             }
             Ask::Bounds { current_leader_epoch } => {
@@ -189,7 +188,9 @@ impl Context<'_> {
             }
             Err(failure) => {
                 let storage = match failure {
-                    ReadFailure::Gone => AskError::NotHere,
+                    ReadFailure::Gone | ReadFailure::Segment(ReadError::Truncated) => {
+                        AskError::NotHere
+                    }
                     ReadFailure::Segment(ReadError::BelowLogStart) => {
                         AskError::OffsetOutOfRange(bounds(partition))
                     }
@@ -303,7 +304,7 @@ fn read_result(partition: &Partition, parts: Parts) -> ReadResult {
     let end = partition.last_stable();
     let known = end.place.map(|place| place.segment_base_offset);
     let newest_segment = known.or_else(|| partition.log.segment_of(end.offset)).unwrap_or_default();
-    let (bounds, visible_bytes) = (bounds(partition), partition.visible_bytes());
+    let (bounds, visible_bytes) = (bounds(partition), partition.replica.visible_bytes());
     ReadResult { bounds, parts, aborted: Vec::new(), visible_bytes, newest_segment }
 }
 

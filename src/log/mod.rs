@@ -9,6 +9,7 @@ mod chunks;
 mod compaction;
 mod directory;
 mod find;
+mod indexer;
 mod leader_epochs;
 mod offset_index;
 mod read;
@@ -22,6 +23,7 @@ mod tail;
 mod time_index;
 mod token;
 mod transaction_index;
+mod truncation;
 mod unsynced;
 mod writer;
 
@@ -57,6 +59,7 @@ pub use self::segment::{FileKind, SealedSegment, file_name, parse_file_name};
 pub use self::tail::Ranges;
 pub use self::time_index::TimeIndex;
 pub use self::transaction_index::AbortedTransaction;
+pub use self::truncation::{KeptBatches, Shortening};
 pub use self::unsynced::Unsynced;
 
 /// Kafka's file for the topic's id.
@@ -239,7 +242,14 @@ impl Log {
             {
                 self.end()
             }
-            _ => Place { segment_base_offset: header.base_offset, position: Position::ZERO },
+            _ => {
+                // A segment begins where the log ends, unless a gap is too wide for its indexes.
+                let is_near =
+                    header.last_offset().get() - self.end_offset.get() <= i64::from(i32::MAX);
+                let segment_base_offset =
+                    if is_near { self.end_offset } else { header.base_offset };
+                Place { segment_base_offset, position: Position::ZERO }
+            }
         }
     }
 
@@ -254,7 +264,8 @@ impl Log {
     /// whether a chunk was filled or a segment ended, so that there is something to write.
     ///
     /// # Panics
-    /// When `place` is not what [`Log::place_for`] would answer, or the offsets do not follow.
+    /// When `place` is not what [`Log::place_for`] would answer, or the offsets go back. A follower's log has
+    /// the gaps that compaction left in its leader's.
     #[expect(clippy::too_many_arguments, reason = "one call per batch, all of it is needed")]
     pub fn append(
         &mut self,
@@ -266,7 +277,7 @@ impl Log {
         chunks: &mut Chunks,
         now: Instant,
     ) -> bool {
-        assert_eq!(header.base_offset, self.end_offset, "offsets follow each other");
+        assert!(header.base_offset >= self.end_offset, "offsets ascend");
         assert_eq!(head.len() + body.len(), header.total_bytes());
         let rolls = place.position == Position::ZERO;
         if rolls {

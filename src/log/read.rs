@@ -90,6 +90,8 @@ pub enum ReadError {
     CorruptAborted(Offset),
     /// The log start offset has moved past what was to be read.
     BelowLogStart,
+    /// A truncation has removed a part of it.
+    Truncated,
 }
 
 impl fmt::Display for ReadError {
@@ -99,7 +101,7 @@ impl fmt::Display for ReadError {
             Self::CorruptAborted(base) => {
                 write!(f, "{} is damaged", file_name(*base, FileKind::TransactionIndex))
             }
-            Self::BelowLogStart => f.write_str("what was to be read is deleted"),
+            Self::BelowLogStart | Self::Truncated => f.write_str("what was to be read is deleted"),
             Self::Corrupt(place) => write!(
                 f,
                 "segment {} is damaged at byte {}",
@@ -303,6 +305,9 @@ impl Read {
             self.aborted = self.aborted.take().map(|_| Box::default());
             // Compaction moves batches, so only the offset still tells where the read ends.
             self.limits.end.place = None;
+            if self.limits.end.offset > log.end_offset {
+                return Err(ReadError::Truncated);
+            }
         }
         match self.limits.offset < log.start_offset {
             true => Err(ReadError::BelowLogStart),
@@ -323,6 +328,7 @@ impl Read {
         let size = log.segment_size(base).unwrap_or(Position::ZERO);
         let ReadEnd { offset, place } = self.limits.end;
         let end = match place {
+            _ if planted(Bug::ReadUnreplicated) => log.durable_end.max(place.unwrap_or(log.end())),
             Some(place) => place,
             None if offset >= log.segment_end_offset(base) => return Ok(Step::Done(size)),
             None => done!(self.end.get_or_insert_default().step(log, offset)?).0,
@@ -437,7 +443,7 @@ impl Log {
         sealed.chain(sealing).chain(self.active.iter().map(super::active::Active::base))
     }
 
-    pub(super) fn segment_after(&self, base: Offset) -> Option<Offset> {
+    pub fn segment_after(&self, base: Offset) -> Option<Offset> {
         self.segment_bases().find(|other| *other > base)
     }
 
@@ -676,6 +682,7 @@ mod tests {
         let directory = LogDirectory { index: 0, id: Uuid::ZERO, path: FileName::new("d") };
         let mut log = Log::new(&directory, "t-0", Vec::new());
         log.sealed = [segment(0, 10, 1000), segment(10, 20, 500)].into();
+        log.end_offset = Offset::new(20);
         let (offset, end) =
             (Offset::new(5), ReadEnd { offset: Offset::new(7), place: Some(place(0, 700)) });
         let mut read = Read::new(ReadLimits { offset, end, bytes_max: 1 << 20, first_whole: true });

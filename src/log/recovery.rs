@@ -15,7 +15,7 @@ use super::time_index::TimeIndex;
 use super::{Chunks, Directory, Log, LogSettings, Place, ReadError};
 use crate::io::{
     BLOCK_BYTES, DirectoryEntry, DiskDone, DiskError, DiskOp, DiskQueue, DiskResult, EntryKind,
-    MemoryRange, OpenMode, round_down_to_block,
+    FileHandle, MemoryRange, OpenMode, round_down_to_block,
 };
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, HEADER_BYTES};
@@ -29,9 +29,12 @@ const TOKEN_BLOCK: u32 = 4;
 const TOKEN_REMOVE: u32 = 5;
 const TOKEN_SHORTEN: u32 = 6;
 const TOKEN_SWAP: u32 = 7;
+const TOKEN_NAMES: u32 = 8;
+const TOKEN_CUT: u32 = 9;
+const TOKEN_CUT_SYNC: u32 = 10;
 
 /// What the last checkpoint says of a log.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LogCheckpoint {
     /// Everything before this place is durable in the segments.
     pub synced: Place,
@@ -116,6 +119,8 @@ pub struct LogRecovery {
     offsets: Option<OffsetIndex>,
     times: Option<TimeIndex>,
     opened: bool,
+    /// The last segment, while its last block is read.
+    file: Option<FileHandle>,
     /// What compaction left unfinished.
     swap: Option<Swap>,
     /// How long the last segment's file is.
@@ -145,6 +150,7 @@ impl LogRecovery {
             offsets: None,
             times: None,
             opened: false,
+            file: None,
             swap: None,
             file_bytes: 0,
             index_bytes: (0, 0),
@@ -191,9 +197,9 @@ impl LogRecovery {
             (TOKEN_OFFSETS | TOKEN_TIMES, Ok(DiskDone::Bytes(bytes))) => {
                 self.take_index(token, &bytes);
             }
-            (TOKEN_OPEN, Ok(DiskDone::Opened { file, .. })) => {
-                let position = round_down_to_block(self.synced().position.get());
-                queue.push(TOKEN_BLOCK, DiskOp::Read { file, position, len: BLOCK_BYTES });
+            (TOKEN_NAMES, Ok(_)) => self.removing -= 1,
+            (TOKEN_OPEN | TOKEN_CUT | TOKEN_CUT_SYNC, Ok(done)) => {
+                self.read_last_block(token, done, queue);
                 return Ok(None);
             }
             (TOKEN_BLOCK, Ok(DiskDone::Read(block))) => {
@@ -207,6 +213,24 @@ impl LogRecovery {
             (token, Ok(done)) => unreachable!("token {token} was answered by {done:?}"),
         }
         self.ask(chunks, queue)
+    }
+
+    /// A file that a truncation has not shortened yet is shortened first. Otherwise a stop would write its
+    /// last block again, which the write-ahead log does not have.
+    fn read_last_block(&mut self, token: u32, done: DiskDone, queue: &mut DiskQueue<'_>) {
+        if let DiskDone::Opened { file, .. } = done {
+            self.file = Some(file);
+        }
+        let (file, len) = (self.file.clone().expect("opened"), self.synced().position.get());
+        if self.file_bytes > len {
+            self.file_bytes = len;
+            queue.push(TOKEN_CUT, DiskOp::SetLength { file, len });
+        } else if token == TOKEN_CUT {
+            queue.push(TOKEN_CUT_SYNC, DiskOp::Sync { file });
+        } else {
+            let position = round_down_to_block(len);
+            queue.push(TOKEN_BLOCK, DiskOp::Read { file, position, len: BLOCK_BYTES });
+        }
     }
 
     fn without_directory(&mut self) -> Result<(), RecoveryError> {
@@ -240,8 +264,8 @@ impl LogRecovery {
             let newest =
                 if kind == FileKind::ProducerSnapshot { self.newest_base() } else { active };
             let is_aborted = kind == FileKind::TransactionIndex;
-            if base > newest || (is_aborted && base == active && synced.position == Position::ZERO)
-            {
+            let is_data = is_aborted || (kind == FileKind::Log && self.checkpoint.is_some());
+            if base > newest || (is_data && base == active && synced.position == Position::ZERO) {
                 self.removals.push(entry.name.clone());
             } else if is_aborted {
                 self.transaction_indexes.insert(base);
@@ -359,6 +383,11 @@ impl LogRecovery {
             };
             queue.push(TOKEN_SWAP, op);
             return Ok(None);
+        }
+        if self.removing == 0 && !std::mem::take(&mut self.removals).is_empty() {
+            // A truncated segment must not come back among those that are written from now on.
+            self.removing += 1;
+            queue.push(TOKEN_NAMES, DiskOp::SyncDirectory { path: self.log.directory.clone() });
         }
         self.shorten_indexes(queue);
         if self.offsets.is_none() || self.times.is_none() || self.removing > 0 || self.opened {

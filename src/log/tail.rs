@@ -290,7 +290,8 @@ impl Tail {
             bytes[filled..filled + range.len()].copy_from_slice(&range);
             filled += range.len();
         }
-        if filled < HEADER_BYTES {
+        // Zeros fill the last block of a segment.
+        if filled < HEADER_BYTES || bytes[8..12] == [0; 4] {
             return None;
         }
         Some(BatchHeader::decode(&bytes).expect("only validated batches are appended"))

@@ -99,6 +99,7 @@ impl Shard {
             StoreEvent::Removed => self.partitions_removed(),
             StoreEvent::Copied(id, target) => self.partition_copied(now, id, target),
             StoreEvent::DirectoryFailed(it, error) => self.directory_failed(now, &it, error),
+            StoreEvent::Truncated(_) => self.coordinate_all(),
             StoreEvent::Stopped => self.store_stopped(now),
         }
     }

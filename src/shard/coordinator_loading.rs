@@ -93,7 +93,7 @@ impl Shard {
             Err(error) => return self.loading_failed(now, id, &error),
         };
         let Some(loading) = self.loading(id) else { return };
-        if loading.next >= read.bounds.high_watermark {
+        if read.parts.is_empty() {
             return self.coordinators.retry_later(now.instant, CATCH_UP_INTERVAL, id);
         }
         loading.parts.extend(read.parts);

@@ -15,6 +15,7 @@ use crate::coordinator::{APPEND_BYTES_MAX, AppendFailure, AppendId, CoordinatorR
 use crate::handlers::{Answer, CoordinatorKind, CoordinatorRequest};
 use crate::io::MemoryRange;
 use crate::metadata::Topic;
+use crate::planted::{Bug, planted};
 use crate::record::{BatchBuilder, BatchHeader, BatchOptions, HEADER_BYTES, NewRecord};
 use crate::store::{AppendAnswer, AppendError, Batch, Marker, Outcome, Reply, Store};
 use crate::types::{Instant, Now, TopicPartition};
@@ -184,11 +185,19 @@ impl Shard {
     /// Takes over one of a topic's `partitions`, which is loaded first.
     fn coordinate(&mut self, id: TopicPartition, kind: CoordinatorKind, partitions: usize) {
         let Some(slot) = self.parts.store.slot(id) else { return };
-        if self.stopping || self.coordinators.by_partition.contains_key(&id) {
+        if self.stopping
+            || self.parts.store.is_truncating(slot)
+            || self.coordinators.by_partition.contains_key(&id)
+        {
             return;
         }
         let partition = self.parts.store.partition(slot);
-        let loading = Some(Loading::new(partition.log.start_offset(), partition.end().offset));
+        let end = if planted(Bug::LoadToHighWatermark) {
+            partition.high_watermark().offset
+        } else {
+            partition.end().offset
+        };
+        let loading = Some(Loading::new(partition.log.start_offset(), end));
         let machine = match kind {
             CoordinatorKind::Groups => HostedMachine::Groups(self.new_groups()),
             CoordinatorKind::Transactions => {
@@ -348,11 +357,12 @@ impl Shard {
         }
     }
 
-    /// Ends the coordinators of partitions that have left the store.
+    /// Ends the coordinators of partitions that have left the store or are being truncated.
     pub(super) fn uncoordinate_lost(&mut self, now: Now) {
         let store = &self.parts.store;
         let ids = self.coordinators.by_partition.keys().copied();
-        let gone: Vec<TopicPartition> = ids.filter(|id| store.slot(*id).is_none()).collect();
+        let gone: Vec<TopicPartition> =
+            ids.filter(|id| store.slot(*id).is_none_or(|slot| store.is_truncating(slot))).collect();
         for id in gone {
             self.uncoordinate(now, id);
         }

@@ -9,6 +9,7 @@ use crate::store::Reply;
 use crate::types::{ConnectionId, Offset, ShardId, TopicPartition};
 
 use super::message::Message;
+use super::replication::ReplicationInput;
 
 /// An input.
 #[derive(Debug)]
@@ -49,7 +50,10 @@ pub enum Input {
         result: DiskResult,
     },
     /// Another shard has something to tell.
-    Message { from: ShardId, message: Message },
+    Message {
+        from: ShardId,
+        message: Message,
+    },
     /// A job is done.
     Computed {
         id: TopicPartition,
@@ -60,6 +64,7 @@ pub enum Input {
     },
     /// Somebody wants to know when the first record at or behind each of these offsets was written.
     LookUp(Vec<(TopicPartition, Offset)>),
+    Replication(TopicPartition, ReplicationInput),
     /// All inputs at hand have been given: what arrived together is committed together, and what
     /// has become due is done. Comes at the latest at [`Shard::deadline`](super::Shard::deadline).
     TurnEnded,

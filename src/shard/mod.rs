@@ -18,6 +18,7 @@ mod message;
 mod meta_properties;
 mod moves;
 mod refusals;
+mod replication;
 mod report;
 mod requests;
 mod start;
@@ -64,6 +65,7 @@ pub use self::directories::FoundDirectory;
 pub use self::effect::{Effect, Exit};
 pub use self::input::Input;
 pub use self::message::Message;
+pub use self::replication::ReplicationInput;
 pub use self::report::{
     CleanupReport, DeviceReport, MemoryReport, NamedPartition, PartitionReport, Report, Stage,
     UnstablePartition,
@@ -259,6 +261,7 @@ impl Shard {
             }
             Input::Message { from, message } => self.message(now, from, message),
             Input::Computed { id, reply, result } => self.computed(now, id, reply, result),
+            Input::Replication(id, input) => self.replication(now, id, input),
             Input::LookUp(records) => self.look_up(records),
             Input::TurnEnded => self.turn_ended(now),
             Input::Stop => self.stop(now),

@@ -18,7 +18,7 @@ pub use faults::{Fault, Planned, plan};
 pub use report::{Phase, RunReport, Violation};
 pub use settings::has_transactions;
 pub use transactions::TransactionCounts;
-pub use world::RunConfig;
+pub use world::{FIRST_REPLICATED_SEED, RunConfig};
 
 use crate::prng::Prng;
 

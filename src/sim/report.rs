@@ -33,6 +33,10 @@ pub struct RunReport {
     pub cuts: u64,
     /// Of them while a commit was on its way.
     pub cuts_in_commit: u64,
+    /// Truncations that removed records.
+    pub truncations: u64,
+    /// Further power cuts, each at some step of a truncation.
+    pub cuts_in_truncation: u64,
     /// Fail-stops after a failed sync or write.
     pub fail_stops: u64,
     /// Log directories that went offline while others were served.
@@ -77,6 +81,8 @@ impl RunReport {
             ("positions reset", self.resets),
             ("cuts", self.cuts),
             ("cuts in a commit", self.cuts_in_commit),
+            ("truncations", self.truncations),
+            ("cuts in a truncation", self.cuts_in_truncation),
             ("fail-stops", self.fail_stops),
             ("starts on a full disk", self.full_starts),
             ("directories that went offline", self.offline),
@@ -115,6 +121,8 @@ impl RunReport {
         self.resets += other.resets;
         self.cuts += other.cuts;
         self.cuts_in_commit += other.cuts_in_commit;
+        self.truncations += other.truncations;
+        self.cuts_in_truncation += other.cuts_in_truncation;
         self.fail_stops += other.fail_stops;
         self.foreign_indexes += other.foreign_indexes;
         self.damaged_snapshots += other.damaged_snapshots;

@@ -7,7 +7,9 @@ use super::bypass::Unlogged;
 use super::{Owner, Reply, Store, StoreEvent};
 use crate::io::{BLOCK_BYTES, DiskQueue, MemoryRange};
 use crate::log::{ChunkSize, Place};
-use crate::partition::{LogEnd, Marker, MarkerFenced, ProducerBatch, SequenceCheck, Waiter};
+use crate::partition::{
+    LogEnd, Marker, MarkerFenced, Prepared, ProducerBatch, SequenceCheck, Waiter,
+};
 use crate::planted::{Bug, planted};
 use crate::record::BatchHeader;
 use crate::types::{
@@ -79,6 +81,8 @@ pub(super) enum AppendClass {
     Marker(Marker),
     /// A coordinator's record that ends a transaction.
     Decision,
+    /// A batch of the partition's leader, which has checked and stamped it.
+    Follower,
 }
 
 /// Bytes of an append in the write-ahead log, with a block that may have to be carried along.
@@ -141,7 +145,8 @@ struct Queued {
 #[derive(Debug, Default)]
 pub(super) struct Commits {
     queue: VecDeque<Commit>,
-    told: Vec<Waiter>,
+    /// Empty, kept for its memory.
+    pub(super) woken: Vec<Waiter>,
     /// Appends that wait for room, in order; others wait behind them.
     queued: VecDeque<Queued>,
     /// Appends to partitions that are about to go on in another log directory, or have too much on its
@@ -166,6 +171,11 @@ impl Commits {
         (self.queue.len(), self.queued.len() + self.held_back.len())
     }
 
+    /// Whether a commit of the partition is pending.
+    pub(super) fn has(&self, slot: u32) -> bool {
+        self.queue.iter().any(|commit| commit.slot == slot)
+    }
+
     /// Whether appends wait for room.
     pub(super) fn has_queued(&self) -> bool {
         !self.queued.is_empty()
@@ -185,7 +195,7 @@ impl Store {
         self.append_as(&AppendClass::Ordinary, slot, batch, reply, now)
     }
 
-    fn append_as(
+    pub(super) fn append_as(
         &mut self,
         class: &AppendClass,
         slot: u32,
@@ -212,6 +222,10 @@ impl Store {
         reply: Option<Reply>,
         now: Now,
     ) -> Outcome {
+        if self.is_truncating(slot) {
+            self.partitions[slot as usize].producers.refused(batch.header, now);
+            return Outcome::Answered(Err(AppendError::NotHere));
+        }
         if self.commits.has_queued() {
             // Behind those that came first: whether a sequence follows is only known then.
             self.wait_for(Lack::Commit, 0);
@@ -237,7 +251,7 @@ impl Store {
             self.wait_for(lack, with_carried(bytes));
             return Outcome::NoRoom;
         }
-        self.append_in_room(slot, batch, reply, bypasses, now)
+        self.append_in_room(class, slot, batch, reply, bypasses, now)
     }
 
     /// Judges a batch by its header. Returns the batch that it duplicates, if any.
@@ -257,6 +271,10 @@ impl Store {
                 }
                 Err(MarkerFenced::Coordinator) => Err(AppendError::OldCoordinatorEpoch),
             };
+        }
+        if let AppendClass::Follower = class {
+            let ascends = header.base_offset >= partition.end().offset;
+            return if ascends { Ok(None) } else { Err(AppendError::OutOfOrder) };
         }
         let segment_bytes = partition.settings.log.segment_bytes;
         if header.total_bytes() as u64 > segment_bytes {
@@ -293,7 +311,10 @@ impl Store {
                 producers.refused(batch.header, now);
                 false
             }
-            AppendClass::Marker(marker) => producers.has_open_transaction(marker.producer_id),
+            AppendClass::Marker(_) | AppendClass::Follower => {
+                batch.header.attributes.is_control()
+                    && producers.has_open_transaction(batch.header.producer_id)
+            }
             AppendClass::Decision => true,
         };
         let bytes = batch.header.total_bytes();
@@ -309,7 +330,7 @@ impl Store {
         if !bypasses {
             self.wal.keep_together(with_carried(bytes), Urgency::MakesRoom);
         }
-        self.append_in_room(slot, batch, reply, bypasses, now)
+        self.append_in_room(class, slot, batch, reply, bypasses, now)
     }
 
     /// Whether `bytes` for a partition would wait for space on a device, which nothing here brings.
@@ -399,6 +420,18 @@ impl Store {
         (self.moves.hold_back(slot) || self.bypass_is_full(slot)) && !self.stopping
     }
 
+    /// Refuses the appends that wait for room in a partition: they belong to a leadership that has ended.
+    pub(super) fn refuse_queued(&mut self, slot: u32, now: Now) {
+        let partition = &mut self.partitions[slot as usize].partition;
+        for queue in [&mut self.commits.held_back, &mut self.commits.queued] {
+            for queued in queue.iter().filter(|queued| queued.id == partition.id) {
+                partition.producers.refused(&queued.header, now);
+                self.events.push(StoreEvent::Appended(queued.reply, Err(AppendError::NotHere)));
+            }
+            queue.retain(|queued| queued.id != partition.id);
+        }
+    }
+
     /// Lets appends go on that were held back: they came before all that are queued by now.
     pub(super) fn release_appends(&mut self) {
         while let Some(last) = self.commits.held_back.pop_back() {
@@ -454,28 +487,9 @@ impl Store {
         self.lacks_log(bytes).or_else(|| memory(self).then_some(Lack::Memory))
     }
 
-    /// Tells a fetch when a partition shows as much as it waits for; at once if it does already.
-    pub fn watch(&mut self, slot: u32, waiter: Waiter) {
-        let partition = &mut self.partitions[slot as usize];
-        if partition.visible_bytes() >= waiter.bytes {
-            self.events.push(StoreEvent::Readable(waiter));
-        } else {
-            partition.waiting.add(waiter);
-        }
-    }
-
-    /// The same for a fetch that waits until the last stable offset reaches an offset.
-    pub fn watch_stable(&mut self, slot: u32, waiter: Waiter) {
-        let partition = &mut self.partitions[slot as usize];
-        if partition.last_stable().offset.get().cast_unsigned() >= waiter.bytes {
-            self.events.push(StoreEvent::Readable(waiter));
-        } else {
-            partition.waiting_stable.add(waiter);
-        }
-    }
-
     fn append_in_room(
         &mut self,
+        class: &AppendClass,
         slot: u32,
         batch: &Batch<'_>,
         reply: Option<Reply>,
@@ -488,45 +502,23 @@ impl Store {
             self.carry(slot, true);
         }
         let partition = &self.partitions[slot as usize];
-        let prepared = partition.prepare(batch.header, batch.log_append_time);
+        let prepared = match class {
+            AppendClass::Follower => partition.place(*batch.header),
+            _ => partition.prepare(batch.header, batch.log_append_time),
+        };
         let head = prepared.header.encode();
         let lsn = (!bypasses).then(|| self.log_batch(slot, prepared.place, &head, batch.body));
-        let partition = &mut self.partitions[slot as usize];
-        let before = partition.log.unreserved_bytes();
-        let full_chunks = partition.log.full_chunks();
-        let producers = &partition.producers;
-        let filled = partition.log.append(
-            prepared.place,
-            &prepared.header,
-            (&head, batch.body),
-            &partition.settings.log,
-            || (!producers.is_empty()).then(|| producers.snapshot()),
-            &mut self.chunks,
-            now.instant,
-        );
-        let header = batch.header;
-        if header.attributes.is_transactional()
-            && !producers.has_open_transaction(header.producer_id)
-        {
-            // Room for its marker, until the next checkpoint counts the open transactions.
-            self.wal.add_carried();
-        }
-        partition.appended(&prepared, batch.body, now);
-        let space = self.directories.space_of(partition.log.log_directory());
-        space.reserved(before, partition.log.unreserved_bytes());
+        self.append_to_tail(slot, &prepared, (&head, batch.body), now);
+        let partition = &self.partitions[slot as usize];
         let appended = Appended {
             base_offset: prepared.header.base_offset,
             log_append_time: batch.log_append_time.unwrap_or(Timestamp::NONE),
             log_start_offset: partition.log.start_offset(),
             at: (now.instant, now.instant),
         };
-        let early =
-            partition.acknowledges_from_memory(header) || planted(Bug::AcknowledgeBeforeCommit);
+        let early = partition.acknowledges_from_memory(batch.header)
+            || planted(Bug::AcknowledgeBeforeCommit);
         let end = partition.end();
-        if filled {
-            self.chunk_filled(slot);
-        }
-        self.note_full_chunks(slot, full_chunks);
         let answer = reply.filter(|_| !early).map(|reply| (reply, appended));
         let (place, bytes) = (prepared.place, prepared.header.total_bytes());
         match lsn {
@@ -538,9 +530,41 @@ impl Store {
                 self.pace.unawaited(now.instant);
             }
             self.show(slot);
-            return Outcome::Answered(Ok(appended));
+            return self.acknowledge(slot, reply, appended);
         }
         Outcome::Pending
+    }
+
+    #[inline]
+    fn append_to_tail(&mut self, slot: u32, prepared: &Prepared, bytes: (&[u8], &[u8]), now: Now) {
+        let partition = &mut self.partitions[slot as usize].partition;
+        let before = partition.log.unreserved_bytes();
+        let full_chunks = partition.log.full_chunks();
+        let (producers, header) = (&partition.producers, &prepared.header);
+        // Also without producers: a truncation would otherwise search earlier segments for them.
+        let snapshot = || Some(producers.snapshot());
+        let filled = partition.log.append(
+            prepared.place,
+            header,
+            bytes,
+            &partition.settings.log,
+            snapshot,
+            &mut self.chunks,
+            now.instant,
+        );
+        if header.attributes.is_transactional()
+            && !producers.has_open_transaction(header.producer_id)
+        {
+            // Room for its marker, until the next checkpoint counts the open transactions.
+            self.wal.add_carried();
+        }
+        partition.appended(prepared, bytes.1, now);
+        let space = self.directories.space_of(partition.log.log_directory());
+        space.reserved(before, partition.log.unreserved_bytes());
+        if filled {
+            self.chunk_filled(slot);
+        }
+        self.note_full_chunks(slot, full_chunks);
     }
 
     /// Logs a batch of a partition.
@@ -564,7 +588,7 @@ impl Store {
         logged.lsn
     }
 
-    /// A batch that is there already: its answer waits for the original's commit.
+    /// A batch that is there already: its answer waits until the original is final.
     fn duplicate(
         &mut self,
         slot: u32,
@@ -580,8 +604,14 @@ impl Store {
             Appended { base_offset, log_append_time, log_start_offset, ..Appended::default() };
         let (end, durable) = (partition.end(), partition.durable_end());
         let memory = partition.acknowledges_from_memory(batch.header);
-        if memory || base_offset < durable.offset || planted(Bug::AnswerDuplicateEarly) {
+        let is_here = memory || base_offset < durable.offset;
+        if planted(Bug::AnswerDuplicateEarly)
+            || (is_here && planted(Bug::AnswerDuplicateUnreplicated))
+        {
             return Outcome::Answered(Ok(appended));
+        }
+        if is_here {
+            return self.acknowledge(slot, reply, appended);
         }
         let answer = reply.map(|reply| (reply, appended));
         if self.bypass.has(slot) {
@@ -703,15 +733,11 @@ impl Store {
     }
 
     /// The write-ahead log is durable up to a new number: answers and shows what that covers.
-    pub(super) fn committed(&mut self, now: Now) {
+    pub(super) fn wal_committed(&mut self, now: Now) {
         let durable = self.wal.durable_lsn();
         while let Some(commit) = self.commits.queue.pop_front_if(|commit| commit.lsn <= durable) {
             let Commit { slot, end, answer, releases, .. } = commit;
-            if let Some((reply, mut appended)) = answer {
-                appended.at.1 = now.instant;
-                self.events.push(StoreEvent::Appended(reply, Ok(appended)));
-            }
-            let Some(partition) = self.partitions.get_mut(slot as usize) else { continue };
+            let partition = &mut self.partitions[slot as usize];
             let is_online = self.directories.is_online(partition.log.log_directory());
             if releases && is_online && !planted(Bug::ForgetRelease) {
                 let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
@@ -719,20 +745,13 @@ impl Store {
             }
             partition.set_durable_end(end);
             self.show(slot);
+            if let Some((reply, mut appended)) = answer {
+                appended.at.1 = now.instant;
+                if let Outcome::Answered(answer) = self.acknowledge(slot, Some(reply), appended) {
+                    self.events.push(StoreEvent::Appended(reply, answer));
+                }
+            }
         }
-    }
-
-    /// Tells who waits for what has become visible.
-    pub(super) fn show(&mut self, slot: u32) {
-        let partition = &mut self.partitions[slot as usize];
-        if partition.waiting.is_empty() && partition.waiting_stable.is_empty() {
-            return;
-        }
-        let visible = partition.visible_bytes();
-        partition.waiting.reached(visible, &mut self.commits.told);
-        let stable = partition.last_stable().offset.get().cast_unsigned();
-        partition.waiting_stable.reached(stable, &mut self.commits.told);
-        self.events.extend(self.commits.told.drain(..).map(StoreEvent::Readable));
     }
 
     /// Whether an entry of `bytes` of the metadata log can be logged now; else in a later turn.

@@ -103,6 +103,11 @@ impl Compactor {
 }
 
 impl UnderWay {
+    fn give_up(&mut self) {
+        let removals = self.compaction.leftovers().into_iter().map(|path| DiskOp::Remove { path });
+        self.giving_up.get_or_insert_with(|| removals.collect());
+    }
+
     /// When it may go on, having read and written as much as it has.
     fn next_turn(&self, limits: &CompactionLimits) -> Instant {
         let bytes = u128::from(self.compaction.bytes());
@@ -161,12 +166,14 @@ impl Dirt {
         } else {
             partition.last_stable()
         };
-        let visible = stable.offset.min(partition.durable_end().offset);
+        let durable = partition.durable_end().offset;
+        let visible =
+            if planted(Bug::CompactUnreplicated) { durable } else { stable.offset.min(durable) };
         let lag_min = cleanup.compaction_lag_min;
         let (young, late) = (before(now, lag_min), before(now, cleanup.compaction_lag_max));
         let (mut dirt, mut all) = (Self::default(), Self::default());
-        // Something that no power cut takes has to follow: otherwise offsets might be left without a
-        // batch behind them.
+        // Only final records may replace others, and one has to follow the compacted segments: otherwise
+        // the last offsets might be left without a batch.
         for segment in partition.log.compactable().take_while(|it| it.end_offset < visible) {
             let dirty = segment.end_offset > partition.first_dirty_offset;
             let largest = segment.largest_timestamp(Some(young));
@@ -204,6 +211,16 @@ impl Store {
     pub fn set_compaction(&mut self, settings: &CompactionSettings, cores: usize) {
         let tail_bytes_max = self.config.tail_bytes_max;
         self.config.compaction = CompactionLimits::share(settings, cores, tail_bytes_max);
+    }
+
+    /// Ends the compaction of a partition early, unless it is putting a segment in place.
+    pub(super) fn interrupt_compaction(&mut self, slot: u32) {
+        if let Some(it) = &mut self.compactor.under_way
+            && it.slot == slot
+            && it.compaction.can_be_given_up()
+        {
+            it.give_up();
+        }
     }
 
     /// A partition is gone.
@@ -274,7 +291,11 @@ impl Store {
         for (slot, partition) in &self.partitions {
             let wanted = partition.settings.cleanup.compact && self.slot(partition.id).is_some();
             let is_damaged = self.compactor.skipped.get(&partition.id) == Some(&Skip::Damaged);
-            if !wanted || is_damaged || partition.log.is_claimed() {
+            if !wanted
+                || is_damaged
+                || partition.log.is_claimed()
+                || self.is_truncating(slot as u32)
+            {
                 continue;
             }
             let dirt = Dirt::of(partition, now.trusted);
@@ -440,9 +461,7 @@ impl Store {
             problem: error.to_string(),
             again: matches!(error, CompactionError::Later(_)),
         }));
-        let leftovers = under_way.compaction.leftovers();
-        let removals = leftovers.into_iter().map(|path| DiskOp::Remove { path });
-        under_way.giving_up = Some(removals.collect());
+        under_way.give_up();
         Ok(())
     }
 }

@@ -7,6 +7,8 @@ use crate::types::{Instant, Now, Timestamp};
 /// What a store has counted since it began.
 #[derive(Clone, Debug, Default)]
 pub struct StoreFigures {
+    /// Truncations that removed records.
+    pub truncations: u64,
     /// From a commit's being given to the disk until it was durable.
     pub commit_time: Histogram,
     /// From a checkpoint's beginning until it was durable. Its count is that of checkpoints.

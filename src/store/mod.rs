@@ -15,10 +15,13 @@ mod pace;
 mod reading;
 mod record;
 mod removal;
+mod replication;
 mod retention;
 mod space;
 mod start;
+mod stored;
 mod transactions;
+mod truncation;
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -35,8 +38,11 @@ use self::offline::Offline;
 use self::pace::Pace;
 use self::reading::Reading;
 use self::removal::Removals;
+use self::replication::Unreplicated;
 use self::retention::Retention;
 use self::space::Space;
+use self::stored::StoredPartition;
+use self::truncation::Truncations;
 use crate::io::{DiskError, DiskQueue, DiskRequest, DiskResult, FileName};
 use crate::log::{Chunks, CompactionStep, LogDirectory};
 use crate::partition::{Partition, Waiter};
@@ -130,6 +136,8 @@ pub enum StoreEvent {
     /// All of a partition is in the log directory that it is being moved to as well. Appends wait until
     /// [`Store::end_move`].
     Copied(TopicPartition, Uuid),
+    /// A truncation is durable, and the partition takes appends again.
+    Truncated(TopicPartition),
     /// A log directory has failed, and its partitions are gone from here.
     DirectoryFailed(LogDirectory, DiskError),
     /// Everything is on disk and nothing follows.
@@ -140,7 +148,7 @@ pub enum StoreEvent {
 #[derive(Debug)]
 pub struct Store {
     config: StoreConfig,
-    partitions: Slab<Partition>,
+    partitions: Slab<StoredPartition>,
     slots: Map<TopicPartition, u32>,
     wal: Wal,
     chunks: Chunks,
@@ -155,6 +163,8 @@ pub struct Store {
     retention: Retention,
     compactor: Compactor,
     moves: Moves,
+    unreplicated: Unreplicated,
+    truncations: Truncations,
     figures: StoreFigures,
     /// Slots in the order in which their chunks were full, once for each: who gives memory up first.
     grown: VecDeque<u32>,
@@ -193,6 +203,8 @@ impl Store {
             retention: Retention::default(),
             compactor: Compactor::default(),
             moves: Moves::default(),
+            unreplicated: Unreplicated::default(),
+            truncations: Truncations::default(),
             figures: StoreFigures::default(),
             grown: VecDeque::new(),
             requests: Vec::new(),
@@ -245,18 +257,22 @@ impl Store {
     }
 
     pub fn partitions(&self) -> impl Iterator<Item = &Partition> {
-        self.partitions.iter().map(|(_, partition)| partition)
+        self.partitions.iter().map(|(_, stored)| &stored.partition)
     }
 
     /// Takes a partition in.
     ///
     /// # Panics
     /// When it is there already.
-    pub fn add(&mut self, partition: Partition) -> u32 {
+    pub fn add(&mut self, mut partition: Partition) -> u32 {
+        if !self.unreplicated.has_peers {
+            partition.set_replicated(None);
+        }
         let id = partition.id;
         let space = self.directories.space_of(partition.log.log_directory());
         space.reserved(0, partition.log.unreserved_bytes());
-        let slot = u32::try_from(self.partitions.insert(partition)).expect("few partitions");
+        let slot = u32::try_from(self.partitions.insert(StoredPartition::new(partition)))
+            .expect("few partitions");
         assert!(self.slots.insert(id, slot).is_none(), "a partition is added once");
         self.checkpointer.added(slot);
         self.note_full_chunks(slot, 0);
@@ -284,8 +300,10 @@ impl Store {
             return;
         }
         for request in &self.requests {
-            if let Owner::Log(slot) | Owner::Retention(slot) | Owner::Compaction(slot) =
-                Owner::decode(request.owner)
+            if let Owner::Log(slot)
+            | Owner::Retention(slot)
+            | Owner::Compaction(slot)
+            | Owner::Truncation(slot) = Owner::decode(request.owner)
             {
                 let slot = slot as usize;
                 if self.outstanding.len() <= slot {
@@ -299,7 +317,12 @@ impl Store {
 
     /// Requests of a log that have not been answered, whether the disk knows of them or not.
     fn outstanding(&self, slot: u32) -> usize {
-        let owners = [Owner::Log(slot), Owner::Retention(slot), Owner::Compaction(slot)];
+        let owners = [
+            Owner::Log(slot),
+            Owner::Retention(slot),
+            Owner::Compaction(slot),
+            Owner::Truncation(slot),
+        ];
         let owners = owners.map(Owner::encode);
         let asked = self.outstanding.get(slot as usize).copied().unwrap_or(0);
         let new = self.requests.iter().filter(|request| owners.contains(&request.owner));
@@ -329,6 +352,9 @@ impl Store {
         self.tick_retention(now);
         self.tick_compaction(now);
         self.continue_moves(now);
+        if !self.truncations.is_empty() {
+            self.continue_truncations(now);
+        }
         self.tick_checkpoint(now);
         let told = !planted(Bug::ForgetRoom);
         let waits = self.room_wanted.is_some();
@@ -393,7 +419,7 @@ impl Store {
                 let committed = self.wal.completed(token, result, &mut queue);
                 if committed.map_err(StoreFault::Wal)? {
                     self.figures.committed(now.instant);
-                    self.committed(now);
+                    self.wal_committed(now);
                     self.log_starts_committed();
                     self.continue_leaving();
                 }
@@ -411,6 +437,7 @@ impl Store {
             Owner::Read(key) => self.read_completed(key, result),
             Owner::Retention(slot) => self.retention_completed(slot, result, now),
             Owner::Compaction(slot) => self.compaction_completed(slot, result, now)?,
+            Owner::Truncation(slot) => self.truncation_completed(slot, result, now)?,
             Owner::Space(index) => self.space_completed(index as usize, token, result)?,
             Owner::Archive => self.archive_completed(token, result)?,
             Owner::Move(_) => self.move_completed(result, now)?,
@@ -500,6 +527,7 @@ impl Store {
 
     /// A log directory may have space: reservations are tried again, and WAL files, if they are there.
     fn space_is_back(&mut self, index: usize) {
+        self.truncations.retry();
         let (space, _) = self.directories.space(index, &mut self.requests);
         let spare_bytes = space.spare_bytes();
         for slot in space.take_starved() {
@@ -522,6 +550,7 @@ impl Store {
     /// Begins to stop: no appends any more; [`StoreEvent::Stopped`] follows when all is on disk.
     pub fn stop(&mut self, now: Now) {
         self.stopping = true;
+        self.refuse_unreplicated(0..=u32::MAX, AppendError::Stopping);
         self.release_appends();
         self.continue_checkpoint(now);
     }

@@ -221,7 +221,8 @@ impl Store {
         let wanted = self.moves.wanted.range(behind).chain(&self.moves.wanted);
         let mut found = wanted.filter_map(|(id, target)| {
             let (slot, target) = (self.slot(*id)?, self.log_directory(*target)?);
-            let is_free = !self.partitions[slot as usize].log.is_claimed();
+            let is_free =
+                !self.partitions[slot as usize].log.is_claimed() && !self.is_truncating(slot);
             is_free.then(|| (*id, slot, target.clone()))
         });
         let Some((id, slot, target)) = found.next() else { return };
@@ -274,13 +275,25 @@ impl Store {
         if log.unsealed_bytes() <= REST_BYTES_MAX {
             under_way.stage = Stage::Ending;
         }
-        // Without room, a later turn tries again.
-        if !log.is_sealing() && self.may_end_active(slot) {
+        self.seal_log(slot);
+        false
+    }
+
+    /// Takes a step towards a log whose segments are all sealed. Without room, a later turn tries again.
+    pub(super) fn seal_log(&mut self, slot: u32) {
+        if !self.partitions[slot as usize].log.is_sealing() && self.may_end_active(slot) {
             self.end_active(slot);
             // A checkpoint frees what was logged for that.
             self.checkpointer.changed(slot);
         }
-        false
+    }
+
+    /// Drops the copy of a partition, unless the metadata may have chosen it. The move begins again later.
+    pub(super) fn interrupt_move(&mut self, slot: u32) {
+        let under_way = self.moves.under_way.as_ref();
+        if under_way.is_some_and(|it| it.slot == slot && it.stage < Stage::Deciding) {
+            self.give_move_up();
+        }
     }
 
     /// Takes the answer to a request of the copy.

@@ -59,13 +59,13 @@ impl Kept {
         let entry = |Unsynced { place, bytes, is_batch }| {
             // Older write-ahead logs may have some of the same bytes, under the sequences that they had:
             // recovery goes by those, and must not take a later part for the next. The record speaks of
-            // all changes, so that these numbers need not.
+            // all changes, so that these numbers need not. They only must not precede a truncation.
             let (kind, sequence) =
                 if is_batch { (EntryKind::Append, 1) } else { (EntryKind::Carry, 0) };
             let meta = EntryMeta {
                 kind,
                 partition: partition.id,
-                sequence: PartitionSequence::new(sequence),
+                sequence: PartitionSequence::new(partition.truncation_sequence.get() + sequence),
                 segment_base_offset: place.segment_base_offset,
                 position: place.position,
             };

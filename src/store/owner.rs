@@ -29,6 +29,8 @@ pub enum Owner {
     Archive,
     /// The copy of the partition in a slot, in another log directory.
     Move(u32),
+    /// The truncation of the partition in a slot.
+    Truncation(u32),
     /// Everything that is not the store's: start-up and metadata.
     Outside(u32),
 }
@@ -49,6 +51,7 @@ impl Owner {
             Self::Compaction(slot) => (10, slot),
             Self::Archive => (11, 0),
             Self::Move(slot) => (12, slot),
+            Self::Truncation(slot) => (13, slot),
         };
         assert!(index >> INDEX_BITS == 0);
         kind << INDEX_BITS | index
@@ -74,6 +77,7 @@ impl Owner {
             10 => Self::Compaction(index),
             11 => Self::Archive,
             12 => Self::Move(index),
+            13 => Self::Truncation(index),
             kind => unreachable!("no part of the shard has the number {kind}"),
         }
     }

@@ -18,13 +18,16 @@ const BATCHES_READ_MAX: usize = 16;
 const NUMBERS_BELOW: u64 = 1 << 62;
 
 /// What a checkpoint says of one partition.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct PartitionRecord {
     pub id: TopicPartition,
     /// Its directory lies in this log directory.
     pub log_directory: Uuid,
     /// The state holds after this change.
     pub sequence: PartitionSequence,
+    /// Entries of write-ahead logs before this change are void.
+    pub truncation_sequence: PartitionSequence,
+    pub high_watermark: Offset,
     /// What is durable in the segments.
     pub log: LogCheckpoint,
     pub epochs: LeaderEpochs,
@@ -85,11 +88,27 @@ pub(super) fn encode(
             first_timestamp: log.first_timestamp.unwrap_or(Timestamp::NONE).get(),
             aborted,
             ended,
-            high_watermark: -1,
+            high_watermark: if partition.replica.has_peers() {
+                partition.high_watermark().offset.get()
+            } else {
+                -1
+            },
+            truncation_sequence: partition.truncation_sequence.get(),
         },
     );
     builder.finish(record, None);
     builder.finished_data().to_vec()
+}
+
+/// An upper bound for the length of a partition's state with further producers and aborted transactions.
+pub(super) fn bytes_max(partition: &Partition, producers: usize, aborted: usize) -> usize {
+    const TABLE_BYTES_MAX: usize = 320;
+    let tables = 1 + partition.producers.len() + producers;
+    let structs = partition.log.recently_aborted(Offset::ZERO).len()
+        + aborted
+        + partition.epochs.entries().len()
+        + partition.producers.ended_transactions().count();
+    tables * TABLE_BYTES_MAX + structs * size_of::<format::AbortedTransaction>()
 }
 
 fn id_of(id: Uuid) -> format::Id {
@@ -161,6 +180,9 @@ pub(super) fn decode(bytes: &[u8], now: Now) -> Option<PartitionRecord> {
         },
         log_directory: Uuid::from_halves(directory.high(), directory.low()),
         sequence: PartitionSequence::new(record.sequence()),
+        truncation_sequence: PartitionSequence::new(record.truncation_sequence()),
+        high_watermark: optional(record.high_watermark())
+            .unwrap_or(Offset::new(record.end_offset())),
         log: LogCheckpoint {
             synced,
             start_offset: Offset::new(record.log_start_offset()),
@@ -245,5 +267,7 @@ fn is_possible(record: &format::Partition<'_>) -> bool {
         && [end.cast_unsigned(), record.sequence(), record.synced_position()]
             .iter()
             .all(|number| *number < NUMBERS_BELOW)
+        && record.high_watermark() <= end
+        && record.truncation_sequence() <= record.sequence()
         && epochs.windows(2).all(ascend)
 }

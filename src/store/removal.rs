@@ -88,13 +88,14 @@ impl Store {
     pub(super) fn retire(&mut self, slot: u32) {
         let partition = &mut self.partitions[slot as usize];
         let (id, mut told) = (partition.id, Vec::new());
-        partition.waiting.take_all(&mut told);
-        partition.waiting_stable.take_all(&mut told);
+        partition.replica.wake_all(&mut told);
         self.events.extend(told.into_iter().map(StoreEvent::Readable));
         self.slots.remove(&id);
         let is_online =
             self.directories.is_online(self.partitions[slot as usize].log.log_directory());
         let error = if is_online { AppendError::NotHere } else { AppendError::Offline };
+        self.refuse_unreplicated(slot..=slot, error);
+        self.truncations.forget(slot);
         self.end_bypass(slot, error);
         self.checkpointer.set_aside(slot);
         self.forget_compaction_of(id);
@@ -103,7 +104,7 @@ impl Store {
 
     /// Gives up a partition of which nothing is under way.
     pub(super) fn drop_partition(&mut self, slot: u32) -> Partition {
-        let mut partition = self.partitions.remove(slot as usize);
+        let mut partition = self.partitions.remove(slot as usize).partition;
         let space = self.directories.space_of(partition.log.log_directory());
         space.reserved(partition.log.unreserved_bytes(), 0);
         partition.log.discard(&mut self.chunks);

@@ -159,8 +159,7 @@ impl Store {
     pub(super) fn end_active(&mut self, slot: u32) {
         let partition = &mut self.partitions[slot as usize];
         let before = partition.log.unreserved_bytes();
-        let producers = &partition.producers;
-        let snapshot = (!producers.is_empty()).then(|| producers.snapshot());
+        let snapshot = Some(partition.producers.snapshot());
         let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
         partition.log.end_active(snapshot, &mut queue);
         let space = self.directories.space_of(partition.log.log_directory());
@@ -267,6 +266,7 @@ impl Store {
         // The write-ahead log must know of what is deleted.
         let is_known = start <= self.partitions[slot as usize].durable_end().offset;
         if (self.bypass.has(slot) && !is_known)
+            || self.is_truncating(slot)
             || !self.wal.has_room(payload.len(), Urgency::MakesRoom)
         {
             return false;
@@ -315,7 +315,11 @@ impl Store {
     ) -> Result<Deletion, DeleteError> {
         let partition = &self.partitions[slot as usize];
         let visible = partition.high_watermark().offset;
-        let known = if self.bypass.has(slot) { partition.durable_end().offset } else { visible };
+        let known = if self.bypass.has(slot) {
+            partition.durable_end().offset.min(visible)
+        } else {
+            visible
+        };
         let start = offset.unwrap_or(known);
         if start < Offset::ZERO || start > visible {
             return Err(DeleteError::OffsetOutOfRange);

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use super::{Owner, PartitionRecord, Store, retention};
 use crate::io::{DiskQueue, DiskResult, FileName};
 use crate::log::{Log, LogRecovery, RecoveryError, ReplayedBytes};
-use crate::partition::{Partition, PartitionSettings, Producers};
+use crate::partition::{Partition, PartitionSettings};
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, HEADER_BYTES};
 use crate::types::{LeaderEpoch, Lsn, Map, Now, Offset, PartitionSequence, TopicPartition, Uuid};
@@ -79,7 +79,7 @@ impl Sources {
             let mut last = Lsn::new(0);
             for entry in kept {
                 last = entry.lsn;
-                if entry.meta.kind == EntryKind::State {
+                if matches!(entry.meta.kind, EntryKind::State | EntryKind::Truncate) {
                     let state = super::record::decode(&entry.payload, now);
                     sources.take_record(state.ok_or(DamagedRecord { wal_id })?, &entry.payload);
                 } else {
@@ -87,6 +87,11 @@ impl Sources {
                 }
             }
             sources.fences.push((wal_id, last));
+        }
+        for PartitionSource { record, entries, .. } in sources.partitions.values_mut() {
+            if let Some(record) = record.as_ref().filter(|_| !planted(Bug::ReplayTruncated)) {
+                entries.retain(|entry| entry.meta.sequence >= record.truncation_sequence);
+            }
         }
         Ok(sources)
     }
@@ -329,66 +334,68 @@ fn replayed_bytes(entry: &ReplayedEntry) -> Option<ReplayedBytes> {
 /// Puts a partition together: the state of the checkpoint, and what was appended after it.
 fn restore(mut log: Log, returning: Returning, now: Now) -> Result<Partition, RecoveryError> {
     let Returning { id, settings, leader_epoch, source, .. } = returning;
-    let (mut sequence, mut producers) = (PartitionSequence::new(0), Producers::default());
-    let mut epochs = crate::log::LeaderEpochs::default();
-    let (mut end_offset, mut first_dirty_offset) = (Offset::ZERO, Offset::ZERO);
-    let mut aborted = Vec::new();
-    if let Some(record) = source.record {
-        sequence = record.sequence;
-        producers = record.producers;
-        epochs = record.epochs;
-        aborted = record.aborted;
-        end_offset = record.log.end_offset;
-        first_dirty_offset = record.first_dirty_offset;
-    }
-    let mut start_offset = log.start_offset();
+    let mut state = source.record.unwrap_or_default();
     for entry in &source.entries {
-        if entry.meta.sequence <= sequence {
-            continue;
+        if entry.meta.sequence > state.sequence {
+            apply(&mut state, entry, now)?;
         }
-        let follows = entry.meta.sequence == sequence.next();
-        match entry.meta.kind {
-            EntryKind::Append => {}
-            EntryKind::LogStart => {
-                let place = log.end();
-                let start = retention::decode_log_start(&entry.payload);
-                let start = start.filter(|start| follows && *start <= end_offset);
-                start_offset = start.ok_or(RecoveryError::Gap(place))?.max(start_offset);
-                sequence = entry.meta.sequence;
-                epochs.truncate_start(start_offset);
-                continue;
-            }
-            _ => continue,
-        }
-        let EntryMeta { segment_base_offset, position, .. } = entry.meta;
-        let place = crate::log::Place { segment_base_offset, position };
-        let header =
-            BatchHeader::decode(&entry.payload).map_err(|_| RecoveryError::Corrupt(place))?;
-        if !follows || header.base_offset != end_offset {
-            return Err(RecoveryError::Gap(place));
-        }
-        sequence = entry.meta.sequence;
-        aborted.extend(producers.appended(&header, &entry.payload[HEADER_BYTES..], now));
-        epochs.assign(header.leader_epoch, header.base_offset);
-        end_offset = header.next_offset();
     }
-    if end_offset < log.end_offset() {
+    if state.log.end_offset < log.end_offset() {
         return Err(RecoveryError::Corrupt(log.end()));
     }
-    log.set_end_offset(end_offset);
+    log.set_end_offset(state.log.end_offset);
     if !planted(Bug::ForgetAbortedAtRestart) {
-        log.restore_aborted(aborted);
+        log.restore_aborted(state.aborted);
     }
-    producers.settle_markers(end_offset);
     if !planted(Bug::ForgetLogStart) {
-        log.set_start_offset(start_offset);
+        log.set_start_offset(state.log.start_offset);
     }
     let mut partition = Partition::new(id, log, leader_epoch, settings);
-    partition.sequence = sequence;
+    partition.sequence = state.sequence;
+    partition.truncation_sequence = state.truncation_sequence;
     if !planted(Bug::LoseProducers) {
-        partition.producers = producers;
+        partition.producers = state.producers;
     }
-    partition.epochs = epochs;
-    partition.first_dirty_offset = first_dirty_offset;
+    partition.epochs = state.epochs;
+    partition.first_dirty_offset = state.first_dirty_offset;
+    partition.set_replicated(Some(state.high_watermark));
     Ok(partition)
+}
+
+/// Brings a checkpoint's state up to an entry that was logged after it.
+fn apply(
+    state: &mut PartitionRecord,
+    entry: &ReplayedEntry,
+    now: Now,
+) -> Result<(), RecoveryError> {
+    let EntryMeta { kind, sequence, segment_base_offset, position, .. } = entry.meta;
+    let place = crate::log::Place { segment_base_offset, position };
+    let (follows, log) = (sequence == state.sequence.next(), &mut state.log);
+    match kind {
+        EntryKind::Append => {
+            let header =
+                BatchHeader::decode(&entry.payload).map_err(|_| RecoveryError::Corrupt(place))?;
+            // A follower's offsets may have gaps; only the sequence shows a missing entry.
+            let is_gap = header.base_offset > log.end_offset && planted(Bug::RefuseGaps);
+            if !follows || header.base_offset < log.end_offset || is_gap {
+                return Err(RecoveryError::Gap(place));
+            }
+            state.aborted.extend(state.producers.appended(
+                &header,
+                &entry.payload[HEADER_BYTES..],
+                now,
+            ));
+            state.epochs.assign(header.leader_epoch, header.base_offset);
+            log.end_offset = header.next_offset();
+        }
+        EntryKind::LogStart => {
+            let start = retention::decode_log_start(&entry.payload);
+            let start = start.filter(|start| follows && *start <= log.end_offset);
+            log.start_offset = start.ok_or(RecoveryError::Gap(place))?.max(log.start_offset);
+            state.epochs.truncate_start(log.start_offset);
+        }
+        _ => return Ok(()),
+    }
+    state.sequence = sequence;
+    Ok(())
 }

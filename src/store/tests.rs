@@ -3,6 +3,7 @@
 mod bypass;
 mod moves;
 mod restarts;
+mod transactions;
 
 use super::*;
 use crate::config::CleanupSettings;

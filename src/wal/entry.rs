@@ -38,7 +38,7 @@ pub enum EntryKind {
     /// The bytes from `position` to the end of a block that is not full, logged again because the
     /// file that holds their first entry is about to be recycled or they were only in the segment.
     Carry = 2,
-    /// The log was cut back to `position`.
+    /// The log was cut back to `position`; its files may still be longer. The payload is as for `State`.
     Truncate = 3,
     /// The log start offset moved; the payload is the offset.
     LogStart = 4,

@@ -3,12 +3,31 @@
 use std::time::Instant;
 
 use millstream::planted::Bug;
-use millstream::sim::has_transactions;
+use millstream::sim::{FIRST_REPLICATED_SEED, has_transactions};
 
 use crate::run::{ASSERTION, Case, DISK, parallel};
 
 /// Seeds in which a bug must have been caught.
 pub(crate) const SEEDS_MAX: u64 = 1000;
+
+/// The same as [`catchers`] for bugs that only runs with other replicas can meet.
+fn replication_catchers(bug: Bug) -> &'static [&'static str] {
+    match bug {
+        Bug::AcknowledgeUnreplicated
+        | Bug::AnswerDuplicateUnreplicated
+        | Bug::ReadUnreplicated
+        | Bug::CompactUnreplicated => &["replicated"],
+        Bug::LoadToHighWatermark => &["commits"],
+        Bug::RefuseGaps | Bug::ShortenBeforeCommit => &["recovery"],
+        // Truncated bytes are back in the log.
+        Bug::ReplayTruncated | Bug::ShortenUnsynced => {
+            &["truncated", "recovery", "contents", "shown"]
+        }
+        // A retry is taken for a duplicate, and acknowledged at the offset of another record.
+        Bug::KeepTruncatedProducers => &["acknowledged", "shown"],
+        _ => &[],
+    }
+}
 
 /// The properties that may catch a bug: any other would be an accident.
 fn catchers(bug: Bug) -> &'static [&'static str] {
@@ -78,6 +97,7 @@ fn catchers(bug: Bug) -> &'static [&'static str] {
         Bug::ForgetRoom => &["finish"],
         // Or it is a group's log that stands still, and nobody else waits for it.
         Bug::ForgetRelease => &["finish", "processed"],
+        _ if !replication_catchers(bug).is_empty() => replication_catchers(bug),
         _ => transaction_catchers(bug),
     }
 }
@@ -147,15 +167,17 @@ fn first_seed(bug: Bug) -> u64 {
 }
 
 fn hunt(bug: Bug, seeds: u64) -> (bool, String) {
-    let first = first_seed(bug).min(seeds);
+    let needs_replicas = !replication_catchers(bug).is_empty();
+    let lowest = if needs_replicas { FIRST_REPLICATED_SEED } else { 1 };
+    let first = first_seed(bug).clamp(lowest, lowest + seeds);
     let needs_transactions = !transaction_catchers(bug).is_empty();
-    let all = (first..=seeds).chain(1..first);
+    let all = (first..lowest + seeds).chain(lowest..first);
     for seed in all.filter(|seed| has_transactions(*seed) == needs_transactions) {
         let case = Case { seed, faults: None, bug: Some(bug) };
         let Err(violation) = case.run() else { continue };
         let line = format!("{:<26} seed {seed:<4} {violation}", format!("{bug:?}"));
         if !catchers(bug).contains(&violation.property) {
-            if needs_transactions {
+            if needs_transactions || needs_replicas {
                 // Producers often meet a refusal first. The search goes on until the harm itself shows.
                 println!("  not counted: {line}");
                 continue;

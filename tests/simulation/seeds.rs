@@ -3,13 +3,14 @@
 use std::process::Command;
 use std::time::Instant;
 
-use millstream::sim::RunReport;
+use millstream::sim::{FIRST_REPLICATED_SEED, RunReport};
 
 use crate::run::{Case, parallel};
 use crate::{corpus, shrink};
 
 /// Seeds of a CI run: enough for the cuts below.
 const CI_SEEDS: u64 = 700;
+const CI_REPLICATED_SEEDS: u64 = 200;
 const CI_CUTS_MIN: u64 = 10_000;
 const CI_IN_COMMIT_PERCENT_MIN: u64 = 80;
 /// Seeds whose traces are compared between two runs, and with another process.
@@ -54,6 +55,7 @@ pub(crate) fn ci() -> bool {
     let mut seeds = corpus::seeds();
     let (corpus_passed, _) = run(&seeds);
     seeds = (1..=CI_SEEDS).collect();
+    seeds.extend(FIRST_REPLICATED_SEED..FIRST_REPLICATED_SEED + CI_REPLICATED_SEEDS);
     let (passed, total) = run(&seeds);
     print(&total);
     let mut complaints = Vec::new();
@@ -76,7 +78,7 @@ pub(crate) fn ci() -> bool {
 
 /// The same seed has the same trace: in this process, and in another.
 fn compare_traces() -> Vec<String> {
-    let seeds: Vec<u64> = (1..=TRACED).collect();
+    let seeds: Vec<u64> = (1..TRACED).chain([FIRST_REPLICATED_SEED]).collect();
     let program = std::env::current_exe().expect("this program's path");
     let complaints = parallel(&seeds, |seed| {
         let own = [Case::of(*seed).run(), Case::of(*seed).run()];

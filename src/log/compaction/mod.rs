@@ -22,7 +22,8 @@ use std::sync::Arc;
 use self::filter::KeepRules;
 use self::latest_offsets::LatestOffsets;
 use self::segments::{Group, groups};
-use self::step::{Output, Task};
+use self::step::Task;
+use super::indexer::SegmentIndexer;
 use super::segment::{
     FileKind, INDEX_BYTES_MAX, INDEXES, REPLACED_INDEXES, SealedSegment, cleaned_name, file_name,
     swap_name,
@@ -140,7 +141,7 @@ struct Keep {
     at: usize,
     file: Option<FileHandle>,
     opened: bool,
-    output: Option<Output>,
+    output: Option<SegmentIndexer>,
     unwritten: Option<MemoryRange>,
     written: u64,
 }
@@ -281,7 +282,7 @@ impl Compaction {
             at: 0,
             file: None,
             opened: false,
-            output: Some(Output::default()),
+            output: Some(SegmentIndexer::default()),
             unwritten: None,
             written: 0,
         });
@@ -468,6 +469,11 @@ impl Compaction {
             }
         }
         Ok(())
+    }
+
+    /// Whether it can end here if its [`Compaction::leftovers`] are removed.
+    pub fn can_be_given_up(&self) -> bool {
+        !matches!(self.phase, Phase::Place(_))
     }
 
     /// The files that an attempt which cannot go on leaves.

@@ -218,16 +218,21 @@ impl Producers {
         if self.check_sequence(header, None) == SequenceCheck::OutOfOrder {
             return;
         }
-        self.refused.retain(|refused| refused.id != header.producer_id);
-        if self.refused.len() == REFUSED_MAX {
-            self.refused.pop_front();
-        }
-        self.refused.push_back(Refused {
+        self.expect_first(Refused {
             id: header.producer_id,
             epoch: header.producer_epoch,
             base_sequence: header.base_sequence,
             at: now.instant,
         });
+    }
+
+    /// No later batch of an unknown producer may overtake this one.
+    fn expect_first(&mut self, first: Refused) {
+        self.refused.retain(|refused| refused.id != first.id);
+        if self.refused.len() == REFUSED_MAX {
+            self.refused.pop_front();
+        }
+        self.refused.push_back(first);
     }
 
     /// Notes a batch that was appended. Returns the transaction that it aborts.
@@ -308,6 +313,48 @@ impl Producers {
         }
         self.entries.insert(id, entry);
         Ok(())
+    }
+
+    /// Goes back to the state before `offset`, which the log's files give as `rebuilt`.
+    pub fn truncate(&mut self, offset: Offset, mut rebuilt: Self, now: Now) {
+        let entries = std::mem::take(&mut self.entries);
+        if let Some(transactions) = &mut self.transactions {
+            transactions.truncate(offset);
+        }
+        for (id, mut entry) in entries {
+            let written =
+                [entry.last_offset(), entry.last_marker_offset, entry.transaction_first_offset];
+            let is_cut = written.into_iter().flatten().any(|written| written >= offset);
+            let first_cut = entry.batches.iter().find(|batch| batch.last_offset >= offset).copied();
+            entry.batches.retain(|batch| batch.last_offset < offset);
+            if let Some(mut earlier) = rebuilt.entries.remove(&id) {
+                // A snapshot has one batch of a producer, and a client may retry five.
+                if !entry.batches.is_empty() {
+                    earlier.batches = entry.batches;
+                }
+                let marker = entry.last_marker_offset.filter(|marker| *marker < offset);
+                entry = ProducerEntry {
+                    seen: entry.seen,
+                    last_marker_offset: marker.or(earlier.last_marker_offset),
+                    ..earlier
+                };
+            } else if is_cut {
+                if let Some(ProducerBatch { first_sequence: base_sequence, .. }) = first_cut {
+                    self.expect_first(Refused {
+                        id,
+                        epoch: entry.epoch,
+                        base_sequence,
+                        at: now.instant,
+                    });
+                }
+                continue;
+            }
+            self.restore(id, entry).expect("at most five batches");
+        }
+        // A producer may have expired after the marker that is cut off now.
+        for (id, entry) in rebuilt.entries.into_iter().filter(|(_, it)| !it.may_be_forgotten()) {
+            self.restore(id, entry).expect("at most five batches");
+        }
     }
 
     /// Forgets producers that have not written for `age`. Kafka goes by the timestamp of the last

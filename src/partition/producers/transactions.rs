@@ -128,6 +128,13 @@ impl PartitionTransactions {
         }
     }
 
+    /// The producers bring their open transactions back.
+    pub(super) fn truncate(&mut self, offset: Offset) {
+        self.open.clear();
+        self.verifications.clear();
+        self.ended.retain(|ended| ended.marker_offset < offset);
+    }
+
     pub(super) fn expire_verifications(&mut self, now: Instant) {
         self.verifications
             .retain(|_, it| *it.expires.get_or_insert(now.after(VERIFICATION_AGE)) > now);

@@ -19,8 +19,10 @@ pub(super) mod pending;
 pub(super) mod processed;
 pub(super) mod read_back;
 pub(super) mod recovery;
+pub(super) mod replicated;
 pub(super) mod shown;
 pub(super) mod stable;
+pub(super) mod truncated;
 
 use std::collections::BTreeMap;
 

@@ -95,13 +95,14 @@ impl World {
             let store = shard.store();
             self.report.compacted += store.segments_compacted();
             self.report.moved += store.partitions_moved();
+            self.report.truncations += store.figures().truncations;
             let removed = store.partitions().map(|partition| partition.log.removed().segments);
             self.report.removed += removed.sum::<u64>();
         }
     }
 
     /// The broker is gone, with its connections.
-    fn gone(&mut self) {
+    pub(super) fn gone(&mut self) {
         self.count_cleanup();
         self.broker = None;
         self.life += 1;

@@ -3,6 +3,7 @@
 
 mod lives;
 mod network;
+mod replicas;
 mod transactions;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -26,6 +27,8 @@ use crate::prng::Prng;
 use crate::record::crc32c;
 use crate::shard::{Exit, Input, Message};
 use crate::types::{Instant, Now, ShardId, Timestamp};
+
+pub use self::replicas::FIRST_REPLICATED_SEED;
 
 /// How long the wind-down may take: everything finishes in this time.
 const FINISH_NANOS: u64 = 30_000_000_000;
@@ -57,6 +60,7 @@ enum Event {
     Wake { client: usize },
     Fault,
     Cut { life: u32 },
+    Replicas { life: u32 },
     EndSlow { disk: usize },
     EndFull { disk: usize },
     Start,
@@ -151,6 +155,7 @@ pub(super) struct World {
     links: BTreeMap<u64, Link>,
     next_connection: u64,
     model: Model,
+    replicas: replicas::Replicas,
     planned: VecDeque<Planned>,
     winding_down: bool,
     settings: Arc<BrokerSettings>,
@@ -204,6 +209,7 @@ impl World {
             links: BTreeMap::new(),
             next_connection: 1,
             model: Model { cleanup, recompresses: compression.is_some(), ..Model::default() },
+            replicas: replicas::Replicas::default(),
             winding_down: false,
             settings: Arc::new(settings),
             report: RunReport::default(),
@@ -360,6 +366,7 @@ impl World {
         self.is_serving()
             && self.clients.iter().all(Client::is_done)
             && !self.has_moves()
+            && self.replicas_are_equal()
             && check::processed::check_end(&self.model).is_ok()
             && (!acknowledges_from_memory(self.config.seed) || self.is_all_on_disk())
     }
@@ -391,6 +398,8 @@ impl World {
         check::acknowledged::check(&self.model, &before, &starts)
             .map_err(Violation::of("acknowledged"))?;
         check::shown::check(&self.model, &before, &starts).map_err(Violation::of("shown"))?;
+        check::truncated::check(&self.replicas.removed, &before)
+            .map_err(Violation::of("truncated"))?;
         check::duplicates::check(&self.model, &before).map_err(Violation::of("duplicates"))?;
         check::order::check(&self.model, &before).map_err(Violation::of("order"))?;
         check::processed::check(&self.model, &before).map_err(Violation::of("processed"))?;
@@ -417,6 +426,7 @@ impl World {
                 let result = self.disks.complete(number);
                 self.give(shard, Input::Disk { owner, token, result });
                 self.count_recovery_step();
+                self.count_truncation_step();
             }
             Event::Message { life, from, to, message } if life == self.life => {
                 self.give(to, Input::Message { from: ShardId::new(from), message });
@@ -433,6 +443,7 @@ impl World {
             Event::Wake { client } => self.wake(client),
             Event::Fault => self.next_fault(),
             Event::Cut { life } if life == self.life => self.cut(),
+            Event::Replicas { life } if life == self.life => self.replicas_act()?,
             Event::EndSlow { disk } => self.disks.disk(disk).faults.slow = 0,
             Event::EndFull { disk } => self.disks.disk(disk).set_capacity(CAPACITY),
             Event::Start if self.broker.is_none() => self.start(),
@@ -449,6 +460,7 @@ impl World {
         self.shards = 1 + self.prng.below(3) as u16;
         let configs = shard_configs(self.shards, &mut self.prng, &self.settings);
         self.broker = Some(SimBroker::new(configs));
+        self.expect_replicas();
         self.listening = vec![false; usize::from(self.shards)];
         self.turn_at = vec![None; usize::from(self.shards)];
         self.exits = 0;
@@ -543,7 +555,10 @@ impl World {
                 }
                 Wish::Close { connection } => self.after(60_000, Event::Closed { connection }),
                 Wish::Resume { connection } => self.resume(connection),
-                Wish::Listen { shard } => self.listening[usize::from(shard)] = true,
+                Wish::Listen { shard } => {
+                    self.replicas_connect();
+                    self.listening[usize::from(shard)] = true;
+                }
                 Wish::Exit { shard, exit } => exits.push((shard, exit)),
             }
         }

@@ -1,0 +1,59 @@
+//! Builds the indexes of a segment that compaction writes or a truncation shortens.
+
+use std::sync::Arc;
+
+use super::{LogSettings, OffsetIndex, SealedSegment, TimeIndex};
+use crate::record::BatchHeader;
+use crate::types::{Offset, Position, Timestamp};
+
+#[derive(Debug, Default)]
+pub(super) struct SegmentIndexer {
+    position: Position,
+    offsets: OffsetIndex,
+    times: TimeIndex,
+    bytes_since_entry: u64,
+    largest: Option<(Timestamp, Offset)>,
+}
+
+impl SegmentIndexer {
+    pub(super) fn add(&mut self, header: &BatchHeader, base: Offset, settings: &LogSettings) {
+        let bytes = header.total_bytes() as u64;
+        let timestamp = header.max_timestamp;
+        if timestamp.get() >= 0 && self.largest.is_none_or(|(largest, _)| timestamp > largest) {
+            self.largest = Some((timestamp, header.last_offset()));
+        }
+        if self.bytes_since_entry > settings.index_interval_bytes {
+            self.offsets.push(base, header.last_offset(), self.position);
+            if let Some((largest, offset)) = self.largest {
+                self.times.push(base, largest, offset);
+            }
+            self.bytes_since_entry = 0;
+        }
+        self.bytes_since_entry += bytes;
+        self.position = self.position.plus(bytes);
+    }
+
+    /// The segment, and the content of its index files.
+    pub(super) fn finish(
+        mut self,
+        base: Offset,
+        end: Offset,
+        size: Position,
+    ) -> (SealedSegment, [Vec<u8>; 2]) {
+        assert_eq!(self.position, size, "what was counted is what was written");
+        if let Some((largest, offset)) = self.largest {
+            self.times.push(base, largest, offset);
+        }
+        let indexes = [
+            self.offsets.encode(0..self.offsets.entries().len()),
+            self.times.encode(0..self.times.len()),
+        ];
+        let mut segment = SealedSegment::new(base, end, size);
+        segment.largest = Some(self.largest);
+        segment.is_verified = true;
+        segment.is_pinned = true;
+        segment.offsets = Some(Arc::new(self.offsets));
+        segment.times = Some(Arc::new(self.times));
+        (segment, indexes)
+    }
+}

@@ -1,0 +1,175 @@
+//! Cutting the end off a log whose segments are all sealed. The segment with the cut is never written again
+//! in this run, because its pages may be on their way to a socket: the next append begins a new one.
+
+use std::collections::VecDeque;
+
+use super::indexer::SegmentIndexer;
+use super::segment::{FileKind, INDEXES, file_name, parse_file_name};
+use super::{AbortedTransaction, Chunks, Log, LogSettings, Place};
+use crate::io::{DirectoryEntry, DiskDone, DiskOp, FileHandle, FileName, OpenMode};
+use crate::planted::{Bug, planted};
+use crate::record::BatchHeader;
+use crate::types::{Offset, Position};
+
+/// The batches that stay in the segment with the cut.
+#[derive(Debug)]
+pub struct KeptBatches {
+    base: Offset,
+    end_offset: Offset,
+    size: Position,
+    indexer: SegmentIndexer,
+    aborted: Vec<AbortedTransaction>,
+}
+
+impl KeptBatches {
+    pub fn new(base: Offset) -> Self {
+        let indexer = SegmentIndexer::default();
+        Self { base, end_offset: base, size: Position::ZERO, indexer, aborted: Vec::new() }
+    }
+
+    pub fn segment(&self) -> Offset {
+        self.base
+    }
+
+    pub fn aborted_count(&self) -> usize {
+        self.aborted.len()
+    }
+
+    /// Adds the next batch, with the transaction that it aborts.
+    pub fn add(
+        &mut self,
+        header: &BatchHeader,
+        aborted: Option<AbortedTransaction>,
+        settings: &LogSettings,
+    ) {
+        self.indexer.add(header, self.base, settings);
+        self.size = self.size.plus(header.total_bytes() as u64);
+        self.end_offset = header.next_offset();
+        self.aborted.extend(aborted);
+    }
+}
+
+impl Log {
+    /// Cuts the log in memory. Until [`Log::shortened`], checkpoints name the cut as the end of what is
+    /// synced, so that a restart ignores the rest of the files.
+    ///
+    /// # Panics
+    /// If a segment is not sealed.
+    pub fn truncate(
+        &mut self,
+        kept: KeptBatches,
+        snapshot: Vec<u8>,
+        chunks: &mut Chunks,
+    ) -> Shortening {
+        assert!(self.is_sealed_whole() && self.is_claimed);
+        let KeptBatches { base, end_offset, size, indexer, aborted } = kept;
+        let cut = Place { segment_base_offset: base, position: size };
+        self.end_offset = end_offset.max(self.start_offset);
+        self.sealed.retain(|segment| segment.base_offset < base);
+        self.tail.clear(chunks);
+        (self.active, self.stopped, self.durable_end) = (None, Some(cut), cut);
+        self.checkpointed = self.checkpointed.min(base);
+        self.layout += 1;
+        let mut steps = VecDeque::from([FileStep::List]);
+        if size > Position::ZERO {
+            let (mut segment, indexes) = indexer.finish(base, self.end_offset, size);
+            segment.aborted = Some(aborted.clone());
+            self.sealed.push_back(segment);
+            steps.extend([FileStep::Open, FileStep::SetLength, FileStep::Sync]);
+            let write = |(kind, bytes)| FileStep::Write(file_name(base, kind), bytes);
+            steps.extend(INDEXES.into_iter().zip(indexes).map(write));
+            if !aborted.is_empty() {
+                steps.push_back(write((
+                    FileKind::TransactionIndex,
+                    AbortedTransaction::encode_index(&aborted),
+                )));
+            }
+            steps.push_back(FileStep::Write(
+                file_name(self.end_offset, FileKind::ProducerSnapshot),
+                snapshot,
+            ));
+        }
+        steps.push_back(FileStep::SyncNames);
+        if planted(Bug::ShortenUnsynced) {
+            steps.retain(|step| !matches!(step, FileStep::Sync | FileStep::SyncNames));
+        }
+        self.aborted = aborted;
+        Shortening { directory: self.directory.clone(), cut, steps, file: None }
+    }
+
+    /// The files end at the cut, durably.
+    pub fn shortened(&mut self) {
+        self.stopped =
+            Some(Place { segment_base_offset: self.end_offset, position: Position::ZERO });
+        self.forget_sealed_aborted();
+    }
+}
+
+#[derive(Debug)]
+enum FileStep {
+    List,
+    Remove(String),
+    Open,
+    SetLength,
+    Sync,
+    Write(String, Vec<u8>),
+    SyncNames,
+}
+
+/// Makes the files of a truncated log match it, one request at a time.
+#[derive(Debug)]
+pub struct Shortening {
+    directory: FileName,
+    cut: Place,
+    steps: VecDeque<FileStep>,
+    file: Option<FileHandle>,
+}
+
+impl Shortening {
+    /// The next request, which stays the same until it has succeeded; `None` at the end.
+    pub fn ask(&self) -> Option<DiskOp> {
+        let directory = &self.directory;
+        let file = || self.file.clone().expect("an earlier step opened it");
+        Some(match self.steps.front()? {
+            FileStep::List => DiskOp::List { path: directory.clone() },
+            FileStep::Remove(name) => DiskOp::Remove { path: directory.join(name) },
+            FileStep::Open => {
+                let path = directory.join(&file_name(self.cut.segment_base_offset, FileKind::Log));
+                DiskOp::Open { path, mode: OpenMode::Direct, create: false }
+            }
+            FileStep::SetLength => DiskOp::SetLength { file: file(), len: self.cut.position.get() },
+            FileStep::Sync => DiskOp::Sync { file: file() },
+            FileStep::Write(name, bytes) => {
+                DiskOp::WriteFile { path: directory.join(name), bytes: bytes.clone() }
+            }
+            FileStep::SyncNames => DiskOp::SyncDirectory { path: directory.clone() },
+        })
+    }
+
+    /// Whether the request may be made again if it found no space or descriptor. A sync never is.
+    pub fn may_repeat(&self) -> bool {
+        !matches!(self.steps.front(), Some(FileStep::Sync | FileStep::SyncNames))
+    }
+
+    pub fn succeeded(&mut self, done: DiskDone) {
+        self.steps.pop_front();
+        match done {
+            DiskDone::Opened { file, .. } => self.file = Some(file),
+            DiskDone::Listed(entries) => {
+                for DirectoryEntry { name, .. } in entries {
+                    if parse_file_name(&name).is_some_and(|(base, kind)| self.is_stale(base, kind))
+                    {
+                        self.steps.push_front(FileStep::Remove(name));
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn is_stale(&self, base: Offset, kind: FileKind) -> bool {
+        let stays = kind == FileKind::ProducerSnapshot
+            || (kind == FileKind::Log && self.cut.position > Position::ZERO);
+        base > self.cut.segment_base_offset || (base == self.cut.segment_base_offset && !stays)
+    }
+}

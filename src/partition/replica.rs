@@ -1,0 +1,126 @@
+//! What this replica may acknowledge and show. "Durable" is a fact about the local disk; a record is final
+//! only below the high watermark, which also waits for the other in-sync replicas.
+
+use super::{LogEnd, Waiter, Waiting};
+use crate::log::ReadEnd;
+use crate::types::{Offset, ShardId};
+
+#[derive(Debug, Default)]
+pub struct Replica {
+    high_watermark: ReadEnd,
+    /// The bytes below the high watermark, counted as in [`LogEnd`].
+    visible_bytes: u64,
+    /// All other in-sync replicas have the records before this offset; `None` without other replicas.
+    replicated: Option<Offset>,
+    /// Fetches, by the visible bytes that they wait for.
+    pub waiting: Waiting,
+    /// Fetches, by the last stable offset that they wait for.
+    pub waiting_stable: Waiting,
+}
+
+impl Replica {
+    /// A replica that knows no more of the others than a high watermark.
+    pub(super) fn new(offset: Offset) -> Self {
+        Self {
+            high_watermark: ReadEnd { offset, place: None },
+            replicated: Some(offset),
+            ..Self::default()
+        }
+    }
+
+    pub fn high_watermark(&self) -> ReadEnd {
+        self.high_watermark
+    }
+
+    pub fn visible_bytes(&self) -> u64 {
+        self.visible_bytes
+    }
+
+    pub fn has_peers(&self) -> bool {
+        self.replicated.is_some()
+    }
+
+    /// Whether the acknowledgement of the batch at `offset` has to wait for other replicas.
+    pub fn awaits_peers(&self, offset: Offset) -> bool {
+        self.has_peers() && offset >= self.high_watermark.offset
+    }
+
+    pub(super) fn set_replicated(&mut self, replicated: Option<Offset>) {
+        self.replicated = replicated;
+    }
+
+    /// Raises the high watermark towards the end of what this replica has.
+    #[inline]
+    pub(super) fn advance(&mut self, local: LogEnd) {
+        let before = self.high_watermark.offset;
+        match self.replicated.filter(|replicated| *replicated < local.offset) {
+            None if local.offset >= before => {
+                self.high_watermark = ReadEnd { offset: local.offset, place: Some(local.place) };
+                self.visible_bytes = local.bytes;
+            }
+            Some(offset) if offset > before => {
+                // An estimate is enough to wake fetches, and needs no list of unreplicated batches.
+                let records = |end: Offset| u128::from(end.get().abs_diff(before.get()));
+                let bytes = u128::from(local.bytes - self.visible_bytes);
+                self.visible_bytes +=
+                    (bytes * records(offset)).div_ceil(records(local.offset)) as u64;
+                self.high_watermark = ReadEnd { offset, place: None };
+            }
+            _ => {}
+        }
+    }
+
+    /// Nothing from `end` on is final any more. Only an unclean election lowers the high watermark.
+    pub fn truncate(&mut self, end: Offset) {
+        self.replicated = self.replicated.map(|replicated| replicated.min(end));
+        self.high_watermark = ReadEnd { offset: self.high_watermark.offset.min(end), place: None };
+    }
+
+    pub fn is_watched(&self) -> bool {
+        !self.waiting.is_empty() || !self.waiting_stable.is_empty()
+    }
+
+    /// Takes out the fetches that can be answered now.
+    pub fn wake(&mut self, last_stable: Offset, woken: &mut Vec<Waiter>) {
+        self.waiting.reached(self.visible_bytes, woken);
+        self.waiting_stable.reached(last_stable.get().cast_unsigned(), woken);
+    }
+
+    pub fn wake_all(&mut self, woken: &mut Vec<Waiter>) {
+        self.waiting.take_all(woken);
+        self.waiting_stable.take_all(woken);
+    }
+
+    pub fn unwatch(&mut self, shard: ShardId, fetch: u64) {
+        self.waiting.remove(shard, fetch);
+        self.waiting_stable.remove(shard, fetch);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_high_watermark_waits_for_the_disk_and_for_peers_and_never_goes_back() {
+        let mut replica = Replica::new(Offset::ZERO);
+        let steps = [
+            (10, Some(0), 0),
+            (10, Some(4), 4),
+            (10, Some(2), 4),
+            (10, Some(15), 10),
+            (20, Some(15), 15),
+            (20, None, 20),
+        ];
+        for (local, replicated, expected) in steps {
+            replica.set_replicated(replicated.map(Offset::new));
+            replica.advance(LogEnd {
+                offset: Offset::new(local),
+                bytes: 100 * local as u64,
+                ..LogEnd::default()
+            });
+            assert_eq!(replica.high_watermark().offset.get(), expected);
+            assert_eq!(replica.visible_bytes(), 100 * expected as u64);
+        }
+    }
+}

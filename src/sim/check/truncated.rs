@@ -1,0 +1,29 @@
+//! A truncation removes the records from its offset on for good, and no final one.
+
+use super::Contents;
+use crate::partition::Partition;
+use crate::sim::model::{Identity, Key};
+use crate::types::Offset;
+
+pub(in crate::sim) fn check_end(partition: &Partition, replicated: Offset) -> Result<(), String> {
+    let (id, end) = (partition.id, partition.end().offset);
+    if end < replicated {
+        return Err(format!(
+            "{id:?} ends at {end}, and was durable and replicated up to {replicated}"
+        ));
+    }
+    Ok(())
+}
+
+/// `removed` has records that completed truncations covered, and that no client writes again.
+pub(in crate::sim) fn check(
+    removed: &[(Key, Offset, Identity)],
+    contents: &Contents,
+) -> Result<(), String> {
+    for (key, offset, identity) in removed {
+        if contents.get(key).and_then(|log| log.get(&offset.get())) == Some(identity) {
+            return Err(format!("{identity:?} was truncated, and is at {offset} of {key:?}"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,67 @@
+//! Transactions on a full device, and in checkpoints.
+
+use super::*;
+
+const REPLY: Reply = Reply { shard: ShardId::FIRST, operation: 0, item: 0 };
+
+impl World {
+    fn open_transaction(&mut self, slot: u32, id: i64, sequence: i32) {
+        let (mut header, body) = self.batch_of(id, sequence, b"value");
+        header.attributes = header.attributes.with_transactional(true);
+        let producers = &mut self.store.partition_mut(slot).producers;
+        let guard = producers.begin_verification(header.producer_id, header.producer_epoch);
+        producers.verified(guard, false);
+        let batch = Batch { header: &header, body: &body, log_append_time: None };
+        self.store.append_or_queue(slot, &batch, &body, REPLY, self.now);
+        self.settle();
+    }
+
+    fn abort(&mut self, slot: u32, id: i64) -> Outcome {
+        let (producer_id, producer_epoch) = (ProducerId::new(id), ProducerEpoch::new(0));
+        let marker = Marker {
+            producer_id,
+            producer_epoch,
+            committed: false,
+            coordinator_epoch: 0,
+            transaction_version: 1,
+        };
+        let outcome = self.store.end_transaction(slot, marker, REPLY, self.now);
+        self.settle();
+        outcome
+    }
+}
+
+#[test]
+fn every_open_transaction_can_end_on_a_full_device() {
+    let mut world = World::new();
+    let slot = world.add_partition();
+    world.look_at_the_device(2 << 20);
+    // Transactions are opened until the write-ahead log has no room for further markers.
+    (0..100).for_each(|id| world.open_transaction(slot, id, 0));
+    let open = world.store.partition(slot).producers.open_transaction_count() as i64;
+    assert!((4..100).contains(&open), "{open}");
+    world.look_at_the_device(0);
+    assert_eq!(
+        world.abort(slot, 1000),
+        Outcome::Answered(Err(AppendError::StorageFull)),
+        "it ends nothing"
+    );
+    for id in 0..open {
+        assert_eq!(world.abort(slot, id), Outcome::Pending, "{id} of {open}");
+    }
+    assert_eq!(world.store.partition(slot).last_stable().offset.get(), 2 * open);
+}
+
+#[test]
+fn checkpoints_stay_small_however_many_transactions_abort() {
+    let mut world = World::new();
+    world.store.set_metadata_generation(None);
+    let slot = world.add_partition();
+    for sequence in 0..4100 {
+        world.open_transaction(slot, 1, sequence);
+        world.abort(slot, 1);
+    }
+    let state = record::decode(&world.store.record_of(slot), world.now).unwrap();
+    assert_eq!((state.log.end_offset.get(), state.aborted.len()), (8200, 4));
+    assert_eq!(world.store.partition(slot).log.transaction_indexes(), [Offset::ZERO]);
+}

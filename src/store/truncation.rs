@@ -1,0 +1,243 @@
+//! Truncation: a follower removes the records that its new leader does not have. There is one slow path.
+//!
+//! Appends are refused, and the whole log is sealed. The state at the cut is found and logged. When that is
+//! durable, the files are shortened and synced. A second state then says that the log goes on in a new
+//! segment. A restart between the two states ignores the files after the cut, as it ignores all unsynced
+//! bytes; in every case it ignores the entries of write-ahead logs that precede the first state.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::{AppendError, Owner, Store, StoreEvent, StoreFault, record};
+use crate::io::{DiskError, DiskOp, DiskQueue, DiskResult};
+use crate::log::{ReadError, Shortening};
+use crate::partition::CutSearch;
+use crate::planted::{Bug, planted};
+use crate::trace::Event;
+use crate::types::{Lsn, Now, Offset};
+use crate::wal::{EntryKind, EntryMeta, Urgency};
+
+/// Each holds a window of a segment and its indexes in memory.
+const RUNNING_MAX: usize = 32;
+/// `EBADMSG`, which file systems report for damaged data.
+const DAMAGED: DiskError = DiskError::Other(74);
+
+#[derive(Debug)]
+enum TruncationStage {
+    /// A compaction or a move has to let go of the segments.
+    Claiming,
+    Sealing,
+    Searching(Box<CutSearch>),
+    /// Begins when the write-ahead log is durable up to this number.
+    Shortening(Lsn, Box<Shortening>),
+}
+
+#[derive(Debug)]
+struct RunningTruncation {
+    stage: TruncationStage,
+    /// The last request found no space or no descriptor; the next look at the device repeats it.
+    is_refused: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Truncations {
+    /// Where to cut, by slot.
+    offsets: BTreeMap<u32, Offset>,
+    queued: VecDeque<u32>,
+    running: BTreeMap<u32, RunningTruncation>,
+}
+
+impl Truncations {
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.offsets.is_empty()
+    }
+
+    pub(super) fn retry(&mut self) {
+        self.running.values_mut().for_each(|running| running.is_refused = false);
+    }
+
+    /// The partition is deleted or offline. A restart can use its state at every stage.
+    pub(super) fn forget(&mut self, slot: u32) {
+        self.offsets.remove(&slot);
+        self.queued.retain(|queued| *queued != slot);
+        self.running.remove(&slot);
+    }
+}
+
+impl Store {
+    /// Removes the batches that reach `offset`. [`StoreEvent::Truncated`] follows, unless the partition is
+    /// deleted, goes offline, or the store stops.
+    pub fn truncate(&mut self, slot: u32, offset: Offset, now: Now) {
+        let partition = &mut self.partitions[slot as usize];
+        let offset = offset.clamp(partition.log.start_offset(), partition.end().offset);
+        partition.replica.truncate(offset);
+        if !self.is_truncating(slot) {
+            self.truncations.queued.push_back(slot);
+        }
+        let lowest = self.truncations.offsets.entry(slot).or_insert(offset);
+        *lowest = offset.min(*lowest);
+        self.refuse_unreplicated(slot..=slot, AppendError::NotHere);
+        self.refuse_queued(slot, now);
+    }
+
+    #[inline]
+    pub fn is_truncating(&self, slot: u32) -> bool {
+        !self.truncations.is_empty() && self.truncations.offsets.contains_key(&slot)
+    }
+
+    pub(super) fn continue_truncations(&mut self, now: Now) {
+        if self.stopping {
+            return;
+        }
+        for (slot, running) in std::mem::take(&mut self.truncations.running) {
+            self.continue_truncation(slot, running, now);
+        }
+        while self.truncations.running.len() < RUNNING_MAX
+            && let Some(slot) = self.truncations.queued.pop_front()
+        {
+            let running = RunningTruncation { stage: TruncationStage::Claiming, is_refused: false };
+            self.continue_truncation(slot, running, now);
+        }
+    }
+
+    fn continue_truncation(&mut self, slot: u32, mut running: RunningTruncation, now: Now) {
+        let offset = self.truncations.offsets[&slot];
+        while !running.is_refused {
+            let partition = &self.partitions[slot as usize];
+            // Answers to earlier requests and commits would speak of the log as it was.
+            let is_durable = !self.bypass.has(slot) && !self.commits.has(slot);
+            let is_quiet = is_durable && self.outstanding(slot) == 0;
+            running.stage = match &mut running.stage {
+                TruncationStage::Claiming if offset >= partition.end().offset => {
+                    if !is_durable {
+                        break;
+                    }
+                    self.truncations.offsets.remove(&slot);
+                    return self.events.push(StoreEvent::Truncated(partition.id));
+                }
+                TruncationStage::Claiming => {
+                    if !self.claim_segments(slot) {
+                        break;
+                    }
+                    TruncationStage::Sealing
+                }
+                _ if !is_quiet => break,
+                TruncationStage::Sealing if partition.log.is_sealed_whole() => {
+                    TruncationStage::Searching(Box::new(CutSearch::new(partition, offset)))
+                }
+                TruncationStage::Sealing => {
+                    self.seal_log(slot);
+                    break;
+                }
+                TruncationStage::Searching(search) => {
+                    let (op, counts) = (search.ask(partition), search.counts());
+                    if self.ask_for_truncation(slot, op) || !self.has_truncation_room(slot, counts)
+                    {
+                        break;
+                    }
+                    let TruncationStage::Searching(search) = running.stage else { unreachable!() };
+                    self.cut(slot, *search, now)
+                }
+                TruncationStage::Shortening(lsn, shortening) => {
+                    let is_logged =
+                        self.wal.durable_lsn() >= *lsn || planted(Bug::ShortenBeforeCommit);
+                    if !is_logged
+                        || self.ask_for_truncation(slot, shortening.ask())
+                        || !self.has_truncation_room(slot, (0, 0))
+                    {
+                        break;
+                    }
+                    let log = &mut self.partitions[slot as usize].log;
+                    log.shortened();
+                    log.claim(false);
+                    self.log_state(slot, EntryKind::State);
+                    // It ends there, unless a lower offset was asked for meanwhile.
+                    TruncationStage::Claiming
+                }
+            };
+        }
+        self.truncations.running.insert(slot, running);
+    }
+
+    fn claim_segments(&mut self, slot: u32) -> bool {
+        self.interrupt_move(slot);
+        self.interrupt_compaction(slot);
+        let log = &mut self.partitions[slot as usize].log;
+        let is_free = !log.is_claimed();
+        log.claim(true);
+        is_free
+    }
+
+    /// Returns whether there was a request.
+    fn ask_for_truncation(&mut self, slot: u32, op: Option<DiskOp>) -> bool {
+        let mut queue = DiskQueue::new(Owner::Truncation(slot).encode(), &mut self.requests);
+        op.map(|op| queue.push(0, op)).is_some()
+    }
+
+    /// Whether the write-ahead log can take the partition's state with more producers and aborted
+    /// transactions.
+    fn has_truncation_room(&mut self, slot: u32, (producers, aborted): (usize, usize)) -> bool {
+        let bytes = record::bytes_max(&self.partitions[slot as usize], producers, aborted);
+        self.has_state_room(bytes, false)
+    }
+
+    fn cut(&mut self, slot: u32, found: CutSearch, now: Now) -> TruncationStage {
+        let partition = &mut self.partitions[slot as usize];
+        let shortening = partition.truncate(found, &mut self.chunks, now);
+        partition.truncated();
+        self.figures.truncations += 1;
+        self.bypass.recorded(slot);
+        TruncationStage::Shortening(self.log_state(slot, EntryKind::Truncate), Box::new(shortening))
+    }
+
+    /// Logs the state of a partition whose bytes are all synced.
+    fn log_state(&mut self, slot: u32, kind: EntryKind) -> Lsn {
+        let partition = &mut self.partitions[slot as usize];
+        let (log, sequence) = (partition.log.checkpoint(), partition.sequence.next());
+        let state = record::encode(self.checkpointer.builder(), partition, &log, sequence);
+        let (segment_base_offset, position) = (log.synced.segment_base_offset, log.synced.position);
+        let meta =
+            EntryMeta { kind, partition: partition.id, sequence, segment_base_offset, position };
+        let logged = self.wal.append(&meta, &state, &[], Urgency::MakesRoom);
+        partition.state_logged(logged.generation, None);
+        self.checkpointer.changed(slot);
+        logged.lsn
+    }
+
+    pub(super) fn truncation_completed(
+        &mut self,
+        slot: u32,
+        result: DiskResult,
+        now: Now,
+    ) -> Result<(), StoreFault> {
+        self.outstanding[slot as usize] -= 1;
+        let Some(running) = self.truncations.running.get_mut(&slot) else {
+            self.continue_leaving();
+            return Ok(());
+        };
+        let partition = &self.partitions[slot as usize];
+        let (result, may_repeat) = match &mut running.stage {
+            TruncationStage::Searching(search) => (search.completed(partition, result, now), true),
+            TruncationStage::Shortening(_, files) => (
+                result.map(|done| files.succeeded(done)).map_err(ReadError::Disk),
+                files.may_repeat(),
+            ),
+            stage => unreachable!("{stage:?} asks the disk for nothing"),
+        };
+        let error = match result {
+            Ok(()) => return Ok(()),
+            Err(ReadError::Disk(DiskError::Full | DiskError::TooManyOpenFiles)) if may_repeat => {
+                running.is_refused = true;
+                return Ok(());
+            }
+            Err(ReadError::Disk(error)) => error,
+            Err(error) => {
+                let (directory, problem) =
+                    (partition.log.directory().to_string(), error.to_string());
+                self.events.push(StoreEvent::Log(Event::LogDamaged { directory, problem }));
+                DAMAGED
+            }
+        };
+        self.directory_failed(partition.log.log_directory().index, error)
+    }
+}
