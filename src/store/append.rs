@@ -273,6 +273,9 @@ impl Store {
             };
         }
         if let AppendClass::Follower = class {
+            if header.attributes.is_control() {
+                partition.producers.void_verifications(header.producer_id, |_| true);
+            }
             let ascends = header.base_offset >= partition.end().offset;
             return if ascends { Ok(None) } else { Err(AppendError::OutOfOrder) };
         }

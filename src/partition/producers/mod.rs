@@ -177,8 +177,8 @@ impl Producers {
             // After expiry or retention anything is accepted, as in Kafka: the client has moved on.
             // What it sent behind a refused batch must not overtake that, though.
             let refused = self.refused.iter().find(|refused| refused.is_of(header));
-            let overtakes =
-                refused.is_some_and(|refused| refused.base_sequence != header.base_sequence);
+            let overtakes = refused
+                .is_some_and(|refused| is_after(header.base_sequence, refused.base_sequence));
             return if overtakes { SequenceCheck::OutOfOrder } else { SequenceCheck::Append };
         };
         if header.producer_epoch < entry.epoch {
@@ -322,6 +322,11 @@ impl Producers {
             transactions.truncate(offset);
         }
         for (id, mut entry) in entries {
+            if entry.transaction_first_offset >= Some(offset) {
+                // The coordinator confirmed this transaction, and later batches of it do not ask again.
+                let guard = self.begin_verification(id, entry.epoch);
+                self.verified(guard, false);
+            }
             let written =
                 [entry.last_offset(), entry.last_marker_offset, entry.transaction_first_offset];
             let is_cut = written.into_iter().flatten().any(|written| written >= offset);
@@ -380,6 +385,11 @@ impl Refused {
 /// Markers and the offsets that a group commits in a transaction have no sequence.
 fn has_sequence(header: &BatchHeader) -> bool {
     header.base_sequence >= 0 || !header.attributes.is_transactional()
+}
+
+/// Compares two sequences, which wrap around after 2^31 records.
+fn is_after(sequence: i32, other: i32) -> bool {
+    (1..1 << 30).contains(&(sequence.wrapping_sub(other) & i32::MAX))
 }
 
 /// Whether `first` continues a producer whose last sequence was `newest`.
@@ -487,6 +497,7 @@ mod tests {
         producers.refused(&other(10), at(1));
         assert_eq!(producers.check(&other(12)), SequenceCheck::OutOfOrder);
         assert_eq!(producers.check(&other(10)), SequenceCheck::Append);
+        assert_eq!(producers.check(&other(8)), SequenceCheck::Append, "it failed elsewhere");
         producers.expire(at(301), Duration::from_secs(1000));
         assert_eq!(producers.check(&other(12)), SequenceCheck::Append, "it was given up");
         for id in 0..2 * REFUSED_MAX as i64 {

@@ -131,7 +131,6 @@ impl PartitionTransactions {
     /// The producers bring their open transactions back.
     pub(super) fn truncate(&mut self, offset: Offset) {
         self.open.clear();
-        self.verifications.clear();
         self.ended.retain(|ended| ended.marker_offset < offset);
     }
 
@@ -197,16 +196,18 @@ impl Producers {
                 return Err(MarkerFenced::Coordinator);
             }
         }
-        if let Some(transactions) =
-            self.transactions.as_mut().filter(|_| !planted(Bug::AcceptStaleGuard))
-        {
-            let epochs = (id, ProducerEpoch::new(i16::MIN))..=(id, marker.producer_epoch);
-            transactions
-                .verifications
-                .extract_if(epochs, |(_, epoch), _| marker.ends(*epoch))
-                .for_each(drop);
-        }
+        self.void_verifications(id, |epoch| marker.ends(epoch) && !planted(Bug::AcceptStaleGuard));
         Ok(())
+    }
+
+    /// A marker has ended the producer's transactions of some epochs.
+    pub fn void_verifications(&mut self, id: ProducerId, is_ended: impl Fn(ProducerEpoch) -> bool) {
+        let Some(transactions) = &mut self.transactions else { return };
+        let epochs = (id, ProducerEpoch::new(i16::MIN))..=(id, ProducerEpoch::new(i16::MAX));
+        transactions
+            .verifications
+            .extract_if(epochs, |(_, epoch), _| is_ended(*epoch))
+            .for_each(drop);
     }
 
     /// Judges a transactional batch whose sequence is right.

@@ -66,13 +66,14 @@ impl World {
     }
 
     /// All partitions are recovered. Their high watermarks lag until the other replicas report, except where
-    /// clients demand a last stable offset that never goes back.
+    /// clients demand a last stable offset that never goes back, or delete up to what was acknowledged.
     pub(super) fn replicas_connect(&mut self) {
         if !self.has_replicas() || self.listening.contains(&true) {
             return;
         }
         for id in self.partition_ids() {
-            if has_transactions(self.config.seed) && !self.topic_name(id).starts_with("__") {
+            let may_lag = !has_transactions(self.config.seed) && !self.model.cleanup.moves_starts();
+            if !may_lag && !self.topic_name(id).starts_with("__") {
                 let end = self.replicas.partitions.entry(id).or_default().replicated;
                 self.tell(id, ReplicationInput::Replicated(end));
             }
