@@ -173,14 +173,7 @@ impl Producers {
 
     #[inline]
     fn check_sequence(&self, header: &BatchHeader, entry: Option<&ProducerEntry>) -> SequenceCheck {
-        let Some(entry) = entry else {
-            // After expiry or retention anything is accepted, as in Kafka: the client has moved on.
-            // What it sent behind a refused batch must not overtake that, though.
-            let refused = self.refused.iter().find(|refused| refused.is_of(header));
-            let overtakes = refused
-                .is_some_and(|refused| is_after(header.base_sequence, refused.base_sequence));
-            return if overtakes { SequenceCheck::OutOfOrder } else { SequenceCheck::Append };
-        };
+let Some(entry) = entry else { return self.check_first(header) };
         if header.producer_epoch < entry.epoch {
             return SequenceCheck::OldEpoch;
         }
@@ -197,9 +190,21 @@ impl Producers {
         if let Some(duplicate) = entry.batches.iter().find(same) {
             return SequenceCheck::Duplicate(*duplicate);
         }
-        let newest = entry.batches.last().map_or(-1, |batch| batch.last_sequence);
-        if follows(newest, first) { SequenceCheck::Append } else { SequenceCheck::OutOfOrder }
-    }
+match entry.batches.last() {
+Some(newest) if follows(newest.last_sequence, first) => SequenceCheck::Append,
+Some(_) => SequenceCheck::OutOfOrder,
+// A marker may have brought an expired producer back, without its sequence.
+None => self.check_first(header),
+}
+}
+
+/// After expiry or retention any sequence is accepted, as in Kafka, but no batch may overtake one that
+/// was refused.
+fn check_first(&self, header: &BatchHeader) -> SequenceCheck {
+let refused = self.refused.iter().find(|refused| refused.is_of(header));
+let overtakes = refused.is_some_and(|it| is_after(header.base_sequence, it.base_sequence));
+if overtakes { SequenceCheck::OutOfOrder } else { SequenceCheck::Append }
+}
 
     /// The newest epoch of a producer.
     ///
@@ -211,11 +216,12 @@ impl Producers {
 
     /// Notes a batch that was refused, though its client may send it again.
     pub fn refused(&mut self, header: &BatchHeader, now: Now) {
-        if !header.has_producer() || self.entries.contains_key(&header.producer_id) {
+        let is_known = self.entries.get(&header.producer_id).is_some_and(|it| !it.batches.is_empty());
+if !header.has_producer() || !has_sequence(header) || is_known {
             return;
         }
         // The first of several refused batches is the one that has to come again.
-        if self.check_sequence(header, None) == SequenceCheck::OutOfOrder {
+        if self.check_first(header) == SequenceCheck::OutOfOrder {
             return;
         }
         self.expect_first(Refused {
@@ -245,7 +251,7 @@ impl Producers {
         if !header.has_producer() {
             return None;
         }
-        if !self.refused.is_empty() {
+        if !self.refused.is_empty() && has_sequence(header) {
             self.refused.retain(|refused| refused.id != header.producer_id);
         }
         if self.entries.len() >= self.entries_max()
@@ -332,6 +338,10 @@ impl Producers {
             let is_cut = written.into_iter().flatten().any(|written| written >= offset);
             let first_cut = entry.batches.iter().find(|batch| batch.last_offset >= offset).copied();
             entry.batches.retain(|batch| batch.last_offset < offset);
+if let Some(first) = first_cut.filter(|_| entry.batches.is_empty()) {
+let (epoch, base_sequence) = (entry.epoch, first.first_sequence);
+self.expect_first(Refused { id, epoch, base_sequence, at: now.instant });
+}
             if let Some(mut earlier) = rebuilt.entries.remove(&id) {
                 // A snapshot has one batch of a producer, and a client may retry five.
                 if !entry.batches.is_empty() {
@@ -344,14 +354,6 @@ impl Producers {
                     ..earlier
                 };
             } else if is_cut {
-                if let Some(ProducerBatch { first_sequence: base_sequence, .. }) = first_cut {
-                    self.expect_first(Refused {
-                        id,
-                        epoch: entry.epoch,
-                        base_sequence,
-                        at: now.instant,
-                    });
-                }
                 continue;
             }
             self.restore(id, entry).expect("at most five batches");
