@@ -10,6 +10,8 @@ mod model;
 mod names;
 mod report;
 mod settings;
+#[cfg(test)]
+mod tests;
 mod transactions;
 mod world;
 

@@ -255,7 +255,7 @@ mod tests {
         /// What a start finds.
         fn replay(&mut self) -> Replayed {
             let directory = FileName::new("/wal").join(&directory_name(7));
-            let (mut replay, mut requests) = (Replay::new(directory), Vec::new());
+            let (mut replay, mut requests) = (Replay::read_only(directory), Vec::new());
             replay.start(&mut DiskQueue::new(0, &mut requests));
             loop {
                 let request = requests.pop().unwrap();

@@ -32,6 +32,7 @@ const TOKEN_SLOT: u32 = 1;
 const TOKEN_OPEN: u32 = 2;
 const TOKEN_HEADER: u32 = 3;
 const TOKEN_WINDOW: u32 = 4;
+const TOKEN_SYNC: u32 = 5;
 
 /// An entry with its payload.
 #[derive(Clone, Debug)]
@@ -135,6 +136,11 @@ pub struct Replay {
     directory: FileName,
     slots_to_read: Vec<FileName>,
     slots_seen: usize,
+    /// A run that was killed may have left a slot in the page cache only. A start sets its fence by the slot
+    /// that it reads, so a power cut must not bring an older one back: the entries in between would be lost.
+    syncs_slot: bool,
+    /// What is left to do for that, the next request last.
+    syncs: Vec<DiskOp>,
     to_open: Vec<FileName>,
     opening: Option<(FileHandle, u64)>,
     /// What was asked for last.
@@ -161,6 +167,8 @@ impl Replay {
             directory,
             slots_to_read: Vec::new(),
             slots_seen: 0,
+            syncs_slot: true,
+            syncs: Vec::new(),
             to_open: Vec::new(),
             opening: None,
             files: Vec::new(),
@@ -173,6 +181,11 @@ impl Replay {
             expected: Lsn::new(1),
             result: Replayed::default(),
         }
+    }
+
+    /// A replay that only reads, and on whose result nothing is built.
+    pub fn read_only(directory: FileName) -> Self {
+        Self { syncs_slot: false, ..Self::new(directory) }
     }
 
     /// Asks for the first thing.
@@ -199,6 +212,8 @@ impl Replay {
         match (token, done) {
             (TOKEN_LIST, DiskDone::Listed(entries)) => self.listed(&entries),
             (TOKEN_SLOT, DiskDone::Bytes(bytes)) => self.take_slot(&bytes).map_err(of_version)?,
+            (TOKEN_SYNC, DiskDone::Opened { file, .. }) => self.syncs.push(DiskOp::Sync { file }),
+            (TOKEN_SYNC, _) => {}
             (TOKEN_OPEN, DiskDone::Opened { file, len }) => self.opening = Some((file, len)),
             (TOKEN_HEADER, DiskDone::Read(block)) => {
                 self.take_file_header(&block).map_err(of_version)?;
@@ -238,6 +253,9 @@ impl Replay {
             && self.result.slot.as_ref().is_none_or(|best| best.number < slot.number)
         {
             self.result.slot = Some(slot);
+            let open =
+                DiskOp::Open { path: self.path.clone(), mode: OpenMode::Buffered, create: false };
+            self.syncs = vec![DiskOp::SyncDirectory { path: self.directory.clone() }, open];
         }
         Ok(())
     }
@@ -260,6 +278,10 @@ impl Replay {
             let bytes_max = checkpoint::SLOT_BYTES_MAX;
             self.path = path.clone();
             queue.push(TOKEN_SLOT, DiskOp::ReadFile { path, bytes_max });
+            return Ok(None);
+        }
+        if let Some(op) = self.syncs.pop().filter(|_| self.syncs_slot) {
+            queue.push(TOKEN_SYNC, op);
             return Ok(None);
         }
         if let Some((file, _)) = &self.opening {

@@ -28,7 +28,7 @@ impl OpenFile for PlainFile {
 /// Reads one write-ahead log back, as a start would.
 pub(super) fn replay(directory: &FileName) -> Result<Replayed, String> {
     let mut requests = Vec::new();
-    let mut machine = Replay::new(directory.clone());
+    let mut machine = Replay::read_only(directory.clone());
     machine.start(&mut DiskQueue::new(0, &mut requests));
     while let Some(request) = requests.pop() {
         let result = perform(request.op);

@@ -173,7 +173,7 @@ impl Producers {
 
     #[inline]
     fn check_sequence(&self, header: &BatchHeader, entry: Option<&ProducerEntry>) -> SequenceCheck {
-let Some(entry) = entry else { return self.check_first(header) };
+        let Some(entry) = entry else { return self.check_first(header) };
         if header.producer_epoch < entry.epoch {
             return SequenceCheck::OldEpoch;
         }
@@ -190,21 +190,21 @@ let Some(entry) = entry else { return self.check_first(header) };
         if let Some(duplicate) = entry.batches.iter().find(same) {
             return SequenceCheck::Duplicate(*duplicate);
         }
-match entry.batches.last() {
-Some(newest) if follows(newest.last_sequence, first) => SequenceCheck::Append,
-Some(_) => SequenceCheck::OutOfOrder,
-// A marker may have brought an expired producer back, without its sequence.
-None => self.check_first(header),
-}
-}
+        match entry.batches.last() {
+            Some(newest) if follows(newest.last_sequence, first) => SequenceCheck::Append,
+            Some(_) => SequenceCheck::OutOfOrder,
+            // A marker may have brought an expired producer back, without its sequence.
+            None => self.check_first(header),
+        }
+    }
 
-/// After expiry or retention any sequence is accepted, as in Kafka, but no batch may overtake one that
-/// was refused.
-fn check_first(&self, header: &BatchHeader) -> SequenceCheck {
-let refused = self.refused.iter().find(|refused| refused.is_of(header));
-let overtakes = refused.is_some_and(|it| is_after(header.base_sequence, it.base_sequence));
-if overtakes { SequenceCheck::OutOfOrder } else { SequenceCheck::Append }
-}
+    /// After expiry or retention any sequence is accepted, as in Kafka, but no batch may overtake one that
+    /// was refused.
+    fn check_first(&self, header: &BatchHeader) -> SequenceCheck {
+        let refused = self.refused.iter().find(|refused| refused.is_of(header));
+        let overtakes = refused.is_some_and(|it| is_after(header.base_sequence, it.base_sequence));
+        if overtakes { SequenceCheck::OutOfOrder } else { SequenceCheck::Append }
+    }
 
     /// The newest epoch of a producer.
     ///
@@ -216,8 +216,9 @@ if overtakes { SequenceCheck::OutOfOrder } else { SequenceCheck::Append }
 
     /// Notes a batch that was refused, though its client may send it again.
     pub fn refused(&mut self, header: &BatchHeader, now: Now) {
-        let is_known = self.entries.get(&header.producer_id).is_some_and(|it| !it.batches.is_empty());
-if !header.has_producer() || !has_sequence(header) || is_known {
+        let is_known =
+            self.entries.get(&header.producer_id).is_some_and(|it| !it.batches.is_empty());
+        if !header.has_producer() || !has_sequence(header) || is_known {
             return;
         }
         // The first of several refused batches is the one that has to come again.
@@ -338,10 +339,10 @@ if !header.has_producer() || !has_sequence(header) || is_known {
             let is_cut = written.into_iter().flatten().any(|written| written >= offset);
             let first_cut = entry.batches.iter().find(|batch| batch.last_offset >= offset).copied();
             entry.batches.retain(|batch| batch.last_offset < offset);
-if let Some(first) = first_cut.filter(|_| entry.batches.is_empty()) {
-let (epoch, base_sequence) = (entry.epoch, first.first_sequence);
-self.expect_first(Refused { id, epoch, base_sequence, at: now.instant });
-}
+            if let Some(first) = first_cut.filter(|_| entry.batches.is_empty()) {
+                let (epoch, base_sequence) = (entry.epoch, first.first_sequence);
+                self.expect_first(Refused { id, epoch, base_sequence, at: now.instant });
+            }
             if let Some(mut earlier) = rebuilt.entries.remove(&id) {
                 // A snapshot has one batch of a producer, and a client may retry five.
                 if !entry.batches.is_empty() {

@@ -227,7 +227,11 @@ impl Producers {
             self.transactions.as_ref().and_then(|it| it.verifications.get(&producer));
         match verification.filter(|verification| verification.is_confirmed) {
             None => SequenceCheck::NotInTransaction,
-            Some(it) if it.starts_at_zero && entry.is_none_or(|it| it.batches.is_empty()) && header.base_sequence > 0 => {
+            Some(it)
+                if it.starts_at_zero
+                    && entry.is_none_or(|it| it.batches.is_empty())
+                    && header.base_sequence > 0 =>
+            {
                 SequenceCheck::OutOfOrder
             }
             Some(_) => SequenceCheck::Append,
@@ -339,8 +343,8 @@ mod tests {
         assert!(end(&mut producers, abort(9, 5, 2), 1).is_some());
         assert!(end(&mut producers, abort(9, 5, 2), 2).is_none(), "repeated after a restart");
         assert_eq!(producers.check(&data(9, 4, 1, 3)), SequenceCheck::OldEpoch);
-let guard = producers.begin_verification(ProducerId::new(9), ProducerEpoch::new(5));
-producers.verified(guard, true);
+        let guard = producers.begin_verification(ProducerId::new(9), ProducerEpoch::new(5));
+        producers.verified(guard, true);
         assert_eq!(producers.check(&data(9, 5, 1, 3)), SequenceCheck::OutOfOrder);
         producers.appended(&data(9, 5, 0, 3), &[], at(0));
         for late in [abort(9, 5, 2), abort(9, 4, 1)] {
@@ -367,16 +371,16 @@ producers.verified(guard, true);
         }
     }
 
-#[test]
-fn an_expired_producer_keeps_its_sequence_after_a_repeated_marker() {
-let (mut producers, batch) = (Producers::default(), data(9, 5, 24, 1));
-end(&mut producers, abort(9, 5, 1), 0);
-let guard = producers.begin_verification(batch.producer_id, batch.producer_epoch);
-producers.verified(guard, false);
-producers.refused(&batch, at(0));
-assert_eq!(producers.check(&data(9, 5, 25, 1)), SequenceCheck::OutOfOrder);
-assert_eq!(producers.check(&batch), SequenceCheck::Append);
-}
+    #[test]
+    fn an_expired_producer_keeps_its_sequence_after_a_repeated_marker() {
+        let (mut producers, batch) = (Producers::default(), data(9, 5, 24, 1));
+        end(&mut producers, abort(9, 5, 1), 0);
+        let guard = producers.begin_verification(batch.producer_id, batch.producer_epoch);
+        producers.verified(guard, false);
+        producers.refused(&batch, at(0));
+        assert_eq!(producers.check(&data(9, 5, 25, 1)), SequenceCheck::OutOfOrder);
+        assert_eq!(producers.check(&batch), SequenceCheck::Append);
+    }
 
     #[test]
     fn a_snapshot_has_open_transactions_and_producers_without_batches() {
