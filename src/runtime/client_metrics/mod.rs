@@ -1,6 +1,8 @@
 //! Metrics that clients send of themselves (KIP-714): the newest of each client, for those who watch
 //! the broker.
 
+mod otlp;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -8,12 +10,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use opentelemetry_proto::tonic::common::v1::{KeyValue, any_value};
-use opentelemetry_proto::tonic::metrics::v1::{
-    Metric, MetricsData, NumberDataPoint, metric, number_data_point,
-};
 use prost::Message as _;
 
+use self::otlp::{AttributeScalar, MetricsData, NamedMetric, NumberPoint, PointAttribute};
 use super::exposition::{escaped, name_of};
 use crate::handlers::PushedMetrics;
 use crate::record::decompress;
@@ -106,26 +105,18 @@ fn read(pushed: &PushedMetrics) -> Option<(Families, usize)> {
     let data = MetricsData::decode(&*plain).ok()?;
     let (mut families, mut bytes) = (Families::new(), 0);
     let scopes = data.resource_metrics.into_iter().flat_map(|resource| resource.scope_metrics);
-    for Metric { name, data, .. } in scopes.flat_map(|scope| scope.metrics) {
-        let (is_counter, points) = match data {
-            Some(metric::Data::Gauge(gauge)) => (false, gauge.data_points),
-            Some(metric::Data::Sum(sum)) => (sum.is_monotonic, sum.data_points),
-            // No client sends others yet.
-            _ => continue,
-        };
+    for NamedMetric { name, gauge, sum } in scopes.flat_map(|scope| scope.metrics) {
+        // No client sends histograms or summaries yet.
+        let Some(series) = sum.or(gauge) else { continue };
         let name = name_of(&name);
-        for NumberDataPoint { attributes, value, .. } in points {
-            let value = match value {
-                Some(number_data_point::Value::AsDouble(value)) => value,
-                Some(number_data_point::Value::AsInt(value)) => value as f64,
-                None => continue,
-            };
+        for NumberPoint { as_double, as_int, attributes } in series.data_points {
+            let Some(value) = as_double.or(as_int.map(|value| value as f64)) else { continue };
             let labels = labels(pushed, &attributes);
             let more = name.len() + labels.len() + VALUE_BYTES;
             if bytes + more <= KEPT_BYTES_MAX {
                 bytes += more;
                 let family = families.entry(name.clone()).or_default();
-                family.is_counter = is_counter;
+                family.is_counter = series.is_monotonic;
                 family.values.insert(labels, value);
             }
         }
@@ -134,14 +125,14 @@ fn read(pushed: &PushedMetrics) -> Option<(Families, usize)> {
 }
 
 /// Each name once, whatever the client calls things: one twice would spoil the whole page.
-fn labels(pushed: &PushedMetrics, attributes: &[KeyValue]) -> String {
+fn labels(pushed: &PushedMetrics, attributes: &[PointAttribute]) -> String {
     let mut labels = BTreeMap::new();
-    for KeyValue { key, value, .. } in attributes {
+    for PointAttribute { key, value } in attributes {
         let value = match value.as_ref().and_then(|value| value.value.as_ref()) {
-            Some(any_value::Value::StringValue(text)) => escaped(text),
-            Some(any_value::Value::IntValue(number)) => number.to_string(),
-            Some(any_value::Value::BoolValue(value)) => value.to_string(),
-            _ => continue,
+            Some(AttributeScalar::Text(text)) => escaped(text),
+            Some(AttributeScalar::Number(number)) => number.to_string(),
+            Some(AttributeScalar::Flag(value)) => value.to_string(),
+            None => continue,
         };
         labels.insert(name_of(key), value);
     }
@@ -154,8 +145,11 @@ fn labels(pushed: &PushedMetrics, attributes: &[KeyValue]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use opentelemetry_proto::tonic::common::v1::AnyValue;
-    use opentelemetry_proto::tonic::metrics::v1::{Gauge, ResourceMetrics, ScopeMetrics, Sum};
+    use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
+    use opentelemetry_proto::tonic::metrics::v1::{
+        Gauge, Metric, MetricsData, NumberDataPoint, ResourceMetrics, ScopeMetrics, Sum, metric,
+        number_data_point,
+    };
 
     use super::*;
     use crate::record::Codec;
@@ -234,6 +228,27 @@ mod tests {
             now,
         );
         assert!((1..1000).contains(&kept(&large)));
+    }
+
+    #[test]
+    fn numbers_and_flags_become_labels_and_other_attributes_are_skipped() {
+        use any_value::Value::{BoolValue, DoubleValue, IntValue};
+        let attribute = |(key, value): (&str, _)| KeyValue {
+            key: key.to_owned(),
+            value: Some(AnyValue { value: Some(value) }),
+            ..Default::default()
+        };
+        let attributes = [("x", BoolValue(false)), ("y", IntValue(-7)), ("z", DoubleValue(1.5))];
+        let point = NumberDataPoint {
+            attributes: attributes.map(attribute).into(),
+            value: Some(number_data_point::Value::AsDouble(0.0)),
+            time_unix_nano: 1,
+            ..Default::default()
+        };
+        let (families, _) = read(&pushed(1, vec![point], false)).unwrap();
+        let (labels, value) = families["_9_lag_now"].values.first_key_value().unwrap();
+        assert!(labels.ends_with(",x=\"false\",y=\"-7\"}"), "{labels}");
+        assert_eq!(*value, 0.0);
     }
 
     #[test]
