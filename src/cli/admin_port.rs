@@ -1,7 +1,9 @@
 //! Requests to a broker's admin port.
 
 use std::io::{self, Read as _, Write as _};
-use std::net::{TcpStream, ToSocketAddrs as _};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::thread;
 use std::time::Duration;
 
 use clap::Args;
@@ -32,13 +34,16 @@ impl AdminPort {
     /// How the broker is doing.
     pub(super) fn status(&self) -> Result<Status, CliError> {
         let admin = &self.admin;
-        let answer = self.ask("/status").map_err(|error| {
+        let answer = self.reporting_silence(|| self.ask("/status")).map_err(|error| {
             CliError::Message(match error.kind() {
                 io::ErrorKind::ConnectionRefused => format!(
                     "no admin port at {admin}: connection refused. Is a broker running? `millstream \
                      serve` prints its admin port when it starts: name it with --admin HOST:PORT"
                 ),
                 io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => not_http(admin),
+                io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
+                    format!("{admin} did not respond in {} s; --timeout allows more", self.timeout)
+                }
                 _ => format!("status request to {admin} failed: {error}"),
             })
         })?;
@@ -57,11 +62,26 @@ impl AdminPort {
         })
     }
 
+    /// Runs a request, and says after a second that it is still waiting.
+    fn reporting_silence<T>(&self, request: impl FnOnce() -> T) -> T {
+        let (pending, finished) = channel::<()>();
+        thread::scope(|scope| {
+            scope.spawn(move || {
+                let (admin, left) = (&self.admin, self.timeout - 1);
+                let waited = finished.recv_timeout(Duration::from_secs(1));
+                if waited == Err(RecvTimeoutError::Timeout) && left > 0 {
+                    eprintln!("millstream: {admin} does not respond; waiting for {left} s");
+                }
+            });
+            let result = request();
+            drop(pending);
+            result
+        })
+    }
+
     fn ask(&self, path: &str) -> io::Result<String> {
-        let unknown = || io::Error::new(io::ErrorKind::NotFound, "the name has no address");
         let timeout = Duration::from_secs(self.timeout);
-        let address = self.admin.to_socket_addrs()?.next().ok_or_else(unknown)?;
-        let mut stream = TcpStream::connect_timeout(&address, timeout)?;
+        let mut stream = connect(self.admin.to_socket_addrs()?, timeout)?;
         stream.set_read_timeout(Some(timeout))?;
         let host = &self.admin;
         write!(stream, "GET {path} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n")?;
@@ -71,6 +91,34 @@ impl AdminPort {
     }
 }
 
+/// Tries each address of a name: `localhost` often means `::1` first, and the broker listens on 127.0.0.1.
+fn connect(
+    addresses: impl Iterator<Item = SocketAddr>,
+    timeout: Duration,
+) -> io::Result<TcpStream> {
+    let mut stream = Err(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
+    for address in addresses {
+        stream = stream.or_else(|_| TcpStream::connect_timeout(&address, timeout));
+    }
+    stream
+}
+
 fn not_http(admin: &str) -> String {
     format!("{admin} is not an admin port: it does not speak HTTP")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn an_address_that_refuses_is_followed_by_the_next() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let open = listener.local_addr().unwrap();
+        let closed = SocketAddr::from(([127, 0, 0, 2], open.port()));
+        let stream = connect([closed, open].into_iter(), Duration::from_secs(10)).unwrap();
+        assert_eq!(stream.peer_addr().unwrap(), open);
+    }
 }

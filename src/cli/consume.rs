@@ -57,6 +57,7 @@ pub struct ConsumeArgs {
         short = 'o',
         alias = "offset",
         value_name = "PLACE",
+        add = From::completions(),
         default_value = "beginning",
         allow_hyphen_values = true
     )]

@@ -2,6 +2,8 @@
 
 use core::str::FromStr;
 
+use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
+
 use super::timestamp;
 use crate::types::{Offset, Timestamp};
 
@@ -16,6 +18,14 @@ pub(super) enum From {
     Time(Timestamp),
 }
 
+impl From {
+    /// The places that a shell offers.
+    pub(super) fn completions() -> ArgValueCandidates {
+        let names = ["beginning", "end", "earliest", "latest"];
+        ArgValueCandidates::new(move || names.map(CompletionCandidate::new).into())
+    }
+}
+
 impl FromStr for From {
     type Err = String;
 
@@ -25,6 +35,11 @@ impl FromStr for From {
                 return format!(
                     "a time needs its zone: {text}Z for UTC, or an offset such as {text}+02:00"
                 );
+            }
+            if text.contains(':') {
+                return "a time needs a date, seconds and a zone: 2026-01-31T12:00:00Z for UTC, or an \
+                        offset such as 2026-01-31T12:00:00+02:00"
+                    .to_owned();
             }
             "write beginning, end, an offset, -N for the last N records, a time such as \
              2026-01-31T12:00:00Z, or @ and milliseconds since 1970"
@@ -71,7 +86,9 @@ mod tests {
         for bad in ["", "-", "--1", "@", "@x", "first", "1970-01-01T00:00:01"] {
             assert!(bad.parse::<From>().is_err(), "{bad}");
         }
-        let message = "2026-01-31T12:00:00".parse::<From>().unwrap_err();
-        assert!(message.contains("2026-01-31T12:00:00Z for UTC"), "{message}");
+        for time in ["2026-01-31T12:00:00", "2026-01-31 12:00", "12:00", "12:00 CET"] {
+            let message = time.parse::<From>().unwrap_err();
+            assert!(message.contains("2026-01-31T12:00:00Z for UTC"), "{message}");
+        }
     }
 }

@@ -219,7 +219,7 @@ fn show(standings: &[Standing], is_one: bool, members: bool, json: bool) -> Resu
 fn show_all(cluster: &mut Cluster, lag: bool, json: bool) -> Result<(), CliError> {
     let groups = list(cluster)?;
     let mut progress = Progress::new();
-    let mut rows = Vec::new();
+    let (mut rows, mut warnings) = (Vec::new(), Vec::new());
     for (at, group) in groups.iter().enumerate() {
         let mut row = vec![
             ("group".to_owned(), Json::text(&group.id)),
@@ -230,6 +230,7 @@ fn show_all(cluster: &mut Cluster, lag: bool, json: bool) -> Result<(), CliError
         if lag {
             progress.show("reading groups", at, groups.len());
             let standing = Standing::of(cluster, &group.id)?;
+            warnings.extend(standing.warnings());
             let (records, age_nanos) = standing.lag();
             row.extend([
                 ("members".to_owned(), standing.group.members.len().into()),
@@ -240,7 +241,9 @@ fn show_all(cluster: &mut Cluster, lag: bool, json: bool) -> Result<(), CliError
         rows.push(Json::Object(row));
     }
     drop(progress);
-    print_rows(rows, json, "there are no groups yet: consumers create them by joining")
+    print_rows(rows, json, "there are no groups yet: consumers create them by joining")?;
+    warnings.iter().for_each(|warning| eprintln!("millstream: {warning}"));
+    Ok(())
 }
 
 fn member_row(member: &crate::client::groups::Member) -> Vec<(String, Json)> {

@@ -1,13 +1,13 @@
 //! `millstream topics`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
 
 use self::trim::TrimArgs;
 use super::json::Json;
-use super::names::{TopicArg, TopicsArg, complete_topic_setting};
+use super::names::{TopicArg, TopicsArg, complete_topic, complete_topic_setting};
 use super::output::{print, print_json};
 use super::produce::key_and_value;
 use super::question::Consent;
@@ -36,9 +36,27 @@ pub struct TopicsArgs {
     action: Action,
 }
 
+/// Topics by their full names: a pattern could delete more than was meant.
+#[derive(Debug, Args)]
+#[group(required = true, multiple = true)]
+struct ExactTopicsArg {
+    /// The topics
+    #[arg(value_name = "TOPIC", add = ArgValueCompleter::new(complete_topic))]
+    names: Vec<String>,
+    /// A topic, as an option like in Kafka's tools; may be given several times
+    #[arg(long, short, value_name = "TOPIC", add = ArgValueCompleter::new(complete_topic))]
+    topic: Vec<String>,
+}
+
+impl ExactTopicsArg {
+    fn names(&self) -> BTreeSet<&str> {
+        self.names.iter().chain(&self.topic).map(String::as_str).collect()
+    }
+}
+
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Create a topic
+    /// Create topics
     #[command(after_help = "\
 Examples:
   millstream topics create visits
@@ -46,7 +64,7 @@ Examples:
   millstream topics create fast --set ack.durability=memory --set retention.ms=3600000")]
     Create {
         #[command(flatten)]
-        topic: TopicArg,
+        topics: ExactTopicsArg,
         /// Number of partitions [default: the broker's num.partitions]
         #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
@@ -109,14 +127,14 @@ Example:
         bootstrap: Bootstrap,
     },
     Trim(TrimArgs),
-    /// Delete a topic with all its records
+    /// Delete topics with all their records
     #[command(after_help = "\
 Examples:
   millstream topics delete visits
-  millstream topics delete visits --if-exists --yes")]
+  millstream topics delete visits clicks --if-exists --yes")]
     Delete {
         #[command(flatten)]
-        topic: TopicArg,
+        topics: ExactTopicsArg,
         /// Allow deleting an internal topic such as __consumer_offsets
         #[arg(long)]
         internal: bool,
@@ -137,17 +155,19 @@ Examples:
 pub fn run(args: &TopicsArgs) -> Result<(), CliError> {
     match &args.action {
         Action::Create {
-            topic,
+            topics,
             partitions,
             replication_factor,
             settings,
             if_not_exists,
             bootstrap,
         } => {
-            let name = topic.name();
+            let mut cluster = bootstrap.cluster()?;
             let (partitions, replication_factor) = (*partitions, *replication_factor);
-            let new = NewTopic { name, partitions, replication_factor, settings };
-            create(&mut bootstrap.cluster()?, &new, *if_not_exists)
+            topics.names().into_iter().try_for_each(|name| {
+                let new = NewTopic { name, partitions, replication_factor, settings };
+                create(&mut cluster, &new, *if_not_exists)
+            })
         }
         Action::List { internal, json, bootstrap } => {
             let mut topics = bootstrap.cluster()?.topics()?;
@@ -165,21 +185,38 @@ pub fn run(args: &TopicsArgs) -> Result<(), CliError> {
             print(format!("topic {name} has {partitions} partitions\n"))
         }
         Action::Trim(args) => trim::run(args),
-        Action::Delete { topic, internal, if_exists, consent, bootstrap } => {
-            let (mut cluster, name) = (bootstrap.cluster()?, topic.name());
-            match cluster.topic(name, false) {
-                Err(error) if *if_exists && error.code() == Some(UnknownTopicOrPartition) => {
-                    return print(format!("there is no topic {name}\n"));
+        Action::Delete { topics, internal, if_exists, consent, bootstrap } => {
+            let mut cluster = bootstrap.cluster()?;
+            // A wrong name ends the command before the first topic is deleted.
+            let mut existing = Vec::new();
+            for name in topics.names() {
+                match cluster.topic(name, false) {
+                    Err(error) if *if_exists && error.code() == Some(UnknownTopicOrPartition) => {
+                        print(format!("there is no topic {name}\n"))?;
+                        continue;
+                    }
+                    // Without a leader the topic cannot be described, and yet be deleted.
+                    _ if *internal => {}
+                    found => spare_internal(&found.map_err(|error| with_remedy(name, error))?)?,
                 }
-                // Without a leader the topic cannot be described, and yet be deleted.
-                _ if *internal => {}
-                found => spare_internal(&found.map_err(|error| with_remedy(name, error))?)?,
+                existing.push(name);
             }
-            consent.ask(&format!("delete topic {name} with all its records"))?;
-            delete_topic(&mut cluster, name).map_err(|error| with_remedy(name, error))?;
-            print(format!("deleted topic {name}\n"))
+            delete(&mut cluster, &existing, consent)
         }
     }
+}
+
+fn delete(cluster: &mut Cluster, names: &[&str], consent: &Consent) -> Result<(), CliError> {
+    match names {
+        [] => {}
+        [name] => consent.ask(&format!("delete topic {name} with all its records"))?,
+        _ => consent.ask(&format!("delete topics {} with all their records", names.join(", ")))?,
+    }
+    for name in names {
+        delete_topic(cluster, name).map_err(|error| with_remedy(name, error))?;
+        print(format!("deleted topic {name}\n"))?;
+    }
+    Ok(())
 }
 
 fn create(cluster: &mut Cluster, new: &NewTopic<'_>, if_not_exists: bool) -> Result<(), CliError> {

@@ -143,6 +143,8 @@ fn commands_options_values_topics_and_groups_are_completed() {
         (&["gro"][..], "groups"),
         (&["groups", "reset-offsets", "--exec"], "--execute"),
         (&["produce", "visits", "--compression", "z"], "zstd"),
+        (&["consume", "visits", "--from", "be"], "beginning"),
+        (&["groups", "reset-offsets", "readers", "--to", ""], "latest"),
         (&["consume", "vi"], "visits"),
         (&["consume", "visits", "--group", "re"], "readers"),
         (&["groups", "describe", ""], "readers"),

@@ -6,6 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use millstream::client::Cluster;
+use millstream::client::groups::commit;
+use millstream::types::Offset;
 use serde_json::Value;
 
 use crate::broker::{Broker, PATIENCE, finish, wait};
@@ -69,21 +72,14 @@ fn the_lag_time_outlives_retention_and_a_wrong_offset_is_named() {
     let listed = json(&broker.run(&["groups", "list", "--lag", "--json"]));
     assert_eq!((&listed[0]["group"], &listed[0]["lag"]), (&"g".into(), &2.into()));
 
-    // A topic that is created anew is shorter than before.
-    broker.run(&["topics", "delete", "t"]);
-    broker.run(&["topics", "create", "t", "--partitions", "1"]);
-    broker.produce(&["t"], b"1\n2\n3\n");
-    broker.run(&["groups", "reset-offsets", "g", "--topic", "t", "--to", "3", "--execute"]);
-    broker.run(&["topics", "delete", "t"]);
-    broker.run(&["topics", "create", "t", "--partitions", "1"]);
-    let output = finish(broker.command(&["groups", "describe", "--all-groups"]), b"");
-    let table = String::from_utf8(output.stdout).unwrap();
-    if table.is_empty() {
-        // The broker forgets the offsets of deleted topics.
-        return;
+    // `reset-offsets` stays within the log; other clients need not.
+    let beyond = [(("t".to_owned(), 0), Offset::new(8))].into();
+    commit(&mut Cluster::new(&broker.address()).unwrap(), "g", None, &beyond).unwrap();
+    assert!(String::from_utf8(broker.run(&["groups", "describe", "g"])).unwrap().contains(" -3 "));
+    for command in [["groups", "describe", "--all-groups"], ["groups", "list", "--lag"]] {
+        let said = String::from_utf8(finish(broker.command(&command), b"").stderr).unwrap();
+        assert!(said.contains("beyond the end of the log"), "{command:?}: {said}");
     }
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert!(table.contains("-3") && said.contains("beyond the end of the log"), "{table}{said}");
 }
 
 #[test]

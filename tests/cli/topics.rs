@@ -42,6 +42,16 @@ fn a_topic_is_created_listed_described_and_deleted() {
 }
 
 #[test]
+fn several_topics_are_created_and_deleted_at_once() {
+    let broker = Broker::start();
+    let created = text(broker.run(&["topics", "create", "a", "b", "-t", "c"]));
+    assert_eq!(created, "created topic a\ncreated topic b\ncreated topic c\n");
+    assert!(broker.refuse(&["topics", "delete", "a", "typo"]).contains("typo"));
+    let deleted = text(broker.run(&["topics", "delete", "a", "b", "a", "typo", "--if-exists"]));
+    assert_eq!(deleted, "there is no topic typo\ndeleted topic a\ndeleted topic b\n");
+}
+
+#[test]
 fn errors_say_what_to_do() {
     let broker = Broker::start();
     broker.run(&["topics", "create", "t"]);

@@ -71,6 +71,14 @@ fn top_waits_for_a_broker_that_restarts_and_ends_with_a_key() {
 }
 
 #[test]
+fn a_silent_admin_port_is_reported_before_the_timeout() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let admin = silent.local_addr().unwrap().to_string();
+    let said = text(finish(millstream(&["top", "--admin", &admin, "--timeout", "3"]), b"").stderr);
+    assert!(said.contains("waiting for 2 s") && said.contains("did not respond in 3 s"), "{said}");
+}
+
+#[test]
 fn who_asks_nobody_learns_where_to_ask() {
     let message = failure(millstream(&["top", "--admin", "127.0.0.1:1"]));
     assert!(message.contains("Is a broker running?") && message.contains("--admin"), "{message}");
