@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 use std::io::{self, Read as _, Write as _};
-use std::net::{TcpStream, ToSocketAddrs as _};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::time::Instant;
 
 use super::ClientError;
@@ -96,6 +96,11 @@ impl Connection {
     /// Host and port.
     pub fn address(&self) -> &str {
         &self.address
+    }
+
+    /// The address of the host that accepted this connection; its others may refuse.
+    pub(super) fn peer(&self) -> io::Result<SocketAddr> {
+        self.stream.peer_addr()
     }
 
     /// `false` when the broker does not know this version of the question.

@@ -47,6 +47,25 @@ fn a_run_without_options_measures_throughput_and_then_latency() {
     assert_eq!(left, b"[]\n", "its topics are deleted");
 }
 
+/// With Debian's hosts file `localhost` means `::1` first, where this broker does not listen.
+#[test]
+fn a_broker_is_reached_at_the_second_address_of_its_name() {
+    if !rustix::process::geteuid().is_root() {
+        return eprintln!("skipped: mounting needs root");
+    }
+    let mut broker = Broker::start();
+    let address = broker.address().replace("127.0.0.1", "localhost");
+    broker.restart_with(&["--set", &format!("advertised.listeners=PLAINTEXT://{address}")]);
+    let hosts = broker.data().with_file_name("hosts");
+    fs::write(&hosts, "127.0.0.1 localhost\n::1 localhost\n").unwrap();
+    let mut command = std::process::Command::new("unshare");
+    command.args(["--mount", "sh", "-c", r#"mount --bind "$0" /etc/hosts && exec "$@""#]);
+    command.arg(hosts).arg(env!("CARGO_BIN_EXE_millstream"));
+    command.args(["bench", "--json", "--rate", "100", "--bootstrap", &address]).args(SHORT);
+    let result: Value = serde_json::from_slice(&finish(command, b"").stdout).unwrap();
+    is_whole(&result["parts"][0], 1);
+}
+
 #[test]
 fn every_kind_of_record_arrives_as_often_as_there_are_groups() {
     let broker = Broker::start();

@@ -1,7 +1,6 @@
 //! What a run has to know of the cluster before it begins.
 
 use std::collections::BTreeMap;
-use std::net::ToSocketAddrs as _;
 use std::time::Duration;
 
 use super::driver::Addresses;
@@ -110,8 +109,7 @@ pub(super) fn learn(
             end_version = connection.version(ApiKey::EndTxn, end_version)?;
         }
         let unreachable = |error| ClientError::Unreachable { address: address.clone(), error };
-        let found = address.to_socket_addrs().map_err(unreachable)?.next();
-        addresses.extend(found.map(|found| (node, found)));
+        addresses.insert(node, connection.peer().map_err(unreachable)?);
     }
     let mut nodes = BTreeMap::new();
     for id in transactional_ids {
