@@ -75,6 +75,11 @@ pub fn has_transactions(seed: u64) -> bool {
     matches!(seed % 10, 0 | 3 | 7)
 }
 
+/// Whether partitions soon forget idle producers. Plain producers would write duplicates then.
+pub(super) fn forgets_producers(seed: u64, plain_producers: u32) -> bool {
+    plain_producers == 0 && Prng::new(seed ^ 0xe791).percent(30)
+}
+
 /// The settings for a run's durability and transactions.
 pub(super) fn modes(seed: u64, plain_producers: u32) -> impl Iterator<Item = String> {
     let mut settings = Vec::new();
@@ -88,8 +93,7 @@ pub(super) fn modes(seed: u64, plain_producers: u32) -> impl Iterator<Item = Str
             "transaction.abort.timed.out.transaction.cleanup.interval.ms=10",
         ]);
     }
-    // A plain producer that is forgotten may write duplicates; a transactional one may not.
-    if plain_producers == 0 && Prng::new(seed ^ 0xe791).percent(30) {
+    if forgets_producers(seed, plain_producers) {
         settings.push("producer.id.expiration.ms=20");
     }
     settings.into_iter().map(str::to_owned)

@@ -54,8 +54,8 @@ fn catchers(bug: Bug) -> &'static [&'static str] {
         | Bug::IgnoreTopicId
         | Bug::DecideBeforeCommit => &["recovery", "acknowledged"],
         Bug::BelieveSegment | Bug::SkipCrc => &["answers", "contents", "shown"],
-        // Or what is looked at next is no batch.
-        Bug::LookUpOffByOne => &[ASSERTION, "answers", "contents", "shown"],
+        // Or what is looked at next is no batch, or a group misses the skipped record.
+        Bug::LookUpOffByOne => &[ASSERTION, "answers", "contents", "shown", "processed"],
         Bug::TrustIndex | Bug::ReleaseUnwrittenChunk => &[ASSERTION, "answers", "contents"],
         // Or what is brought back is no batch.
         Bug::SortCarriedFirst => &[ASSERTION, "recovery", "acknowledged"],
@@ -113,7 +113,7 @@ fn transaction_catchers(bug: Bug) -> &'static [&'static str] {
         | Bug::LoseAbortedAtRoll
         | Bug::AbortedOfOneSegment => &["isolated"],
         Bug::ForgetOpenTransactions | Bug::EvictOpenProducer => &["isolated", "ends"],
-        Bug::StableBeforeMarker => &["stable"],
+        Bug::StableBeforeMarker => &["stable", "index"],
         Bug::AbortedOffByOne | Bug::DropMarkerEarly => &["index", "atomic"],
         Bug::AcceptOldMarker => &["atomic", "isolated"],
         // The transaction hangs, or the producer's next marker ends it.
