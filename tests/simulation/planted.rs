@@ -72,14 +72,6 @@ fn catchers(bug: Bug) -> &'static [&'static str] {
             &["recovery", "acknowledged", "contents", "answers", "duplicates", "shown"]
         }
         Bug::MakeMissingDirectory => &["mounts"],
-        Bug::CommitOneMore
-        | Bug::AnswerOffsetsEarly
-        | Bug::ShowOffsetsEarly
-        | Bug::ForgetOffsets
-        | Bug::LoadFirstPiece => &["commits"],
-        // A member commits what another one has by now, or less than that one has committed.
-        Bug::AcceptFencedCommit | Bug::AssignTaken => &["commits", "owners"],
-        Bug::KeepDeadMembers => &["processed"],
         // Members, or the last look at everything, miss what was skipped.
         Bug::SkipBehindGap => &["processed", "acknowledged"],
         Bug::ListSegmentStart => &["starts"],
@@ -97,8 +89,24 @@ fn catchers(bug: Bug) -> &'static [&'static str] {
         Bug::ForgetRoom => &["finish"],
         // Or it is a group's log that stands still, and nobody else waits for it.
         Bug::ForgetRelease => &["finish", "processed"],
+        _ if !group_catchers(bug).is_empty() => group_catchers(bug),
         _ if !replication_catchers(bug).is_empty() => replication_catchers(bug),
         _ => transaction_catchers(bug),
+    }
+}
+
+/// The same for bugs of the group coordinator.
+fn group_catchers(bug: Bug) -> &'static [&'static str] {
+    match bug {
+        Bug::CommitOneMore
+        | Bug::AnswerOffsetsEarly
+        | Bug::ShowOffsetsEarly
+        | Bug::ForgetOffsets
+        | Bug::LoadFirstPiece => &["commits"],
+        // A member commits what another one has by now, or less than that one has committed.
+        Bug::AcceptFencedCommit | Bug::AssignTaken => &["commits", "owners"],
+        Bug::KeepDeadMembers => &["processed"],
+        _ => &[],
     }
 }
 
