@@ -284,17 +284,30 @@ impl Tail {
         segment_base_offset: Offset,
         position: Position,
     ) -> Option<BatchHeader> {
-        let mut bytes = [0; HEADER_BYTES];
-        let mut filled = 0;
-        for range in self.ranges(segment_base_offset, position, HEADER_BYTES as u64) {
-            bytes[filled..filled + range.len()].copy_from_slice(&range);
-            filled += range.len();
-        }
         // Zeros fill the last block of a segment.
-        if filled < HEADER_BYTES || bytes[8..12] == [0; 4] {
-            return None;
+        let decode = |bytes: &[u8; HEADER_BYTES]| {
+            (bytes[8..12] != [0; 4])
+                .then(|| BatchHeader::decode(bytes).expect("only validated batches are appended"))
+        };
+        let chunk = self.chunks.get(self.chunk_at(segment_base_offset, position));
+        let chunk = chunk.filter(|chunk| chunk.segment_base_offset == segment_base_offset)?;
+        let from = (position.get() - chunk.position.get()) as usize;
+        if let Some(bytes) = chunk.buffer.filled().get(from..)?.first_chunk() {
+            return decode(bytes);
         }
-        Some(BatchHeader::decode(&bytes).expect("only validated batches are appended"))
+        let mut bytes = SmallVec::<[u8; HEADER_BYTES]>::new();
+        for range in self.ranges_from(segment_base_offset, position, HEADER_BYTES as u64) {
+            bytes.extend_from_slice(&range);
+        }
+        decode(bytes.first_chunk()?)
+    }
+
+    /// The index of the last chunk that begins at or before a place; the number of chunks without one.
+    fn chunk_at(&self, segment_base_offset: Offset, position: Position) -> usize {
+        let key = (segment_base_offset, position);
+        let after =
+            self.chunks.partition_point(|chunk| (chunk.segment_base_offset, chunk.position) <= key);
+        after.checked_sub(1).unwrap_or(self.chunks.len())
     }
 
     /// Up to `bytes` from `position` of a segment: fewer at the end of what was appended, none when
@@ -315,10 +328,7 @@ impl Tail {
         position: Position,
         bytes: u64,
     ) -> impl Iterator<Item = MemoryRange> {
-        let key = (segment_base_offset, position);
-        let behind =
-            self.chunks.partition_point(|chunk| (chunk.segment_base_offset, chunk.position) <= key);
-        let first = behind.checked_sub(1).unwrap_or(self.chunks.len());
+        let first = self.chunk_at(segment_base_offset, position);
         let (mut at, end) = (position, position.plus(bytes));
         self.chunks.range(first..).map_while(move |chunk| {
             let inside = chunk.segment_base_offset == segment_base_offset

@@ -165,8 +165,10 @@ impl Coordinators {
         if !self.to_load.is_empty() {
             return Some(Instant::new(0));
         }
-        let next = [self.due.first(), self.to_retry.first()];
-        next.into_iter().flatten().map(|(instant, _)| *instant).min()
+        match (self.due.first(), self.to_retry.first()) {
+            (Some(due), Some(retry)) => Some(due.0.min(retry.0)),
+            (due, retry) => due.or(retry).map(|(instant, _)| *instant),
+        }
     }
 }
 
@@ -334,6 +336,9 @@ impl Shard {
 
     /// Does what is due.
     pub(super) fn tick_coordinators(&mut self, now: Now) {
+        if self.coordinators.deadline().is_none_or(|due| due > now.instant) {
+            return;
+        }
         self.load_next_piece(now);
         let due = self.coordinators.due.iter().take_while(|(at, _)| *at <= now.instant);
         let ids: Vec<TopicPartition> = due.map(|(_, id)| *id).collect();
