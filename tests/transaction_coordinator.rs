@@ -115,7 +115,7 @@ fn ending_again_follows_kip_890() {
     let requests = [(0, false), (1, false), (0, true), (1, true)];
     for (before, expected) in [
         (None, [Err(Fenced), raised, Err(Fenced), invalid]),
-        (Some(false), [same, raised, invalid, invalid]),
+        (Some(false), [same, raised, Err(Fenced), invalid]),
         (Some(true), [invalid, raised, same, invalid]),
     ] {
         let results = requests.map(|(number, commit)| {
@@ -204,7 +204,7 @@ fn the_timeout_runs_from_the_first_partition_and_across_restarts() {
         host.pass(1);
         assert_eq!(host.commit(), [PrepareAbort]);
         assert_eq!(host.answer_marker(true), (epoch(first + 1), false));
-        assert_eq!(host.ask(end(first, true, V2)), Err(InvalidState));
+        assert_eq!(host.ask(end(first, true, V2)), Err(Fenced));
         assert_eq!(host.ask(init(Some(epoch(first)))), Ok(next));
     }
 }

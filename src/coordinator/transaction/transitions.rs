@@ -192,6 +192,8 @@ impl TransactionEntry {
             _ if status == Ongoing => self.prepare(turn, commit, protocol),
             V1 if status == outcome => Ok(()),
             V2 if is_retry && status == outcome => Ok(()),
+            // The coordinator has aborted. Kafka Streams survives only this error (KAFKA-20785).
+            V2 if is_retry && status == CompleteAbort => Err(TransactionError::Fenced.into()),
             // The client cannot know whether a write of it is still on its way: fence that write.
             V2 if !is_retry && !commit => self.prepare(turn, commit, protocol),
             _ => Err(TransactionError::InvalidState.into()),
