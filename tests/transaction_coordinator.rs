@@ -93,6 +93,22 @@ fn appends_overlap_and_verifications_wait_for_them() {
 }
 
 #[test]
+fn a_repeated_commit_is_confirmed_while_a_full_device_refuses_the_rest() {
+    for (protocol, next) in [(V1, epoch(0)), (V2, epoch(1))] {
+        let mut host = ongoing(0, "t/0");
+        host.send(end(0, true, protocol));
+        host.commit();
+        for is_written in [false, true] {
+            host.pass(1_000);
+            host.answer_marker(is_written);
+            host.answer_appends(Err(AppendFailure::Unavailable));
+            let retry = host.send(end(0, true, protocol));
+            assert_eq!(host.response(retry), Some(Ok(next)));
+        }
+    }
+}
+
+#[test]
 fn every_wait_has_an_end() {
     let mut host = ongoing(0, "t/0");
     let ended = host.send(end(0, true, V1));

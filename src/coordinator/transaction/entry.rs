@@ -61,6 +61,15 @@ struct HeldResponse {
     until: Instant,
 }
 
+/// An EndTxn that has decided an outcome. Its retry waits for that record only: on a full device the
+/// transaction cannot complete, although it is committed.
+#[derive(Clone, Copy, Debug)]
+struct Decision {
+    request: (TransactionalProducer, bool, TransactionProtocol),
+    granted: TransactionalProducer,
+    revision: u64,
+}
+
 /// The markers of an ending transaction that are not committed yet.
 #[derive(Debug, Default)]
 struct MissingMarkers {
@@ -93,6 +102,7 @@ pub(super) struct TransactionEntry {
     /// Set from the commit of the outcome until the transaction is complete.
     markers: Option<Box<MissingMarkers>>,
     spare: SpareProducerId,
+    decision: Option<Box<Decision>>,
     /// When the open transaction times out, or the idle id expires.
     expires: Option<Instant>,
     /// After a failure, no record or marker is sent until then.
@@ -114,6 +124,7 @@ impl TransactionEntry {
             deferred: VecDeque::new(),
             held: VecDeque::new(),
             markers: None,
+            decision: None,
             spare: SpareProducerId::None,
             expires: None,
             paused_until: None,
@@ -221,6 +232,15 @@ impl TransactionEntry {
         request: ProducerRequest,
         reply: ReplyId,
     ) {
+        if let (ProducerRequest::End { producer, commit, protocol }, Some(decision)) = (&request, &self.decision)
+&& decision.request == (*producer, *commit, *protocol)
+&& self.committed_revision >= decision.revision
+// The revision after a decision completes it.
+&& self.revision <= decision.revision + 1
+        {
+            let response = TransactionResponse::Granted(decision.granted);
+            return turn.out.push(TransactionEffect::Respond { reply, response });
+        }
         let is_next = self.deferred.is_empty() || matches!(request, ProducerRequest::Verify { .. });
         if !is_next || !self.serve(turn, &request, reply) {
             let until = turn.now.instant.after(BUSY_WAIT);
@@ -236,7 +256,15 @@ impl TransactionEntry {
         reply: ReplyId,
     ) -> bool {
         let response = match self.decide(turn, request) {
-            Ok(producer) => TransactionResponse::Granted(producer),
+            Ok(granted) => {
+                if let ProducerRequest::End { producer, commit, protocol } = *request
+                    && self.metadata.status.is_ending()
+                {
+                    let (request, revision) = ((producer, commit, protocol), self.revision);
+                    self.decision = Some(Box::new(Decision { request, granted, revision }));
+                }
+                TransactionResponse::Granted(granted)
+            }
             Err(Obstacle::Refused(error)) => TransactionResponse::Refused(error),
             Err(Obstacle::Busy) => return false,
         };
@@ -332,6 +360,7 @@ impl TransactionEntry {
         self.committed_revision = self.committed_revision.max(revision);
         self.appends_in_flight -= 1;
         self.failures = 0;
+        self.decision.take_if(|decision| decision.revision < revision);
         while let Some(held) = self.held.pop_front_if(|held| held.revision <= revision) {
             out.push(TransactionEffect::Respond { reply: held.reply, response: held.response });
         }
