@@ -1113,6 +1113,7 @@ impl<'a> Producer<'a> {
   pub const VT_COORDINATOR_EPOCH: ::flatbuffers::VOffsetT = 14;
   pub const VT_TRANSACTION_FIRST_OFFSET: ::flatbuffers::VOffsetT = 16;
   pub const VT_LAST_MARKER_OFFSET: ::flatbuffers::VOffsetT = 18;
+  pub const VT_STARTS_AT_ZERO: ::flatbuffers::VOffsetT = 20;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1132,6 +1133,7 @@ impl<'a> Producer<'a> {
     builder.add_coordinator_epoch(args.coordinator_epoch);
     if let Some(x) = args.batches { builder.add_batches(x); }
     builder.add_producer_epoch(args.producer_epoch);
+    builder.add_starts_at_zero(args.starts_at_zero);
     builder.finish()
   }
 
@@ -1192,6 +1194,13 @@ impl<'a> Producer<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<i64>(Producer::VT_LAST_MARKER_OFFSET, Some(-1)).unwrap()}
   }
+  #[inline]
+  pub fn starts_at_zero(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Producer::VT_STARTS_AT_ZERO, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Producer<'_> {
@@ -1208,6 +1217,7 @@ impl ::flatbuffers::Verifiable for Producer<'_> {
      .visit_field::<i32>("coordinator_epoch", Self::VT_COORDINATOR_EPOCH, false)?
      .visit_field::<i64>("transaction_first_offset", Self::VT_TRANSACTION_FIRST_OFFSET, false)?
      .visit_field::<i64>("last_marker_offset", Self::VT_LAST_MARKER_OFFSET, false)?
+     .visit_field::<bool>("starts_at_zero", Self::VT_STARTS_AT_ZERO, false)?
      .finish();
     Ok(())
   }
@@ -1221,6 +1231,7 @@ pub struct ProducerArgs<'a> {
     pub coordinator_epoch: i32,
     pub transaction_first_offset: i64,
     pub last_marker_offset: i64,
+    pub starts_at_zero: bool,
 }
 impl<'a> Default for ProducerArgs<'a> {
   #[inline]
@@ -1234,6 +1245,7 @@ impl<'a> Default for ProducerArgs<'a> {
       coordinator_epoch: -1,
       transaction_first_offset: -1,
       last_marker_offset: -1,
+      starts_at_zero: false,
     }
   }
 }
@@ -1276,6 +1288,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ProducerBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<i64>(Producer::VT_LAST_MARKER_OFFSET, last_marker_offset, -1);
   }
   #[inline]
+  pub fn add_starts_at_zero(&mut self, starts_at_zero: bool) {
+    self.fbb_.push_slot::<bool>(Producer::VT_STARTS_AT_ZERO, starts_at_zero, false);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ProducerBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ProducerBuilder {
@@ -1301,6 +1317,7 @@ impl ::core::fmt::Debug for Producer<'_> {
       ds.field("coordinator_epoch", &self.coordinator_epoch());
       ds.field("transaction_first_offset", &self.transaction_first_offset());
       ds.field("last_marker_offset", &self.last_marker_offset());
+      ds.field("starts_at_zero", &self.starts_at_zero());
       ds.finish()
   }
 }

@@ -143,6 +143,7 @@ fn encode_producer<'b>(
             seen: entry.seen.get(),
             batches: Some(batches),
             coordinator_epoch: entry.coordinator_epoch,
+            starts_at_zero: entry.starts_at_zero,
             transaction_first_offset: entry.transaction_first_offset.map_or(-1, Offset::get),
             last_marker_offset: entry.last_marker_offset.map_or(-1, Offset::get),
         },
@@ -217,6 +218,7 @@ fn decode_producers(record: &format::Partition<'_>, now: Now) -> Option<Producer
             last_timestamp: Timestamp::new(producer.last_timestamp()),
             batches: batches.take(BATCHES_READ_MAX).collect(),
             coordinator_epoch: producer.coordinator_epoch(),
+            starts_at_zero: producer.starts_at_zero(),
             transaction_first_offset: optional(producer.transaction_first_offset())
                 .filter(|_| !planted(Bug::ForgetOpenTransactions)),
             last_marker_offset: optional(producer.last_marker_offset()),

@@ -79,6 +79,8 @@ pub struct ProducerEntry {
     /// Where its open transaction begins.
     pub transaction_first_offset: Option<Offset>,
     pub last_marker_offset: Option<Offset>,
+    /// The partition saw this epoch begin, so its first batch has to have sequence 0.
+    pub starts_at_zero: bool,
 }
 
 impl ProducerEntry {
@@ -193,6 +195,7 @@ impl Producers {
         match entry.batches.last() {
             Some(newest) if follows(newest.last_sequence, first) => SequenceCheck::Append,
             Some(_) => SequenceCheck::OutOfOrder,
+            None if entry.starts_at_zero && first != 0 => SequenceCheck::OutOfOrder,
             // A marker may have brought an expired producer back, without its sequence.
             None => self.check_first(header),
         }
@@ -268,10 +271,12 @@ impl Producers {
             coordinator_epoch: -1,
             transaction_first_offset: None,
             last_marker_offset: None,
+            starts_at_zero: false,
         });
         if entry.epoch != header.producer_epoch {
             entry.epoch = header.producer_epoch;
             entry.batches.clear();
+            entry.starts_at_zero = true;
         }
         entry.last_timestamp = header.max_timestamp;
         entry.seen = now.trusted;

@@ -62,6 +62,7 @@ fn entry(rest: &mut &[u8], now: Now) -> Option<ProducerEntry> {
         coordinator_epoch,
         transaction_first_offset: (first_offset >= Offset::ZERO).then_some(first_offset),
         last_marker_offset: None,
+        starts_at_zero: false,
     })
 }
 

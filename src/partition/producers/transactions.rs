@@ -344,7 +344,7 @@ mod tests {
         assert!(end(&mut producers, abort(9, 5, 2), 2).is_none(), "repeated after a restart");
         assert_eq!(producers.check(&data(9, 4, 1, 3)), SequenceCheck::OldEpoch);
         let guard = producers.begin_verification(ProducerId::new(9), ProducerEpoch::new(5));
-        producers.verified(guard, true);
+        producers.verified(guard, false);
         assert_eq!(producers.check(&data(9, 5, 1, 3)), SequenceCheck::OutOfOrder);
         producers.appended(&data(9, 5, 0, 3), &[], at(0));
         for late in [abort(9, 5, 2), abort(9, 4, 1)] {
