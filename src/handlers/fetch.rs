@@ -93,6 +93,11 @@ impl Item {
         }
     }
 
+    /// What counts against the limit of a response: the records, and two numbers for each aborted transaction.
+    fn response_bytes(&self) -> u64 {
+        self.bytes() + 16 * self.aborted().len() as u64
+    }
+
     fn has_failed(&self) -> bool {
         matches!(self.result, Some(Err(_)))
     }
@@ -280,7 +285,7 @@ impl Fetch {
             match ctx.ask(id, ask, index) {
                 Some(answer) => {
                     self.items[index].result = Some(read_result(answer));
-                    bytes += self.items[index].bytes();
+                    bytes += self.items[index].response_bytes();
                 }
                 None => waiting += 1,
             }
@@ -389,7 +394,7 @@ impl Fetch {
         let mut left = self.bytes_max;
         let mut first = true;
         for item in &mut self.items {
-            let bytes = item.bytes();
+            let bytes = item.response_bytes();
             let Some(Ok(read)) = &mut item.result else { continue };
             if bytes > left && !first {
                 // Cut to what is left, it might not hold a whole batch; it is fetched again.

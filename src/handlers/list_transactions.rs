@@ -18,6 +18,9 @@ use crate::protocol::messages::list_transactions::{
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
 use crate::types::{ProducerId, Timestamp};
 
+/// The ids of a response take at most one part in this many of `memory.bytes`: each connection may hold one.
+const LISTING_SHARE: usize = 64;
+
 #[derive(Debug)]
 struct ListTransactions {
     unknown_states: BTreeSet<String>,
@@ -74,6 +77,10 @@ impl Respond<TransactionResponse> for ListTransactions {
                 }
                 other => unreachable!("a listing was answered by {other:?}"),
             }
+        }
+        let bytes: usize = states.iter().map(|state| state.transactional_id.len()).sum();
+        if bytes > ctx.settings.storage.memory_bytes / LISTING_SHARE {
+            (error_code, states) = (ErrorCode::MessageTooLarge, Vec::new());
         }
         let unknown: Vec<&str> = self.unknown_states.iter().map(String::as_str).collect();
         let response = ListTransactionsResponse {

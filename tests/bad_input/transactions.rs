@@ -165,7 +165,8 @@ fn thousands_of_the_longest_ids_take_bounded_memory() {
         codes.extend(frames.map(|it| code(decode::<InitProducerIdResponse>(&it, 5).error_code)));
     }
     assert_eq!(codes.last(), Some(&CoordinatorNotAvailable));
-    let kept_bytes = listed(broker.address, &Default::default()).1.len() * ID_BYTES;
+    assert_eq!(listed(broker.address, &Default::default()).0, ErrorCode::MessageTooLarge);
+    let kept_bytes = codes.iter().filter(|code| **code == OK).count() * ID_BYTES;
     assert!((MEMORY_BYTES / 8..MEMORY_BYTES / 4).contains(&kept_bytes), "{kept_bytes}");
     let grown = broker.resident_bytes().saturating_sub(before) as usize;
     assert!(grown < 2 * MEMORY_BYTES, "{grown} bytes for {} of ids", codes.len() * ID_BYTES);

@@ -15,14 +15,14 @@ fn replication_catchers(bug: Bug) -> &'static [&'static str] {
     match bug {
         Bug::AcknowledgeUnreplicated
         | Bug::AnswerDuplicateUnreplicated
-        | Bug::ReadUnreplicated
         | Bug::CompactUnreplicated => &["replicated"],
+        Bug::ReadUnreplicated => &["answers"],
+        // A later truncation finds damaged bytes where the segment should end.
+        Bug::ShortenUnsynced => &["serving", "truncated"],
         Bug::LoadToHighWatermark => &["commits"],
         Bug::RefuseGaps | Bug::ShortenBeforeCommit => &["recovery"],
         // Truncated bytes are back in the log.
-        Bug::ReplayTruncated | Bug::ShortenUnsynced => {
-            &["truncated", "recovery", "contents", "shown"]
-        }
+        Bug::ReplayTruncated => &["truncated", "recovery", "contents", "shown"],
         // A retry is taken for a duplicate, and acknowledged at the offset of another record.
         Bug::KeepTruncatedProducers => &["acknowledged", "shown"],
         _ => &[],
