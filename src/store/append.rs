@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use super::bypass::Unlogged;
 use super::{Owner, Reply, Store, StoreEvent};
 use crate::io::{BLOCK_BYTES, DiskQueue, MemoryRange};
-use crate::log::{ChunkSize, Place};
+use crate::log::Place;
 use crate::partition::{
     LogEnd, Marker, MarkerFenced, Prepared, ProducerBatch, SequenceCheck, Waiter,
 };
@@ -112,8 +112,6 @@ pub(super) enum Lack {
     Memory,
 }
 
-/// How many partitions one append asks for memory.
-const EVICTIONS_MAX: usize = 64;
 /// Entry headers, blocks and chunks that appends take beside their bytes.
 const ROOM_SLACK_BYTES: usize = 64 << 10;
 /// What an append needs at least to be worth trying again.
@@ -640,67 +638,6 @@ impl Store {
         }
         let lack = if bypasses { None } else { self.lacks_log(with_carried(bytes)) };
         lack.or_else(|| (!self.make_memory(slot, bytes)).then_some(Lack::Memory))
-    }
-
-    /// Whether there is memory for `bytes` more, in smaller chunks if need be.
-    fn make_memory(&mut self, slot: u32, bytes: usize) -> bool {
-        let memory = self.partitions[slot as usize].log.memory_needed(bytes);
-        let forced = planted(Bug::IgnoreMemory);
-        if forced || self.chunks.has_room(memory) || self.evict(memory) {
-            return true;
-        }
-        let log = &mut self.partitions[slot as usize].log;
-        log.limit_chunks(ChunkSize::SMALLEST);
-        // A batch that is larger goes over the bound, alone.
-        let memory = log.memory_needed(bytes).min(self.chunks.bytes_max() / 2);
-        self.chunks.has_room(memory) || self.memory_is_least()
-    }
-
-    /// Memory is short: every partition gives up what its segment has, and the rest of what it
-    /// does not fill.
-    pub(super) fn relieve(&mut self) {
-        self.grown.clear();
-        for (slot, partition) in &mut self.partitions {
-            partition.log.rest(&mut self.chunks);
-            let slot = u32::try_from(slot).expect("few partitions");
-            self.grown.extend(core::iter::repeat_n(slot, partition.log.full_chunks()));
-        }
-    }
-
-    /// Gives up chunks that are in their segments, the oldest first, until `bytes` are free.
-    fn evict(&mut self, bytes: usize) -> bool {
-        for _ in 0..self.grown.len().min(EVICTIONS_MAX) {
-            let Some(slot) = self.grown.pop_front() else { break };
-            let Some(partition) = self.partitions.get_mut(slot as usize) else { continue };
-            if !partition.log.evict(&mut self.chunks) && partition.log.full_chunks() > 0 {
-                self.grown.push_back(slot);
-            }
-            if self.chunks.has_room(bytes) {
-                return true;
-            }
-        }
-        self.chunks.has_room(bytes) || self.memory_is_least()
-    }
-
-    /// Whether no partition can give up more, as each keeps a block that is not full: were the bound
-    /// kept then, nothing could ever be appended.
-    fn memory_is_least(&self) -> bool {
-        self.chunks.bytes_used() <= self.partitions.len() * BLOCK_BYTES
-    }
-
-    /// Notes whose memory can be had, once for each full chunk behind the first `known`.
-    pub(super) fn note_full_chunks(&mut self, slot: u32, known: usize) {
-        let full = self.partitions[slot as usize].log.full_chunks();
-        self.grown.extend(core::iter::repeat_n(slot, full.saturating_sub(known)));
-    }
-
-    fn chunk_filled(&mut self, slot: u32) {
-        let busy = self.checkpointer.changed_count().max(1);
-        let partition = &mut self.partitions[slot as usize];
-        let size = self.chunks.affordable(ChunkSize::LARGEST, busy);
-        partition.log.limit_chunks(size);
-        let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
-        partition.log.pump(&mut queue);
     }
 
     /// Puts the bytes of the last block, which is not full, into the newest file of the write-ahead

@@ -8,6 +8,7 @@ mod checkpoint;
 mod compaction;
 mod directories;
 mod figures;
+mod memory;
 mod moves;
 mod offline;
 mod owner;
