@@ -76,7 +76,7 @@ pub fn has_transactions(seed: u64) -> bool {
 }
 
 /// Whether partitions soon forget idle producers. Plain producers would write duplicates then.
-pub(super) fn forgets_producers(seed: u64, plain_producers: u32) -> bool {
+fn forgets_producers(seed: u64, plain_producers: u32) -> bool {
     plain_producers == 0 && Prng::new(seed ^ 0xe791).percent(30)
 }
 

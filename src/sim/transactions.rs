@@ -68,8 +68,6 @@ pub(super) struct TransactionModel {
     pub(super) delayed: Vec<(u64, Vec<u8>)>,
     /// Topics acknowledge from memory, and the power is cut nevertheless.
     pub(super) loses_memory: bool,
-    /// Partitions forget producers between their transactions.
-    pub(super) forgets_producers: bool,
     /// All producers have stopped, and no partition has an open transaction.
     pub(super) have_ended: bool,
     pub(super) counts: TransactionCounts,

@@ -7,6 +7,9 @@ use millstream::protocol::messages::end_txn::EndTxnResponse;
 use millstream::protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic,
 };
+use millstream::protocol::messages::list_offsets::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
+};
 use millstream::protocol::messages::list_transactions::ListTransactionsRequest;
 use millstream::protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestTopic, OffsetFetchResponse,
@@ -19,7 +22,7 @@ use crate::pipelined::one_record;
 use crate::process::{Folder, Running, started};
 use crate::transactional::{OK, WireProducer, code, listed, produced, retried, wait_for};
 use crate::watched::{page, samples};
-use crate::wire::{ask, create_topic, decode, receive, together};
+use crate::wire::{ask, create_topic, decode, frame, receive, together};
 
 const TOPIC: &str = "t";
 const UNSTABLE: Result<i64, ErrorCode> = Err(ErrorCode::UnstableOffsetCommit);
@@ -257,5 +260,64 @@ fn listings_apply_their_filters() {
         assert_eq!((code, &*ids.join(" ")), (OK, expected), "{request:?}");
     }
     assert_eq!(listed(address, &named("a)(b")).0, ErrorCode::InvalidRegularExpression);
+    broker.stop_cleanly();
+}
+
+fn listed_offset(
+    address: SocketAddr,
+    partition_index: i32,
+    timestamp: i64,
+    isolation_level: i8,
+) -> i64 {
+    let partitions = [ListOffsetsPartition { partition_index, timestamp, ..Default::default() }];
+    let topics = [ListOffsetsTopic { name: TOPIC, partitions: Array::new(&partitions) }];
+    let topics = Array::new(&topics);
+    let frame = ask(
+        address,
+        7,
+        &ListOffsetsRequest { replica_id: -1, isolation_level, topics, ..Default::default() },
+    );
+    let response: ListOffsetsResponse<'_> = decode(&frame, 7);
+    response.topics.iter().flat_map(|it| it.partitions).next().unwrap().offset
+}
+
+#[test]
+fn read_committed_requests_stop_at_an_open_transaction_and_its_commit_wakes_them() {
+    let folder = Folder::new("transactions-stable");
+    let broker = start(&folder, &[]);
+    let address = broker.address();
+    let mut producer = WireProducer::started(address, "a", TOPIC);
+    write_all(&producer, 1);
+    // The latest offset, the first one after 1970, and that of the largest timestamp.
+    let offsets =
+        |partition, level| [-1, 0, -3].map(|at| listed_offset(address, partition, at, level));
+    let waiting = [0, 1].map(|partition| {
+        let partitions =
+            [FetchPartition { partition, partition_max_bytes: i32::MAX, ..Default::default() }];
+        let topics = [FetchTopic {
+            topic: TOPIC,
+            partitions: Array::new(&partitions),
+            ..Default::default()
+        }];
+        let topics = Array::new(&topics);
+        let request = FetchRequest {
+            isolation_level: 1,
+            min_bytes: 1,
+            max_wait_ms: i32::MAX,
+            topics,
+            ..Default::default()
+        };
+        let stream = together(address, &[frame(12, &request)]);
+        assert_eq!([0, 1].map(|level| offsets(partition, level)), [[1, 0, 0], [0, -1, -1]]);
+        (partition, stream)
+    });
+    assert_eq!(producer.end(5, true), OK);
+    for (partition, mut stream) in waiting {
+        let frame = receive(&mut stream);
+        let response: FetchResponse<'_> = decode(&frame, 12);
+        let data = response.responses.iter().flat_map(|it| it.partitions).next().unwrap();
+        assert_eq!(Batches::new(data.records.unwrap().bytes()).count(), 2);
+        assert_eq!(offsets(partition, 1)[..2], [2, 0]);
+    }
     broker.stop_cleanly();
 }

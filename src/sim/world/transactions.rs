@@ -7,7 +7,7 @@ use crate::sim::client::{
     Client, CommittedReader, Courier, ProducerRole, Script, ScriptedClient, TransactionWriter,
 };
 use crate::sim::report::Violation;
-use crate::sim::settings::{forgets_producers, loses_memory};
+use crate::sim::settings::loses_memory;
 
 const IDS: [&str; 4] = ["copier", "anna", "bert", "cleo"];
 
@@ -15,8 +15,6 @@ impl World {
     pub(super) fn make_transactional_clients(&mut self) {
         let mut prng = Prng::new(self.config.seed ^ 0x7c11);
         self.model.transactions.loses_memory = loses_memory(self.config.seed);
-        self.model.transactions.forgets_producers =
-            forgets_producers(self.config.seed, self.config.producers);
         for id in &IDS[..2 + prng.below(3) as usize] {
             self.model.transactions.id(id);
             for is_rival in [false, true] {

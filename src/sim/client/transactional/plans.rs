@@ -53,8 +53,6 @@ pub(super) struct TransactionPlan {
     pub(super) steps: VecDeque<ProducerStep>,
     pub(super) number: TransactionNumber,
     pub(super) partitions: BTreeSet<NamedPartition>,
-    /// Partitions to which this epoch has written, but not yet this transaction.
-    pub(super) idle: BTreeSet<NamedPartition>,
     /// The next sequence of each partition in this epoch.
     pub(super) sequences: BTreeMap<NamedPartition, i32>,
     next_record: Identity,
@@ -67,7 +65,6 @@ impl TransactionPlan {
             steps: VecDeque::new(),
             number: 0,
             partitions: BTreeSet::new(),
-            idle: BTreeSet::new(),
             sequences: BTreeMap::new(),
             next_record: Identity { client, number: 0 },
         }
@@ -113,7 +110,6 @@ impl TransactionPlan {
         let ProducerSession { id, producer, .. } = self.session;
         self.number = all.len();
         self.partitions.clear();
-        self.idle = self.sequences.keys().copied().collect();
         all.push(KnownTransaction { id, producer, copies, ..KnownTransaction::default() });
     }
 

@@ -271,18 +271,10 @@ impl TransactionWriter {
             Some(ErrorCode::OutOfOrderSequenceNumber) if follows_failure => {
                 return Ok(StepOutcome::Retry);
             }
-            // As in Kafka, a marker for a forgotten producer makes the partition expect sequence 0.
-            Some(ErrorCode::OutOfOrderSequenceNumber)
-                if view.model.transactions.forgets_producers
-                    && self.plan.idle.contains(&partition) =>
-            {
-                return Ok(StepOutcome::Failed);
-            }
             _ => return self.outcome_of(view, "Produce", result.error_code),
         }
         let batch = &mut batches[frame.place];
         batch.is_acknowledged = true;
-        self.plan.idle.remove(&partition);
         // The name of the fleeting topic does not say which incarnation took the batch.
         if let Some((topic, _)) = view.model.transactions.topics.get(partition.0) {
             view.model.acknowledge((*topic, partition.1), result.base_offset, &batch.records);
