@@ -178,7 +178,8 @@ impl<'a> WireProducer<'a> {
             BatchBuilder::new(BatchOptions { producer, transactional: true, ..Default::default() });
         let (mut value, mut batch) = (number.to_be_bytes().to_vec(), Vec::new());
         value.resize(bytes, 0);
-        let (timestamp, value) = (Timestamp::NONE, Some(&value[..]));
+        let millis = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
+        let (timestamp, value) = (Timestamp::new(millis), Some(&value[..]));
         builder.append(&NewRecord { timestamp, key: None, value, headers: &[] }).unwrap();
         builder.finish(&mut batch).unwrap();
         let data = [produce::PartitionProduceData { index, records: Some(Records::Bytes(&batch)) }];
