@@ -373,7 +373,7 @@ impl Shard {
         }
     }
 
-    /// The shard stops: everybody who waits is told to look elsewhere.
+    /// The shard stops: waiting clients are told to find another coordinator.
     pub(super) fn uncoordinate_all(&mut self, now: Now) {
         let ids: Vec<TopicPartition> = self.coordinators.by_partition.keys().copied().collect();
         for id in ids {

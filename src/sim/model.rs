@@ -134,6 +134,8 @@ pub(super) struct Model {
     /// Topics have a compression of their own, for which large batches are prepared by jobs. Producers
     /// read back what they have just written.
     pub(super) recompresses: bool,
+    /// Logs are truncated, and batches may be refused although they stay in the log.
+    pub(super) has_replicas: bool,
     /// Clients that write with idempotence.
     pub(super) idempotent: BTreeSet<u32>,
     /// The first thing that was wrong.

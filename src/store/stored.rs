@@ -20,7 +20,7 @@ pub(super) struct StoredPartition {
     unrecorded: Option<u64>,
     /// The segment of the place up to which that state counts on segments.
     recorded_segment: Offset,
-    /// The last commit of the write-ahead log that an append found under way, and the bytes appended by
+    /// The last commit of the write-ahead log that an append found in flight, and the bytes appended by
     /// then.
     commit_met: (u64, u64),
 }

@@ -58,6 +58,8 @@ pub(in crate::sim) struct Producer {
     asked: VecDeque<(i32, Asked)>,
     /// To be sent again, in order, before anything else.
     again: VecDeque<Batch>,
+    /// The first record numbers of all batches of each partition.
+    made: BTreeMap<Key, Vec<u64>>,
     /// The next sequence and number of each partition.
     next: BTreeMap<Key, (i32, u64)>,
     /// The offset behind the last batch that was acknowledged on this connection.
@@ -89,6 +91,7 @@ impl Producer {
             topics: BTreeMap::new(),
             asked: VecDeque::new(),
             again: VecDeque::new(),
+            made: BTreeMap::new(),
             next: BTreeMap::new(),
             written: BTreeMap::new(),
             refresh: true,
@@ -218,6 +221,12 @@ impl Producer {
         let earlier_failed = self.again.iter().any(|waiting| waiting.key == batch.key);
         let follows = code == Some(ErrorCode::OutOfOrderSequenceNumber) && earlier_failed;
         if !follows && !code.is_some_and(ErrorCode::is_retriable) {
+            // A partition remembers five batches. This one is in the log, as `check::order` will verify.
+            let later = self.made[&batch.key].iter().filter(|it| **it > batch.identities[0].number);
+            let is_forgotten = view.model.has_replicas && later.count() >= IN_FLIGHT_MAX;
+            if code == Some(ErrorCode::OutOfOrderSequenceNumber) && is_forgotten {
+                return Ok(());
+            }
             let numbers = (batch.identities[0], batch.key);
             return Err(format!("a producer got {code:?} ({error}) for {numbers:?}"));
         }
@@ -353,6 +362,7 @@ impl Producer {
         *sequence += count as i32;
         let mut bytes = Vec::new();
         builder.finish(&mut bytes).expect("a small batch");
+        self.made.entry(key).or_default().push(identities[0].number);
         Some(Batch { key, topic: topic.clone(), bytes, identities })
     }
 

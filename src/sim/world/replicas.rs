@@ -58,6 +58,7 @@ impl World {
         if !self.has_replicas() {
             return;
         }
+        self.model.has_replicas = true;
         let shards = self.broker.iter_mut().flat_map(|broker| broker.shards.iter_mut().flatten());
         shards.for_each(|shard| shard.store_mut().expect_peers());
         for peers in self.replicas.partitions.values_mut() {

@@ -271,6 +271,12 @@ impl TransactionWriter {
             Some(ErrorCode::OutOfOrderSequenceNumber) if follows_failure => {
                 return Ok(StepOutcome::Retry);
             }
+            // If the marker that fenced it is truncated, the producer comes back from a snapshot, which has
+            // only its last batch. So this error is allowed where being fenced is.
+            Some(ErrorCode::OutOfOrderSequenceNumber) if view.model.has_replicas => {
+                let fenced = ErrorCode::InvalidProducerEpoch.code();
+                return self.outcome_of(view, "Produce (out of order)", fenced);
+            }
             _ => return self.outcome_of(view, "Produce", result.error_code),
         }
         let batch = &mut batches[frame.place];
