@@ -93,7 +93,7 @@ impl Member {
 
     /// Asks for its share. The leader says who gets what: every so many-th partition.
     fn sync(&mut self, wants: &mut Wants, partitions: i32) {
-        let members = std::mem::take(&mut self.members);
+        let members = self.members.clone();
         let share = |(at, _): (usize, &String)| {
             let own: Vec<i32> =
                 (0..partitions).filter(|it| *it as usize % members.len() == at).collect();
