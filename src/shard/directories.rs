@@ -15,7 +15,7 @@ use crate::io::{
 use crate::log::LogDirectory;
 use crate::metadata::{DirectoryState, Image};
 use crate::planted::{Bug, planted};
-use crate::store::{Owner, Sources};
+use crate::store::{Owner, RESERVE_PREFIX, Sources};
 use crate::trace::Event;
 use crate::types::{NodeId, Now, ShardId, Uuid};
 
@@ -156,6 +156,10 @@ impl Place {
         self.is_new = self.properties.is_none();
         if !self.is_new {
             self.steps.push_back(lock);
+            // The start that made it may have been killed before its syncs, which precede any reserve.
+            if !self.entries.iter().flatten().any(|entry| entry.name.starts_with(RESERVE_PREFIX)) {
+                self.sync_names();
+            }
             return Ok(());
         }
         let is_partition = |entry: &&DirectoryEntry| partition_named(&entry.name).is_some();
@@ -176,10 +180,14 @@ impl Place {
             lock,
             DiskOp::WriteFile { path: from.clone(), bytes: properties.encode() },
             DiskOp::Rename { from, to },
-            DiskOp::SyncDirectory { path: path.clone() },
         ]);
-        self.steps.extend(path.parent().map(|path| DiskOp::SyncDirectory { path }));
+        self.sync_names();
         Ok(())
+    }
+
+    fn sync_names(&mut self) {
+        let paths = std::iter::once(self.path.clone()).chain(self.path.parent());
+        self.steps.extend(paths.map(|path| DiskOp::SyncDirectory { path }));
     }
 
     /// A step is done; answers the next.

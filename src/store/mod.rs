@@ -62,6 +62,7 @@ pub use self::reading::{ReadAnswer, ReadDone, ReadFailure, ReadOutcome};
 pub use self::record::PartitionRecord;
 pub use self::removal::{DELETED_SUFFIX, name_aside};
 pub use self::retention::{DeleteError, Deletion};
+pub use self::space::RESERVE_PREFIX;
 pub use self::start::{
     DamagedRecord, PartitionSource, Recovery, RecoveryFault, Returning, Sources,
 };

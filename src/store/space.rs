@@ -9,6 +9,8 @@ use crate::io::{
 };
 use crate::types::{Instant, ShardId};
 
+/// The name of a reserve's file, before the number of its shard.
+pub const RESERVE_PREFIX: &str = "reserve.";
 /// How often the free space is looked at.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The reserve of a small device is this part of it at most.
@@ -66,7 +68,7 @@ impl Space {
     pub(super) fn new(path: &FileName, shard: ShardId, reserve_bytes: u64) -> Self {
         Self {
             path: path.clone(),
-            reserve_path: path.join(&format!("reserve.{shard}")),
+            reserve_path: path.join(&format!("{RESERVE_PREFIX}{shard}")),
             reserve_bytes,
             free: None,
             is_replaced: false,
