@@ -162,6 +162,22 @@ impl Drop for Disk {
     }
 }
 
+/// Serves a disk to `tests/chaos` until standard input ends. Prints the path of the disk, and answers the
+/// lines `cut` and `on` with the number of sectors lost so far.
+pub fn serve(folder: &Path, seed: u64) -> Result<(), String> {
+    let (disk, mut prng) = (Disk::new(folder, 512 << 20)?, Prng::new(seed));
+    println!("{}", disk.path().display());
+    for line in std::io::stdin().lines() {
+        match line.map_err(text)?.as_str() {
+            "cut" => disk.cut(&mut prng)?,
+            "on" => disk.power_on(),
+            other => return Err(format!("unknown command: {other}")),
+        }
+        println!("{}", disk.counts().lost_sectors);
+    }
+    Ok(())
+}
+
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().expect("no thread panics with the lock")
 }

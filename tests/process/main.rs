@@ -81,6 +81,10 @@ fn main() -> ExitCode {
     while let Some(word) = words.next() {
         if word == "--seed" {
             seed = words.next().and_then(|text| text.parse().ok()).expect("--seed NUMBER");
+        } else if word == "--disk" {
+            let folder = PathBuf::from(words.next().expect("--disk FOLDER"));
+            disk::serve(&folder, seed).unwrap();
+            return ExitCode::SUCCESS;
         } else if !word.starts_with('-') {
             wanted.push(word);
         }
