@@ -31,7 +31,7 @@ pub use generated::wal_file::wal;
 
 /// The version of all of them, as each file names it. What only adds fields keeps it; what an earlier
 /// release would misread raises it, and `tests/released` gets data of the version before.
-pub const VERSION: u32 = 2;
+pub const VERSION: u32 = 3;
 
 /// Whether this release reads files of `version`.
 pub fn is_readable(version: u32) -> bool {
