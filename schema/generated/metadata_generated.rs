@@ -10,10 +10,10 @@ pub mod metadata {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_BODY: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_BODY: u8 = 9;
+pub const ENUM_MAX_BODY: u8 = 11;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_BODY: [Body; 10] = [
+pub const ENUM_VALUES_BODY: [Body; 12] = [
   Body::NONE,
   Body::Topic,
   Body::Partition,
@@ -24,6 +24,8 @@ pub const ENUM_VALUES_BODY: [Body; 10] = [
   Body::LeaderEpochs,
   Body::Feature,
   Body::Quota,
+  Body::Joined,
+  Body::BrokerRemoval,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -41,9 +43,11 @@ impl Body {
   pub const LeaderEpochs: Self = Self(7);
   pub const Feature: Self = Self(8);
   pub const Quota: Self = Self(9);
+  pub const Joined: Self = Self(10);
+  pub const BrokerRemoval: Self = Self(11);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 9;
+  pub const ENUM_MAX: u8 = 11;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Topic,
@@ -55,6 +59,8 @@ impl Body {
     Self::LeaderEpochs,
     Self::Feature,
     Self::Quota,
+    Self::Joined,
+    Self::BrokerRemoval,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -69,6 +75,8 @@ impl Body {
       Self::LeaderEpochs => Some("LeaderEpochs"),
       Self::Feature => Some("Feature"),
       Self::Quota => Some("Quota"),
+      Self::Joined => Some("Joined"),
+      Self::BrokerRemoval => Some("BrokerRemoval"),
       _ => None,
     }
   }
@@ -550,6 +558,7 @@ impl<'a> Partition<'a> {
   pub const VT_PARTITION_EPOCH: ::flatbuffers::VOffsetT = 16;
   pub const VT_LOG_DIRECTORY: ::flatbuffers::VOffsetT = 18;
   pub const VT_NEXT_LOG_DIRECTORY: ::flatbuffers::VOffsetT = 20;
+  pub const VT_MOVE_EPOCH: ::flatbuffers::VOffsetT = 22;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -561,6 +570,7 @@ impl<'a> Partition<'a> {
     args: &'args PartitionArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Partition<'bldr>> {
     let mut builder = PartitionBuilder::new(_fbb);
+    builder.add_move_epoch(args.move_epoch);
     if let Some(x) = args.next_log_directory { builder.add_next_log_directory(x); }
     if let Some(x) = args.log_directory { builder.add_log_directory(x); }
     builder.add_partition_epoch(args.partition_epoch);
@@ -637,6 +647,13 @@ impl<'a> Partition<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<Id>(Partition::VT_NEXT_LOG_DIRECTORY, None)}
   }
+  #[inline]
+  pub fn move_epoch(&self) -> i32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<i32>(Partition::VT_MOVE_EPOCH, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Partition<'_> {
@@ -654,6 +671,7 @@ impl ::flatbuffers::Verifiable for Partition<'_> {
      .visit_field::<i32>("partition_epoch", Self::VT_PARTITION_EPOCH, false)?
      .visit_field::<Id>("log_directory", Self::VT_LOG_DIRECTORY, false)?
      .visit_field::<Id>("next_log_directory", Self::VT_NEXT_LOG_DIRECTORY, false)?
+     .visit_field::<i32>("move_epoch", Self::VT_MOVE_EPOCH, false)?
      .finish();
     Ok(())
   }
@@ -668,6 +686,7 @@ pub struct PartitionArgs<'a> {
     pub partition_epoch: i32,
     pub log_directory: Option<&'a Id>,
     pub next_log_directory: Option<&'a Id>,
+    pub move_epoch: i32,
 }
 impl<'a> Default for PartitionArgs<'a> {
   #[inline]
@@ -682,6 +701,7 @@ impl<'a> Default for PartitionArgs<'a> {
       partition_epoch: 0,
       log_directory: None,
       next_log_directory: None,
+      move_epoch: 0,
     }
   }
 }
@@ -728,6 +748,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PartitionBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<&Id>(Partition::VT_NEXT_LOG_DIRECTORY, next_log_directory);
   }
   #[inline]
+  pub fn add_move_epoch(&mut self, move_epoch: i32) {
+    self.fbb_.push_slot::<i32>(Partition::VT_MOVE_EPOCH, move_epoch, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PartitionBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     PartitionBuilder {
@@ -754,6 +778,7 @@ impl ::core::fmt::Debug for Partition<'_> {
       ds.field("partition_epoch", &self.partition_epoch());
       ds.field("log_directory", &self.log_directory());
       ds.field("next_log_directory", &self.next_log_directory());
+      ds.field("move_epoch", &self.move_epoch());
       ds.finish()
   }
 }
@@ -2050,6 +2075,180 @@ impl ::core::fmt::Debug for Quota<'_> {
       ds.finish()
   }
 }
+pub enum JoinedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Joined<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Joined<'a> {
+  type Inner = Joined<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Joined<'a> {
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Joined { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    _args: &'args JoinedArgs
+  ) -> ::flatbuffers::WIPOffset<Joined<'bldr>> {
+    let mut builder = JoinedBuilder::new(_fbb);
+    builder.finish()
+  }
+
+}
+
+impl ::flatbuffers::Verifiable for Joined<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct JoinedArgs {
+}
+impl<'a> Default for JoinedArgs {
+  #[inline]
+  fn default() -> Self {
+    JoinedArgs {
+    }
+  }
+}
+
+pub struct JoinedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> JoinedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> JoinedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    JoinedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Joined<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Joined<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Joined");
+      ds.finish()
+  }
+}
+pub enum BrokerRemovalOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct BrokerRemoval<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for BrokerRemoval<'a> {
+  type Inner = BrokerRemoval<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> BrokerRemoval<'a> {
+  pub const VT_ID: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    BrokerRemoval { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args BrokerRemovalArgs
+  ) -> ::flatbuffers::WIPOffset<BrokerRemoval<'bldr>> {
+    let mut builder = BrokerRemovalBuilder::new(_fbb);
+    builder.add_id(args.id);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn id(&self) -> i32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<i32>(BrokerRemoval::VT_ID, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for BrokerRemoval<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<i32>("id", Self::VT_ID, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct BrokerRemovalArgs {
+    pub id: i32,
+}
+impl<'a> Default for BrokerRemovalArgs {
+  #[inline]
+  fn default() -> Self {
+    BrokerRemovalArgs {
+      id: 0,
+    }
+  }
+}
+
+pub struct BrokerRemovalBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> BrokerRemovalBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_id(&mut self, id: i32) {
+    self.fbb_.push_slot::<i32>(BrokerRemoval::VT_ID, id, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> BrokerRemovalBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    BrokerRemovalBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<BrokerRemoval<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for BrokerRemoval<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("BrokerRemoval");
+      ds.field("id", &self.id());
+      ds.finish()
+  }
+}
 pub enum RecordOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -2225,6 +2424,34 @@ impl<'a> Record<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_joined(&self) -> Option<Joined<'a>> {
+    if self.body_type() == Body::Joined {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Joined::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_broker_removal(&self) -> Option<BrokerRemoval<'a>> {
+    if self.body_type() == Body::BrokerRemoval {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { BrokerRemoval::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Record<'_> {
@@ -2244,6 +2471,8 @@ impl ::flatbuffers::Verifiable for Record<'_> {
           Body::LeaderEpochs => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<LeaderEpochs>>("Body::LeaderEpochs", pos),
           Body::Feature => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Feature>>("Body::Feature", pos),
           Body::Quota => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Quota>>("Body::Quota", pos),
+          Body::Joined => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Joined>>("Body::Joined", pos),
+          Body::BrokerRemoval => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<BrokerRemoval>>("Body::BrokerRemoval", pos),
           _ => Ok(()),
         }
      })?
@@ -2357,6 +2586,20 @@ impl ::core::fmt::Debug for Record<'_> {
         },
         Body::Quota => {
           if let Some(x) = self.body_as_quota() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        Body::Joined => {
+          if let Some(x) = self.body_as_joined() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        Body::BrokerRemoval => {
+          if let Some(x) = self.body_as_broker_removal() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

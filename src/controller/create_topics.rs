@@ -80,6 +80,11 @@ pub enum CreateTopicError {
     Exhausted(Exhausted),
     /// Counts and assignments were given.
     Request(&'static str),
+    /// The cluster's controller has refused, with one of Kafka's error codes.
+    Remote {
+        code: i16,
+        message: String,
+    },
 }
 
 impl fmt::Display for CreateTopicError {
@@ -117,7 +122,7 @@ impl fmt::Display for CreateTopicError {
                 f.write_str("the assigned partitions are not numbered 0, 1, 2 and so on, each once")
             }
             Self::Request(reason) => f.write_str(reason),
-            Self::Setting(reason) => f.write_str(reason),
+            Self::Setting(reason) | Self::Remote { message: reason, .. } => f.write_str(reason),
         }
     }
 }

@@ -4,7 +4,10 @@ use core::fmt;
 use std::collections::BTreeMap;
 
 use super::{Answer, Decision};
-use crate::metadata::{Image, MetadataRecord, TRANSACTION_VERSION};
+use crate::metadata::{
+    ELIGIBLE_LEADERS_VERSION, Image, KRAFT_VERSION, MILLSTREAM_REPLICATION, MetadataRecord,
+    TRANSACTION_VERSION,
+};
 use crate::types::NodeId;
 
 /// A feature that this version knows.
@@ -28,6 +31,18 @@ pub const FEATURES: [Feature; 4] = [
     Feature { name: STREAMS_VERSION, level_min: 0, level_max: 1 },
     Feature { name: TRANSACTION_VERSION, level_min: 0, level_max: 2 },
 ];
+
+/// The features that only the nodes of a cluster have.
+const CLUSTER_FEATURES: [Feature; 3] = [
+    Feature { name: ELIGIBLE_LEADERS_VERSION, level_min: 0, level_max: 1 },
+    Feature { name: KRAFT_VERSION, level_min: 0, level_max: 1 },
+    Feature { name: MILLSTREAM_REPLICATION, level_min: 0, level_max: 1 },
+];
+
+/// The features with which a node of a cluster registers.
+pub fn supported_features() -> Vec<Feature> {
+    FEATURES.into_iter().chain(CLUSTER_FEATURES).collect()
+}
 
 /// Groups of the consumer protocol, from level 1 on (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";

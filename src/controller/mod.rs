@@ -27,6 +27,7 @@ pub use self::create_topics::{CreateTopicError, CreatedTopic, METADATA_LOG, NewT
 pub use self::delete_topics::{DeleteTopicError, DeletedTopic, TopicReference};
 pub use self::features::{
     FEATURES, Feature, FeatureUpdate, FeatureUpdateError, GROUP_VERSION, STREAMS_VERSION,
+    supported_features,
 };
 pub use self::move_partitions::{MovePartitionError, PartitionMoves};
 pub use self::placement::{Candidate, InvalidAssignment, check_assignment};
@@ -117,8 +118,8 @@ pub enum Command {
     EndMove {
         id: TopicPartition,
         log_directory: Uuid,
-        /// The partition's epoch when this was so: another move may have begun since.
-        partition_epoch: i32,
+        /// The partition's move epoch when this was so: another move may have begun since.
+        move_epoch: i32,
     },
     /// Hand out a block of producer ids.
     AllocateProducerIds,
@@ -231,8 +232,8 @@ pub fn decide(image: &Image, policy: &Policy<'_>, prng: &mut Prng, command: &Com
             features::decide(image, updates, *validate_only)
         }
         Command::MovePartitions { moves } => move_partitions::decide(image, policy, moves),
-        Command::EndMove { id, log_directory, partition_epoch } => {
-            let end = (*log_directory, *partition_epoch);
+        Command::EndMove { id, log_directory, move_epoch } => {
+            let end = (*log_directory, *move_epoch);
             let records = move_partitions::end(image, policy.broker, *id, end);
             Decision { records: records.into_iter().collect(), answer: Answer::MoveEnded }
         }

@@ -50,7 +50,8 @@ pub(super) fn decide(image: &Image, policy: &Policy<'_>, moves: &[PartitionMoves
         let topic = image.topic_named(&wanted.topic);
         let topic = topic.ok_or(MovePartitionError::UnknownPartition)?.id;
         let id = TopicPartition { topic, partition: PartitionIndex::new(partition) };
-        let state = image.partition(id).ok_or(MovePartitionError::UnknownPartition)?;
+        let state = image.partition(id).filter(|state| state.log_directory != Uuid::ZERO);
+        let state = state.ok_or(MovePartitionError::UnknownPartition)?;
         if !directory.is_online || image.is_offline(state) {
             return Err(MovePartitionError::Offline);
         }
@@ -62,8 +63,8 @@ pub(super) fn decide(image: &Image, policy: &Policy<'_>, moves: &[PartitionMoves
             return Err(MovePartitionError::TooMany);
         }
         let next_log_directory = is_elsewhere.then_some(directory.id);
-        let partition_epoch = state.partition_epoch + 1;
-        changed.insert(id, PartitionState { next_log_directory, partition_epoch, ..state.clone() });
+        let move_epoch = state.move_epoch + 1;
+        changed.insert(id, PartitionState { next_log_directory, move_epoch, ..state.clone() });
         Ok(())
     };
     let mut results = Vec::new();
@@ -86,9 +87,8 @@ pub(super) fn end_lost<'a>(
     let is_known = |id| broker.log_directories.iter().any(|directory| directory.id == id);
     image.topics().flat_map(move |topic| {
         let states = (0..).map(PartitionIndex::new).zip(&topic.partitions);
-        let lost = states.filter(move |(_, state)| {
-            state.leader == broker.id && state.next_log_directory.is_some_and(|id| !is_known(id))
-        });
+        let lost = states
+            .filter(move |(_, state)| state.next_log_directory.is_some_and(|id| !is_known(id)));
         lost.map(|(partition, state)| {
             let id = TopicPartition { topic: topic.id, partition };
             record(id, PartitionState { next_log_directory: None, ..state.clone() })
@@ -101,7 +101,7 @@ pub(super) fn end(
     image: &Image,
     broker: NodeId,
     id: TopicPartition,
-    (log_directory, partition_epoch): (Uuid, i32),
+    (log_directory, move_epoch): (Uuid, i32),
 ) -> Option<MetadataRecord> {
     let state = image.partition(id)?;
     let is_wanted = state.next_log_directory == Some(log_directory);
@@ -109,12 +109,12 @@ pub(super) fn end(
     // with the old one offline it goes on in the new one.
     let mut directories = directories(image, broker).iter();
     let is_there = directories.any(|it| it.id == log_directory && it.is_online);
-    (is_wanted && is_there && state.partition_epoch == partition_epoch).then(|| {
-        let partition_epoch = partition_epoch + 1;
+    (is_wanted && is_there && state.move_epoch == move_epoch).then(|| {
+        let move_epoch = move_epoch + 1;
         let next_log_directory = None;
         record(
             id,
-            PartitionState { log_directory, next_log_directory, partition_epoch, ..state.clone() },
+            PartitionState { log_directory, next_log_directory, move_epoch, ..state.clone() },
         )
     })
 }

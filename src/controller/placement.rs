@@ -142,7 +142,7 @@ impl Directories {
             leader_epoch: LeaderEpoch::new(0),
             partition_epoch: 0,
             log_directory: self.next(),
-            next_log_directory: None,
+            ..PartitionState::default()
         }
     }
 }

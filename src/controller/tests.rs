@@ -37,8 +37,7 @@ impl Cluster {
                 host: "here".to_owned(),
                 port: 9092,
             }],
-            rack: None,
-            log_directories: Vec::new(),
+            ..Broker::default()
         };
         cluster.command(&Command::StartBroker { broker, unclean: false });
         cluster
@@ -599,7 +598,7 @@ fn a_partition_moves_when_its_copy_is_whole_and_nothing_has_changed_meanwhile() 
     let state = |cluster: &Cluster| {
         let state = &cluster.topic("t").partitions[1];
         let next = state.next_log_directory.map(|id| id.halves().1);
-        (state.log_directory.halves().1, next, state.partition_epoch)
+        (state.log_directory.halves().1, next, state.move_epoch)
     };
     let to = |cluster: &mut Cluster, topic: &str, partition, directory: &str| {
         let (topic, partitions) = (topic.to_owned(), vec![partition]);
@@ -623,13 +622,13 @@ fn a_partition_moves_when_its_copy_is_whole_and_nothing_has_changed_meanwhile() 
     assert_eq!(first, (1, Some(2), 1));
     // Away and back: what was whole then is not the copy that is made now.
     assert_eq!([to(&mut cluster, "t", 1, "/3"), to(&mut cluster, "t", 1, "/2")], [Ok(1); 2]);
-    let end = |cluster: &mut Cluster, low, partition_epoch| {
+    let end = |cluster: &mut Cluster, low, move_epoch| {
         let partition = TopicPartition {
             topic: cluster.topic("t").id,
             partition: crate::types::PartitionIndex::new(1),
         };
         let log_directory = id(low);
-        let command = Command::EndMove { id: partition, log_directory, partition_epoch };
+        let command = Command::EndMove { id: partition, log_directory, move_epoch };
         cluster.command(&command).1
     };
     assert_eq!(end(&mut cluster, 2, first.2), 0);
@@ -637,10 +636,10 @@ fn a_partition_moves_when_its_copy_is_whole_and_nothing_has_changed_meanwhile() 
     cluster.command(&Command::SetOffline { log_directory: id(2) });
     assert_eq!(end(&mut cluster, 2, 3), 0, "its shard has heard that the directory is offline");
     cluster.command(&start(&broker));
-    assert_eq!(state(&cluster), (1, Some(2), 4), "a restart goes on");
+    assert_eq!(state(&cluster), (1, Some(2), 3), "a restart goes on");
     cluster.command(&Command::SetOffline { log_directory: id(1) });
-    assert_eq!(end(&mut cluster, 2, 4), 1, "the copy is all there is");
-    assert_eq!(state(&cluster), (2, None, 5));
+    assert_eq!(end(&mut cluster, 2, 3), 1, "the copy is all there is");
+    assert_eq!(state(&cluster), (2, None, 4));
     assert_eq!(to(&mut cluster, "t", 1, "/3"), Ok(1));
     broker.log_directories.remove(2);
     cluster.command(&start(&broker));

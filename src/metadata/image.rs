@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use super::node::{Broker, ControllerNode};
 use super::quota::{QuotaEntity, QuotaValue, Quotas};
 use super::record::{
-    Broker, LogIndex, MetadataEntry, MetadataRecord, PartitionState, SnapshotFault,
-    decode_snapshot, encode_snapshot,
+    LogIndex, MetadataEntry, MetadataRecord, PartitionState, SnapshotFault, decode_snapshot,
+    encode_snapshot,
 };
-use super::resource_type;
+use super::{MILLSTREAM_REPLICATION, resource_type};
 use crate::config::Endpoint;
 use crate::types::{LeaderEpoch, Map, NodeId, PartitionIndex, ProducerId, TopicPartition, Uuid};
 
@@ -34,7 +35,10 @@ pub struct Image {
     pub at: LogIndex,
     /// The cluster's id.
     pub cluster_id: Uuid,
+    /// Set in a cluster image, and in the image of a broker that has joined a cluster.
+    pub is_member: bool,
     pub brokers: BTreeMap<NodeId, Broker>,
+    pub controllers: BTreeMap<NodeId, ControllerNode>,
     /// The first producer id that has not been handed out.
     pub next_producer_id: ProducerId,
     /// Topics that were deleted; write-ahead logs may still hold entries of them.
@@ -64,7 +68,9 @@ impl Image {
         Self {
             at: LogIndex::default(),
             cluster_id,
+            is_member: false,
             brokers: BTreeMap::new(),
+            controllers: BTreeMap::new(),
             next_producer_id: ProducerId::new(0),
             removed: Arc::default(),
             features: BTreeMap::new(),
@@ -103,9 +109,9 @@ impl Image {
         self.topics.len()
     }
 
-    /// The brokers that clients of a listener can reach, and where.
+    /// The unfenced brokers that clients of a listener can reach, and where.
     pub fn brokers_at(&self, listener: &str) -> impl Iterator<Item = (&Broker, &Endpoint)> {
-        let all = self.brokers.values();
+        let all = self.brokers.values().filter(|broker| !broker.is_fenced);
         all.filter_map(move |broker| Some((broker, broker.endpoint(listener)?)))
     }
 
@@ -114,10 +120,28 @@ impl Image {
         self.brokers.get(&node)?.endpoint(listener)
     }
 
-    /// Whether a partition cannot be served because its leader's log directory is offline.
+    pub fn leads(&self, node: NodeId, id: TopicPartition) -> bool {
+        self.partition(id).is_some_and(|state| state.leader == node)
+    }
+
+    /// Whether a broker is registered, unfenced and not shutting down.
+    pub fn is_active(&self, node: NodeId) -> bool {
+        self.brokers.get(&node).is_some_and(Broker::is_active)
+    }
+
+    /// The finalized level of a feature; 0 if it has none.
+    pub fn feature_level(&self, name: &str) -> i16 {
+        self.features.get(name).copied().unwrap_or(0)
+    }
+
+    /// Whether a registered controller is a Millstream node.
+    pub fn has_millstream_controller(&self) -> bool {
+        self.controllers.values().any(|node| node.features.contains_key(MILLSTREAM_REPLICATION))
+    }
+
+    /// Whether this node's replica of a partition is in an offline log directory.
     pub fn is_offline(&self, state: &PartitionState) -> bool {
-        let leader = self.brokers.get(&state.leader);
-        let mut directories = leader.iter().flat_map(|broker| &broker.log_directories);
+        let mut directories = self.brokers.values().flat_map(|broker| &broker.log_directories);
         directories.any(|it| it.id == state.log_directory && !it.is_online)
     }
 
@@ -138,6 +162,11 @@ impl Image {
     /// The resources of a type that have settings of their own, other than topics, by name.
     pub fn resources(&self, resource_type: i8) -> impl Iterator<Item = &str> {
         self.settings_of(resource_type).map(|(resource, _)| resource)
+    }
+
+    /// The settings of all resources other than topics, by type and name.
+    pub fn all_settings(&self) -> &BTreeMap<(i8, String), Arc<Settings>> {
+        &self.settings
     }
 
     fn settings_of(&self, resource_type: i8) -> impl Iterator<Item = (&str, &Arc<Settings>)> {
@@ -206,6 +235,18 @@ impl Image {
             }
             MetadataRecord::Feature { name, level } => {
                 self.features.insert(name.clone(), *level);
+                Ok(())
+            }
+            MetadataRecord::Joined => {
+                self.is_member = true;
+                Ok(())
+            }
+            MetadataRecord::BrokerRemoval { id } => {
+                self.brokers.remove(id);
+                Ok(())
+            }
+            MetadataRecord::Controllers(controllers) => {
+                self.controllers.clone_from(controllers);
                 Ok(())
             }
         }
@@ -296,8 +337,8 @@ impl Image {
     }
 
     /// The records that make this image out of an empty one.
-    fn records(&self) -> Vec<MetadataRecord> {
-        let mut records = Vec::new();
+    pub fn records(&self) -> Vec<MetadataRecord> {
+        let mut records = Vec::from_iter(self.is_member.then_some(MetadataRecord::Joined));
         for broker in self.brokers.values() {
             records.push(MetadataRecord::Broker(broker.clone()));
         }
@@ -378,6 +419,7 @@ mod tests {
             partition_epoch: 4,
             log_directory: Uuid::from_halves(5, 6),
             next_log_directory: (leader == 1).then(|| Uuid::from_halves(5, 7)),
+            ..PartitionState::default()
         }
     }
 
@@ -426,6 +468,7 @@ mod tests {
                     is_online,
                 })
                 .into(),
+            ..Broker::default()
         };
         let mut records = vec![MetadataRecord::Broker(broker)];
         records.extend(topic(1, "one"));

@@ -2,15 +2,15 @@
 //! next. Every node that applies the same records has the same image.
 
 mod image;
+mod node;
 mod quota;
 mod record;
 mod topic_name;
 
 pub use self::image::{ApplyError, Image, Topic};
+pub use self::node::{Broker, ControllerNode, DirectoryState, FeatureRanges, UNASSIGNED_DIRECTORY};
 pub use self::quota::{QuotaEntity, QuotaValue, Quotas};
-pub use self::record::{
-    Broker, DirectoryState, LogIndex, MetadataEntry, MetadataRecord, PartitionState, SnapshotFault,
-};
+pub use self::record::{LogIndex, MetadataEntry, MetadataRecord, PartitionState, SnapshotFault};
 pub use self::topic_name::{InvalidTopicName, name_in_metrics, validate_topic_name};
 
 /// The topic that holds groups and committed offsets, one partition for each coordinator.
@@ -20,6 +20,14 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 /// The feature of transactions: level 1 has flexible records, level 2 the protocol of KIP-890.
 pub const TRANSACTION_VERSION: &str = "transaction.version";
+/// The feature that decides the versions of metadata records and of requests between brokers.
+pub const METADATA_VERSION: &str = "metadata.version";
+/// The feature of voters that join and leave (KIP-853). The quorum stores its level.
+pub const KRAFT_VERSION: &str = "kraft.version";
+/// The feature of eligible leader replicas (KIP-966).
+pub const ELIGIBLE_LEADERS_VERSION: &str = "eligible.leader.replicas.version";
+/// Never finalized: its presence in a registration marks a Millstream node.
+pub const MILLSTREAM_REPLICATION: &str = "millstream.replication";
 
 /// Kafka's numbers for kinds of resources (`ConfigResource.Type`).
 pub mod resource_type {

@@ -1,7 +1,10 @@
 //! The records of the metadata log, and their bytes (`schema/internal/metadata.fbs`).
 
+use std::collections::BTreeMap;
+
 use flatbuffers::{FlatBufferBuilder, WIPOffset};
 
+use super::node::{Broker, ControllerNode, DirectoryState};
 use super::quota::{QuotaEntity, QuotaValue};
 use crate::config::{Endpoint, SecurityProtocol};
 use crate::formats::{UnknownVersion, VERSION, metadata as format};
@@ -62,6 +65,13 @@ pub enum MetadataRecord {
         /// The level; 0 is off.
         level: i16,
     },
+    /// The broker has joined a cluster.
+    Joined,
+    BrokerRemoval {
+        id: NodeId,
+    },
+    /// Replaces all registered controllers. The journal does not store this record.
+    Controllers(BTreeMap<NodeId, ControllerNode>),
 }
 
 impl MetadataRecord {
@@ -99,13 +109,16 @@ impl MetadataRecord {
                 }
                 Self::TopicRemoval { .. }
                 | Self::ProducerIds { .. }
+                | Self::Joined
+                | Self::BrokerRemoval { .. }
+                | Self::Controllers(_)
                 | Self::LeaderEpochs { .. } => 0,
             }
     }
 }
 
-/// What the controller knows of one partition.
-#[derive(Clone, PartialEq, Eq, Debug)]
+/// What the controller knows of one partition. The journal stores the fields up to `move_epoch`.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PartitionState {
     /// The brokers that have a replica, the preferred leader first.
     pub replicas: Vec<NodeId>,
@@ -116,42 +129,36 @@ pub struct PartitionState {
     pub leader_epoch: LeaderEpoch,
     /// Raised at each change at all (KIP-497).
     pub partition_epoch: i32,
-    /// The log directory on the first replica's broker.
+    /// The log directory of this node's replica; zero if it has none, and in the cluster image.
     pub log_directory: Uuid,
     /// The one there that it is being moved to.
     pub next_log_directory: Option<Uuid>,
+    /// Raised whenever a move between this node's log directories begins or ends.
+    pub move_epoch: i32,
+    /// The replicas that the running reassignment adds; they are among `replicas`.
+    pub adding_replicas: Vec<NodeId>,
+    /// The replicas that it removes when it ends.
+    pub removing_replicas: Vec<NodeId>,
+    /// Replicas that are not in sync but have every committed record (KIP-966).
+    pub eligible_leaders: Vec<NodeId>,
+    /// The last leader of a partition that has none.
+    pub last_known_eligible: Vec<NodeId>,
+    /// The leader was elected uncleanly and has not reported its recovery yet (KIP-704).
+    pub is_recovering: bool,
+    /// The log directory of each replica, as its broker has reported it (KIP-858).
+    pub directories: Vec<Uuid>,
 }
 
-/// A registered broker.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Broker {
-    pub id: NodeId,
-    /// Chosen at random at each start.
-    pub incarnation: Uuid,
-    /// Raised at each registration.
-    pub epoch: BrokerEpoch,
-    /// Where the clients of each listener reach it.
-    pub endpoints: Vec<Endpoint>,
-    pub rack: Option<String>,
-    pub log_directories: Vec<DirectoryState>,
-}
-
-impl Broker {
-    /// Where clients of a listener reach this broker, if it has a listener of that name.
-    pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
-        self.endpoints.iter().find(|endpoint| endpoint.name == listener)
+impl PartitionState {
+    pub fn is_reassigning(&self) -> bool {
+        !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }
-}
 
-/// What the controller knows of one log directory.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct DirectoryState {
-    /// Its id, from its `meta.properties`.
-    pub id: Uuid,
-    /// Its path on the broker.
-    pub path: String,
-    /// Whether the partitions in it can be served.
-    pub is_online: bool,
+    /// The directory of a broker's replica as the controller knows it; zero if it does not.
+    pub fn directory_of(&self, broker: NodeId) -> Uuid {
+        let mut pairs = self.replicas.iter().zip(&self.directories);
+        pairs.find(|(replica, _)| **replica == broker).map_or(Uuid::ZERO, |(_, id)| *id)
+    }
 }
 
 /// A number in the metadata log, as raft would give it.
@@ -186,14 +193,14 @@ type Body = (format::Body, WIPOffset<flatbuffers::UnionWIPOffset>);
 fn encode_record<'b>(
     builder: &mut Builder<'b>,
     record: &MetadataRecord,
-) -> WIPOffset<format::Record<'b>> {
-    let (body_type, body) = encode_body(builder, record);
+) -> Option<WIPOffset<format::Record<'b>>> {
+    let (body_type, body) = encode_body(builder, record)?;
     let body = Some(body);
-    format::Record::create(builder, &format::RecordArgs { body_type, body })
+    Some(format::Record::create(builder, &format::RecordArgs { body_type, body }))
 }
 
-fn encode_body(builder: &mut Builder<'_>, record: &MetadataRecord) -> Body {
-    match record {
+fn encode_body(builder: &mut Builder<'_>, record: &MetadataRecord) -> Option<Body> {
+    Some(match record {
         MetadataRecord::Topic { id, name } => {
             let name = Some(builder.create_string(name));
             let args = format::TopicArgs { id: Some(&id_of(*id)), name };
@@ -237,7 +244,17 @@ fn encode_body(builder: &mut Builder<'_>, record: &MetadataRecord) -> Body {
                 format::Feature::create(builder, &format::FeatureArgs { name, level: *level });
             (format::Body::Feature, body.as_union_value())
         }
-    }
+        MetadataRecord::Joined => {
+            let body = format::Joined::create(builder, &format::JoinedArgs {});
+            (format::Body::Joined, body.as_union_value())
+        }
+        MetadataRecord::BrokerRemoval { id } => {
+            let args = format::BrokerRemovalArgs { id: id.get() };
+            let body = format::BrokerRemoval::create(builder, &args);
+            (format::Body::BrokerRemoval, body.as_union_value())
+        }
+        MetadataRecord::Controllers(_) => return None,
+    })
 }
 
 fn encode_partition(
@@ -260,6 +277,7 @@ fn encode_partition(
         partition_epoch: state.partition_epoch,
         log_directory: Some(&id_of(state.log_directory)),
         next_log_directory: next_log_directory.as_ref(),
+        move_epoch: state.move_epoch,
     };
     format::Partition::create(builder, &args).as_union_value()
 }
@@ -347,7 +365,7 @@ impl MetadataEntry {
     pub fn encode(&self) -> Vec<u8> {
         let mut builder = FlatBufferBuilder::new();
         let records: Vec<_> =
-            self.records.iter().map(|record| encode_record(&mut builder, record)).collect();
+            self.records.iter().filter_map(|record| encode_record(&mut builder, record)).collect();
         let records = Some(builder.create_vector(&records));
         let LogIndex { term, index } = self.at;
         let entry =
@@ -394,7 +412,7 @@ pub(super) fn encode_snapshot(
 ) -> Vec<u8> {
     let mut builder = FlatBufferBuilder::new();
     let records: Vec<_> =
-        records.iter().map(|record| encode_record(&mut builder, record)).collect();
+        records.iter().filter_map(|record| encode_record(&mut builder, record)).collect();
     let records = Some(builder.create_vector(&records));
     let LogIndex { term, index } = at;
     let cluster_id = Some(&id_of(cluster_id)).copied();
@@ -477,6 +495,7 @@ fn decode_record(record: &format::Record<'_>) -> Option<MetadataRecord> {
                 endpoints: endpoints_of(&body),
                 rack: body.rack().map(str::to_owned),
                 log_directories: directories.collect::<Option<_>>()?,
+                ..Broker::default()
             })
         }
         format::Body::LeaderEpochs => MetadataRecord::LeaderEpochs {
@@ -497,6 +516,10 @@ fn decode_record(record: &format::Record<'_>) -> Option<MetadataRecord> {
             let body = record.body_as_feature()?;
             MetadataRecord::Feature { name: body.name().to_owned(), level: body.level() }
         }
+        format::Body::Joined => MetadataRecord::Joined,
+        format::Body::BrokerRemoval => {
+            MetadataRecord::BrokerRemoval { id: NodeId::new(record.body_as_broker_removal()?.id()) }
+        }
         _ => return None,
     })
 }
@@ -516,6 +539,8 @@ fn decode_partition(body: &format::Partition<'_>) -> Option<MetadataRecord> {
             partition_epoch: body.partition_epoch(),
             log_directory: uuid_of(body.log_directory())?,
             next_log_directory: uuid_of(body.next_log_directory()),
+            move_epoch: body.move_epoch(),
+            ..PartitionState::default()
         },
     })
 }
