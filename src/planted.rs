@@ -3,7 +3,8 @@
 
 macro_rules! bugs {
     ($($(#[$doc:meta])* $bug:ident),* $(,)?) => {
-        /// A bug that one test build can switch on. Each is caught by a property of `sim/check/`.
+        /// A bug that one test build can switch on. Each is caught by a property of `sim/check/`,
+        /// except `Quorum*` and `Controller*`, which the unit tests of those modules catch.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         #[non_exhaustive]
         pub enum Bug {
@@ -197,6 +198,98 @@ bugs! {
     NeverTimeOut,
     /// Gives a new instance of a producer the epoch of the old one.
     InitKeepsEpoch,
+    /// A vote is answered before it is on disk.
+    QuorumVoteNotStored,
+    /// A voter grants a second candidate of one epoch.
+    QuorumVotesTwice,
+    /// A vote ignores the candidate's log.
+    QuorumVotesForStaleLog,
+    /// A restarted leader leads on in its old epoch.
+    QuorumLeadsAfterRestart,
+    /// A leader counts its own unsynced records.
+    QuorumCommitsUnsynced,
+    /// A follower fetches before its log is synced.
+    QuorumFetchesUnsynced,
+    /// The high watermark moves before a record of the leader's epoch has a majority.
+    QuorumCommitsOldEpoch,
+    /// A leader without a majority stays (KAFKA-15489).
+    QuorumNeverResigns,
+    /// A leader ignores the last fetched epoch.
+    QuorumIgnoresDivergence,
+    /// A truncation does not reach the disk.
+    QuorumTruncatesInMemory,
+    /// A truncated voter set stays in force.
+    QuorumKeepsTruncatedVoters,
+    /// A voter change begins before the previous one is committed.
+    QuorumOverlapsVoterChanges,
+    /// A leader that removed itself counts for the majority.
+    QuorumCountsRemovedLeader,
+    /// An emptied disk counts as the old voter.
+    QuorumIgnoresDirectoryId,
+    /// A removed voter adds itself again (KAFKA-19850).
+    QuorumRejoinsAfterRemoval,
+    /// A node founds before all named nodes have answered.
+    QuorumFoundsWithoutAll,
+    /// A late pre-vote counts as a vote.
+    QuorumCountsPreVotes,
+    /// A snapshot holds the latest voter set instead of the one at its offset.
+    QuorumSnapshotsLatestVoters,
+    /// A start keeps a log that a fetched snapshot has replaced.
+    QuorumKeepsLogBeforeSnapshot,
+    /// A start takes the log that it read for synced.
+    QuorumSkipsSyncAtStart,
+    /// A follower whose joining is pending does not hold the high watermark back.
+    HighWatermarkIgnoresJoiner,
+    /// A follower stops counting before the controller has removed it.
+    ShrinkBeforeController,
+    /// A follower joins the in-sync set without all committed records.
+    JoinBelowHighWatermark,
+    /// The offset of a diverging fetch counts as replicated (KAFKA-13141).
+    CountDivergingFetch,
+    /// A follower fetches on before its own commit.
+    FetchBeforeCommit,
+    /// A follower does not name the epoch of its last batch.
+    IgnoreDivergence,
+    /// A new follower cuts its log at its high watermark, as before KIP-101.
+    TruncateToHighWatermark,
+    /// A response to a fetch of an earlier leader epoch is applied (KAFKA-18991).
+    AcceptStaleFetch,
+    /// A new leader takes its log end for its followers' position.
+    AssumeFollowersCaughtUp,
+    /// acks=all is accepted and acknowledged below min.insync.replicas.
+    AdvanceBelowMinInSync,
+    /// A deposed leader acknowledges its waiting producers.
+    KeepWaitingProducers,
+    /// A follower accepts a client's batch.
+    AppendOnFollower,
+    /// A follower takes its log end for the high watermark.
+    FollowerShowsLogEnd,
+    /// After a restart the high watermark is the log end.
+    RestartAtLogEnd,
+    /// A start replays the entries of a replica that was removed.
+    ReviveRemovedReplica,
+    /// A follower below its leader's log start never catches up.
+    NeverBeginAnew,
+    /// A new leader reports a latest offset below one reported before (KIP-207).
+    ListOffsetsTooEarly,
+    /// A leader without a session accepts acks=1.
+    LeadWithoutSession,
+    /// A failed AlterPartition is not sent again.
+    ForgetInSyncRetry,
+    /// A lagging follower stays in the in-sync set.
+    NeverShrink,
+    /// A follower writes its current leader epoch into fetched batches.
+    StampFollowerEpoch,
+    /// Projects a cluster image that is older than the node's own registration.
+    ProjectBeforeRegistration,
+    /// Keeps a coordinator after its partition's leader epoch has changed.
+    CoordinateAsFollower,
+    /// The controller answers before its records are committed.
+    AnswerBeforeMetadataCommit,
+    /// Takes a marker for another node as written when the call fails.
+    ForgetRemoteMarker,
+    /// Hands a block of producer ids out twice.
+    ReuseProducerIdBlock,
 }
 
 #[cfg(feature = "simulation")]
