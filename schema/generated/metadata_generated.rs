@@ -559,6 +559,7 @@ impl<'a> Partition<'a> {
   pub const VT_LOG_DIRECTORY: ::flatbuffers::VOffsetT = 18;
   pub const VT_NEXT_LOG_DIRECTORY: ::flatbuffers::VOffsetT = 20;
   pub const VT_MOVE_EPOCH: ::flatbuffers::VOffsetT = 22;
+  pub const VT_REPLICA_GENERATION: ::flatbuffers::VOffsetT = 24;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -570,6 +571,7 @@ impl<'a> Partition<'a> {
     args: &'args PartitionArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Partition<'bldr>> {
     let mut builder = PartitionBuilder::new(_fbb);
+    builder.add_replica_generation(args.replica_generation);
     builder.add_move_epoch(args.move_epoch);
     if let Some(x) = args.next_log_directory { builder.add_next_log_directory(x); }
     if let Some(x) = args.log_directory { builder.add_log_directory(x); }
@@ -654,6 +656,13 @@ impl<'a> Partition<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<i32>(Partition::VT_MOVE_EPOCH, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn replica_generation(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Partition::VT_REPLICA_GENERATION, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Partition<'_> {
@@ -672,6 +681,7 @@ impl ::flatbuffers::Verifiable for Partition<'_> {
      .visit_field::<Id>("log_directory", Self::VT_LOG_DIRECTORY, false)?
      .visit_field::<Id>("next_log_directory", Self::VT_NEXT_LOG_DIRECTORY, false)?
      .visit_field::<i32>("move_epoch", Self::VT_MOVE_EPOCH, false)?
+     .visit_field::<u32>("replica_generation", Self::VT_REPLICA_GENERATION, false)?
      .finish();
     Ok(())
   }
@@ -687,6 +697,7 @@ pub struct PartitionArgs<'a> {
     pub log_directory: Option<&'a Id>,
     pub next_log_directory: Option<&'a Id>,
     pub move_epoch: i32,
+    pub replica_generation: u32,
 }
 impl<'a> Default for PartitionArgs<'a> {
   #[inline]
@@ -702,6 +713,7 @@ impl<'a> Default for PartitionArgs<'a> {
       log_directory: None,
       next_log_directory: None,
       move_epoch: 0,
+      replica_generation: 0,
     }
   }
 }
@@ -752,6 +764,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PartitionBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<i32>(Partition::VT_MOVE_EPOCH, move_epoch, 0);
   }
   #[inline]
+  pub fn add_replica_generation(&mut self, replica_generation: u32) {
+    self.fbb_.push_slot::<u32>(Partition::VT_REPLICA_GENERATION, replica_generation, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PartitionBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     PartitionBuilder {
@@ -779,6 +795,7 @@ impl ::core::fmt::Debug for Partition<'_> {
       ds.field("log_directory", &self.log_directory());
       ds.field("next_log_directory", &self.next_log_directory());
       ds.field("move_epoch", &self.move_epoch());
+      ds.field("replica_generation", &self.replica_generation());
       ds.finish()
   }
 }

@@ -133,6 +133,8 @@ pub struct PartitionState {
     pub log_directory: Uuid,
     /// The one there that it is being moved to.
     pub next_log_directory: Option<Uuid>,
+    /// Raised whenever this node gives its replica up: what it stored before is void.
+    pub replica_generation: u32,
     /// Raised whenever a move between this node's log directories begins or ends.
     pub move_epoch: i32,
     /// The replicas that the running reassignment adds; they are among `replicas`.
@@ -278,6 +280,7 @@ fn encode_partition(
         log_directory: Some(&id_of(state.log_directory)),
         next_log_directory: next_log_directory.as_ref(),
         move_epoch: state.move_epoch,
+        replica_generation: state.replica_generation,
     };
     format::Partition::create(builder, &args).as_union_value()
 }
@@ -540,6 +543,7 @@ fn decode_partition(body: &format::Partition<'_>) -> Option<MetadataRecord> {
             log_directory: uuid_of(body.log_directory())?,
             next_log_directory: uuid_of(body.next_log_directory()),
             move_epoch: body.move_epoch(),
+            replica_generation: body.replica_generation(),
             ..PartitionState::default()
         },
     })
