@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 
 use super::error::{Notice, SettingError};
 use super::reader::Reader;
+use crate::types::Address;
 
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 const CONTROLLERS: &str = "controller.listener.names";
 const REPLACED: &str = "the command line has other listeners";
-const CONTROLLER_LISTENER: &str =
-    "clients are not served there, and controllers need no address yet";
 
 /// What a listener speaks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -81,7 +80,13 @@ impl Endpoint {
     }
 }
 
-/// A listener for clients.
+/// Reads `host:port`.
+pub fn parse_address(text: &str) -> Option<Address> {
+    let Endpoint { name, host, port } = Endpoint::parse(&format!("-://{text}"))?;
+    (name == "-" && !host.is_empty()).then_some(Address { host, port })
+}
+
+/// A listener for clients, or of the controller.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Listener {
     pub endpoint: Endpoint,
@@ -92,22 +97,32 @@ pub struct Listener {
     pub advertised: Option<Endpoint>,
 }
 
-/// The listeners for clients, and notices of those that are not opened.
+/// The listeners of a node.
+pub(super) struct Listeners {
+    pub(super) for_clients: Vec<Listener>,
+    /// In the order of their names; advertised only if `advertised.listeners` has them.
+    pub(super) for_controller: Vec<Listener>,
+    /// At least one.
+    pub(super) controller_names: Vec<String>,
+    /// What this node has to speak to controllers.
+    pub(super) controller_protocol: SecurityProtocol,
+}
+
 pub(super) fn listeners(
     reader: &Reader<'_>,
+    is_broker: bool,
     notices: &mut Vec<Notice>,
-) -> Result<Vec<Listener>, SettingError> {
+) -> Result<Listeners, SettingError> {
     let endpoints = endpoints(reader, "listeners")?;
     check_ports(reader, &endpoints)?;
     let protocols = Protocols::read(reader)?;
     let advertised = advertised(reader, &endpoints, notices)?;
-    let mut listeners = Vec::new();
+    let (mut listeners, mut for_controller) = (Vec::new(), Vec::<Listener>::new());
     for endpoint in endpoints {
         if protocols.controllers.contains(&endpoint.name) {
-            let Endpoint { name, host, port } = endpoint;
-            let what = format!("listener {name}://{host}:{port}");
-            let place = reader.place("listeners");
-            notices.push(Notice::NoEffect { place, what, reason: CONTROLLER_LISTENER });
+            let protocol = protocols.of_controller(&endpoint.name);
+            let told = advertised.iter().flatten().find(|told| told.name == endpoint.name).cloned();
+            for_controller.push(Listener { endpoint, protocol, advertised: told });
             continue;
         }
         let protocol = protocols.of(reader, &endpoint.name)?;
@@ -117,11 +132,18 @@ pub(super) fn listeners(
         };
         listeners.push(Listener { endpoint, protocol, advertised });
     }
-    if !listeners.iter().any(|listener| listener.advertised.is_some()) {
+    if is_broker && !listeners.iter().any(|listener| listener.advertised.is_some()) {
         let problem = "expected a listener that clients are told of".to_owned();
         return Err(reader.refuse_pair("listeners", CONTROLLERS, problem));
     }
-    Ok(listeners)
+    let names = protocols.controllers.clone();
+    for_controller.sort_by_key(|it| names.iter().position(|name| *name == it.endpoint.name));
+    Ok(Listeners {
+        for_clients: listeners,
+        for_controller,
+        controller_protocol: protocols.of_controller(&names[0]),
+        controller_names: names,
+    })
 }
 
 /// The addresses of one setting, whose names differ.
@@ -218,6 +240,11 @@ impl Protocols {
         let controllers = reader.list(CONTROLLERS)?;
         let controllers = controllers.iter().map(|name| name.to_uppercase()).collect();
         Ok(Self { by_name, controllers })
+    }
+
+    /// As in Kafka, a controller listener needs no entry in the map.
+    fn of_controller(&self, name: &str) -> SecurityProtocol {
+        self.by_name.get(name).copied().unwrap_or(SecurityProtocol::Plaintext)
     }
 
     /// What a listener for clients speaks. Only what can be served passes.

@@ -25,9 +25,10 @@ mod value;
 
 pub use alteration::{Operation, Unalterable, altered_list, check_alterable};
 pub use broker::{
-    Assignor, BrokerSettings, ClassicGroups, CompactionSettings, ConsumerGroups, LogFormat,
-    Machine, NetworkSettings, OffsetSettings, OperationSettings, QuotaSettings, Resolved, Sources,
-    StorageSettings, StreamsGroups, TopicCreation, TransactionSettings, Validation,
+    Assignor, BrokerSettings, ClassicGroups, ClusterSettings, CompactionSettings, ConsumerGroups,
+    LogFormat, Machine, NetworkSettings, OffsetSettings, OperationSettings, QuotaSettings,
+    ReplicationSettings, Resolved, Sources, StorageSettings, StreamsGroups, TopicCreation,
+    TransactionSettings, Validation,
 };
 pub use client_metrics::ClientMetricsSettings;
 pub use definition::{Allowed, Definition, Effect, Inherited, Kind, Update};
@@ -44,12 +45,13 @@ pub use error::{Notice, Place, SettingError, SettingErrors};
 pub use group::{
     GroupSettings, MemberSettings, OffsetReset, ShareGroupSettings, StreamsGroupSettings,
 };
-pub use listener::{Endpoint, Listener, SecurityProtocol};
+pub use listener::{Endpoint, Listener, SecurityProtocol, parse_address};
 pub use nearest::nearest;
 pub use properties::{Properties, PropertiesError, Property};
 pub use providers::Surroundings;
 pub use quota::{check_quota, quota};
 pub use topic::{
-    CleanupSettings, Compression, Durability, SegmentSettings, Timestamps, TopicSettings,
+    CleanupSettings, Compression, Durability, SegmentSettings, ThrottledReplicas, Timestamps,
+    TopicSettings,
 };
 pub use value::Value;

@@ -1,7 +1,7 @@
 //! A topic's settings: its own over the broker's.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::alteration::fitting;
 use super::broker::BrokerSettings;
@@ -10,6 +10,7 @@ use super::definitions;
 use super::error::{self, Place, SettingError};
 use super::layers::Layers;
 use super::reader::{self, Found, Reader};
+use crate::types::{NodeId, PartitionIndex};
 
 /// When an append is acknowledged: `ack.durability`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -95,6 +96,31 @@ pub struct CleanupSettings {
     pub compaction_lag_max: Duration,
 }
 
+/// The replicas of a topic that a replication throttle applies to.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct ThrottledReplicas {
+    is_all: bool,
+    /// Partition and broker.
+    listed: BTreeSet<(i32, i32)>,
+}
+
+impl ThrottledReplicas {
+    /// Reads a list of `partition:broker`, or `*`.
+    fn read(reader: &Reader<'_>, name: &str) -> Result<Self, SettingError> {
+        let items = reader.list(name)?;
+        let pair = |item: &String| -> Option<(i32, i32)> {
+            let (partition, broker) = item.split_once(':')?;
+            Some((partition.parse().ok()?, broker.parse().ok()?))
+        };
+        let is_all = items.iter().any(|item| item == "*");
+        Ok(Self { is_all, listed: items.iter().filter_map(pair).collect() })
+    }
+
+    pub fn contains(&self, partition: PartitionIndex, node: NodeId) -> bool {
+        self.is_all || self.listed.contains(&(partition.get(), node.get()))
+    }
+}
+
 /// Everything a topic's settings amount to.
 #[derive(Clone, PartialEq, Debug)]
 pub struct TopicSettings {
@@ -109,7 +135,7 @@ pub struct TopicSettings {
     /// Replicas that have to hold a record before acks=all is answered.
     pub in_sync_replicas_min: u32,
     /// Whether a replica that lacks records may lead when no other is left.
-    pub unclean_leader_election: bool,
+    pub unclean_election: bool,
     /// When segments are closed.
     pub segments: SegmentSettings,
     /// What is removed.
@@ -118,10 +144,10 @@ pub struct TopicSettings {
     pub flush_messages: u64,
     /// Time after which Kafka would flush.
     pub flush_interval: Duration,
-    /// Replicas whose leaders are throttled, as `partition:broker` or `*`.
-    pub leader_throttled_replicas: Vec<String>,
-    /// Replicas whose followers are throttled, as `partition:broker` or `*`.
-    pub follower_throttled_replicas: Vec<String>,
+    /// Replicas whose leaders are throttled.
+    pub leader_throttled: ThrottledReplicas,
+    /// Replicas whose followers are throttled.
+    pub follower_throttled: ThrottledReplicas,
 }
 
 impl TopicSettings {
@@ -160,13 +186,19 @@ impl TopicSettings {
             compression: compression(&reader)?,
             timestamps: timestamps(&reader)?,
             in_sync_replicas_min: reader.whole("min.insync.replicas")?,
-            unclean_leader_election: reader.boolean("unclean.leader.election.enable")?,
+            unclean_election: reader.boolean("unclean.leader.election.enable")?,
             segments: segments(&reader)?,
             cleanup: cleanup(&reader)?,
             flush_messages: reader.whole("flush.messages")?,
             flush_interval: reader.millis("flush.ms")?,
-            leader_throttled_replicas: reader.list("leader.replication.throttled.replicas")?,
-            follower_throttled_replicas: reader.list("follower.replication.throttled.replicas")?,
+            leader_throttled: ThrottledReplicas::read(
+                &reader,
+                "leader.replication.throttled.replicas",
+            )?,
+            follower_throttled: ThrottledReplicas::read(
+                &reader,
+                "follower.replication.throttled.replicas",
+            )?,
         })
     }
 }

@@ -6,6 +6,8 @@ use millstream::config::{
     Compression, Durability, GroupSettings, OffsetReset, Timestamps, TopicSettings,
 };
 
+use millstream::types::{NodeId, PartitionIndex};
+
 use crate::facts::{given, map};
 
 fn topic(broker: &[&str], overrides: &[(&str, &str)]) -> TopicSettings {
@@ -85,7 +87,9 @@ fn settings_are_what_they_say() {
     assert_eq!(own.segments.bytes_max, 1000);
     assert_eq!(own.segments.jitter_max, Duration::from_secs(3600));
     assert_eq!(own.flush_interval, Duration::from_millis(7));
-    assert_eq!(own.leader_throttled_replicas, ["0:1", "1:1"]);
+    let is_throttled =
+        |index| own.leader_throttled.contains(PartitionIndex::new(index), NodeId::new(1));
+    assert_eq!([0, 1, 2].map(is_throttled), [true, true, false]);
     assert_eq!(topic(&[], &[("compression.type", "gzip")]).compression, Compression::Gzip(None));
 }
 

@@ -2,22 +2,26 @@
 //! while it ran.
 
 mod alone;
+mod cluster;
 mod coordination;
 mod directories;
 mod network;
 mod operation;
 mod quotas;
+mod replication;
 mod sources;
 mod storage;
 
 use std::collections::BTreeMap;
 
+pub use self::cluster::ClusterSettings;
 pub use self::coordination::{
     Assignor, ClassicGroups, ConsumerGroups, OffsetSettings, StreamsGroups, TransactionSettings,
 };
 pub use self::network::NetworkSettings;
 pub use self::operation::{LogFormat, OperationSettings};
 pub use self::quotas::QuotaSettings;
+pub use self::replication::ReplicationSettings;
 pub use self::sources::{Machine, Sources};
 pub use self::storage::{CompactionSettings, StorageSettings, Validation};
 use super::alteration::fitting;
@@ -54,6 +58,11 @@ pub struct BrokerSettings {
     pub cores: u32,
     /// The listeners for clients.
     pub listeners: Vec<Listener>,
+    /// None for a standalone broker.
+    pub cluster: Option<ClusterSettings>,
+    /// Set if the settings name other nodes or lack the broker role: the node cannot run standalone.
+    pub needs_other_nodes: bool,
+    pub replication: ReplicationSettings,
     /// Connections and sizes of requests.
     pub network: NetworkSettings,
     /// The directories with the data, at least one.
@@ -137,7 +146,7 @@ impl BrokerSettings {
         if !errors.is_empty() {
             return Err(SettingErrors(errors));
         }
-        Ok(Self::of(layers, &mut Vec::new())?)
+        Ok(self.over(layers)?)
     }
 
     /// The same broker after alterations that were checked when they were made, for another file
@@ -160,7 +169,17 @@ impl BrokerSettings {
     #[must_use]
     pub fn with_segment_bytes(&self, bytes: u64) -> Self {
         let layers = self.layers.with_default("internal.segment.bytes", bytes.to_string());
-        Self::of(layers, &mut Vec::new()).expect("only a default has changed")
+        self.over(layers).expect("only a default has changed")
+    }
+
+    /// Whether the file, the command line or an alteration gives this setting a value.
+    pub fn is_set(&self, name: &str) -> bool {
+        self.layers.given(name).is_some()
+    }
+
+    /// The same node over other layers. Its place in a cluster is decided once, at the start.
+    fn over(&self, layers: Layers) -> Result<Self, SettingError> {
+        Ok(Self { cluster: self.cluster.clone(), ..Self::of(layers, &mut Vec::new())? })
     }
 
     fn of(layers: Layers, notices: &mut Vec<Notice>) -> Result<Self, SettingError> {
@@ -174,15 +193,23 @@ impl BrokerSettings {
     fn read(layers: Layers, notices: &mut Vec<Notice>) -> Result<Self, SettingError> {
         let value = |definition: &'static Definition| layers.found(definition);
         let reader = Reader::new(definitions::broker_setting, &value);
-        check_roles(&reader)?;
+        let node_id = node_id(&reader)?;
+        let is_broker = cluster::has_role(&reader, "broker")?;
+        let listeners = listener::listeners(&reader, is_broker, notices)?;
+        let cluster = cluster::read(&reader, node_id, &listeners, notices)?;
         let network = network::read(&reader)?;
-        alone::notices(&reader, notices)?;
+        if cluster.is_none() {
+            alone::notices(&reader, notices)?;
+        }
         let log_directories = directories::log_directories(&reader)?;
         Ok(Self {
-            node_id: node_id(&reader)?,
+            node_id,
             rack: Some(reader.text("broker.rack")?).filter(|rack| !rack.is_empty()),
             cores: reader.whole("cores")?,
-            listeners: listener::listeners(&reader, notices)?,
+            cluster,
+            needs_other_nodes: cluster::needs_other_nodes(&reader, node_id, &listeners)?,
+            replication: replication::read(&reader, notices)?,
+            listeners: listeners.for_clients,
             storage: storage::read(&reader, network.request_bytes_max)?,
             network,
             operation: operation::read(&reader)?,
@@ -205,15 +232,6 @@ impl BrokerSettings {
     pub(super) fn layers(&self) -> &Layers {
         &self.layers
     }
-}
-
-/// A file for a node that serves no clients must not start one that does.
-fn check_roles(reader: &Reader<'_>) -> Result<(), SettingError> {
-    if reader.list("process.roles")?.iter().any(|role| role == "broker") {
-        return Ok(());
-    }
-    let problem = "expected broker among the roles: no node is a controller alone".to_owned();
-    Err(reader.refuse("process.roles", problem))
 }
 
 /// `broker.id` is an older name of `node.id`; given both, they have to agree.

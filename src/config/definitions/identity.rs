@@ -1,8 +1,6 @@
 //! Who this broker is, where it listens, how it starts.
 
-use super::reasons::{
-    EVERY_ROLE, ONE_START, OUTGOING, QUORUM, REPLICATION, SECURE_BROKERS, STABLE_ONLY,
-};
+use super::reasons::{ONE_START, OUTGOING, SECURE_BROKERS, STABLE_ONLY, WAITS_FOR_QUORUM};
 use crate::config::definition::{
     Allowed::{Any, Items, ItemsOrNone, OneOf, SomeOf},
     Definition,
@@ -23,7 +21,7 @@ pub(super) static ROWS: &[Definition] = &[
     row("broker.rack", Text, None, Any, ReadOnly, Effective,
         "The rack or zone this broker stands in, told to clients and used to spread replicas."),
     row("process.roles", List, Some("broker,controller"), SomeOf(&["broker", "controller"]),
-        ReadOnly, EVERY_ROLE,
+        ReadOnly, Effective,
         "Whether this node is a broker, a controller or both."),
     row("listeners", List, Some("PLAINTEXT://:9092"), Items, PerBroker, Effective,
         "Where clients are served, as name://host:port; no host means all interfaces."),
@@ -35,18 +33,20 @@ pub(super) static ROWS: &[Definition] = &[
         "Which security protocol each listener name stands for."),
     row("early.start.listeners", List, None, ItemsOrNone, ReadOnly, ONE_START,
         "Listeners that answer before the authorizer is ready."),
-    row("inter.broker.listener.name", Text, None, Any, ReadOnly, REPLICATION,
+    row("inter.broker.listener.name", Text, None, Any, ReadOnly, Effective,
         "The listener that brokers use among themselves."),
     row("security.inter.broker.protocol", Text, Some("PLAINTEXT"),
         OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]), ReadOnly, SECURE_BROKERS,
         "The protocol that brokers use among themselves where no listener is named."),
-    row("initial.broker.registration.timeout.ms", Int, Some("60000"), Any, ReadOnly, QUORUM,
+    row("initial.broker.registration.timeout.ms", Int, Some("60000"), Any, ReadOnly,
+        WAITS_FOR_QUORUM,
         "How long a starting broker tries to register with its controller."),
-    row("broker.heartbeat.interval.ms", Int, Some("2000"), Any, ReadOnly, QUORUM,
-        "How often a broker tells its controller that it is alive."),
-    row("broker.session.timeout.ms", Int, Some("9000"), Any, ReadOnly, QUORUM,
+    row("broker.heartbeat.interval.ms", Int, Some("2000"), Any, ReadOnly, Effective,
+        "How often a broker tells its controller that it is alive; unset means at most a quarter \
+         of the session."),
+    row("broker.session.timeout.ms", Int, Some("9000"), Any, ReadOnly, Effective,
         "How long a controller waits for heartbeats before it takes a broker for dead."),
-    row("controlled.shutdown.enable", Boolean, Some("true"), Any, ReadOnly, REPLICATION,
+    row("controlled.shutdown.enable", Boolean, Some("true"), Any, ReadOnly, Effective,
         "Whether a stopping broker hands its leaderships over first."),
     row("config.providers", List, Some(""), ItemsOrNone, ClusterWide, Effective,
         "Names of the providers that replace variables such as ${env:NAME} in values."),

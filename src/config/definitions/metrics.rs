@@ -1,6 +1,6 @@
 //! Metrics, and the windows in which quotas are measured.
 
-use super::reasons::{JAVA, JMX, MOVES, QUOTA_CLASS, REPLICATION};
+use super::reasons::{EVEN_THROTTLE, JAVA, JMX, MOVES, QUOTA_CLASS};
 use crate::config::definition::{
     Allowed::{Any, ItemsOrNone},
     Definition,
@@ -34,9 +34,9 @@ pub(super) static ROWS: &[Definition] = &[
         "Samples kept to measure clients."),
     row("quota.window.size.seconds", Int, Some("1"), from(1), ReadOnly, Effective,
         "How long each of those samples is."),
-    row("replication.quota.window.num", Int, Some("11"), from(1), ReadOnly, REPLICATION,
+    row("replication.quota.window.num", Int, Some("11"), from(1), ReadOnly, EVEN_THROTTLE,
         "Samples kept to measure replication."),
-    row("replication.quota.window.size.seconds", Int, Some("1"), from(1), ReadOnly, REPLICATION,
+    row("replication.quota.window.size.seconds", Int, Some("1"), from(1), ReadOnly, EVEN_THROTTLE,
         "How long each of those samples is."),
     row("alter.log.dirs.replication.quota.window.num", Int, Some("11"), from(1), ReadOnly,
         MOVES,

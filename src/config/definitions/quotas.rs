@@ -1,6 +1,5 @@
 //! Quotas of brokers, users, clients and addresses, and subscriptions to clients' metrics.
 
-use super::reasons::REPLICATION;
 use crate::config::definition::{
     Allowed::{Any, ItemsOrNone},
     Definition,
@@ -15,9 +14,9 @@ use crate::config::definition::{
 /// Throttles of one broker.
 #[rustfmt::skip]
 pub(super) static BROKER_ROWS: &[Definition] = &[
-    row("leader.replication.throttled.rate", Long, LONG_MAX, from(0), ClusterWide, REPLICATION,
+    row("leader.replication.throttled.rate", Long, LONG_MAX, from(0), ClusterWide, Effective,
         "Bytes in a second that this broker sends to throttled replicas."),
-    row("follower.replication.throttled.rate", Long, LONG_MAX, from(0), ClusterWide, REPLICATION,
+    row("follower.replication.throttled.rate", Long, LONG_MAX, from(0), ClusterWide, Effective,
         "Bytes in a second that this broker fetches for throttled replicas."),
     row("replica.alter.log.dirs.io.max.bytes.per.second", Long, LONG_MAX, from(0), ClusterWide,
         Effective,

@@ -2,7 +2,7 @@
 //! in its table.
 //!
 //! A setting is refused if clients are served without what it asks for: a permission, a proof of who
-//! they are, a quota, a policy. Settings of how TLS, SASL or replication work are accepted, since a
+//! they are, a quota, a policy. Settings of how TLS or SASL work are accepted, since a
 //! listener that would need them is refused itself.
 
 use crate::config::definition::Effect::{self, NoEffect, Refused};
@@ -62,30 +62,20 @@ pub(super) const COMPACTION: Effect =
     NoEffect("each core compacts its own partitions, one at a time");
 pub(super) const COORDINATOR: Effect =
     NoEffect("internal topics are written and read like all other partitions");
-pub(super) const EVERY_ROLE: Effect = NoEffect("a node is broker and controller at once");
 pub(super) const FLUSHES: Effect =
     NoEffect("appends go to disk at once; ack.durability says whether clients wait for it");
 pub(super) const JAVA: Effect = NoEffect("nothing written in Java is loaded");
 pub(super) const JMX: Effect = NoEffect("metrics are neither sampled nor reported by JMX");
 pub(super) const LAZY_EXPIRY: Effect = NoEffect("expiry is looked at when the memory is needed");
-pub(super) const METADATA_LOG: Effect =
-    NoEffect("metadata is kept in the write-ahead log and in snapshots of its own");
 pub(super) const MOVES: Effect =
     NoEffect("each core moves its own partitions, one at a time and at an even pace");
-pub(super) const ONE_BROKER: Effect =
-    NoEffect("there is no other broker that a failed directory is reported to");
 pub(super) const ONE_START: Effect = NoEffect("a start has no such phases");
 pub(super) const ONE_THREAD_PER_CORE: Effect =
     NoEffect("one thread for each core does all of its work; see cores");
-pub(super) const OUTGOING: Effect = NoEffect("this broker opens no connections yet");
 pub(super) const PREALLOCATED: Effect = NoEffect("segments always take their space in steps");
 pub(super) const PURGATORY: Effect = NoEffect("a wait is removed when it ends");
-pub(super) const QUORUM: Effect = NoEffect("there is no quorum of controllers yet");
-pub(super) const ALONE: Effect =
-    NoEffect("there is no quorum of controllers yet: this broker is a cluster of its own");
 pub(super) const REMOVED_AT_ONCE: Effect =
     NoEffect("readers keep the files that they have opened, so that none has to wait");
-pub(super) const REPLICATION: Effect = NoEffect("brokers do not replicate to each other yet");
 pub(super) const SASL: Effect = NoEffect("there is no authentication yet");
 pub(super) const SHARE: Effect = NoEffect("there are no share groups yet");
 pub(super) const STABLE_ONLY: Effect = NoEffect("only stable versions are served");
@@ -95,3 +85,14 @@ pub(super) const TOKENS: Effect = NoEffect("there are no delegation tokens yet")
 pub(super) const TRANSACTION_WAITS: Effect =
     NoEffect("requests wait up to 1 s for the end of the previous transaction, without retries");
 pub(super) const TWO_PHASE: Effect = NoEffect("two-phase commit (KIP-939) is not supported");
+pub(super) const EVEN_THROTTLE: Effect =
+    NoEffect("throttled replication runs at an even pace, without samples");
+pub(super) const METADATA_LOG: Effect =
+    NoEffect("the metadata log is kept beside the write-ahead logs, and trimmed after snapshots");
+pub(super) const NO_LINGER: Effect = NoEffect("metadata records are written at once");
+pub(super) const OUTGOING: Effect =
+    NoEffect("see controller.quorum.request.timeout.ms and replica.socket.timeout.ms instead");
+pub(super) const SYSTEM_BUFFERS: Effect =
+    NoEffect("the kernel sizes the buffers of outgoing connections");
+pub(super) const WAITS_FOR_QUORUM: Effect =
+    NoEffect("a broker keeps trying until a controller answers");

@@ -1,8 +1,8 @@
 //! Directories, retention, segments, flushes and checkpoints.
 
 use super::reasons::{
-    CHECKPOINTS, FLUSHES, LAZY_EXPIRY, ONE_BROKER, ONE_START, ONE_THREAD_PER_CORE, PREALLOCATED,
-    REMOVED_AT_ONCE,
+    CHECKPOINTS, FLUSHES, LAZY_EXPIRY, ONE_START, ONE_THREAD_PER_CORE, PREALLOCATED,
+    REMOVED_AT_ONCE, WAITS_FOR_QUORUM,
 };
 use crate::config::definition::{
     Allowed::{Any, Items, ItemsOrNone},
@@ -21,7 +21,7 @@ pub(super) static ROWS: &[Definition] = &[
         "The directories that hold the data; log.dir counts where this is not set."),
     row("log.dir", List, Some("millstream-data"), Items, ReadOnly, Effective,
         "The directory that holds the data."),
-    row("log.dir.failure.timeout.ms", Long, Some("30000"), from(1), ReadOnly, ONE_BROKER,
+    row("log.dir.failure.timeout.ms", Long, Some("30000"), from(1), ReadOnly, WAITS_FOR_QUORUM,
         "How long a broker goes on when it cannot report a failed directory."),
     row("cordoned.log.dirs", List, Some(""), ItemsOrNone, PerBroker, Effective,
         "Directories that get no new replicas; * stands for all."),

@@ -1,6 +1,6 @@
 //! Settings of single topics, with the broker settings they default to.
 
-use super::reasons::{FLUSHES, PREALLOCATED, REMOVED_AT_ONCE, REPLICATION, TIERED, TIERED_TOPIC};
+use super::reasons::{FLUSHES, PREALLOCATED, REMOVED_AT_ONCE, TIERED, TIERED_TOPIC};
 use crate::config::definition::{
     Allowed::{Any, Number, ThrottledReplicas},
     CLEANUP_POLICIES, CODECS, Definition,
@@ -35,7 +35,7 @@ pub(super) static ROWS: &[Definition] = &[
         Effective,
         "Replicas that have to hold a record before acks=all is answered."),
     inheriting("unclean.leader.election.enable", Boolean, Some("false"), Any,
-        &[same("unclean.leader.election.enable")], REPLICATION,
+        &[same("unclean.leader.election.enable")], Effective,
         "Whether a replica that lacks records may lead when no other is left."),
     inheriting("message.timestamp.type", Text, Some("CreateTime"), TIMESTAMP_TYPES,
         &[same("log.message.timestamp.type")], Effective,
@@ -93,10 +93,10 @@ pub(super) static ROWS: &[Definition] = &[
         &[same("log.cleaner.max.compaction.lag.ms")], Effective,
         "How long a record may wait for compaction."),
     inheriting("leader.replication.throttled.replicas", List, Some(""), ThrottledReplicas, &[],
-        REPLICATION,
+        Effective,
         "Replicas whose leaders are throttled, as partition:broker; * stands for all."),
     inheriting("follower.replication.throttled.replicas", List, Some(""), ThrottledReplicas, &[],
-        REPLICATION,
+        Effective,
         "Replicas whose followers are throttled, as partition:broker; * stands for all."),
     inheriting("remote.storage.enable", Boolean, Some("false"), Any, &[], TIERED_TOPIC,
         "Whether closed segments are moved to other storage."),

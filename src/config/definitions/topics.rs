@@ -1,6 +1,6 @@
 //! Defaults and safety of topics; sizes, codecs and timestamps of messages.
 
-use super::reasons::{POLICY, REPLICATION};
+use super::reasons::POLICY;
 use crate::config::definition::{
     Allowed::Any,
     CODECS, Definition,
@@ -25,9 +25,9 @@ pub(super) static ROWS: &[Definition] = &[
         "Whether a topic is created when a client asks for one that does not exist."),
     row("delete.topic.enable", Boolean, Some("true"), Any, ReadOnly, Effective,
         "Whether topics can be deleted."),
-    row("unclean.leader.election.enable", Boolean, Some("false"), Any, ClusterWide, REPLICATION,
+    row("unclean.leader.election.enable", Boolean, Some("false"), Any, ClusterWide, Effective,
         "Whether a replica that lacks records may lead when no other is left."),
-    row("unclean.leader.election.interval.ms", Long, Some("300000"), from(1), ReadOnly, REPLICATION,
+    row("unclean.leader.election.interval.ms", Long, Some("300000"), from(1), ReadOnly, Effective,
         "How often partitions without a leader are looked for.").internal(),
     row("create.topic.policy.class.name", Class, None, Any, ReadOnly, POLICY,
         "A class that may refuse new topics."),

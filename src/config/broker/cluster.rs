@@ -1,0 +1,311 @@
+//! A node's place in a cluster: its roles, where the controllers are, and the timers between nodes.
+
+use core::net::IpAddr;
+use core::time::Duration;
+
+use crate::config::error::{Notice, SettingError};
+use crate::config::listener::{Endpoint, Listener, Listeners, SecurityProtocol, parse_address};
+use crate::config::reader::Reader;
+use crate::types::{Address, NodeId, Uuid};
+
+const ROLES: &str = "process.roles";
+const VOTERS: &str = "controller.quorum.voters";
+const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
+const INTER_BROKER: &str = "inter.broker.listener.name";
+const HEARTBEAT: &str = "broker.heartbeat.interval.ms";
+const SESSION: &str = "broker.session.timeout.ms";
+/// The interval of a timer that is turned off.
+const NEVER: Duration = Duration::from_secs(10 * 365 * 86_400);
+const SHARED_LISTENER: &str = "clients share the inter-broker listener, so any client can pose as \
+    a broker: add a listener that only nodes reach, and name it in inter.broker.listener.name";
+
+/// The settings of a cluster node. None of them changes while the node runs.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ClusterSettings {
+    pub is_broker: bool,
+    pub is_controller: bool,
+    /// In the order of their names, each with an advertised address. Empty without the role.
+    pub controller_listeners: Vec<Listener>,
+    /// In capitals, at least one. Nodes connect to the first.
+    pub controller_listener_names: Vec<String>,
+    /// The name of the listener at which brokers reach each other.
+    pub inter_broker_listener: String,
+    pub voters: Vec<(NodeId, Address)>,
+    /// If both this and `voters` are empty, a new node founds a cluster by itself.
+    pub bootstrap_servers: Vec<Address>,
+    /// From the environment's `CLUSTER_ID`.
+    pub cluster_id: Option<Uuid>,
+    /// Whether a new controller makes itself a voter.
+    pub auto_join: bool,
+    pub election_timeout: Duration,
+    pub election_backoff_max: Duration,
+    pub fetch_timeout: Duration,
+    pub request_timeout: Duration,
+    pub retry_backoff: Duration,
+    /// How often an idle controller writes a record. Never zero.
+    pub idle_interval: Duration,
+    /// Never zero.
+    pub snapshot_interval: Duration,
+    pub snapshot_bytes: u64,
+    pub fetch_bytes_max: usize,
+    pub snapshot_fetch_bytes_max: usize,
+    pub heartbeat_interval: Duration,
+    pub session_timeout: Duration,
+    pub controlled_shutdown: bool,
+    /// How often leadership returns to the preferred replicas; none for never.
+    pub leader_rebalance: Option<Duration>,
+    pub unclean_election_interval: Duration,
+}
+
+pub(super) fn has_role(reader: &Reader<'_>, role: &str) -> Result<bool, SettingError> {
+    Ok(reader.list(ROLES)?.iter().any(|given| given == role))
+}
+
+/// Whether the settings only make sense together with other nodes.
+pub(super) fn needs_other_nodes(
+    reader: &Reader<'_>,
+    node: NodeId,
+    listeners: &Listeners,
+) -> Result<bool, SettingError> {
+    let (voters, servers) = (reader.list(VOTERS)?, reader.list(BOOTSTRAP)?);
+    let is_other_voter = |text: &String| voter_id(text).is_some_and(|id| id != node);
+    let own = listeners.for_clients.iter().chain(&listeners.for_controller);
+    let own: Vec<&Endpoint> =
+        own.flat_map(|listener| listener.advertised.iter().chain([&listener.endpoint])).collect();
+    let is_controller = has_role(reader, "controller")?;
+    let is_own = |Address { host, port }: Address| {
+        let is_loopback =
+            host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        let has_port = match listeners.for_controller.is_empty() {
+            true => is_controller,
+            false => own.iter().any(|endpoint| endpoint.port == port),
+        };
+        has_port && (is_loopback || own.iter().any(|endpoint| endpoint.host == host))
+    };
+    Ok(!has_role(reader, "broker")?
+        || voters.len().max(servers.len()) > 1
+        || voters.iter().any(is_other_voter)
+        || !servers.iter().filter_map(|text| parse_address(text)).all(is_own))
+}
+
+/// None for a standalone broker. Releases without clusters ignored these settings, so a mistake in
+/// them does not stop a node that can run alone.
+pub(super) fn read(
+    reader: &Reader<'_>,
+    node: NodeId,
+    listeners: &Listeners,
+    notices: &mut Vec<Notice>,
+) -> Result<Option<ClusterSettings>, SettingError> {
+    let names_controllers = !reader.list(VOTERS)?.is_empty() || !reader.list(BOOTSTRAP)?.is_empty();
+    let has_both_roles = has_role(reader, "broker")? && has_role(reader, "controller")?;
+    if has_both_roles && !names_controllers && listeners.for_controller.is_empty() {
+        return Ok(None);
+    }
+    match member(reader, node, listeners) {
+        Ok(settings) => {
+            if listeners.for_clients.len() == 1 {
+                notices.push(Notice::Doubtful(reader.refuse("listeners", SHARED_LISTENER.into())));
+            }
+            Ok(Some(settings))
+        }
+        Err(error) if needs_other_nodes(reader, node, listeners)? => Err(error),
+        Err(mut error) => {
+            error.problem.push_str("; this broker runs standalone, and no node can join it");
+            notices.push(Notice::Doubtful(error));
+            Ok(None)
+        }
+    }
+}
+
+fn member(
+    reader: &Reader<'_>,
+    node: NodeId,
+    listeners: &Listeners,
+) -> Result<ClusterSettings, SettingError> {
+    let voters = voters(reader)?;
+    let own = voters.iter().find(|(id, _)| *id == node).map(|(_, address)| address);
+    let or_never = |interval: Duration| if interval.is_zero() { NEVER } else { interval };
+    let rebalance = Duration::from_secs(reader.whole("leader.imbalance.check.interval.seconds")?);
+    let rebalances = reader.boolean("auto.leader.rebalance.enable")?;
+    let interval = |name: &str| reader.millis(name).map(|interval| or_never(interval).min(NEVER));
+    let settings = ClusterSettings {
+        is_broker: has_role(reader, "broker")?,
+        is_controller: has_role(reader, "controller")?,
+        controller_listeners: advertised_controllers(listeners, own),
+        controller_listener_names: listeners.controller_names.clone(),
+        inter_broker_listener: inter_broker_listener(reader, &listeners.for_clients)?,
+        voters,
+        bootstrap_servers: bootstrap_servers(reader)?,
+        cluster_id: None,
+        auto_join: reader.boolean("controller.quorum.auto.join.enable")?,
+        election_timeout: positive(reader, "controller.quorum.election.timeout.ms")?,
+        election_backoff_max: reader.millis("controller.quorum.election.backoff.max.ms")?,
+        fetch_timeout: positive(reader, "controller.quorum.fetch.timeout.ms")?,
+        request_timeout: positive(reader, "controller.quorum.request.timeout.ms")?,
+        retry_backoff: reader.millis("controller.quorum.retry.backoff.ms")?,
+        idle_interval: interval("metadata.max.idle.interval.ms")?,
+        snapshot_interval: interval("metadata.log.max.snapshot.interval.ms")?,
+        snapshot_bytes: reader.whole("metadata.log.max.record.bytes.between.snapshots")?,
+        fetch_bytes_max: reader.whole("controller.quorum.fetch.max.bytes")?,
+        snapshot_fetch_bytes_max: reader.whole("controller.quorum.fetch.snapshot.max.bytes")?,
+        heartbeat_interval: heartbeat_interval(reader)?,
+        session_timeout: positive(reader, SESSION)?,
+        controlled_shutdown: reader.boolean("controlled.shutdown.enable")?,
+        leader_rebalance: rebalances.then_some(rebalance.min(NEVER)),
+        unclean_election_interval: interval("unclean.leader.election.interval.ms")?,
+    };
+    check_roles(reader, node, &settings)?;
+    check_listeners(reader, listeners, &settings)?;
+    check_fetch_wait(reader)?;
+    Ok(settings)
+}
+
+fn positive(reader: &Reader<'_>, name: &str) -> Result<Duration, SettingError> {
+    let duration = reader.millis_or_none(name)?.filter(|duration| !duration.is_zero());
+    duration.ok_or_else(|| reader.refuse(name, "expected a whole number from 1".to_owned()))
+}
+
+fn heartbeat_interval(reader: &Reader<'_>) -> Result<Duration, SettingError> {
+    let (interval, session) = (positive(reader, HEARTBEAT)?, positive(reader, SESSION)?);
+    if reader.is_default(HEARTBEAT) {
+        return Ok(interval.min(session / 4));
+    }
+    if interval >= session {
+        let problem = format!("expected less than {SESSION}, which is {}", session.as_millis());
+        return Err(reader.refuse_pair(HEARTBEAT, SESSION, problem));
+    }
+    Ok(interval)
+}
+
+/// An idle follower must fetch again before it counts as lagging, or its request as lost.
+fn check_fetch_wait(reader: &Reader<'_>) -> Result<(), SettingError> {
+    const WAIT: &str = "replica.fetch.wait.max.ms";
+    for name in ["replica.lag.time.max.ms", "replica.socket.timeout.ms"] {
+        let limit = positive(reader, name)?;
+        if !reader.is_default(WAIT) && reader.millis(WAIT)? > limit {
+            let problem = format!("expected at most {name}, which is {}", limit.as_millis());
+            return Err(reader.refuse_pair(WAIT, name, problem));
+        }
+    }
+    Ok(())
+}
+
+fn voter_id(text: &str) -> Option<NodeId> {
+    let id: i32 = text.split_once('@')?.0.parse().ok()?;
+    (id >= 0).then(|| NodeId::new(id))
+}
+
+fn voters(reader: &Reader<'_>) -> Result<Vec<(NodeId, Address)>, SettingError> {
+    let mut voters: Vec<(NodeId, Address)> = Vec::new();
+    for text in reader.list(VOTERS)? {
+        let address = text.split_once('@').and_then(|(_, address)| parse_address(address));
+        let Some((id, address)) = voter_id(&text).zip(address) else {
+            return Err(reader.refuse(VOTERS, format!("{text}: expected id@host:port")));
+        };
+        if voters.iter().any(|known| known.0 == id || known.1 == address) {
+            let problem = format!("{text}: expected each node id and each address once");
+            return Err(reader.refuse(VOTERS, problem));
+        }
+        voters.push((id, address));
+    }
+    Ok(voters)
+}
+
+fn bootstrap_servers(reader: &Reader<'_>) -> Result<Vec<Address>, SettingError> {
+    let address = |text: &String| {
+        let refuse = || reader.refuse(BOOTSTRAP, format!("{text}: expected host:port"));
+        parse_address(text).ok_or_else(refuse)
+    };
+    reader.list(BOOTSTRAP)?.iter().map(address).collect()
+}
+
+/// The address is that of `advertised.listeners`, else of the node's own entry among the voters,
+/// else of the listener.
+fn advertised_controllers(listeners: &Listeners, own: Option<&Address>) -> Vec<Listener> {
+    let mut controllers = listeners.for_controller.clone();
+    for (index, listener) in controllers.iter_mut().enumerate() {
+        let mut endpoint = listener.endpoint.clone();
+        if let (0, Some(own)) = (index, own) {
+            (endpoint.host, endpoint.port) = (own.host.clone(), own.port);
+        }
+        listener.advertised.get_or_insert(endpoint);
+    }
+    controllers
+}
+
+fn inter_broker_listener(reader: &Reader<'_>, all: &[Listener]) -> Result<String, SettingError> {
+    let advertised = all.iter().filter_map(|listener| listener.advertised.as_ref());
+    let names: Vec<&str> = advertised.map(|endpoint| endpoint.name.as_str()).collect();
+    let given = reader.text(INTER_BROKER)?.to_uppercase();
+    let name = match (given.as_str(), names.as_slice()) {
+        ("", [only]) => *only,
+        ("", _) => "PLAINTEXT",
+        (given, _) => given,
+    };
+    if names.contains(&name) || !has_role(reader, "broker")? {
+        return Ok(name.to_owned());
+    }
+    let names = names.join(", ");
+    Err(match given.is_empty() {
+        true => reader.refuse("listeners", format!("set {INTER_BROKER} to one of {names}")),
+        false => reader.refuse(INTER_BROKER, format!("expected an advertised listener: {names}")),
+    })
+}
+
+fn check_roles(
+    reader: &Reader<'_>,
+    node: NodeId,
+    settings: &ClusterSettings,
+) -> Result<(), SettingError> {
+    let is_voter = settings.voters.iter().any(|(id, _)| *id == node);
+    if !settings.is_controller && is_voter {
+        let problem = format!(
+            "node {node} is listed, but {ROLES} lacks controller: add the role, or change node.id"
+        );
+        return Err(reader.refuse(VOTERS, problem));
+    }
+    if settings.is_controller && !is_voter && !settings.voters.is_empty() {
+        let problem = format!(
+            "node {node} has the controller role, but is not listed: add it, or set {ROLES}=broker"
+        );
+        return Err(reader.refuse(VOTERS, problem));
+    }
+    if !settings.is_controller
+        && settings.voters.is_empty()
+        && settings.bootstrap_servers.is_empty()
+    {
+        return Err(reader.refuse(ROLES, format!("no controller is named: set {BOOTSTRAP}")));
+    }
+    Ok(())
+}
+
+fn check_listeners(
+    reader: &Reader<'_>,
+    listeners: &Listeners,
+    settings: &ClusterSettings,
+) -> Result<(), SettingError> {
+    let name = &listeners.controller_names[0];
+    let first = listeners.for_controller.first().map(|listener| &listener.endpoint.name);
+    if settings.is_controller && first != Some(name) {
+        let given = [ROLES, VOTERS, BOOTSTRAP].into_iter().find(|name| !reader.is_default(name));
+        let problem = format!("the controller role needs {name}://HOST:PORT in listeners");
+        return Err(reader.refuse(given.unwrap_or("listeners"), problem));
+    }
+    if let Some(name) = first.filter(|_| !settings.is_controller) {
+        let problem = format!("add the controller role, or remove {name} from listeners");
+        return Err(reader.refuse(ROLES, problem));
+    }
+    if let Some(listener) = listeners.for_clients.first().filter(|_| !settings.is_broker) {
+        let name = &listener.endpoint.name;
+        let problem = format!("add the broker role, or remove {name} from listeners");
+        return Err(reader.refuse(ROLES, problem));
+    }
+    let opened = listeners.for_controller.iter().map(|listener| listener.protocol);
+    let mut protocols = opened.chain([listeners.controller_protocol]);
+    if let Some(protocol) = protocols.find(|protocol| *protocol != SecurityProtocol::Plaintext) {
+        let protocol = protocol.name();
+        let problem = format!("{protocol} is not supported for controllers yet: use PLAINTEXT");
+        return Err(reader.refuse_pair("listener.security.protocol.map", "listeners", problem));
+    }
+    Ok(())
+}
