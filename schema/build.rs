@@ -6,10 +6,12 @@ use std::{env, fs, io};
 
 mod compile;
 
+/// The repository, from the manifest of the crate that is built.
+const ROOT: &str = "../../..";
 const DEFINITIONS: &str = "schema/kafka";
 
 fn main() -> ExitCode {
-    println!("cargo::rerun-if-changed=schema");
+    println!("cargo::rerun-if-changed={ROOT}/{DEFINITIONS}");
     match generate() {
         Ok(faults) if faults.is_empty() => ExitCode::SUCCESS,
         Ok(faults) => {
@@ -27,6 +29,7 @@ fn main() -> ExitCode {
 
 /// Writes the generated files, or returns what is wrong with the definitions.
 fn generate() -> io::Result<Vec<compile::Fault>> {
+    env::set_current_dir(ROOT)?;
     let mut paths: Vec<PathBuf> =
         fs::read_dir(DEFINITIONS)?.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?;
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "txt"));

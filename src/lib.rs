@@ -1,32 +1,15 @@
-//! The inside of the `millstream` binary, for its own tests and tools. Nothing here is a stable
-//! interface: any release may change it.
+//! The inside of the `millstream` binary, for its own tests and tools. Nothing here or in the crates
+//! below is a stable interface: any release may change it.
+//!
+//! The modules are compiled as several crates (`crate_*.rs`, manifests in `crates/`), so that a change
+//! rebuilds less. Each crate imports the modules below it: `crate::log` means the same everywhere.
 
 pub mod cli;
-pub mod client;
-pub mod config;
-pub mod connection;
-pub mod consensus;
-pub mod controller;
-pub mod coordinator;
-pub mod formats;
-pub mod handlers;
-pub mod io;
-pub mod load;
-pub mod log;
-pub mod metadata;
-pub mod metrics;
-pub mod partition;
-pub mod planted;
-pub mod prng;
-pub mod protocol;
-pub mod quota;
-pub mod record;
 pub mod runtime;
-pub mod shard;
-#[cfg(feature = "simulation")]
-pub mod sim;
-pub mod store;
-pub mod trace;
-pub mod types;
-pub mod verification;
-pub mod wal;
+
+pub use millstream_base::*;
+pub use millstream_broker::*;
+pub use millstream_control::*;
+pub use millstream_storage::*;
+pub use millstream_tools::*;
+pub use millstream_wire::*;

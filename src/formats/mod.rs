@@ -13,13 +13,13 @@
 )]
 mod generated {
     pub mod wal_file {
-        include!(concat!(env!("CARGO_MANIFEST_DIR"), "/schema/generated/wal_generated.rs"));
+        include!("../../schema/generated/wal_generated.rs");
     }
     pub mod checkpoint_file {
-        include!(concat!(env!("CARGO_MANIFEST_DIR"), "/schema/generated/checkpoint_generated.rs"));
+        include!("../../schema/generated/checkpoint_generated.rs");
     }
     pub mod metadata_file {
-        include!(concat!(env!("CARGO_MANIFEST_DIR"), "/schema/generated/metadata_generated.rs"));
+        include!("../../schema/generated/metadata_generated.rs");
     }
 }
 

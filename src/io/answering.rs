@@ -19,20 +19,23 @@ impl OpenFile for AnsweringFile {
 
 /// Files by name, and what the file system claims to have free.
 #[derive(Debug)]
-pub(crate) struct AnsweringDisk {
-    pub(crate) lengths: BTreeMap<String, u64>,
-    pub(crate) free: FreeSpace,
+pub struct AnsweringDisk {
+    pub lengths: BTreeMap<String, u64>,
+    pub free: FreeSpace,
 }
 
 impl AnsweringDisk {
     /// An empty one of a size.
-    pub(crate) fn new(total_bytes: u64) -> Self {
+    pub fn new(total_bytes: u64) -> Self {
         let free = FreeSpace { free_bytes: total_bytes, total_bytes, ..FreeSpace::default() };
         Self { lengths: BTreeMap::new(), free }
     }
 
     /// Carries a request out.
-    pub(crate) fn answer(&mut self, op: DiskOp) -> DiskResult {
+    ///
+    /// # Errors
+    /// Those of a disk.
+    pub fn answer(&mut self, op: DiskOp) -> DiskResult {
         match op {
             DiskOp::Open { path, .. } => {
                 let len = *self.lengths.entry(path.to_string()).or_default();

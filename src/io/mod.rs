@@ -10,7 +10,9 @@ pub use disk::{
 };
 pub use memory::{BLOCK_BYTES, Buffer, MemoryRange, round_down_to_block, round_up_to_block};
 
-#[cfg(test)]
+#[cfg(feature = "simulation")]
 mod answering;
-#[cfg(test)]
-pub(crate) use answering::AnsweringDisk;
+#[cfg(feature = "simulation")]
+pub use answering::AnsweringDisk;
+#[cfg(feature = "simulation")]
+pub mod simulated;

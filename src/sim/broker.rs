@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::disk::SimDisk;
 use super::disks::Disks;
 use crate::config::{BrokerSettings, Compression, Endpoint};
 use crate::connection::{Outbox, Piece};
 use crate::handlers::{Identity, Job};
+use crate::io::simulated::SimDisk;
 use crate::io::{DiskRequest, FileName};
 use crate::prng::Prng;
 use crate::shard::{Effect, Exit, Input, Message, Shard, ShardConfig};

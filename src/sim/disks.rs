@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::disk::{DiskCounts, SimDisk, disk_of};
+use crate::io::simulated::{DiskCounts, SimDisk, disk_of};
 use crate::io::{DiskDone, DiskError, DiskOp, DiskResult, FileHandle};
 use crate::prng::Prng;
 

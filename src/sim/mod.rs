@@ -3,11 +3,9 @@
 mod broker;
 mod check;
 mod client;
-mod disk;
 mod disks;
 mod faults;
 mod model;
-mod names;
 mod report;
 mod settings;
 #[cfg(test)]
@@ -15,7 +13,7 @@ mod tests;
 mod transactions;
 mod world;
 
-pub use disk::{DiskCounts, DiskFaults, SimDisk};
+pub use crate::io::simulated::{DiskCounts, DiskFaults, SimDisk};
 pub use faults::{Fault, Planned, plan};
 pub use report::{Phase, RunReport, Violation};
 pub use settings::has_transactions;

@@ -2,9 +2,9 @@
 
 use core::fmt;
 
-use super::disk::DiskCounts;
 use super::faults::Fault;
 use super::transactions::TransactionCounts;
+use crate::io::simulated::DiskCounts;
 
 /// What a broker was doing when a fault came.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
-use millstream::planted::Bug;
-use millstream::sim::{FIRST_REPLICATED_SEED, has_transactions};
+use millstream_base::planted::Bug;
+use millstream_sim::sim::{FIRST_REPLICATED_SEED, has_transactions};
 
 use crate::run::{ASSERTION, Case, DISK, parallel};
 

@@ -5,8 +5,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use millstream::planted::{Bug, plant};
-use millstream::sim::{self, RunReport, Violation};
+use millstream_base::planted::{Bug, plant};
+use millstream_sim::sim::{self, RunReport, Violation};
 
 /// Faults planned per seed.
 const FAULTS: u32 = 20;

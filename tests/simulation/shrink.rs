@@ -1,7 +1,7 @@
 //! Makes a failing run's list of faults as short as it goes: removes halves, then smaller parts, then
 //! single faults, as long as the same property is broken.
 
-use millstream::sim::Violation;
+use millstream_sim::sim::Violation;
 
 use crate::run::Case;
 

@@ -7,9 +7,9 @@ use crate::source::{Source, line};
 const LAYERS: &[&[&str]] = &[
     &["types", "limits", "prng", "planted"],
     &["io", "record", "config", "formats", "metrics", "trace", "quota"],
-    &["protocol", "log", "wal", "consensus"],
-    &["metadata", "connection", "partition", "load", "verification"],
-    &["store", "controller", "coordinator", "replication"],
+    &["protocol", "log", "wal"],
+    &["consensus", "metadata", "connection", "partition", "load", "verification"],
+    &["store", "controller", "coordinator", "replication", "membership", "peers"],
     &["handlers"],
     &["shard"],
     &["runtime", "sim", "client"],
@@ -73,7 +73,8 @@ fn first_names(tree: &syn::UseTree) -> Vec<String> {
 }
 
 pub fn upward_uses(source: &Source) -> Vec<String> {
-    let Some(own) = source.module() else { return Vec::new() };
+    let module = source.module().filter(|module| !module.starts_with("crate_"));
+    let Some(own) = module else { return Vec::new() };
     if layer(own).is_none() {
         return vec![format!("{}: module {own} has no layer", source.path)];
     }

@@ -101,8 +101,10 @@ pub fn left_overs(source: &Source) -> Vec<String> {
 
 pub fn dependencies_without_reason() -> Vec<String> {
     let mut findings = Vec::new();
-    for path in ["Cargo.toml", "perf/Cargo.toml"] {
-        let text = fs::read_to_string(path).unwrap();
+    let crates = fs::read_dir("src/crates").unwrap();
+    let crates = crates.map(|it| format!("{}/Cargo.toml", it.unwrap().path().display()));
+    for path in crates.chain(["Cargo.toml", "perf/Cargo.toml"].map(str::to_owned)) {
+        let text = fs::read_to_string(&path).unwrap();
         let (mut dependencies, mut reason) = (false, false);
         for text in text.lines() {
             if text.starts_with('[') {
@@ -112,7 +114,11 @@ pub fn dependencies_without_reason() -> Vec<String> {
             } else if text.is_empty() {
                 reason = false;
             } else if dependencies && text.contains('=') {
-                if !reason {
+                // An inherited dependency has its reason in the workspace's table.
+                if !reason
+                    && !text.ends_with(".workspace = true")
+                    && !text.starts_with("millstream-")
+                {
                     findings.push(format!("{path}: {text}"));
                 }
                 reason = false;

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use super::broker::{SimBroker, Wish, shard_configs};
 use super::check;
 use super::client::{Client, Consumer, Deleter, Member, Mover, Producer};
-use super::disk::Rot;
 use super::disks::Disks;
 use super::faults::{Fault, Planned};
 use super::model::{Cleanup, Model};
@@ -23,6 +22,7 @@ use super::settings::{
 };
 use crate::config::BrokerSettings;
 use crate::handlers::Job;
+use crate::io::simulated::Rot;
 use crate::prng::Prng;
 use crate::record::crc32c;
 use crate::shard::{Exit, Input, Message};

@@ -1,10 +1,12 @@
 //! A disk that keeps no promise it did not make: what was not synced may be there after a power cut
 //! or not, sector by sector, and names whose directory was not synced may be gone.
 
+mod names;
+
 use std::any::Any;
 use std::collections::BTreeMap;
 
-use super::names::{Names, Node};
+use self::names::{Names, Node};
 use crate::io::{
     BLOCK_BYTES, Buffer, DirectoryEntry, DiskDone, DiskError, DiskOp, DiskResult, EntryKind,
     FileHandle, FileName, FreeSpace, MemoryRange, OpenFile, OpenMode,
@@ -602,7 +604,7 @@ impl SimDisk {
 }
 
 /// The number of the disk that a file is on.
-pub(super) fn disk_of(file: &FileHandle) -> usize {
+pub fn disk_of(file: &FileHandle) -> usize {
     file.downcast::<SimFile>().expect("a simulated file").disk
 }
 

@@ -1,0 +1,12 @@
+//! Record batches, settings, metrics and the vocabulary of I/O.
+
+pub mod config;
+pub mod formats;
+pub mod io;
+pub mod metrics;
+pub mod planted;
+pub mod quota;
+pub mod record;
+pub mod trace;
+
+use millstream_wire::*;

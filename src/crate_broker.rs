@@ -1,0 +1,11 @@
+//! A shard, and the requests that it serves.
+
+pub mod connection;
+pub mod coordinator;
+pub mod handlers;
+pub mod shard;
+
+use millstream_base::*;
+use millstream_control::*;
+use millstream_storage::*;
+use millstream_wire::*;
