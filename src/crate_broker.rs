@@ -3,6 +3,7 @@
 pub mod connection;
 pub mod coordinator;
 pub mod handlers;
+pub mod peers;
 pub mod shard;
 
 use millstream_base::*;

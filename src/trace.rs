@@ -49,6 +49,10 @@ pub enum TransactionEvent {
 /// Something that happened.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
+    /// A change of this node's place in the cluster, or a decision of the controller.
+    Cluster(String),
+    /// A problem between nodes, and what to do about it.
+    ClusterProblem(String),
     /// The broker disconnects a client because of what it sent.
     ClientDisconnected(Box<DisconnectedClient>),
     /// A topic that a client needs cannot be created on demand.

@@ -24,7 +24,9 @@ use crate::prng::Prng;
 use crate::protocol::{Response, Writer, write_response};
 use crate::store::{Reply, Store};
 use crate::trace::Event;
-use crate::types::{ClientFault, ConnectionId, NodeId, Now, ShardId, TopicPartition};
+use crate::types::{
+    Address, ClientFault, ConnectionId, Instant, NodeId, Now, Offset, ShardId, TopicPartition,
+};
 
 /// Bodies of batches for other shards are copied into buffers of at most this size, unless larger.
 const BODY_BUFFER_BYTES: usize = 1 << 20;
@@ -40,12 +42,36 @@ pub fn silent_connection(reply: Reply) -> Option<ConnectionId> {
 }
 
 /// Who this broker is.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Identity {
     pub node: NodeId,
     /// Where the clients of each listener reach it.
     pub endpoints: Vec<Endpoint>,
     pub rack: Option<String>,
+    /// Where other nodes reach its controller.
+    pub controller_endpoints: Vec<Endpoint>,
+    /// Where the process reaches its own controller listener.
+    pub own_controller: Option<Address>,
+}
+
+/// What the first shard has reported of the cluster, beside the image.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ClusterView {
+    /// False for a standalone broker.
+    pub is_member: bool,
+    /// The active controller.
+    pub controller: Option<(NodeId, Address)>,
+    /// The controller may have fenced this broker after that; none for a standalone broker.
+    pub session_until: Option<Instant>,
+    /// All shards have applied the metadata log up to here.
+    pub applied: Offset,
+}
+
+impl ClusterView {
+    pub fn new(is_member: bool) -> Self {
+        let session_until = is_member.then_some(Instant::new(0));
+        Self { is_member, controller: None, session_until, applied: Offset::new(0) }
+    }
 }
 
 /// A handler's view of its shard.
@@ -60,6 +86,7 @@ pub struct Context<'a> {
     pub settings: &'a BrokerSettings,
     /// The cluster.
     pub image: &'a Arc<Image>,
+    pub cluster: &'a ClusterView,
     /// The topics with their settings resolved.
     pub topics: &'a Topics,
     /// The partitions of this shard.

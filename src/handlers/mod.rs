@@ -83,7 +83,8 @@ pub use self::access::{Access, PendingWrites, Subject};
 pub use self::api_versions::Software;
 pub use self::append_order::AppendOrder;
 pub use self::context::{
-    Context, Frame, Handled, Identity, Mutations, Outbound, Question, Responder, silent_connection,
+    ClusterView, Context, Frame, Handled, Identity, Mutations, Outbound, Question, Responder,
+    silent_connection,
 };
 pub use self::coordinator_call::{CoordinatorQuestion, CoordinatorRequest};
 pub use self::coordinator_log::{LoadedBatches, LoadedEntry};

@@ -1,25 +1,9 @@
-//! One connection to one broker, without its socket: requests go out in their order, and answers
-//! come back in the same.
+//! The generator's requests on a [`crate::protocol::Link`].
 
-use core::time::Duration;
-use std::collections::VecDeque;
-
-use crate::protocol::{Part, Writer};
 use crate::types::Instant;
 
-const RETRY_AFTER_MIN: Duration = Duration::from_millis(50);
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
-
-/// A request, with the batches that are inserted where its frame has cuts.
-#[derive(Debug)]
-pub(super) struct Request {
-    pub(super) frame: Writer,
-    pub(super) batches: Vec<Outgoing>,
-    pub(super) correlation: i32,
-    /// With `acks=0` no answer comes.
-    pub(super) is_answered: bool,
-    pub(super) made_at: Instant,
-}
+pub(super) type Link = crate::protocol::Link<Outgoing>;
+pub(super) type Request = crate::protocol::LinkRequest<Outgoing>;
 
 /// A batch on its way, kept until it is acknowledged.
 #[derive(Debug, Default)]
@@ -35,135 +19,8 @@ pub(super) struct Outgoing {
     pub(super) payload_bytes: u64,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum State {
-    Closed { retry_at: Instant },
-    Opening,
-    Open,
-}
-
-/// A connection and its requests.
-#[derive(Debug)]
-pub(super) struct Link {
-    pub(super) node: i32,
-    state: State,
-    retry_after: Duration,
-    /// Those without an answer. The first `sent` of them are written, and of the next one
-    /// `sent_bytes`.
-    requests: VecDeque<Request>,
-    sent: usize,
-    sent_bytes: usize,
-    next_correlation: i32,
-    /// A broker told us to wait until then.
-    pub(super) throttled_until: Instant,
-    /// When it is looked at again, whatever happens.
-    pub(super) timer: Option<Instant>,
-}
-
-impl Link {
-    pub(super) fn new(node: i32) -> Self {
-        Self {
-            node,
-            state: State::Closed { retry_at: Instant::new(0) },
-            retry_after: RETRY_AFTER_MIN,
-            requests: VecDeque::new(),
-            sent: 0,
-            sent_bytes: 0,
-            next_correlation: 0,
-            throttled_until: Instant::new(0),
-            timer: None,
-        }
-    }
-
-    /// When it should be connected, if it is not.
-    pub(super) fn wants_connection_at(&self) -> Option<Instant> {
-        match self.state {
-            State::Closed { retry_at } => Some(retry_at),
-            State::Opening | State::Open => None,
-        }
-    }
-
-    pub(super) fn opening(&mut self) {
-        self.state = State::Opening;
-    }
-
-    pub(super) fn opened(&mut self) {
-        self.state = State::Open;
-    }
-
-    pub(super) fn is_open(&self) -> bool {
-        self.state == State::Open
-    }
-
-    /// Requests without an answer.
-    pub(super) fn under_way(&self) -> usize {
-        self.requests.len()
-    }
-
-    /// Since when the oldest request waits for its answer.
-    pub(super) fn waits_since(&self) -> Option<Instant> {
-        self.requests.front().map(|request| request.made_at)
-    }
-
-    /// The correlation id of the request that is pushed next.
-    pub(super) fn next_correlation(&self) -> i32 {
-        self.next_correlation
-    }
-
-    pub(super) fn push(&mut self, request: Request) {
-        self.next_correlation = self.next_correlation.wrapping_add(1);
-        self.requests.push_back(request);
-    }
-
-    /// Bytes to be written, in order.
-    pub(super) fn outgoing(&self) -> impl Iterator<Item = &[u8]> {
-        let mut skip = self.sent_bytes;
-        let parts = self.requests.iter().skip(self.sent).flat_map(|request| {
-            let mut batches = request.batches.iter();
-            request.frame.parts().map(move |part| match part {
-                Part::Bytes(bytes) => bytes,
-                Part::Cut(_) => &batches.next().expect("a batch for each cut").bytes,
-            })
-        });
-        parts.filter_map(move |part| {
-            let skipped = skip.min(part.len());
-            skip -= skipped;
-            (skipped < part.len()).then(|| &part[skipped..])
-        })
-    }
-
-    /// So many bytes were written. Returns requests that are done with it, as no answer comes.
-    pub(super) fn written(&mut self, bytes: usize) -> Vec<Request> {
-        let mut done = Vec::new();
-        self.sent_bytes += bytes;
-        while let Some(request) = self.requests.get(self.sent)
-            && self.sent_bytes >= request.frame.len()
-        {
-            self.sent_bytes -= request.frame.len();
-            if request.is_answered {
-                self.sent += 1;
-            } else {
-                done.extend(self.requests.remove(self.sent));
-            }
-        }
-        done
-    }
-
-    /// The request that an answer with this correlation id is for; none when it cannot be.
-    pub(super) fn answered(&mut self, correlation: i32) -> Option<Request> {
-        let is_next = self.sent > 0 && self.requests.front()?.correlation == correlation;
-        self.retry_after = RETRY_AFTER_MIN;
-        is_next.then(|| {
-            self.sent -= 1;
-            self.requests.pop_front().expect("looked at above")
-        })
-    }
-
-    /// The connection is gone, or was never made. Returns the requests that it had, in their order.
-    pub(super) fn closed(&mut self, now: Instant) -> Vec<Request> {
-        self.state = State::Closed { retry_at: now.after(self.retry_after) };
-        self.retry_after = RETRY_AFTER_MAX.min(self.retry_after * 2);
-        (self.sent, self.sent_bytes) = (0, 0);
-        self.requests.drain(..).collect()
+impl AsRef<[u8]> for Outgoing {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }

@@ -7,11 +7,13 @@
 
 mod api;
 mod array;
+mod call;
 mod error_code;
 mod failure;
 mod field;
 mod frame;
 mod header;
+mod link;
 mod message;
 pub mod messages;
 mod reader;
@@ -20,10 +22,12 @@ mod writer;
 
 pub use api::ApiKey;
 pub use array::{Array, ArrayIter};
+pub use call::{Call, CallFailure, CallResponse, CallResult};
 pub use error_code::ErrorCode;
 pub use failure::{DecodeError, EncodeError};
 pub use field::Field;
 pub use frame::{write_request, write_response};
+pub use link::{Link, LinkRequest};
 pub use message::{Format, Message, MessageInfo, Request, Response};
 pub use messages::headers::{RequestHeader, ResponseHeader};
 pub use reader::Reader;

@@ -109,6 +109,11 @@ impl Writer {
             .filter(|part| *part != Part::Bytes(&[]))
     }
 
+    /// Appends bytes that are encoded already.
+    pub fn encoded(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
+    }
+
     /// Gives the buffer away.
     pub fn into_bytes(self) -> Vec<u8> {
         self.bytes

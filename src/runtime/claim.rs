@@ -36,6 +36,8 @@ pub struct Opening {
     pub name: Arc<str>,
     /// All addresses of its host, with one port; port 0 lets the system choose.
     pub addresses: Vec<SocketAddr>,
+    /// Only the first core accepts on a controller listener.
+    pub is_for_controller: bool,
 }
 
 /// One core's socket of a listener at one of its addresses.
@@ -44,6 +46,8 @@ pub(super) struct ListeningSocket {
     /// The listener's name.
     pub(super) listener: Arc<str>,
     pub(super) socket: OwnedFd,
+    pub(super) is_for_controller: bool,
+    pub(super) is_accepting: bool,
 }
 
 /// A data directory that nobody else uses, and sockets for each core at every listener's addresses.
@@ -70,12 +74,18 @@ impl Claim {
         let lock = lock(root)?;
         let mut all: Vec<Vec<ListeningSocket>> = (0..cores).map(|_| Vec::new()).collect();
         let mut bound = Vec::new();
-        for Opening { name, addresses } in listeners {
+        for &Opening { ref name, ref addresses, is_for_controller } in listeners {
+            let cores = if is_for_controller { 1 } else { cores };
             let mut of_listener = Vec::new();
             for (address, sockets) in open(addresses, cores, network)? {
                 of_listener.push(address);
                 for (of_core, socket) in all.iter_mut().zip(sockets) {
-                    of_core.push(ListeningSocket { listener: Arc::clone(name), socket });
+                    of_core.push(ListeningSocket {
+                        listener: Arc::clone(name),
+                        socket,
+                        is_for_controller,
+                        is_accepting: false,
+                    });
                 }
             }
             bound.push(of_listener);

@@ -22,6 +22,7 @@ const CLOCK_SET_FORWARD: &str = "the clock was set forward: for an hour, nothing
 
 /// Limits for all shards together: a client's connections come to any of them.
 static CLIENTS: Mutex<Limiter<(ClientFault, IpAddr)>> = Mutex::new(Limiter::new());
+static CLUSTER: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
 static TOPICS: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
 static TRANSACTIONS: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
 
@@ -49,6 +50,7 @@ impl Log {
                 TransactionEvent::TimedOut { transactional_id, .. }
                 | TransactionEvent::MarkerFenced { transactional_id, .. },
             ) => admit(&TRANSACTIONS, now, transactional_id.clone()),
+            Event::ClusterProblem(text) => admit(&CLUSTER, now, text.clone()),
             _ if self.is_news(now, &event) => {
                 self.remember(now, event.clone());
                 Some(LeftOut::default())
@@ -182,6 +184,8 @@ fn line(shard: ShardId, event: &Event, left_out: LeftOut) {
             tracing::warn!(shard, "{name}: accepted, no effect: {reason}");
         }
         Event::Recovered { partitions } => tracing::debug!(shard, partitions, "recovered"),
+        Event::Cluster(text) => tracing::info!(shard, "{text}"),
+        Event::ClusterProblem(text) => tracing::warn!(shard, "{text}"),
         Event::Serving => tracing::debug!(shard, "serving"),
         Event::Stopping => tracing::debug!(shard, "stopping"),
         Event::DirectoryOffline { directory, partitions, problem } => {

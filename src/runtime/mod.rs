@@ -7,6 +7,7 @@ mod cached_pages;
 mod claim;
 mod client_metrics;
 mod clock;
+mod connect;
 mod exposition;
 mod file;
 mod lag;

@@ -269,8 +269,38 @@ impl Pump {
             Done::Disk { owner, token, result } => Input::Disk { owner, token, result },
             Done::Job { id, reply, result } => Input::Computed { id, reply, result },
             Done::Warm { connection } => return self.unblock(now, connection),
+            Done::Connected { connection: token, result } => {
+                let connection = ConnectionId::new(token);
+                match result {
+                    // The shard has closed it meanwhile.
+                    _ if self.core.shard.outbox(connection).is_none() => return,
+                    Ok(descriptor) => {
+                        self.watch(token, Socket::new(descriptor, false));
+                        Input::Connected(connection)
+                    }
+                    Err(error) => {
+                        let is_refused = error.kind() == io::ErrorKind::ConnectionRefused;
+                        Input::NotConnected { connection, is_refused }
+                    }
+                }
+            }
         };
         self.core.shard.handle(now, input);
+    }
+
+    fn watch(&mut self, token: u64, socket: Socket) {
+        self.ring.watch_readable(token, socket.raw());
+        self.sockets.insert(token, socket);
+    }
+
+    fn listen(&mut self, is_for_controller: bool) {
+        self.listening = true;
+        for (token, listener) in (TOKEN_FIRST_LISTENER..).zip(&mut self.core.listeners) {
+            if listener.is_for_controller == is_for_controller {
+                listener.is_accepting = true;
+                self.ring.watch_readable(token, listener.socket.as_raw_fd());
+            }
+        }
     }
 
     fn unblock(&mut self, now: Now, connection: u64) {
@@ -309,26 +339,29 @@ impl Pump {
         for _ in 0..self.core.listeners.len() {
             let index = self.next_listener;
             self.next_listener = (index + 1) % self.core.listeners.len();
-            self.accept_at(now, index);
-            if self.accept_again.is_some() {
-                return;
+            let listener = &self.core.listeners[index];
+            if listener.is_accepting && (listener.is_for_controller || self.accept_again.is_none())
+            {
+                self.accept_at(now, index);
             }
         }
     }
 
     fn accept_at(&mut self, now: Now, index: usize) {
+        // A crowd of clients must not keep the quorum from its connections.
+        let has_slot = !self.core.listeners[index].is_for_controller;
         for _ in 0..ACCEPTS_MAX {
-            if !self.core.shard.may_accept() {
+            if has_slot && !self.core.shard.may_accept() {
                 self.held = true;
                 let settings = "max.connections and max.connection.creation.rate";
                 return self.accept_later(now, format_args!("see {settings}"));
             }
-            if !self.core.slots.take() {
+            if has_slot && !self.core.slots.take() {
                 return self.accept_later(now, "the connections that `ulimit -n` allows");
             }
             let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
             let accepted = acceptfrom_with(self.core.listeners[index].socket.as_fd(), flags);
-            if accepted.is_err() {
+            if has_slot && accepted.is_err() {
                 self.core.slots.give_back();
             }
             let (descriptor, address) = match accepted {
@@ -342,9 +375,7 @@ impl Pump {
             let _ = rustix::net::sockopt::set_tcp_nodelay(&descriptor, true);
             let token = self.next_connection;
             self.next_connection += 1;
-            let socket = Socket::new(descriptor);
-            self.ring.watch_readable(token, socket.raw());
-            self.sockets.insert(token, socket);
+            self.watch(token, Socket::new(descriptor, has_slot));
             let connection = ConnectionId::new(token);
             let (peer, listener) =
                 (peer_of(address), Arc::clone(&self.core.listeners[index].listener));
@@ -469,9 +500,11 @@ impl Pump {
     }
 
     fn close(&mut self, token: u64) {
-        if self.sockets.remove(&token).is_some() {
+        if let Some(socket) = self.sockets.remove(&token) {
             self.ring.unwatch(token);
-            self.core.slots.give_back();
+            if socket.has_slot {
+                self.core.slots.give_back();
+            }
             self.accepting |= self.accept_again.take().is_some();
         }
     }
@@ -512,11 +545,12 @@ impl Pump {
                 self.log.write(now.instant, event);
             }
             Effect::Compute(job) => self.core.door.order(Work::Job(job)),
+            Effect::Connect { connection, address } => {
+                self.core.door.connect(connection.get(), address)
+            }
+            Effect::ListenForNodes => self.listen(true),
             Effect::Listen => {
-                self.listening = true;
-                for (token, listener) in (TOKEN_FIRST_LISTENER..).zip(&self.core.listeners) {
-                    self.ring.watch_readable(token, listener.socket.as_raw_fd());
-                }
+                self.listen(false);
                 // Nobody listens any more only when the process is ending.
                 let _ = self.core.serving.send(());
             }

@@ -43,11 +43,13 @@ pub(super) struct Socket {
     pub(super) gone: bool,
     /// It is watched until it can be written to, or a file is being read for it.
     pub(super) blocked: bool,
+    /// It counts among the connections of clients that `ulimit -n` allows.
+    pub(super) has_slot: bool,
 }
 
 impl Socket {
-    pub(super) fn new(descriptor: OwnedFd) -> Self {
-        Self { descriptor, ready: false, ended: false, gone: false, blocked: false }
+    pub(super) fn new(descriptor: OwnedFd, has_slot: bool) -> Self {
+        Self { descriptor, ready: false, ended: false, gone: false, blocked: false, has_slot }
     }
 
     pub(super) fn raw(&self) -> RawFd {

@@ -1,17 +1,20 @@
 //! Threads beside the cores, for what may wait or takes long: cold disk requests, jobs, and pages
 //! that have to come from the disk before they can be sent.
 
+use std::io;
+use std::os::fd::OwnedFd;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
 use super::blocking::perform;
+use super::connect::connect;
 use super::file::{Closer, RuntimeFile};
 use super::wake::Waker;
 use crate::handlers::{Job, JobResult};
 use crate::io::{DiskOp, DiskResult, FileHandle};
 use crate::store::Reply;
-use crate::types::TopicPartition;
+use crate::types::{Address, TopicPartition};
 
 /// Threads for all cores together, of each kind.
 const THREADS: usize = 4;
@@ -33,6 +36,7 @@ pub(super) enum Done {
     Disk { owner: u32, token: u32, result: DiskResult },
     Job { id: TopicPartition, reply: Reply, result: JobResult },
     Warm { connection: u64 },
+    Connected { connection: u64, result: io::Result<OwnedFd> },
 }
 
 type Order = (Work, Sender<Done>, Waker);
@@ -113,6 +117,19 @@ impl Door {
         };
         let order = (work, self.results.clone(), self.waker.clone());
         orders.send(order).expect("the threads live as long as the cores");
+    }
+
+    /// Each attempt has a thread of its own: a silent host must not delay the way to the others.
+    pub(super) fn connect(&self, connection: u64, address: Address) {
+        let (results, waker) = (self.results.clone(), self.waker.clone());
+        let spawned = thread::Builder::new().name("connect".to_owned()).spawn(move || {
+            if results.send(Done::Connected { connection, result: connect(&address) }).is_ok() {
+                waker.wake();
+            }
+        });
+        if let Err(error) = spawned {
+            let _ = self.results.send(Done::Connected { connection, result: Err(error) });
+        }
     }
 
     pub(super) fn done(&mut self) -> Option<Done> {

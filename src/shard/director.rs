@@ -420,7 +420,7 @@ impl Shard {
         if director.recoveries_missing > 0 {
             return;
         }
-        let Identity { node, endpoints, rack } = director.identity.clone();
+        let Identity { node, endpoints, rack, .. } = director.identity.clone();
         let found = director.boot.directories.iter().map(|found| &found.directory);
         let found = found.map(|directory| DirectoryState {
             id: directory.id,
@@ -436,6 +436,7 @@ impl Shard {
             endpoints,
             rack,
             log_directories,
+            ..Broker::default()
         };
         let unclean = !director.boot.clean;
         self.propose(now, None, &Command::StartBroker { broker, unclean });

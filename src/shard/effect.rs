@@ -3,13 +3,15 @@
 use crate::handlers::{Job, PushedMetrics};
 use crate::io::DiskRequest;
 use crate::trace::Event;
-use crate::types::{ConnectionId, ShardId, Timestamp};
+use crate::types::{Address, ConnectionId, ShardId, Timestamp};
 
 use super::message::Message;
 
 /// An effect. The driver carries effects out in order; sends it may carry out earlier.
 #[derive(Debug)]
 pub enum Effect {
+    /// Open a connection. [`Effect::Close`] may come before the answer.
+    Connect { connection: ConnectionId, address: Address },
     /// Close a connection; nothing more is heard of it.
     Close(ConnectionId),
     /// Read from a connection again.
@@ -27,7 +29,9 @@ pub enum Effect {
     ClientMetrics(Box<PushedMetrics>),
     /// Write a line into the log.
     Log(Event),
-    /// Accept connections from now on.
+    /// Accept connections on the controller listeners from now on; only the first shard has them.
+    ListenForNodes,
+    /// Accept connections on the other listeners from now on.
     Listen,
     /// Accept no connections any more.
     StopListening,

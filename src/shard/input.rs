@@ -24,6 +24,13 @@ pub enum Input {
         /// The name of the listener that it came through.
         listener: Arc<str>,
     },
+    /// [`Effect::Connect`](super::Effect::Connect) has succeeded.
+    Connected(ConnectionId),
+    NotConnected {
+        connection: ConnectionId,
+        /// The host answered that nothing listens on the port.
+        is_refused: bool,
+    },
     /// Bytes have been read into [`Shard::space`](super::Shard::space).
     Received {
         /// From whom.

@@ -5,6 +5,7 @@
 mod admission;
 mod answers;
 mod boot;
+mod cluster;
 mod connections;
 mod coordinator_loading;
 mod coordinators;
@@ -46,14 +47,16 @@ use crate::config::BrokerSettings;
 use crate::connection::Outbox;
 use crate::controller::Allowance;
 use crate::handlers::{
-    AppendOrder, Context, Identity, Mutations, OperationId, Operations, Outbound, ProducerIds,
-    Responder, Sessions, Subscriptions, Topics,
+    AppendOrder, ClusterView, Context, Identity, Mutations, OperationId, Operations, Outbound,
+    ProducerIds, Responder, Sessions, Subscriptions, Topics,
 };
 use crate::io::{DiskRequest, FileName};
 use crate::metadata::Image;
 use crate::metrics::Metrics;
+use crate::peers::Peers;
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
+use crate::protocol::CallFailure;
 use crate::quota::{Admission, Windows};
 use crate::store::{DirectorySpace, Owner, Store, StoreConfig, StoreEvent};
 use crate::trace::Event;
@@ -107,6 +110,7 @@ struct Parts {
     identity: Identity,
     settings: Arc<BrokerSettings>,
     image: Arc<Image>,
+    cluster: ClusterView,
     topics: Topics,
     store: Store,
     outbound: Outbound,
@@ -128,6 +132,7 @@ impl Parts {
             identity: &self.identity,
             settings: &self.settings,
             image: &self.image,
+            cluster: &self.cluster,
             topics: &self.topics,
             store: &mut self.store,
             outbound: &mut self.outbound,
@@ -152,6 +157,7 @@ impl Parts {
 pub struct Shard {
     parts: Parts,
     connections: Connections,
+    peers: Peers,
     operations: Operations,
     coordinators: Coordinators,
     lookups: Lookups,
@@ -205,6 +211,7 @@ impl Shard {
                 shard,
                 shards,
                 identity,
+                cluster: ClusterView::new(settings.cluster.is_some()),
                 settings,
                 image: Arc::new(Image::new(Uuid::ZERO)),
                 topics: Topics::default(),
@@ -219,6 +226,7 @@ impl Shard {
                 prng,
             },
             connections: Connections::new(config.request_memory_bytes - lent_bytes_max, idle_max),
+            peers: Peers::default(),
             operations: Operations::default(),
             coordinators: Coordinators::default(),
             lookups: Lookups::default(),
@@ -251,6 +259,12 @@ impl Shard {
                 self.connections.open(connection, peer, listener, now.instant);
                 self.await_admission(connection, peer.ip());
                 self.comes_from(now, connection, peer.ip());
+            }
+            Input::Connected(connection) => self.peer_connected(now, connection),
+            Input::NotConnected { connection, is_refused } => {
+                let failure =
+                    if is_refused { CallFailure::Refused } else { CallFailure::Unreachable };
+                self.peer_failed(now, connection, failure);
             }
             Input::Received { connection, bytes } => self.received(now, connection, bytes),
             Input::Sent { connection, bytes } => self.sent(now, connection, bytes),
@@ -301,6 +315,10 @@ impl Shard {
             self.wake_without_room(now);
         }
         self.settle(now);
+        if self.parts.cluster.is_member {
+            self.tick_cluster(now);
+            self.settle(now);
+        }
         self.parts.store.end_turn(now);
         self.tell_space();
     }
@@ -334,7 +352,11 @@ impl Shard {
             self.throttle.deadline(),
             self.admission.deadline(),
         ];
-        deadlines.into_iter().flatten().min()
+        let deadline = deadlines.into_iter().flatten().min();
+        if !self.parts.cluster.is_member {
+            return deadline;
+        }
+        deadline.into_iter().chain(self.cluster_deadline()).min()
     }
 
     /// Takes the connections that have something new to send.
@@ -342,6 +364,8 @@ impl Shard {
         for connection in self.flushes.drain(..) {
             if let Some(open) = self.connections.get_mut(connection) {
                 open.flushing = false;
+                out.push(connection);
+            } else if self.peers.outbox(connection).is_some() {
                 out.push(connection);
             }
         }
@@ -355,7 +379,9 @@ impl Shard {
     /// The space into which bytes of a connection are to be read now; `None` when it is not to be
     /// read from until [`Effect::Resume`].
     pub fn space(&mut self, connection: ConnectionId) -> Option<&mut [u8]> {
-        let open = self.connections.get_mut(connection)?;
+        let Some(open) = self.connections.get_mut(connection) else {
+            return self.peers.space(connection);
+        };
         if !open.is_open() {
             open.asleep = true;
             return None;
@@ -381,7 +407,10 @@ impl Shard {
 
     /// What a connection has to send.
     pub fn outbox(&self, connection: ConnectionId) -> Option<&Outbox> {
-        self.connections.get(connection).map(|open| &open.outbox)
+        self.connections
+            .get(connection)
+            .map(|open| &open.outbox)
+            .or_else(|| self.peers.outbox(connection))
     }
 
     pub fn id(&self) -> ShardId {

@@ -29,8 +29,8 @@ impl Shard {
     /// All of a partition is in the log directory `target` too.
     pub(super) fn partition_copied(&mut self, now: Now, id: TopicPartition, target: Uuid) {
         let Some(state) = self.parts.image.partition(id) else { return };
-        let partition_epoch = state.partition_epoch;
-        let command = Command::EndMove { id, log_directory: target, partition_epoch };
+        let move_epoch = state.move_epoch;
+        let command = Command::EndMove { id, log_directory: target, move_epoch };
         self.route_command(now, None, command);
     }
 

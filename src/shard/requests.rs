@@ -7,7 +7,7 @@ use crate::handlers::{
     self, Access, Asked, Handled, Kind, Operation, OperationId, Origin, Settled, Subject,
 };
 use crate::metrics::{Mark, Stamps};
-use crate::protocol::ApiKey;
+use crate::protocol::{ApiKey, CallFailure};
 use crate::types::{ClientFault, ConnectionId, Now, ShardId};
 
 /// What became of a frame.
@@ -27,7 +27,9 @@ impl Shard {
     pub(super) fn received(&mut self, now: Now, connection: ConnectionId, bytes: usize) {
         // A driver without a clock has not said how long it took.
         self.received_took(now, 0);
-        let Some(open) = self.connections.get_mut(connection) else { return };
+        let Some(open) = self.connections.get_mut(connection) else {
+            return self.peer_received(now, connection, bytes);
+        };
         open.touch(now.instant);
         self.metrics.received_bytes += bytes as u64;
         match open.inbox.received(bytes) {
@@ -260,7 +262,9 @@ impl Shard {
     }
 
     pub(super) fn sent(&mut self, now: Now, connection: ConnectionId, bytes: u64) {
-        let Some(open) = self.connections.get_mut(connection) else { return };
+        let Some(open) = self.connections.get_mut(connection) else {
+            return self.peers.sent(connection, bytes);
+        };
         open.touch(now.instant);
         open.outbox.sent(bytes);
         self.metrics.sent_bytes += bytes;
@@ -332,7 +336,9 @@ impl Shard {
     }
 
     pub(super) fn closed(&mut self, now: Now, connection: ConnectionId) {
-        let Some(closed) = self.connections.remove(connection) else { return };
+        let Some(closed) = self.connections.remove(connection) else {
+            return self.peer_failed(now, connection, CallFailure::Closed);
+        };
         self.forget_muted(connection, closed.muted_until);
         if closed.is_counted {
             let message = Message::Disconnected { connection, address: closed.peer.ip() };

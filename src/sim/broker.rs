@@ -108,6 +108,7 @@ pub(super) fn shard_configs(
                     port: 9092,
                 }],
                 rack: None,
+                ..Default::default()
             },
             root: root.clone(),
             log_directories: log_directories.clone(),
@@ -217,6 +218,7 @@ impl SimBroker {
             }
             Effect::Compute(job) => wishes.push(Wish::Job { shard, job }),
             Effect::Listen => wishes.push(Wish::Listen { shard }),
+            Effect::Connect { .. } | Effect::ListenForNodes => unreachable!("it is standalone"),
             Effect::StopListening | Effect::Log(_) => {}
             Effect::Timestamps(_) | Effect::ClientMetrics(_) => {}
             Effect::Exit(exit) => wishes.push(Wish::Exit { shard, exit }),

@@ -1,11 +1,13 @@
 //! Newtypes for everything the broker counts or names. Mixing up two of them is a type error.
 
+mod address;
 mod client_fault;
 mod ids;
 mod offsets;
 mod time;
 mod uuid;
 
+pub use address::Address;
 pub use client_fault::ClientFault;
 pub use ids::{
     BrokerEpoch, ConnectionId, LeaderEpoch, NodeId, PartitionIndex, ProducerEpoch, ProducerId,

@@ -422,6 +422,7 @@ fn config(overrides: &[&str]) -> ShardConfig {
             node: NodeId::new(1),
             endpoints: vec![Endpoint { name: LISTENER.into(), host: "here".into(), port: 9092 }],
             rack: None,
+            ..Default::default()
         },
         root: root.clone(),
         log_directories: Vec::new(),

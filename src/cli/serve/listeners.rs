@@ -11,7 +11,7 @@ use crate::runtime::{Claim, Opening};
 pub(super) fn openings(listeners: &[Listener]) -> Result<Vec<Opening>, ServeError> {
     let opening = |Listener { endpoint, .. }: &Listener| {
         let addresses = addresses(&endpoint.host, endpoint.port)?;
-        Ok(Opening { name: endpoint.name.as_str().into(), addresses })
+        Ok(Opening { name: endpoint.name.as_str().into(), addresses, is_for_controller: false })
     };
     listeners.iter().map(opening).collect()
 }

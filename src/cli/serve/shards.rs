@@ -42,6 +42,7 @@ pub(super) fn configs(start: &Start, endpoints: &[Endpoint]) -> Vec<ShardConfig>
                 node: settings.node_id,
                 endpoints: endpoints.to_vec(),
                 rack: settings.rack.clone(),
+                ..Default::default()
             },
             root: root.clone(),
             log_directories: others.clone(),

@@ -1,0 +1,92 @@
+use super::*;
+use crate::protocol::messages::api_versions::{ApiVersion, ApiVersionsResponse};
+use crate::protocol::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
+use crate::protocol::{ApiKey, Array, Writer, write_response};
+
+const NOW: Instant = Instant::new(0);
+const SECOND: Duration = Duration::from_secs(1);
+const CONNECTION: ConnectionId = ConnectionId::new(FIRST_CONNECTION);
+
+/// A connection with a call for each range of versions, to a peer that serves 0 to 2.
+fn calling(ranges: &[core::ops::RangeInclusive<i16>]) -> Peers {
+    let mut peers = Peers::default();
+    for (token, versions) in (0..).zip(ranges) {
+        let call = Call::new(versions.clone(), &HeartbeatRequest::default());
+        peers.call(NOW, Lane::InSync, &Address::default(), call, SECOND, token);
+    }
+    assert_eq!(
+        std::mem::take(&mut peers.effects),
+        [PeerEffect::Connect(CONNECTION, Address::default())]
+    );
+    peers.connected(NOW, CONNECTION);
+    let keys = [ApiVersion { api_key: ApiKey::Heartbeat.key(), min_version: 0, max_version: 2 }];
+    let mut writer = Writer::default();
+    let response = ApiVersionsResponse { api_keys: Array::new(&keys), ..Default::default() };
+    write_response(&mut writer, 0, 3, &response).unwrap();
+    receive(&mut peers, writer.bytes(), usize::MAX);
+    peers
+}
+
+fn receive(peers: &mut Peers, mut bytes: &[u8], piece: usize) {
+    while let Some(space) = peers.space(CONNECTION).filter(|_| !bytes.is_empty()) {
+        let next = bytes.split_off(..piece.min(space.len()).min(bytes.len())).unwrap();
+        space[..next.len()].copy_from_slice(next);
+        peers.received(NOW, CONNECTION, next.len());
+    }
+}
+
+fn outcomes(peers: &mut Peers) -> Vec<(u64, Result<i16, CallFailure>)> {
+    let code = |it: CallResponse<'_>| it.decode::<HeartbeatResponse>().unwrap().error_code;
+    std::iter::from_fn(|| peers.next_completion())
+        .map(|it| (it.token, it.result().map(code)))
+        .collect()
+}
+
+fn responses(all: &[(i32, i16, i16)]) -> Vec<u8> {
+    let mut writer = Writer::default();
+    for &(correlation, version, error_code) in all {
+        let response = HeartbeatResponse { error_code, ..Default::default() };
+        write_response(&mut writer, correlation, version, &response).unwrap();
+    }
+    writer.into_bytes()
+}
+
+#[test]
+fn calls_use_the_newest_common_version_however_the_bytes_arrive() {
+    for piece in 1..30 {
+        let mut peers = calling(&[0..=4, 3..=4, 0..=0]);
+        receive(&mut peers, &responses(&[(1, 2, 7), (2, 0, 9)]), piece);
+        assert_eq!(
+            outcomes(&mut peers),
+            [(1, Err(CallFailure::Unsupported)), (0, Ok(7)), (2, Ok(9))]
+        );
+    }
+}
+
+#[test]
+fn a_timeout_fails_each_call_of_the_connection_once() {
+    let mut peers = calling(&[0..=4, 0..=4]);
+    assert_eq!(peers.deadline(), Some(NOW.after(SECOND)));
+    peers.tick(NOW.after(SECOND));
+    peers.failed(CONNECTION, CallFailure::Closed);
+    assert_eq!(peers.effects, [PeerEffect::Close(CONNECTION)]);
+    assert_eq!(outcomes(&mut peers), [0, 1].map(|token| (token, Err(CallFailure::TimedOut))));
+    assert_eq!(peers.deadline(), None);
+}
+
+#[test]
+fn a_peer_that_breaks_the_protocol_is_disconnected() {
+    for bytes in [&b"HTTP/1.1 400"[..], &[0xff; 8], &[0; 8], &responses(&[(5, 2, 0)])] {
+        let mut peers = calling(&[0..=4]);
+        receive(&mut peers, bytes, usize::MAX);
+        assert_eq!(outcomes(&mut peers), [(0, Err(CallFailure::Unsupported))]);
+        assert_eq!(peers.effects, [PeerEffect::Close(CONNECTION)]);
+    }
+}
+
+#[test]
+fn an_announced_length_allocates_nothing() {
+    let mut peers = calling(&[0..=4]);
+    receive(&mut peers, &(100_i32 << 20).to_be_bytes(), usize::MAX);
+    assert!(peers.space(CONNECTION).unwrap().len() < 8192);
+}

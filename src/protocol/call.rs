@@ -1,0 +1,83 @@
+//! A request of one node to another, as data.
+
+use core::fmt;
+use core::ops::RangeInclusive;
+
+use super::{ApiKey, DecodeError, Request, Response, Writer};
+
+/// A request in each version that the caller can use: the peer's versions are known only later.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Call {
+    api: ApiKey,
+    /// Versions and bodies, the newest last.
+    bodies: Vec<(i16, Vec<u8>)>,
+}
+
+impl Call {
+    /// # Panics
+    /// When a field is too long for the wire, or a version is not defined.
+    pub fn new<'a, M: Request<'a>>(versions: RangeInclusive<i16>, request: &M) -> Self {
+        let encode = |version| {
+            let mut writer = Writer::default();
+            request.encode(version, &mut writer).expect("a node's own request fits the wire");
+            (version, writer.into_bytes())
+        };
+        Self { api: M::API, bodies: versions.map(encode).collect() }
+    }
+
+    pub fn api(&self) -> ApiKey {
+        self.api
+    }
+
+    /// The newest version and its body.
+    pub fn newest(&self) -> (i16, &[u8]) {
+        self.newest_of(&(0..=i16::MAX)).expect("a call has a version")
+    }
+
+    /// The newest of the `served` versions and its body.
+    pub fn newest_of(&self, served: &RangeInclusive<i16>) -> Option<(i16, &[u8])> {
+        let (version, body) = self.bodies.iter().rfind(|(version, _)| served.contains(version))?;
+        Some((*version, body))
+    }
+}
+
+/// The response to a call, without its header.
+#[derive(Clone, Copy, Debug)]
+pub struct CallResponse<'a> {
+    pub version: i16,
+    pub body: &'a [u8],
+}
+
+impl<'a> CallResponse<'a> {
+    /// # Errors
+    /// The body is not such a response.
+    pub fn decode<M: Response<'a>>(self) -> Result<M, DecodeError> {
+        M::decode(self.body, self.version)
+    }
+}
+
+/// Why a call has no response. After `Closed` and `TimedOut` the peer may have acted on it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CallFailure {
+    /// The host is there, and nothing listens on the port.
+    Refused,
+    Unreachable,
+    Closed,
+    TimedOut,
+    /// The peer serves none of the call's versions.
+    Unsupported,
+}
+
+impl fmt::Display for CallFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Refused => "connection refused",
+            Self::Unreachable => "the host is unknown or unreachable",
+            Self::Closed => "the connection was closed",
+            Self::TimedOut => "no response in time",
+            Self::Unsupported => "it does not serve this request: check its version and the port",
+        })
+    }
+}
+
+pub type CallResult<'a> = Result<CallResponse<'a>, CallFailure>;

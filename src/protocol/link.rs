@@ -1,0 +1,155 @@
+//! One connection to one broker, without its socket: requests go out in their order, and answers
+//! come back in the same.
+
+use core::time::Duration;
+use std::collections::VecDeque;
+
+use super::{Part, Writer};
+use crate::types::Instant;
+
+const RETRY_AFTER_MIN: Duration = Duration::from_millis(50);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
+
+/// A request, with the batches that are inserted where its frame has cuts.
+#[derive(Debug)]
+pub struct LinkRequest<B> {
+    pub frame: Writer,
+    pub batches: Vec<B>,
+    pub correlation: i32,
+    /// With `acks=0` no answer comes.
+    pub is_answered: bool,
+    pub made_at: Instant,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum LinkState {
+    Closed { retry_at: Instant },
+    Opening,
+    Open,
+}
+
+/// A connection and its requests; `B` holds the bytes of a record batch.
+#[derive(Debug)]
+pub struct Link<B = Vec<u8>> {
+    pub node: i32,
+    state: LinkState,
+    retry_after: Duration,
+    /// Those without an answer. The first `sent` of them are written, and of the next one
+    /// `sent_bytes`.
+    requests: VecDeque<LinkRequest<B>>,
+    sent: usize,
+    sent_bytes: usize,
+    next_correlation: i32,
+    /// A broker told us to wait until then.
+    pub throttled_until: Instant,
+    /// When it is looked at again, whatever happens.
+    pub timer: Option<Instant>,
+}
+
+impl<B: AsRef<[u8]>> Link<B> {
+    pub fn new(node: i32) -> Self {
+        Self {
+            node,
+            state: LinkState::Closed { retry_at: Instant::new(0) },
+            retry_after: RETRY_AFTER_MIN,
+            requests: VecDeque::new(),
+            sent: 0,
+            sent_bytes: 0,
+            next_correlation: 0,
+            throttled_until: Instant::new(0),
+            timer: None,
+        }
+    }
+
+    /// When it should be connected, if it is not.
+    pub fn wants_connection_at(&self) -> Option<Instant> {
+        match self.state {
+            LinkState::Closed { retry_at } => Some(retry_at),
+            LinkState::Opening | LinkState::Open => None,
+        }
+    }
+
+    pub fn opening(&mut self) {
+        self.state = LinkState::Opening;
+    }
+
+    pub fn opened(&mut self) {
+        self.state = LinkState::Open;
+    }
+
+    pub fn is_open(&self) -> bool {
+        self.state == LinkState::Open
+    }
+
+    /// Requests without an answer.
+    pub fn under_way(&self) -> usize {
+        self.requests.len()
+    }
+
+    /// Since when the oldest request waits for its answer.
+    pub fn waits_since(&self) -> Option<Instant> {
+        self.requests.front().map(|request| request.made_at)
+    }
+
+    /// The correlation id of the request that is pushed next.
+    pub fn next_correlation(&self) -> i32 {
+        self.next_correlation
+    }
+
+    pub fn push(&mut self, request: LinkRequest<B>) {
+        self.next_correlation = self.next_correlation.wrapping_add(1);
+        self.requests.push_back(request);
+    }
+
+    /// Bytes to be written, in order.
+    pub fn outgoing(&self) -> impl Iterator<Item = &[u8]> {
+        let mut skip = self.sent_bytes;
+        let parts = self.requests.iter().skip(self.sent).flat_map(|request| {
+            let mut batches = request.batches.iter();
+            request.frame.parts().map(move |part| match part {
+                Part::Bytes(bytes) => bytes,
+                Part::Cut(_) => batches.next().expect("a batch for each cut").as_ref(),
+            })
+        });
+        parts.filter_map(move |part| {
+            let skipped = skip.min(part.len());
+            skip -= skipped;
+            (skipped < part.len()).then(|| &part[skipped..])
+        })
+    }
+
+    /// So many bytes were written. Returns requests that are done with it, as no answer comes.
+    pub fn written(&mut self, bytes: usize) -> Vec<LinkRequest<B>> {
+        let mut done = Vec::new();
+        self.sent_bytes += bytes;
+        while let Some(request) = self.requests.get(self.sent)
+            && self.sent_bytes >= request.frame.len()
+        {
+            self.sent_bytes -= request.frame.len();
+            if request.is_answered {
+                self.sent += 1;
+            } else {
+                done.extend(self.requests.remove(self.sent));
+            }
+        }
+        done
+    }
+
+    /// The request that an answer with this correlation id is for; none when it cannot be.
+    pub fn answered(&mut self, correlation: i32) -> Option<LinkRequest<B>> {
+        let is_next = self.sent > 0 && self.requests.front()?.correlation == correlation;
+        self.retry_after = RETRY_AFTER_MIN;
+        is_next.then(|| {
+            self.sent -= 1;
+            self.requests.pop_front().expect("looked at above")
+        })
+    }
+
+    /// The connection is gone, or was never made. Returns the requests that it had, in their order.
+    pub fn closed(&mut self, now: Instant) -> Vec<LinkRequest<B>> {
+        self.state = LinkState::Closed { retry_at: now.after(self.retry_after) };
+        self.retry_after = RETRY_AFTER_MAX.min(self.retry_after * 2);
+        (self.sent, self.sent_bytes) = (0, 0);
+        self.requests.drain(..).collect()
+    }
+}

@@ -1,0 +1,74 @@
+//! Calls to other nodes: between `peers`, the driver and the callers.
+
+use core::time::Duration;
+
+use crate::peers::{Lane, PeerEffect};
+use crate::protocol::{Call, CallFailure};
+use crate::shard::{Effect, Shard};
+use crate::types::{Address, ConnectionId, Now};
+
+impl Shard {
+    /// The result comes by [`Shard::complete_calls`], never during this call.
+    pub(in crate::shard) fn call(
+        &mut self,
+        now: Now,
+        lane: Lane,
+        to: &Address,
+        call: Call,
+        timeout: Duration,
+        token: u64,
+    ) {
+        self.peers.call(now.instant, lane, to, call, timeout, token);
+        self.take_peer_effects();
+    }
+
+    /// Closes connections; their calls fail later in this turn or in the next.
+    pub(in crate::shard) fn hang_up(&mut self, is_meant: impl Fn(Lane, &Address) -> bool) {
+        self.peers.hang_up(is_meant);
+        self.take_peer_effects();
+    }
+
+    fn take_peer_effects(&mut self) {
+        self.flushes.append(&mut self.peers.flushes);
+        self.effects.extend(self.peers.effects.drain(..).map(|effect| match effect {
+            PeerEffect::Connect(connection, address) => Effect::Connect { connection, address },
+            PeerEffect::Close(connection) => Effect::Close(connection),
+        }));
+    }
+
+    pub(in crate::shard) fn peer_connected(&mut self, now: Now, connection: ConnectionId) {
+        self.peers.connected(now.instant, connection);
+        self.take_peer_effects();
+    }
+
+    pub(in crate::shard) fn peer_received(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        bytes: usize,
+    ) {
+        self.peers.received(now.instant, connection, bytes);
+        self.complete_calls(now);
+    }
+
+    pub(in crate::shard) fn peer_failed(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        failure: CallFailure,
+    ) {
+        self.peers.failed(connection, failure);
+        self.complete_calls(now);
+    }
+
+    pub(super) fn complete_calls(&mut self, now: Now) {
+        self.take_peer_effects();
+        while let Some(completion) = self.peers.next_completion() {
+            let (token, result) = (completion.token, completion.result());
+            match completion.lane {
+                _ => {}
+            }
+            self.peers.recycle(completion);
+        }
+    }
+}
