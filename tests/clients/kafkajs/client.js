@@ -47,7 +47,15 @@ async function produce(bootstrap, topic, compression, file) {
       const { p, k, v } = JSON.parse(line)
       return { partition: p, key: Buffer.from(k, 'base64'), value: Buffer.from(v, 'base64') }
     })
-    await producer.send({ topic, compression: COMPRESSION[compression], acks: -1, messages })
+    // One call for each partition. A retry leaves out the brokers that have answered, and so loses the
+    // records of a partition that has moved to one of them, also with Apache Kafka.
+    const partitions = [...new Set(messages.map(message => message.partition))]
+    await Promise.all(partitions.map(partition => producer.send({
+      topic,
+      compression: COMPRESSION[compression],
+      acks: -1,
+      messages: messages.filter(message => message.partition === partition),
+    })))
     process.stderr.write(`acked ${start + messages.length}\n`)
   }
   await producer.disconnect()

@@ -1,0 +1,12 @@
+"""A case is a function that takes a cluster without nodes, and returns a line about what it has shown."""
+
+CASES = {}
+
+
+def case(stage):
+    def register(function):
+        function.stage = stage
+        CASES[function.__name__] = function
+        return function
+
+    return register

@@ -1,0 +1,216 @@
+"""Nodes, networks and disks fail under traffic."""
+
+import shutil
+
+import admin
+import faults
+from cases import case
+from cluster import expect, say
+from disks import Disk, VolatileDisk
+from judge import Traffic
+from sandbox import shell
+
+
+def standby(cluster):
+    return cluster.others(cluster.controller())[0]
+
+
+def survive(cluster, traffic, fault, node):
+    """The other nodes take over while the fault lasts."""
+    admin.elect_preferred(cluster)
+    with fault(cluster, node):
+        cluster.settle()
+        traffic.flows()
+
+
+@case("chaos")
+def kills(cluster):
+    """kill -9 of each node, of the active controller with an immediate start, and of all at once."""
+    nodes, traffic = cluster.found(), Traffic(cluster)
+    for node in nodes:
+        survive(cluster, traffic, faults.killed, node)
+    for _ in range(3):
+        with faults.killed(cluster, cluster.controller()):
+            pass
+    traffic.flows()
+    for node in nodes:
+        node.kill()
+    cluster.start(*nodes)
+    return traffic.finish()
+
+
+@case("chaos")
+def freezes(cluster):
+    """SIGSTOP of the active controller, and of another node."""
+    cluster.found()
+    traffic = Traffic(cluster)
+    survive(cluster, traffic, faults.frozen, cluster.controller())
+    survive(cluster, traffic, faults.frozen, standby(cluster))
+    return traffic.finish()
+
+
+@case("chaos")
+def partitions(cluster):
+    """A node is cut off from all others, or from controllers only, while clients still reach it."""
+    cluster.has_internal_listener = True
+    cluster.found()
+    traffic = Traffic(cluster)
+    survive(cluster, traffic, faults.cut_off, cluster.controller())
+    survive(cluster, traffic, faults.without_controllers, standby(cluster))
+    return traffic.finish()
+
+
+@case("chaos")
+def one_way_partitions(cluster):
+    """A node only sends, only receives, or serves its followers and cannot follow."""
+    cluster.found()
+    traffic = Traffic(cluster)
+    survive(cluster, traffic, faults.deaf, cluster.controller())
+    survive(cluster, traffic, faults.mute, standby(cluster))
+    follower = cluster.others(cluster.leader("verified"))[0]
+    with faults.without_leaders(cluster, follower):
+        cluster.wait_in_sync("verified", [node.id for node in cluster.live()])
+        follower.is_apart = False
+        traffic.flows()
+    return traffic.finish()
+
+
+@case("chaos")
+def rolling_restart(cluster):
+    """Controlled shutdown of each node, which returns with other cores and gets its leaderships back."""
+    nodes = cluster.found({"leader.imbalance.check.interval.seconds": 1, "broker.session.timeout.ms": 600_000})
+    traffic = Traffic(cluster)
+    for node in nodes:
+        with faults.stopped(cluster, node):
+            led = [place for place, it in cluster.partitions().items() if it.leader_id == node.id]
+            expect(f"partitions that {node} leads after its shutdown", led, [])
+            traffic.flows()
+            node.settings["cores"] = 3 - node.settings["cores"]
+        cluster.wait("preferred leaders", lambda: admin.has_preferred_leaders(cluster))
+    return traffic.finish()
+
+
+@case("chaos")
+def full_disk(cluster):
+    """A follower's disk fills up: it leaves the in-sync set, and returns when there is space."""
+    nodes = [cluster.add(number) for number in (1, 2, 3)]
+    disk = Disk(cluster, cluster[3])
+    cluster.start(*nodes)
+    traffic = Traffic(cluster)
+    admin.create(cluster, "bulk", [[1, 2, 3]], {"segment.bytes": 1 << 20})
+
+    def has_left():
+        disk.fill()
+        admin.write(cluster, "bulk", *["x" * 10_000] * 200)
+        return 3 not in cluster.partition("bulk").isr_nodes
+
+    cluster.wait("node 3 to leave the in-sync set", has_left)
+    cluster.wait("node 3 to report its disk", lambda: cluster[3].says("space|full"))
+    cluster[3].is_apart = True
+    admin.create(cluster, "meanwhile", [[1, 2, 3]])
+    admin.write(cluster, "meanwhile", "acknowledged by two")
+    say("free the disk")
+    disk.free()
+    cluster[3].is_apart = False
+    cluster.settle()
+    return traffic.finish()
+
+
+@case("chaos")
+def emptied_disk(cluster):
+    """The founder returns with an empty disk: it founds no second cluster, and gets its replicas back."""
+    founder, second, _ = cluster.found()
+    traffic = Traffic(cluster)
+    with faults.killed(cluster, founder):
+        shutil.rmtree(founder.data)
+    expect("the cluster id", founder.identity("cluster.id"), second.identity("cluster.id"))
+    survive(cluster, traffic, faults.killed, second)
+    return traffic.finish()
+
+
+@case("chaos")
+def restored_disk(cluster):
+    """A leader returns at once with an old copy of its disk."""
+    cluster.found()
+    traffic, node = Traffic(cluster), cluster[2]
+    with faults.stopped(cluster, node):
+        shell("cp", "-a", "--sparse=always", node.data, node.folder / "backup")
+    admin.elect_preferred(cluster)
+    traffic.flows()
+    with faults.killed(cluster, node):
+        shutil.rmtree(node.data)
+        (node.folder / "backup").rename(node.data)
+    admin.elect_preferred(cluster)
+    return traffic.finish()
+
+
+def cut_power(cluster, disks):
+    say(f"cut the power of {list(disks)}")
+    # A machine without power cannot tell the others about its failing disk.
+    for node in disks:
+        node.freeze()
+    for disk in disks.values():
+        disk.cut()
+    for node, disk in disks.items():
+        node.kill()
+        node.is_apart = False
+        disk.power_on()
+    cluster.start(*disks)
+
+
+@case("chaos")
+def power_cuts(cluster, rounds=2):
+    """The active controller loses power, and then all nodes at once, right after a metadata change."""
+    disks = {node: VolatileDisk(cluster, node) for node in map(cluster.add, (1, 2, 3))}
+    cluster.start(*disks)
+    traffic = Traffic(cluster)
+    for number in range(rounds):
+        controller = cluster.controller()
+        cut_power(cluster, {controller: disks[controller]})
+        traffic.flows()
+        admin.create(cluster, f"last-{number}", [[1, 2, 3]])
+        admin.write(cluster, f"last-{number}", "acknowledged")
+        cut_power(cluster, disks)
+        expect("the last record before the cut", admin.read(cluster, f"last-{number}"), ["acknowledged"])
+    return f"{traffic.finish()}, {sum(disk.lost_sectors for disk in disks.values())} sectors lost"
+
+
+@case("long")
+def many_power_cuts(cluster):
+    """Forty power cuts."""
+    return power_cuts(cluster, 20)
+
+
+@case("long")
+def failed_directory(cluster):
+    """One of two disks of a node fails: other nodes lead its partitions."""
+    nodes = [cluster.add(number) for number in (1, 2, 3)]
+    node, disk = cluster[3], VolatileDisk(cluster, cluster[3])
+    node.settings["log.dirs"] = f"{node.folder / 'first'},{node.data}"
+    cluster.start(*nodes)
+    traffic = Traffic(cluster, [[3, 1, 2]] * 4)
+    disk.cut()
+    cluster.wait("offline replicas", lambda: any(it.offline_replicas == [3] for it in cluster.partitions().values()))
+    traffic.flows()
+    with faults.killed(cluster, node):
+        disk.power_on()
+    return traffic.finish()
+
+
+@case("chaos")
+def separate_roles(cluster):
+    """Three controllers and three brokers. Traffic goes on while no controller runs."""
+    cluster.settings["replica.lag.time.max.ms"] = 30_000
+    controllers = [cluster.add(number, "controller", (7, 8, 9)) for number in (7, 8, 9)]
+    brokers = [cluster.add(number, "broker", (7, 8, 9)) for number in (1, 2, 3)]
+    cluster.start(*brokers, *controllers)
+    expect("the voters", sorted(cluster.voters()), [7, 8, 9])
+    traffic = Traffic(cluster)
+    with faults.killed(cluster, cluster.controller()):
+        survive(cluster, traffic, faults.killed, cluster[1])
+    for node in controllers:
+        node.kill()
+    traffic.flows()
+    cluster.start(*controllers)
+    survive(cluster, traffic, faults.stopped, cluster[2])
+    return traffic.finish()

@@ -1,0 +1,83 @@
+"""Disks that fill up or lose power, with ext4 on a loop device."""
+
+import contextlib
+import os
+import subprocess
+
+from broker import TARGET
+from clients import Failed
+from sandbox import shell
+
+
+class Disk:
+    """Holds the data of a node."""
+
+    def __init__(self, cluster, node, image=None):
+        self.cluster, self.folder, self.image = cluster, node.folder / "disk", image or node.folder / "image"
+        if not image:
+            shell("truncate", "--size=256M", self.image)
+        shell("mkfs.ext4", "-q", "-F", "-m", 0, "-b", 4096, "-E", "nodiscard,lazy_journal_init=1", self.image)
+        self.folder.mkdir()
+        self.mount()
+        node.data = self.folder / "data"
+        cluster.callback(self.unmount)
+
+    def mount(self):
+        # Direct I/O, so that flushes reach the image. The detached device lasts as long as the mount.
+        device = shell("losetup", "--find", "--show", "--direct-io=on", self.image).strip()
+        try:
+            shell("mount", "-t", "ext4", "-o", "noinit_itable", device, self.folder)
+        finally:
+            shell("losetup", "--detach", device)
+
+    def unmount(self):
+        """The kernel closes the files of a killed node's io_uring a little later."""
+        def is_unmounted():
+            ran = subprocess.run(["umount", self.folder], capture_output=True, check=False)
+            return ran.returncode == 0 or b"not mounted" in ran.stderr
+
+        self.cluster.wait(f"{self.folder} to be unused", is_unmounted)
+
+    def fill(self):
+        with open(self.folder / "filler", "ab") as file:
+            for step in (16 << 20, 256 << 10, 4096):
+                with contextlib.suppress(OSError):
+                    while True:
+                        os.posix_fallocate(file.fileno(), os.fstat(file.fileno()).st_size, step)
+
+    def free(self):
+        (self.folder / "filler").unlink()
+
+
+def process_test():
+    built = [path for path in (TARGET / "debug" / "deps").glob("process-*") if not path.suffix]
+    if path := os.environ.get("PROCESS_TEST") or max(built, key=os.path.getmtime, default=None):
+        return path
+    raise Failed("the FUSE disk is a part of tests/process: run `cargo test --test process --no-run`")
+
+
+class VolatileDisk(Disk):
+    """The FUSE disk of tests/process: a power cut loses any of the sectors that were not flushed."""
+
+    def __init__(self, cluster, node):
+        # In a session of its own it outlasts Ctrl-C, until the file system on it is unmounted.
+        self.server = cluster.enter_context(subprocess.Popen(
+            [process_test(), "--seed", str(node.id), "--disk", node.folder],
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True,
+        ))
+        self.lost_sectors = 0
+        if not (image := self.server.stdout.readline().strip()):
+            raise Failed("the FUSE disk did not start")
+        super().__init__(cluster, node, image)
+
+    def tell(self, command):
+        print(command, file=self.server.stdin, flush=True)
+        self.lost_sectors = int(self.server.stdout.readline())
+
+    def cut(self):
+        self.tell("cut")
+
+    def power_on(self):
+        self.unmount()
+        self.tell("on")
+        self.mount()
