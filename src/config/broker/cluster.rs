@@ -76,11 +76,12 @@ pub(super) fn needs_other_nodes(
     let is_own = |Address { host, port }: Address| {
         let is_loopback =
             host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        let has_port = match listeners.for_controller.is_empty() {
-            true => is_controller,
-            false => own.iter().any(|endpoint| endpoint.port == port),
-        };
-        has_port && (is_loopback || own.iter().any(|endpoint| endpoint.host == host))
+        let is_named = own.iter().any(|endpoint| endpoint.host == host);
+        if listeners.for_controller.is_empty() {
+            return is_controller && (is_loopback || is_named);
+        }
+        let mut on_port = own.iter().filter(|endpoint| endpoint.port == port);
+        on_port.any(|it| it.host == host || (it.is_wildcard() && (is_loopback || is_named)))
     };
     Ok(!has_role(reader, "broker")?
         || voters.len().max(servers.len()) > 1
