@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
 
-use super::listeners::{self, Open};
+use super::listeners::{self, Open, OpenListeners};
 use super::start::Start;
 use crate::config::{Durability, LogFormat};
 
@@ -43,13 +43,14 @@ impl Voice {
     pub(super) fn greet(
         self,
         start: &Start,
-        open: &[Open],
+        all: &OpenListeners,
         admin: Option<SocketAddr>,
         is_slow: bool,
         took: Duration,
     ) {
+        let open = &all.for_clients;
         match self {
-            Self::Sentences => greeting(start, open, admin, is_slow, took),
+            Self::Sentences => greeting(start, all, admin, is_slow, took),
             Self::Events => tracing::info!(
                 version = env!("CARGO_PKG_VERSION"),
                 node = start.settings.node_id.get(),
@@ -57,6 +58,7 @@ impl Voice {
                 host = open.first().map(|open| &*open.host),
                 port = open.first().map(|open| open.port),
                 listeners = open.iter().map(Open::to_string).collect::<Vec<_>>().join(","),
+                controller = all.for_controller.first().map(tracing::field::display),
                 admin = admin.map(tracing::field::display),
                 directory = start.directories(),
                 took_ms = took.as_millis() as u64,
@@ -85,12 +87,12 @@ impl Voice {
 
 fn greeting(
     start: &Start,
-    open: &[Open],
+    all: &OpenListeners,
     admin: Option<SocketAddr>,
     is_slow: bool,
     took: Duration,
 ) {
-    let mut text = String::new();
+    let (mut text, open) = (String::new(), &all.for_clients);
     let address = listeners::nearest(open);
     let acknowledged = match start.settings.topic_defaults.durability {
         Durability::Disk => "on disk before they are acknowledged (ack.durability=disk)",
@@ -118,20 +120,41 @@ fn greeting(
             took.as_millis()
         ),
         listeners::lines(open),
+        cluster_lines(start, all),
         format!("  data         in {}", start.directories()),
         format!("  durability   writes are {acknowledged}"),
         format!("  admin port   {watched}"),
         if is_slow { SLOWER.to_owned() } else { String::new() },
+    ];
+    let hints = [
         "Try next, in another terminal:".to_owned(),
         format!("  echo hello | millstream produce greetings{bootstrap}"),
         format!("  millstream consume greetings{bootstrap}"),
         format!("  kafka-console-producer.sh --bootstrap-server {address} --topic greetings"),
-        "Ctrl-C or SIGTERM stops it.".to_owned(),
+        start
+            .settings
+            .cluster
+            .as_ref()
+            .map_or_else(String::new, |_| format!("  millstream cluster status{bootstrap}")),
     ];
-    for line in lines.iter().filter(|line| !line.is_empty()) {
+    let hints = hints.iter().filter(|_| !open.is_empty());
+    for line in lines.iter().chain(hints).filter(|line| !line.is_empty()) {
         let _ = writeln!(text, "{line}");
     }
-    say(&text);
+    say(&(text + "Ctrl-C or SIGTERM stops it.\n"));
+}
+
+/// Empty for a standalone broker.
+fn cluster_lines(start: &Start, open: &OpenListeners) -> String {
+    let Some(cluster) = &start.settings.cluster else { return String::new() };
+    let Some(endpoint) = open.identity.controller_endpoints.first() else {
+        return "  roles        broker".to_owned();
+    };
+    let roles = if cluster.is_broker { "broker and controller" } else { "controller" };
+    let address = listeners::address_of(endpoint);
+    format!(
+        "  roles        {roles}; add a node with `millstream serve --node-id N --join {address}`"
+    )
 }
 
 /// A broker goes on when nobody reads what it says.

@@ -3,15 +3,52 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 
+use super::start::Start;
 use super::{ServeError, machine};
 use crate::config::{Endpoint, Listener};
+use crate::handlers::Identity;
 use crate::runtime::{Claim, Opening};
+use crate::types::Address;
+
+/// The open listeners of a node.
+pub(super) struct OpenListeners {
+    pub(super) for_clients: Vec<Open>,
+    pub(super) for_controller: Vec<Open>,
+    /// What other nodes and clients are told of them.
+    pub(super) identity: Identity,
+}
+
+/// Takes the data directory and all ports.
+pub(super) fn claim(start: &Start) -> Result<(Claim, OpenListeners), ServeError> {
+    let (settings, controllers) = (&start.settings, start.controller_listeners());
+    let wanted = [openings(&settings.listeners, false)?, openings(controllers, true)?].concat();
+    let claim = Claim::new(&start.root, &wanted, start.cores, &settings.network)?;
+    let (of_clients, of_controller) = claim.bound().split_at(settings.listeners.len());
+    let for_clients = opened(&settings.listeners, of_clients);
+    let for_controller = opened(controllers, of_controller);
+    let advertised = |open: &[Open]| open.iter().filter_map(|it| it.advertised.clone()).collect();
+    let own_controller = of_controller.first().map(|bound| {
+        let ip = Some(bound[0].ip()).filter(|ip| !ip.is_unspecified());
+        Address {
+            host: ip.unwrap_or(Ipv4Addr::LOCALHOST.into()).to_string(),
+            port: bound[0].port(),
+        }
+    });
+    let identity = Identity {
+        node: settings.node_id,
+        endpoints: advertised(&for_clients),
+        rack: settings.rack.clone(),
+        controller_endpoints: advertised(&for_controller),
+        own_controller,
+    };
+    Ok((claim, OpenListeners { for_clients, for_controller, identity }))
+}
 
 /// The listeners with all addresses of their hosts.
-pub(super) fn openings(listeners: &[Listener]) -> Result<Vec<Opening>, ServeError> {
+fn openings(listeners: &[Listener], is_for_controller: bool) -> Result<Vec<Opening>, ServeError> {
     let opening = |Listener { endpoint, .. }: &Listener| {
         let addresses = addresses(&endpoint.host, endpoint.port)?;
-        Ok(Opening { name: endpoint.name.as_str().into(), addresses, is_for_controller: false })
+        Ok(Opening { name: endpoint.name.as_str().into(), addresses, is_for_controller })
     };
     listeners.iter().map(opening).collect()
 }
@@ -63,7 +100,7 @@ impl fmt::Display for Open {
 }
 
 /// The listeners that a claim has opened.
-pub(super) fn opened(listeners: &[Listener], claim: &Claim) -> Vec<Open> {
+fn opened(listeners: &[Listener], bound: &[Vec<SocketAddr>]) -> Vec<Open> {
     let mut own_name = None;
     let open = |(listener, bound): (&Listener, &Vec<SocketAddr>)| {
         let port = bound[0].port();
@@ -78,7 +115,7 @@ pub(super) fn opened(listeners: &[Listener], claim: &Claim) -> Vec<Open> {
         let Endpoint { name, host, .. } = listener.endpoint.clone();
         Open { name, host: shown(host, bound), port, advertised }
     };
-    listeners.iter().zip(claim.bound()).map(open).collect()
+    listeners.iter().zip(bound).map(open).collect()
 }
 
 fn shown(host: String, bound: &[SocketAddr]) -> String {

@@ -5,6 +5,7 @@ mod greeting;
 mod listeners;
 mod logs;
 mod machine;
+mod options;
 mod service;
 mod shards;
 mod signals;
@@ -16,14 +17,17 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clap::Args;
+use rustix::process::{Signal, set_parent_process_death_signal};
 
 pub use self::failure::ServeError;
 use self::greeting::Voice;
+use self::listeners::OpenListeners;
 pub(super) use self::machine::{cores, memory_bytes, raise_descriptor_limit};
+pub(super) use self::options::PORT_STEP;
 use self::signals::Signals;
 use self::start::Start;
 use super::check::{self, Grade};
-use crate::config::{Endpoint, LogFormat, OperationSettings};
+use crate::config::{LogFormat, OperationSettings};
 use crate::runtime::{Admin, Broker, Claim, Observer, StartError};
 
 /// Run a broker
@@ -35,7 +39,9 @@ use crate::runtime::{Admin, Broker, Claim, Observer, StartError};
 Examples:
   millstream serve
   millstream serve --listen 0.0.0.0:9092 --data /var/lib/millstream
-  millstream serve --config server.properties --set num.partitions=4")]
+  millstream serve --config server.properties --set num.partitions=4
+  millstream serve --cluster                             the first node of a cluster
+  millstream serve --node-id 2 --join 127.0.0.1:9093     another one")]
 pub struct ServeArgs {
     /// A file of settings as for Apache Kafka's brokers
     #[arg(long, short, value_name = "FILE")]
@@ -55,6 +61,28 @@ pub struct ServeArgs {
     /// Refuse names of settings that are not known, instead of warning
     #[arg(long)]
     strict: bool,
+    /// The number of this node in its cluster, short for --set node.id=N
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
+    node_id: Option<i32>,
+    /// Run as the first node of a cluster that others can join. Existing data is kept and converted
+    #[arg(long, conflicts_with = "join")]
+    cluster: bool,
+    /// Join the cluster that has controllers at these addresses, comma-separated. By default node 2
+    /// uses port 9192 and ./millstream-data-2, node 3 port 9292 and ./millstream-data-3, and so on
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    join: Vec<String>,
+    /// Where the controller listens for other nodes [default: one port above --listen]
+    #[arg(long, value_name = "HOST:PORT")]
+    controller_listen: Option<String>,
+    /// Stop when the parent process ends; for the nodes of `cluster dev`
+    #[arg(long, hide = true)]
+    stop_with_parent: bool,
+}
+
+impl ServeArgs {
+    fn asks_for_cluster(&self) -> bool {
+        self.cluster || !self.join.is_empty() || self.controller_listen.is_some()
+    }
 }
 
 /// Runs a broker until it is asked to stop.
@@ -65,20 +93,24 @@ pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
     let begun = Instant::now();
     // From here on a signal is not lost, though it is looked at later.
     let signals = Signals::register().map_err(ServeError::Signals)?;
+    if args.stop_with_parent {
+        let asked = set_parent_process_death_signal(Some(Signal::TERM));
+        asked.map_err(|error| ServeError::Signals(error.into()))?;
+    }
     let start = Start::resolve(args)?;
     logs::begin(&start.settings.operation);
     if start.settings.operation.log_format == LogFormat::Text {
-        return serve(&start, signals, begun);
+        return serve(start, signals, begun);
     }
     // Whoever reads objects is not given sentences between them.
-    serve(&start, signals, begun).map_err(|error| {
+    serve(start, signals, begun).map_err(|error| {
         tracing::error!(%error, "ended");
         ServeError::Logged
     })
 }
 
-fn serve(start: &Start, signals: Signals, begun: Instant) -> Result<(), ServeError> {
-    let voice = Voice::of(start);
+fn serve(mut start: Start, signals: Signals, begun: Instant) -> Result<(), ServeError> {
+    let voice = Voice::of(&start);
     start.notices.iter().for_each(|notice| voice.notice(notice));
     machine::raise_descriptor_limit();
     let findings = check::look(Path::new(&start.root));
@@ -86,12 +118,9 @@ fn serve(start: &Start, signals: Signals, begun: Instant) -> Result<(), ServeErr
         voice.notice(&finding.to_notice());
     }
     let is_slow = findings.iter().any(|finding| finding.grade == Grade::Slow);
-    let settings = &start.settings;
-    let wanted = listeners::openings(&settings.listeners)?;
-    let claim = Claim::new(&start.root, &wanted, start.cores, &settings.network)?;
-    let open = listeners::opened(&settings.listeners, &claim);
-    let endpoints: Vec<Endpoint> = open.iter().filter_map(|it| it.advertised.clone()).collect();
-    let mut broker = Broker::start(shards::configs(start, &endpoints), claim)?;
+    let (claim, open) = claim(&mut start, voice)?;
+    let (start, settings) = (&start, &start.settings);
+    let mut broker = Broker::start(shards::configs(start, &open.identity), claim)?;
     signals.stop_on(broker.stopper());
     let admin = admin(&settings.operation, broker.observer(), voice);
     match broker.wait_until_serving() {
@@ -107,6 +136,20 @@ fn serve(start: &Start, signals: Signals, begun: Instant) -> Result<(), ServeErr
     broker.wait()?;
     voice.end();
     Ok(())
+}
+
+/// Earlier releases did not open the controller listener, so a single node starts without it too.
+fn claim(start: &mut Start, voice: Voice) -> Result<(Claim, OpenListeners), ServeError> {
+    match listeners::claim(start) {
+        Err(error) if start.fall_back_to_standalone() => {
+            let claimed = listeners::claim(start)?;
+            voice.notice(&format!(
+                "this broker runs standalone, without its controller listener: {error}"
+            ));
+            Ok(claimed)
+        }
+        claimed => claimed,
+    }
 }
 
 /// Answers on the admin port, and says where. The broker serves its clients without it too.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::start::Start;
-use crate::config::{Endpoint, StorageSettings};
+use crate::config::StorageSettings;
 use crate::handlers::Identity;
 use crate::io::FileName;
 use crate::prng::Prng;
@@ -23,7 +23,7 @@ const COMMITS_PER_GROUP: usize = 16;
 const REQUESTS_SHARE: usize = 4;
 
 /// One configuration for each core.
-pub(super) fn configs(start: &Start, endpoints: &[Endpoint]) -> Vec<ShardConfig> {
+pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
     let (settings, cores) = (&start.settings, usize::from(start.cores));
     let storage = &settings.storage;
     let root = absolute(&start.root);
@@ -38,12 +38,7 @@ pub(super) fn configs(start: &Start, endpoints: &[Endpoint]) -> Vec<ShardConfig>
             shard: ShardId::new(shard),
             shards: start.cores,
             settings: Arc::clone(settings),
-            identity: Identity {
-                node: settings.node_id,
-                endpoints: endpoints.to_vec(),
-                rack: settings.rack.clone(),
-                ..Default::default()
-            },
+            identity: identity.clone(),
             root: root.clone(),
             log_directories: others.clone(),
             last_run: start.last_run,

@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
+use super::options::ServeOptions;
 use super::surroundings::Process;
 use super::{ServeArgs, ServeError, machine};
-use crate::config::{BrokerSettings, Endpoint, Machine, Notice, Properties, Resolved, Sources};
+use crate::config::{BrokerSettings, Listener, Machine, Notice, Properties, Resolved, Sources};
 use crate::types::Timestamp;
 
-/// Where a broker listens that was told nothing at all: nobody else can reach it there.
-const LISTENERS_DEFAULT: &str = "listeners=PLAINTEXT://127.0.0.1:9092";
+/// The directory of the metadata log, which only cluster nodes have.
+const METADATA_LOG: &str = "__cluster_metadata-0";
 
 /// What a broker is started with.
 pub(super) struct Start {
@@ -35,20 +36,37 @@ impl Start {
             Ok::<_, ServeError>(Properties::parse_bytes(&name, &bytes)?)
         });
         let file = file.transpose()?;
-        let overrides = overrides(args)?;
+        let overrides = ServeOptions { args, file: file.as_ref() }.overrides()?;
         let overrides: Vec<&str> = overrides.iter().map(String::as_str).collect();
         let machine = Machine { memory_bytes: machine::memory_bytes(), cores: machine::cores() };
         let sources =
             Sources { file: file.as_ref(), overrides: &overrides, machine, strict: args.strict };
-        let Resolved { settings, notices } = BrokerSettings::resolve_in(&sources, &Process)?;
-        let notices: Vec<String> = notices.iter().map(Notice::to_string).collect();
+        let Resolved { mut settings, notices } = BrokerSettings::resolve_in(&sources, &Process)?;
+        let mut notices: Vec<String> = notices.iter().map(Notice::to_string).collect();
         let (root, others) = split(&settings.log_directories);
+        settings.needs_other_nodes |= args.asks_for_cluster();
+        if settings.needs_other_nodes && settings.cluster.is_none() {
+            notices.push("not started: these settings do not make a cluster node".to_owned());
+            return Err(ServeError::Request(notices.join("\n")));
+        }
+        notices.extend(take_cluster_id(&mut settings, Path::new(&root)));
         let cores = match settings.cores {
             0 => machine::cores(),
             cores => cores.try_into().unwrap_or(u16::MAX),
         };
         let last_run = last_written(Path::new(&root));
         Ok(Self { settings: Arc::new(settings), notices, root, others, cores, last_run })
+    }
+
+    pub(super) fn controller_listeners(&self) -> &[Listener] {
+        self.settings.cluster.as_ref().map_or(&[], |cluster| &cluster.controller_listeners)
+    }
+
+    /// Turns a cluster of one node into a standalone broker, unless its data is that of a cluster.
+    pub(super) fn fall_back_to_standalone(&mut self) -> bool {
+        !self.settings.needs_other_nodes
+            && !Path::new(&self.root).join(METADATA_LOG).exists()
+            && Arc::make_mut(&mut self.settings).cluster.take().is_some()
     }
 
     /// The log directories, for people.
@@ -60,6 +78,17 @@ impl Start {
         let all = iter::once(&self.root).chain(&self.others);
         all.map(full).collect::<Vec<_>>().join(", ")
     }
+}
+
+/// Reads `CLUSTER_ID`, as Kafka's container image does. Returns a notice if it is malformed.
+fn take_cluster_id(settings: &mut BrokerSettings, root: &Path) -> Option<String> {
+    let text = std::env::var("CLUSTER_ID").ok().filter(|text| !text.is_empty())?;
+    // Earlier releases ignored the variable, so the data of a single node may have another id.
+    let keeps_id = !settings.needs_other_nodes && root.join("meta.properties").exists();
+    let cluster = settings.cluster.as_mut().filter(|_| !keeps_id)?;
+    cluster.cluster_id = text.parse().ok();
+    let expected = "expected 16 bytes in base64url, as `kafka-storage.sh random-uuid` prints them";
+    cluster.cluster_id.is_none().then(|| format!("CLUSTER_ID={text:?} is ignored: {expected}"))
 }
 
 /// The log directory with the write-ahead logs, wherever it stands among them, and the others. A new
@@ -88,33 +117,4 @@ fn last_written(root: &Path) -> Option<Timestamp> {
         i64::try_from(since.as_millis()).ok()
     });
     times.max().map(Timestamp::new)
-}
-
-/// The settings of the command line, in the order in which they win.
-fn overrides(args: &ServeArgs) -> Result<Vec<String>, ServeError> {
-    let mut overrides = Vec::new();
-    let is_set = |name: &str| {
-        args.set.iter().any(|set| set.split('=').next().is_some_and(|set| set.trim() == name))
-    };
-    if args.config.is_none() && !is_set("listeners") {
-        overrides.push(LISTENERS_DEFAULT.to_owned());
-    }
-    overrides.extend(args.set.iter().cloned());
-    if let Some(listen) = &args.listen {
-        let text = format!("PLAINTEXT://{listen}");
-        if Endpoint::parse(&text).is_none() {
-            let words = "expected HOST:PORT, such as 0.0.0.0:9092";
-            return Err(ServeError::Request(format!("--listen {listen}: {words}")));
-        }
-        overrides.push(format!("listeners={text}"));
-    }
-    if let Some(data) = &args.data {
-        if data.contains(',') || data.trim() != data || data.is_empty() {
-            let words = "expected one directory, without commas or blanks around its name";
-            return Err(ServeError::Request(format!("--data {data}: {words}")));
-        }
-        overrides.push(format!("log.dirs={data}"));
-    }
-    overrides.extend(args.cores.map(|cores| format!("cores={cores}")));
-    Ok(overrides)
 }
