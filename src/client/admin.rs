@@ -59,7 +59,9 @@ pub fn create_topic(cluster: &mut Cluster, topic: &NewTopic<'_>) -> Result<(), C
         let result = response.topics.iter().find(|result| result.name == topic.name);
         let (code, message) = result.map_or((-1, None), |it| (it.error_code, it.error_message));
         outcome(cluster, format!("could not create topic {}", topic.name), code, message)
-    })
+    })?;
+    cluster.await_spread(topic.name);
+    Ok(())
 }
 
 /// Deletes a topic.
@@ -129,7 +131,7 @@ pub fn delete_records(
 }
 
 /// How long a broker may take.
-fn timeout_ms(cluster: &Cluster) -> i32 {
+pub(super) fn timeout_ms(cluster: &Cluster) -> i32 {
     i32::try_from(cluster.timeout().as_millis()).unwrap_or(i32::MAX)
 }
 
@@ -158,6 +160,12 @@ pub(super) fn persist(
     loop {
         match attempt(cluster) {
             Err(error) if error.code() == Some(ErrorCode::NotController) => {
+                patience.after(error)?;
+            }
+            // Nothing was sent, and the cluster will name another broker.
+            Err(error @ ClientError::Unreachable { .. })
+                if cluster.has_several() && cluster.brokers().is_ok() =>
+            {
                 patience.after(error)?;
             }
             other => return other,

@@ -2,6 +2,8 @@
 
 use core::time::Duration;
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
 
 use super::{Answer, ClientError, Connection, Patience};
 use crate::load::transaction_protocol::ProducerProtocol;
@@ -17,6 +19,10 @@ const PORT: u16 = 9092;
 const RESPONSE_TIMEOUT_MAX: Duration = Duration::from_secs(40);
 /// How long something is tried unless the user says so.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// How long one of several brokers may take before the next is asked. It doubles with each round.
+const LOOKUP_TIMEOUT_FIRST: Duration = Duration::from_secs(1);
+/// How long other brokers are preferred to one that has failed.
+const AVOIDED_FOR: Duration = Duration::from_secs(10);
 
 /// A topic as its cluster describes it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -77,7 +83,13 @@ type Identity = (Option<String>, i32, BTreeMap<i32, String>);
 /// A cluster, found by the addresses of some of its brokers.
 #[derive(Debug)]
 pub struct Cluster {
-    bootstrap: Vec<String>,
+    /// The bootstrap servers and all brokers seen since; the first is asked next.
+    addresses: Vec<String>,
+    /// When each of them failed last.
+    failed: BTreeMap<String, Instant>,
+    has_several: bool,
+    /// The addresses in the latest metadata, shared with the connections.
+    listed: Arc<[String]>,
     /// Host and port of each node.
     brokers: BTreeMap<i32, String>,
     controller: i32,
@@ -113,7 +125,10 @@ impl Cluster {
         }
         let (brokers, connections) = (BTreeMap::new(), BTreeMap::new());
         Ok(Self {
-            bootstrap,
+            has_several: bootstrap.len() > 1,
+            addresses: bootstrap,
+            failed: BTreeMap::new(),
+            listed: Arc::default(),
             brokers,
             controller: -1,
             connections,
@@ -125,8 +140,14 @@ impl Cluster {
     /// The same cluster, over connections of its own.
     #[must_use]
     pub fn apart(&self) -> Self {
-        let (bootstrap, brokers) = (self.bootstrap.clone(), self.brokers.clone());
-        Self { bootstrap, brokers, connections: BTreeMap::new(), ..*self }
+        Self {
+            addresses: self.addresses.clone(),
+            failed: self.failed.clone(),
+            brokers: self.brokers.clone(),
+            listed: Arc::clone(&self.listed),
+            connections: BTreeMap::new(),
+            ..*self
+        }
     }
 
     /// Gives up after this long without success: to connect, to get a response, and to find a leader
@@ -212,31 +233,92 @@ impl Cluster {
         self.brokers =
             brokers.map(|broker| (broker.node_id, join(broker.host, broker.port))).collect();
         self.controller = response.controller_id;
+        self.listed = self.brokers.values().cloned().collect();
+        self.has_several |= self.listed.len() > 1;
+        for address in self.listed.iter() {
+            if !self.addresses.contains(address) {
+                self.addresses.push(address.clone());
+            }
+        }
         Ok(answer)
     }
 
-    /// Asks any broker: first those that are connected, then those known, then the first ones.
+    /// Asks any broker, first the one that answered last. Those that failed lately come last.
     ///
     /// # Errors
     /// None of them answers: what the last one said.
     pub fn ask_any<'a, R: Request<'a>>(&mut self, request: &R) -> Result<Answer, ClientError> {
-        let mut addresses: Vec<String> = self.connections.keys().cloned().collect();
-        for address in self.brokers.values().chain(&self.bootstrap) {
-            if !addresses.contains(address) {
-                addresses.push(address.clone());
-            }
-        }
-        let (mut failure, patience) = (None, self.patience());
-        for address in addresses {
-            match self.ask(&address, request) {
-                Err(error) if error.is_retriable() && patience.left().is_none() => {
-                    return Err(error);
+        let patience = self.patience();
+        let mut limit = if self.has_several { LOOKUP_TIMEOUT_FIRST } else { self.timeout };
+        loop {
+            self.failed.retain(|_, at| at.elapsed() < AVOIDED_FOR);
+            let mut addresses: Vec<_> = self.addresses.iter().cloned().enumerate().collect();
+            addresses.sort_by_key(|(_, address)| self.failed.contains_key(address));
+            let mut failures = Vec::new();
+            for (at, address) in addresses {
+                match self.ask_within(&address, limit, i16::MAX, request) {
+                    Err(error) if error.is_retriable() && patience.left().is_some() => {
+                        failures.push(error)
+                    }
+                    other => return other.inspect(|_| self.addresses.rotate_left(at)),
                 }
-                Err(error) if error.is_retriable() => failure = Some(error),
+            }
+            if !self.has_several || !failures.iter().any(ClientError::is_silence) {
+                return Err(failures.pop().expect("a cluster has an address"));
+            }
+            limit = RESPONSE_TIMEOUT_MAX.min(limit * 2);
+        }
+    }
+
+    /// Turns to another broker after a failure: one that is cut off from its cluster has stale metadata.
+    pub(super) fn ask_elsewhere(&mut self) {
+        self.addresses.rotate_left(self.has_several.into());
+    }
+
+    /// Whether another broker may take the place of one that fails.
+    pub(super) fn has_several(&self) -> bool {
+        self.has_several
+    }
+
+    /// Looks for the leaders of a topic again. If that fails, the next request will too, and say why.
+    pub(super) fn refresh(&mut self, topic: &mut TopicInfo) {
+        self.ask_elsewhere();
+        if let Ok(newer) = self.topic(&topic.name, false) {
+            *topic = newer;
+        }
+    }
+
+    /// Repeats an idempotent attempt while leaders move. The loss of the only broker ends it at once.
+    ///
+    /// # Errors
+    /// The failure that will not go away, or the last one when the time is over.
+    pub fn through_failover<T>(
+        &mut self,
+        mut attempt: impl FnMut(&mut Self) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        let mut patience = self.patience();
+        loop {
+            let result = attempt(self);
+            let has_others = self.has_several && !self.listed.is_empty();
+            match result {
+                Err(error) if has_others || error.code().is_some() => patience.after(error)?,
                 other => return other,
             }
+            self.ask_elsewhere();
         }
-        Err(failure.unwrap_or_else(|| ClientError::Invalid("no broker is known".to_owned())))
+    }
+
+    /// Gives all brokers a moment to learn of a new topic, since the next request may go to any of them.
+    pub(super) fn await_spread(&mut self, name: &str) {
+        let mut patience = Patience::new(LOOKUP_TIMEOUT_FIRST);
+        for address in self.listed.iter().filter(|_| self.has_several) {
+            let Ok(mut broker) = Self::new(address) else { continue };
+            broker.set_timeout(LOOKUP_TIMEOUT_FIRST);
+            while let Err(error) = broker.topic(name, false)
+                && error.code().is_some()
+                && patience.after(error).is_ok()
+            {}
+        }
     }
 
     /// Asks the controller, or any broker as long as it is unknown.
@@ -251,7 +333,9 @@ impl Cluster {
             self.metadata(Some(&[]), false)?;
         }
         match self.brokers.get(&self.controller).cloned() {
-            Some(address) => self.ask(&address, request),
+            Some(address) => self
+                .ask_at_most(&address, i16::MAX, request)
+                .inspect_err(|_| self.forget_controller()),
             None => self.ask_any(request),
         }
     }
@@ -285,14 +369,6 @@ impl Cluster {
         Ok((response.cluster_id.map(str::to_owned), response.controller_id, racks.collect()))
     }
 
-    fn ask<'a, R: Request<'a>>(
-        &mut self,
-        address: &str,
-        request: &R,
-    ) -> Result<Answer, ClientError> {
-        self.ask_at_most(address, i16::MAX, request)
-    }
-
     /// Asks the broker at an address, in a version of at most `version_max`.
     ///
     /// # Errors
@@ -303,20 +379,42 @@ impl Cluster {
         version_max: i16,
         request: &R,
     ) -> Result<Answer, ClientError> {
-        let answer = self.connect(address)?.call_at_most(version_max, request);
-        if answer.is_err() {
-            self.connections.remove(address);
-        }
-        answer
+        self.ask_within(address, self.timeout, version_max, request)
     }
 
-    fn connect(&mut self, address: &str) -> Result<&mut Connection, ClientError> {
+    fn ask_within<'a, R: Request<'a>>(
+        &mut self,
+        address: &str,
+        lookup_timeout: Duration,
+        version_max: i16,
+        request: &R,
+    ) -> Result<Answer, ClientError> {
+        let answer = self.connect(address, lookup_timeout)?.call_at_most(version_max, request);
+        answer.inspect_err(|_| self.give_up(address))
+    }
+
+    fn give_up(&mut self, address: &str) {
+        self.connections.remove(address);
+        self.failed.insert(address.to_owned(), Instant::now());
+    }
+
+    fn connect(
+        &mut self,
+        address: &str,
+        lookup_timeout: Duration,
+    ) -> Result<&mut Connection, ClientError> {
         if !self.connections.contains_key(address) {
-            let timeout = self.timeout.min(RESPONSE_TIMEOUT_MAX);
-            let connection = Connection::open(address, timeout)?;
+            let (brokers, timeout) =
+                (Arc::clone(&self.listed), self.timeout.min(RESPONSE_TIMEOUT_MAX));
+            let opened = Connection::open_among(address, brokers, timeout, lookup_timeout);
+            let connection = opened.inspect_err(|_| self.give_up(address))?;
             self.connections.insert(address.to_owned(), connection);
+            self.failed.remove(address);
         }
-        Ok(self.connections.get_mut(address).expect("inserted when it was missing"))
+        let connection = self.connections.get_mut(address).expect("inserted when it was missing");
+        connection.brokers = Arc::clone(&self.listed);
+        connection.lookup_timeout = lookup_timeout;
+        Ok(connection)
     }
 
     /// The connection to a node.
@@ -328,7 +426,7 @@ impl Cluster {
             let code = ErrorCode::LeaderNotAvailable.code();
             return Err(ClientError::refused("a partition has no leader", code, None));
         };
-        self.connect(&address)
+        self.connect(&address, self.timeout)
     }
 
     pub(super) fn ask_node<'a, R: Request<'a>>(
@@ -341,8 +439,8 @@ impl Cluster {
 
     /// Closes the connection to a node, on which something failed.
     pub fn disconnect(&mut self, node: i32) {
-        if let Some(address) = self.brokers.get(&node) {
-            self.connections.remove(address);
+        if let Some(address) = self.brokers.get(&node).cloned() {
+            self.give_up(&address);
         }
     }
 
@@ -381,6 +479,7 @@ impl Cluster {
                 )));
             }
             patience.after(error)?;
+            self.ask_elsewhere();
         }
     }
 }

@@ -1,7 +1,9 @@
 //! Settings of topics, brokers, groups and client metrics: reading and altering them.
 
+use std::collections::BTreeMap;
+
 use super::admin::{outcome, persist};
-use super::{ClientError, Cluster};
+use super::{ClientError, Cluster, TopicInfo};
 use crate::config::NO_EFFECT;
 use crate::protocol::Array;
 use crate::protocol::messages::describe_configs::{
@@ -153,6 +155,45 @@ pub fn describe(cluster: &mut Cluster, resource: &Resource) -> Result<Vec<Settin
     Ok(settings)
 }
 
+/// The value of one setting for each of these topics that still exists.
+///
+/// # Errors
+/// No broker answers.
+pub fn topic_values(
+    cluster: &mut Cluster,
+    topics: &[TopicInfo],
+    name: &str,
+) -> Result<BTreeMap<String, String>, ClientError> {
+    let (names, resource_type) = ([name], Resource::Topic(String::new()).kind());
+    let resources = topics.iter().map(|topic| DescribeConfigsResource {
+        resource_type,
+        resource_name: &topic.name,
+        configuration_keys: Some(Array::new(&names)),
+    });
+    let resources: Vec<_> = resources.collect();
+    let request =
+        DescribeConfigsRequest { resources: Array::new(&resources), ..Default::default() };
+    let answer = cluster.ask_any(&request)?;
+    let response: DescribeConfigsResponse<'_> = answer.decode()?;
+    let values = response.results.iter().filter_map(|result| {
+        let value = result.configs.iter().find(|config| config.name == name)?.value?;
+        Some((result.resource_name.to_owned(), value.to_owned()))
+    });
+    Ok(values.collect())
+}
+
+/// `min.insync.replicas` of each of these topics.
+///
+/// # Errors
+/// No broker answers.
+pub fn in_sync_minimums(
+    cluster: &mut Cluster,
+    topics: &[TopicInfo],
+) -> Result<BTreeMap<String, usize>, ClientError> {
+    let values = topic_values(cluster, topics, "min.insync.replicas")?.into_iter();
+    Ok(values.filter_map(|(topic, value)| Some((topic, value.parse().ok()?))).collect())
+}
+
 fn reason(documentation: Option<&str>) -> Option<&str> {
     documentation?.split_once(NO_EFFECT).map(|(_, reason)| reason)
 }
@@ -193,7 +234,13 @@ pub fn alter(
     let request =
         IncrementalAlterConfigsRequest { resources: Array::new(&resources), validate_only };
     persist(cluster, |cluster| {
-        let answer = cluster.ask_controller(&request)?;
+        let answer = match resource {
+            // A broker checks its own settings before it forwards them.
+            Resource::Broker(node) if cluster.brokers()?.contains_key(node) => {
+                cluster.ask_node(*node, &request)?
+            }
+            _ => cluster.ask_controller(&request)?,
+        };
         let response: IncrementalAlterConfigsResponse<'_> = answer.decode()?;
         let result = response.responses.iter().next();
         let (code, message) = result.map_or((-1, None), |it| (it.error_code, it.error_message));

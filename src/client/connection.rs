@@ -2,13 +2,18 @@
 
 use core::time::Duration;
 use std::io::{self, Read as _, Write as _};
+use std::mem;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
-use std::time::Instant;
+use std::sync::Arc;
 
 use super::ClientError;
-use super::notice::{self, SILENCE_MAX};
+use super::notice::SILENCE_MAX;
+use super::waiting::WatchedStream;
 use crate::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
-use crate::protocol::{ApiKey, ErrorCode, Message, Request, ResponseHeader, Writer, write_request};
+use crate::protocol::{
+    ApiKey, ErrorCode, Link, LinkRequest, Message, Request, ResponseHeader, Writer, write_request,
+};
+use crate::types::Instant;
 
 const CLIENT_ID: &str = "millstream";
 const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
@@ -58,8 +63,13 @@ pub struct Connection {
     offered: Vec<(i16, i16, i16)>,
     /// The finalized level of the feature `transaction.version`.
     pub(super) transaction_version: i16,
-    next_correlation: i32,
-    writer: Writer,
+    /// The timeout of requests that any other broker could answer too.
+    pub(super) lookup_timeout: Duration,
+    /// The addresses of the cluster's brokers, which are asked about this one when it is silent.
+    pub(super) brokers: Arc<[String]>,
+    link: Link,
+    /// The memory of the last request.
+    spare: Writer,
 }
 
 impl Connection {
@@ -68,13 +78,23 @@ impl Connection {
     /// # Errors
     /// The broker cannot be reached, or is none.
     pub fn open(address: &str, response_timeout: Duration) -> Result<Self, ClientError> {
+        Self::open_among(address, Arc::default(), response_timeout, response_timeout)
+    }
+
+    pub(super) fn open_among(
+        address: &str,
+        brokers: Arc<[String]>,
+        response_timeout: Duration,
+        lookup_timeout: Duration,
+    ) -> Result<Self, ClientError> {
         // A time of zero would mean forever.
         let response_timeout = response_timeout.max(Duration::from_millis(1));
-        let stream = connect(address, response_timeout.min(CONNECT_TIMEOUT_MAX))
+        let lookup_timeout = lookup_timeout.clamp(Duration::from_millis(1), response_timeout);
+        let stream = connect(address, lookup_timeout.min(CONNECT_TIMEOUT_MAX))
             .and_then(|stream| {
                 stream.set_nodelay(true)?;
                 stream.set_read_timeout(Some(response_timeout.min(SILENCE_MAX)))?;
-                stream.set_write_timeout(Some(response_timeout))?;
+                stream.set_write_timeout(Some(response_timeout.min(SILENCE_MAX)))?;
                 Ok(stream)
             })
             .map_err(|error| ClientError::Unreachable { address: address.to_owned(), error })?;
@@ -84,8 +104,10 @@ impl Connection {
             response_timeout,
             offered: Vec::new(),
             transaction_version: 0,
-            next_correlation: 0,
-            writer: Writer::new(),
+            lookup_timeout,
+            brokers,
+            link: Link::new(-1),
+            spare: Writer::new(),
         };
         if !connection.ask_versions(API_VERSIONS_FIRST)? {
             connection.ask_versions(0)?;
@@ -177,11 +199,34 @@ impl Connection {
         version: i16,
         request: &R,
     ) -> Result<Pending, ClientError> {
-        let correlation = self.next_correlation;
-        self.next_correlation = correlation.wrapping_add(1);
-        self.writer.clear();
-        write_request(&mut self.writer, correlation, Some(CLIENT_ID), version, request)?;
-        self.stream.write_all(self.writer.bytes()).map_err(|error| self.ended(error))?;
+        self.write(version, request, true)
+    }
+
+    /// As [`Connection::send`]; `is_answered` is false for a Produce with `acks=0`.
+    pub(super) fn write<'a, R: Request<'a>>(
+        &mut self,
+        version: i16,
+        request: &R,
+        is_answered: bool,
+    ) -> Result<Pending, ClientError> {
+        let (correlation, mut frame) = (self.link.next_correlation(), mem::take(&mut self.spare));
+        frame.clear();
+        write_request(&mut frame, correlation, Some(CLIENT_ID), version, request)?;
+        // The socket has the timeouts, so the link needs no clock.
+        let (bytes, made_at) = (frame.len(), Instant::new(0));
+        self.link.push(LinkRequest {
+            frame,
+            batches: Vec::new(),
+            correlation,
+            is_answered,
+            made_at,
+        });
+        for part in self.link.outgoing() {
+            self.watched(R::API).write_all(part).map_err(|error| self.ended(error))?;
+        }
+        if let Some(done) = self.link.written(bytes).pop() {
+            self.spare = done.frame;
+        }
         Ok(Pending { correlation, api: R::API, version })
     }
 
@@ -195,10 +240,12 @@ impl Connection {
         let (header, body) = ResponseHeader::split_frame(&frame, api, version)
             .map_err(|error| ClientError::undecodable(&self.address, api, error))?;
         let body_at = frame.len() - body.len();
-        if header.correlation_id != correlation {
+        let request = self.link.answered(header.correlation_id);
+        let Some(request) = request.filter(|request| request.correlation == correlation) else {
             let reason = format!("response {} to request {correlation}", header.correlation_id);
             return Err(ClientError::Malformed { address: self.address.clone(), reason });
-        }
+        };
+        self.spare = request.frame;
         Ok(Answer { frame, body_at, api, version, address: self.address.clone() })
     }
 
@@ -210,11 +257,20 @@ impl Connection {
         self.ask_versions(0).map(|_| ())
     }
 
-    fn read_frame(&mut self, api: ApiKey) -> Result<Vec<u8>, ClientError> {
-        let joins = matches!(api, ApiKey::JoinGroup | ApiKey::SyncGroup);
-        let limit = if joins { JOIN_TIMEOUT } else { self.response_timeout };
-        let (address, since) = (self.address.as_str(), Instant::now());
-        let mut stream = Waiting { stream: &self.stream, address, limit, since, is_usual: joins };
+    fn watched(&self, api: ApiKey) -> WatchedStream<'_> {
+        let (limit, is_usual) = match api {
+            ApiKey::JoinGroup | ApiKey::SyncGroup => (JOIN_TIMEOUT, true),
+            ApiKey::ApiVersions | ApiKey::Metadata | ApiKey::FindCoordinator => {
+                (self.lookup_timeout.min(self.response_timeout), false)
+            }
+            _ => (self.response_timeout, false),
+        };
+        let Self { stream, address, brokers, .. } = self;
+        WatchedStream { stream, address, brokers, limit, is_usual }
+    }
+
+    fn read_frame(&self, api: ApiKey) -> Result<Vec<u8>, ClientError> {
+        let mut stream = self.watched(api);
         let mut length = [0; 4];
         stream.read_exact(&mut length).map_err(|error| self.ended(error))?;
         let bytes = u32::from_be_bytes(length) as usize;
@@ -235,43 +291,6 @@ impl Connection {
     fn ended(&self, error: io::Error) -> ClientError {
         ClientError::Disconnected { address: self.address.clone(), error }
     }
-}
-
-/// A socket whose reads end every second without data, so that people can be told.
-struct Waiting<'a> {
-    stream: &'a TcpStream,
-    address: &'a str,
-    limit: Duration,
-    /// When data came last.
-    since: Instant,
-    /// Whether a long wait says nothing about the broker.
-    is_usual: bool,
-}
-
-impl io::Read for Waiting<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        loop {
-            let read = self.stream.read(buffer);
-            let waited = self.since.elapsed();
-            match read {
-                Err(error) if is_silence(&error) && waited < self.limit => {
-                    if !self.is_usual {
-                        let (address, left) =
-                            (self.address, (self.limit - waited).as_secs().max(1));
-                        notice::say(|| format!("{address} does not respond; waiting for {left} s"));
-                    }
-                }
-                read => {
-                    self.since = Instant::now();
-                    return read;
-                }
-            }
-        }
-    }
-}
-
-fn is_silence(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut)
 }
 
 fn connect(address: &str, timeout: Duration) -> io::Result<TcpStream> {

@@ -35,5 +35,9 @@ pub(super) fn find_coordinator(
         let what = format!("could not find the coordinator of {noun} {key}");
         return Err(ClientError::refused(what, code, message.filter(|it| !it.is_empty())));
     }
+    // Only the other brokers can tell when a silent coordinator has been replaced.
+    if !cluster.known_brokers().contains_key(&node) {
+        cluster.brokers()?;
+    }
     Ok((node, join(host, port)))
 }

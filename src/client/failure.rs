@@ -59,6 +59,7 @@ pub enum ClientError {
 impl ClientError {
     /// The failure that an error code of a response means.
     pub fn refused(what: impl Into<String>, code: i16, detail: Option<&str>) -> Self {
+        let detail = detail.filter(|detail| !detail.is_empty());
         let detail = detail.map_or_else(|| code.to_string(), str::to_owned);
         Self::Refused { what: what.into(), code: ErrorCode::from_code(code), detail }
     }
@@ -100,8 +101,14 @@ impl ClientError {
         }
     }
 
+    /// Whether the broker neither answered nor refused in time.
+    pub(super) fn is_silence(&self) -> bool {
+        matches!(self, Self::Unreachable { error, .. } | Self::Disconnected { error, .. }
+            if super::waiting::is_silence(error))
+    }
+
     /// What went wrong, without what to do about it.
-    pub(super) fn cause(&self) -> String {
+    pub fn cause(&self) -> String {
         match self {
             Self::Unreachable { address, error }
                 if error.kind() == io::ErrorKind::ConnectionRefused =>

@@ -17,6 +17,9 @@ const RESPONSE_BYTES_MAX: i32 = 52 << 20;
 const PARTITION_BYTES_MAX: i32 = 8 << 20;
 /// A batch that decompresses to more is taken for an attack.
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
+/// A poll ends when all leaders have answered, so an idle one must not hold up the others for long.
+const SHARED_WAIT_MAX: Duration = Duration::from_millis(100);
+const BUSY_WAIT_MAX: Duration = Duration::from_millis(10);
 const LAST_VERSION_WITH_NAMES: i16 = 12;
 
 /// What is to be read of a partition.
@@ -63,6 +66,8 @@ pub struct Fetcher {
     spans: Vec<Span>,
     patience: Patience,
     warnings: Vec<String>,
+    /// Whether the last poll brought records.
+    is_busy: bool,
 }
 
 impl Fetcher {
@@ -74,7 +79,7 @@ impl Fetcher {
         timeout: Duration,
     ) -> Self {
         let (patience, warnings) = (Patience::new(timeout), Vec::new());
-        Self { cluster, topics, spans, patience, warnings }
+        Self { cluster, topics, spans, patience, warnings, is_busy: false }
     }
 
     /// What is read, and how far.
@@ -112,6 +117,11 @@ impl Fetcher {
         }
         // Whoever is first has the most room in the response: take turns.
         self.spans.rotate_left(1);
+        let wait = match by_leader.len() {
+            1 => wait,
+            _ => wait.min(if self.is_busy { BUSY_WAIT_MAX } else { SHARED_WAIT_MAX }),
+        };
+        let before = self.spans.clone();
         let mut failure = None;
         let mut in_flight = Vec::new();
         for (leader, spans) in by_leader {
@@ -123,28 +133,29 @@ impl Fetcher {
         }
         let mut flow = Flow::More;
         for (leader, pending) in in_flight {
-            match self.receive(leader, pending, &mut flow, &mut take) {
-                Ok(()) => self.patience.progressed(),
-                Err(error) => failure = Some(self.failed(leader, error)),
+            if let Err(error) = self.receive(leader, pending, &mut flow, &mut take) {
+                failure = Some(self.failed(leader, error));
             }
+        }
+        self.is_busy = self.spans != before;
+        if self.is_busy || failure.is_none() {
+            self.patience.progressed();
         }
         if flow == Flow::Enough {
             return Ok(Progress::Done);
         }
         if let Some(error) = failure {
             self.patience.after(error)?;
-            for topic in &mut self.topics {
-                if let Ok(newer) = self.cluster.topic(&topic.name, false) {
-                    *topic = newer;
-                }
-            }
+            self.topics.iter_mut().for_each(|topic| self.cluster.refresh(topic));
         }
         Ok(Progress::Going)
     }
 
     fn failed(&mut self, leader: i32, error: ClientError) -> ClientError {
         // Answers that nobody reads any more may be on the way.
-        self.cluster.disconnect(leader);
+        if error.code().is_none() {
+            self.cluster.disconnect(leader);
+        }
         error
     }
 
@@ -217,7 +228,8 @@ impl Fetcher {
 
     /// The records at the position were deleted in the meantime, or never existed.
     fn skip_lost(&mut self, topic: usize, partition: i32) -> Result<(), ClientError> {
-        let (cluster, info) = (&mut self.cluster, &mut self.topics[topic]);
+        // Fetches to other leaders are in flight on the usual connections.
+        let (cluster, info) = (&mut self.cluster.apart(), &mut self.topics[topic]);
         let mut at = |at| {
             let patience = cluster.patience();
             offsets(cluster, info, &[partition], at, patience)

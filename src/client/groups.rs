@@ -89,27 +89,22 @@ pub struct Member {
 /// # Errors
 /// A broker does not answer.
 pub fn list(cluster: &mut Cluster) -> Result<Vec<ListedGroup>, ClientError> {
-    let brokers = cluster.brokers()?.clone();
-    let mut groups = Vec::new();
-    for (node, address) in brokers {
-        let mut patience = cluster.patience();
-        loop {
-            let request = ListGroupsRequest::default();
-            let answer = cluster.ask_at_most(&address, i16::MAX, &request)?;
+    let mut groups = cluster.through_failover(|cluster| {
+        let mut groups = Vec::new();
+        for (node, address) in cluster.brokers()?.clone() {
+            let answer = cluster.ask_at_most(&address, i16::MAX, &ListGroupsRequest::default())?;
             let response: ListGroupsResponse<'_> = answer.decode()?;
-            if response.error_code == 0 {
-                groups.extend(response.groups.iter().map(|group| ListedGroup {
-                    id: group.group_id.to_owned(),
-                    protocol_type: group.protocol_type.to_owned(),
-                    state: group.group_state.to_owned(),
-                    kind: group.group_type.to_owned(),
-                }));
-                break;
-            }
-            let what = format!("could not list the groups of broker {node}");
-            patience.after(ClientError::refused(what, response.error_code, None))?;
+            let what = || format!("could not list the groups of broker {node}");
+            ClientError::check(response.error_code, what)?;
+            groups.extend(response.groups.iter().map(|group| ListedGroup {
+                id: group.group_id.to_owned(),
+                protocol_type: group.protocol_type.to_owned(),
+                state: group.group_state.to_owned(),
+                kind: group.group_type.to_owned(),
+            }));
         }
-    }
+        Ok(groups)
+    })?;
     groups.sort();
     groups.dedup();
     Ok(groups)
@@ -122,18 +117,10 @@ pub(super) fn ask<'a, R: Request<'a>, T>(
     request: &R,
     read: impl Fn(&super::Answer) -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
-    let mut patience = cluster.patience();
-    loop {
-        let attempt =
-            find_coordinator(cluster, Coordinated::Group(group)).and_then(|(_, address)| {
-                let answer = cluster.ask_at_most(&address, NAMES_UNTIL, request)?;
-                read(&answer)
-            });
-        match attempt {
-            Err(error) if error.code().is_some() => patience.after(error)?,
-            other => return other,
-        }
-    }
+    cluster.through_failover(|cluster| {
+        let (_, address) = find_coordinator(cluster, Coordinated::Group(group))?;
+        read(&cluster.ask_at_most(&address, NAMES_UNTIL, request)?)
+    })
 }
 
 /// A group's state and members.
@@ -246,7 +233,7 @@ pub(super) fn fetch_offsets(
     })
 }
 
-fn by_topic<T>(
+pub(super) fn by_topic<T>(
     items: impl IntoIterator<Item = (NamedPartition, T)>,
 ) -> BTreeMap<String, Vec<(i32, T)>> {
     let mut topics: BTreeMap<String, Vec<(i32, T)>> = BTreeMap::new();

@@ -20,11 +20,15 @@ mod notice;
 mod offsets;
 mod partitioner;
 mod patience;
+pub mod placement;
 mod producer;
+pub mod quorum;
 pub mod quotas;
+pub mod reassignments;
 mod streams_groups;
 pub mod transactions;
 mod transactor;
+mod waiting;
 
 pub use self::cluster::{Cluster, PartitionInfo, TopicInfo};
 pub use self::connection::{Answer, Connection};

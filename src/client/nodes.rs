@@ -1,17 +1,24 @@
 //! The nodes of a cluster: which one is the controller, and what each says about itself.
 
+use core::time::Duration;
 use std::collections::BTreeMap;
 
+use super::admin::{outcome, persist};
+use super::cluster::join;
 use super::configs::{self, Resource};
+use super::quorum::{self, QuorumInfo, QuorumReplica};
 use super::{ClientError, Cluster};
 use crate::config::VERSION;
-use crate::protocol::Array;
 use crate::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
-use crate::protocol::messages::describe_quorum::{
-    DescribeQuorumRequest, DescribeQuorumResponse, PartitionData, TopicData,
+use crate::protocol::messages::describe_cluster::{
+    DescribeClusterRequest, DescribeClusterResponse,
+};
+use crate::protocol::messages::unregister_broker::{
+    UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
 
-const METADATA_TOPIC: &str = "__cluster_metadata";
+/// A status is most needed when nodes are silent, so it does not wait long for one.
+const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A cluster with its nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -19,6 +26,7 @@ pub struct ClusterStatus {
     pub id: Option<String>,
     /// The node id of the controller; none while there is none.
     pub controller: Option<i32>,
+    pub quorum: Option<QuorumInfo>,
     pub nodes: Vec<NodeStatus>,
 }
 
@@ -26,21 +34,72 @@ pub struct ClusterStatus {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeStatus {
     pub id: i32,
-    /// Where clients connect to.
+    /// Where clients connect to; the controller listener of a node that is not a broker.
     pub address: String,
     pub rack: Option<String>,
+    pub is_broker: bool,
+    pub is_fenced: bool,
     /// What the node says about itself; or why it could not be asked.
     pub details: Result<NodeDetails, String>,
 }
 
 /// What a node says about itself.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeDetails {
     /// The version of Millstream; none for other brokers.
     pub version: Option<String>,
     pub listeners: Option<String>,
+    pub has_controller_role: bool,
     /// The level of each feature that the cluster has agreed on, such as `metadata.version`.
     pub features: BTreeMap<String, i16>,
+}
+
+/// A broker that the controller knows.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RegisteredBroker {
+    pub address: String,
+    pub rack: Option<String>,
+    pub is_fenced: bool,
+}
+
+/// All brokers, by node id; also the fenced ones if the cluster tells them (KIP-1073).
+///
+/// # Errors
+/// No broker answers.
+pub fn registered(cluster: &mut Cluster) -> Result<BTreeMap<i32, RegisteredBroker>, ClientError> {
+    let (_, _, mut racks) = cluster.identity()?;
+    let mut brokers = BTreeMap::new();
+    for (id, address) in cluster.known_brokers().clone() {
+        brokers.insert(id, RegisteredBroker { address, rack: racks.remove(&id), is_fenced: false });
+    }
+    let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
+    let answer = match cluster.ask_any(&request) {
+        Err(error) if !error.is_retriable() => return Ok(brokers),
+        answer => answer?,
+    };
+    for it in answer.decode::<DescribeClusterResponse<'_>>()?.brokers {
+        let (address, rack) = (join(it.host, it.port), it.rack.map(str::to_owned));
+        brokers.insert(it.broker_id, RegisteredBroker { address, rack, is_fenced: it.is_fenced });
+    }
+    Ok(brokers)
+}
+
+/// # Errors
+/// The controller refuses, or does not answer.
+pub fn unregister(cluster: &mut Cluster, node: i32) -> Result<(), ClientError> {
+    persist(cluster, |cluster| {
+        let answer = cluster.ask_controller(&UnregisterBrokerRequest { broker_id: node })?;
+        let response: UnregisterBrokerResponse<'_> = answer.decode()?;
+        let what = format!("could not unregister broker {node}");
+        outcome(cluster, what, response.error_code, response.error_message)
+    })
+}
+
+/// The same cluster, for questions that a status can do without.
+pub fn impatient(cluster: &Cluster) -> Cluster {
+    let mut apart = cluster.apart();
+    apart.set_timeout(cluster.timeout().min(NODE_TIMEOUT));
+    apart
 }
 
 /// Asks every node. One that does not answer is part of the result.
@@ -48,29 +107,43 @@ pub struct NodeDetails {
 /// # Errors
 /// No broker answers.
 pub fn status(cluster: &mut Cluster) -> Result<ClusterStatus, ClientError> {
-    let (id, elected, racks) = cluster.identity()?;
-    let addresses = cluster.known_brokers().clone();
+    let (id, elected, _) = cluster.identity()?;
+    let brokers = registered(cluster)?;
+    let cluster = &mut impatient(cluster);
     // Brokers of a KRaft cluster name any node as the controller; the quorum knows better.
-    let controller = quorum_leader(cluster).ok().or(Some(elected)).filter(|node| *node >= 0);
-    let nodes = addresses.into_iter().map(|(id, address)| {
-        let details = details(cluster, id, &address).map_err(|error| error.cause());
-        NodeStatus { id, address, rack: racks.get(&id).cloned(), details }
-    });
-    Ok(ClusterStatus { id, controller, nodes: nodes.collect() })
+    let (controller, quorum) = match cluster.through_failover(quorum::describe) {
+        Ok(quorum) => (quorum.leader, Some(quorum)),
+        Err(error) if error.is_retriable() || matches!(error, ClientError::TimedOut { .. }) => {
+            (-1, None)
+        }
+        Err(_) => (elected, None),
+    };
+    let mut nodes = BTreeMap::new();
+    for (id, RegisteredBroker { address, rack, is_fenced }) in brokers {
+        let details = match is_fenced {
+            true => {
+                Err("it is fenced: stopped, still starting, or cut off from the controller".into())
+            }
+            false => details(cluster, id, &address).map_err(|error| error.cause()),
+        };
+        nodes.insert(id, NodeStatus { id, address, rack, is_broker: true, is_fenced, details });
+    }
+    if let Some(quorum) = &quorum {
+        for voter in &quorum.voters {
+            nodes.entry(voter.node).or_insert_with(|| controller_alone(quorum, voter));
+        }
+    }
+    let controller = Some(controller).filter(|node| *node >= 0);
+    Ok(ClusterStatus { id, controller, quorum, nodes: nodes.into_values().collect() })
 }
 
-fn quorum_leader(cluster: &mut Cluster) -> Result<i32, ClientError> {
-    let partitions = [PartitionData { partition_index: 0 }];
-    let topics = [TopicData { topic_name: METADATA_TOPIC, partitions: Array::new(&partitions) }];
-    let answer = cluster.ask_any(&DescribeQuorumRequest { topics: Array::new(&topics) })?;
-    let response: DescribeQuorumResponse<'_> = answer.decode()?;
-    let partition = response.topics.iter().flat_map(|topic| topic.partitions).next();
-    let refused = |code| ClientError::refused("could not describe the quorum", code, None);
-    match partition {
-        _ if response.error_code != 0 => Err(refused(response.error_code)),
-        Some(partition) if partition.error_code == 0 => Ok(partition.leader_id),
-        other => Err(refused(other.map_or(-1, |partition| partition.error_code))),
-    }
+/// Clients often cannot reach a controller listener, so the leader's word counts.
+fn controller_alone(quorum: &QuorumInfo, voter: &QuorumReplica) -> NodeStatus {
+    let id = voter.node;
+    let address = quorum.listeners.get(&id).map(|(_, it)| it.to_string()).unwrap_or_default();
+    let details = voter.is_running().then(NodeDetails::default);
+    let details = details.ok_or_else(|| "it does not fetch the metadata log".to_owned());
+    NodeStatus { id, address, rack: None, is_broker: false, is_fenced: false, details }
 }
 
 fn details(cluster: &mut Cluster, node: i32, address: &str) -> Result<NodeDetails, ClientError> {
@@ -92,5 +165,11 @@ fn details(cluster: &mut Cluster, node: i32, address: &str) -> Result<NodeDetail
         let setting = settings.iter().find(|setting| setting.name == name)?;
         setting.value.clone().filter(|value| !value.is_empty())
     };
-    Ok(NodeDetails { version: value(VERSION), listeners: value("listeners"), features })
+    let has_controller_role = value("process.roles").is_some_and(|it| it.contains("controller"));
+    Ok(NodeDetails {
+        version: value(VERSION),
+        listeners: value("listeners"),
+        has_controller_role,
+        features,
+    })
 }

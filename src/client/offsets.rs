@@ -60,9 +60,7 @@ pub fn offsets(
         }
         let Some(error) = failure else { break };
         patience.after(error)?;
-        if let Ok(newer) = cluster.topic(&topic.name, false) {
-            *topic = newer;
-        }
+        cluster.refresh(topic);
     }
     let unknown: Vec<i32> =
         found.iter().filter(|(_, offset)| offset.get() < 0).map(|(it, _)| *it).collect();

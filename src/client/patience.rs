@@ -8,7 +8,8 @@ use super::ClientError;
 use super::notice::{self, SILENCE_MAX};
 
 const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Short, since it adds to the time that a failover takes.
+const PAUSE_MAX: Duration = Duration::from_millis(160);
 
 /// Counts the time since something last worked, and pauses between attempts, longer each time.
 #[derive(Debug)]

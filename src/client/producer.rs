@@ -312,10 +312,7 @@ impl Producer {
             }
             if let Some(error) = failure {
                 patience.after(error)?;
-                // When it fails, the next round will and says why.
-                if let Ok(topic) = self.cluster.topic(&self.topic.name, false) {
-                    self.topic = topic;
-                }
+                self.cluster.refresh(&mut self.topic);
             }
         }
         Ok(())
@@ -427,8 +424,9 @@ impl Producer {
         }
         let connection = self.cluster.node(leader)?;
         let version = connection.version(ApiKey::Produce, version_max)?;
-        let pending = connection.send(version, &request)?;
-        Ok((self.options.acks != Acks::None).then_some(pending))
+        let is_answered = self.options.acks != Acks::None;
+        let pending = connection.write(version, &request, is_answered)?;
+        Ok(is_answered.then_some(pending))
     }
 
     /// Takes the answer to one request; gives the batches back when there is none.
@@ -588,6 +586,7 @@ pub(super) fn obtain_identity(
             Ok(identity) => return Ok(identity),
             Err(error) => patience.after(error)?,
         }
+        cluster.ask_elsewhere();
     }
 }
 

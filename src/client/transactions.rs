@@ -73,17 +73,18 @@ pub fn list(
         duration_filter: -1,
         transactional_id_pattern: None,
     };
-    let mut all = Vec::new();
-    for broker in cluster.brokers()?.clone() {
-        all.extend(cluster.patience().retry(|| {
+    let mut all = cluster.through_failover(|cluster| {
+        let mut all = Vec::new();
+        for broker in cluster.brokers()?.clone() {
             let answer = cluster.ask_at_most(&broker.1, i16::MAX, &request)?;
             let response: ListTransactionsResponse<'_> = answer.decode()?;
             let what = || format!("could not list the transactions of broker {}", broker.0);
             ClientError::check(response.error_code, what)?;
             let ids = response.transaction_states.iter().map(|it| it.transactional_id);
-            describe_at(cluster, &broker, &ids.collect::<Vec<_>>())
-        })?);
-    }
+            all.extend(describe_at(cluster, &broker, &ids.collect::<Vec<_>>())?);
+        }
+        Ok(all)
+    })?;
     all.retain(|info| states.is_empty() || states.contains(&info.state.as_str()));
     all.sort_by(|one, other| one.id.cmp(&other.id));
     Ok(all)

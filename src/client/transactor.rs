@@ -120,7 +120,10 @@ impl Transactor {
         patience.retry(|| {
             let address = match self.coordinator.take() {
                 Some(address) => address,
-                None => find_coordinator(cluster, Coordinated::TransactionalId(&self.id))?.1,
+                None => {
+                    cluster.ask_elsewhere();
+                    find_coordinator(cluster, Coordinated::TransactionalId(&self.id))?.1
+                }
             };
             let version_max = self.protocol.version_max(R::API);
             let (code, result) = read(&cluster.ask_at_most(&address, version_max, request)?)?;

@@ -255,7 +255,9 @@ pub(super) fn transaction_error_text(error: TransactionError) -> &'static str {
 pub(super) fn create_topic_error_code(error: &CreateTopicError) -> ErrorCode {
     match error {
         CreateTopicError::Exists(_) => ErrorCode::TopicAlreadyExists,
-        CreateTopicError::Remote { code, .. } => ErrorCode::from_code(*code).unwrap_or(ErrorCode::UnknownServerError),
+        CreateTopicError::Remote { code, .. } => {
+            ErrorCode::from_code(*code).unwrap_or(ErrorCode::UnknownServerError)
+        }
         CreateTopicError::Name(_) | CreateTopicError::Collides { .. } => {
             ErrorCode::InvalidTopicException
         }

@@ -226,12 +226,24 @@ impl Generator {
         }
         if self.next_check <= now {
             self.next_check = now.after(CHECK_EVERY);
-            for (link, of) in self.links.iter().enumerate() {
-                if of.waits_since().is_some_and(|since| now.since(since) > RESPONSE_TIMEOUT) {
-                    let fault = Fault::Unanswered;
-                    self.actions.push(Action::Disconnect { link, fault });
-                }
+            self.check_links(now);
+        }
+    }
+
+    /// A silent node may have been replaced: then its requests go to the new leaders at once.
+    fn check_links(&mut self, now: Instant) {
+        let mut is_in_doubt = self.topology.needs(-1);
+        for (link, of) in self.links.iter().enumerate() {
+            let waited = of.waits_since().map_or(Duration::ZERO, |since| now.since(since));
+            let is_silent = waited > CHECK_EVERY;
+            if waited > RESPONSE_TIMEOUT || (is_silent && !self.topology.needs(of.node)) {
+                self.actions.push(Action::Disconnect { link, fault: Fault::Unanswered });
             }
+            let is_missed = !of.is_open() && now > self.start && self.topology.needs(of.node);
+            is_in_doubt |= is_silent || is_missed;
+        }
+        if is_in_doubt {
+            self.actions.push(Action::LearnTopology);
         }
     }
 
@@ -287,6 +299,9 @@ impl Generator {
     fn pump(&mut self, link: usize, now: Instant) {
         let of = &mut self.links[link];
         if let Some(at) = of.wants_connection_at() {
+            if !self.topology.needs(of.node) {
+                return;
+            }
             if at > now {
                 return self.pump_at(at, link);
             }

@@ -16,6 +16,15 @@ pub struct Topology {
     pub coordinators: TransactionCoordinators,
 }
 
+impl Topology {
+    /// Whether this node leads a partition or coordinates a producer; -1 asks for partitions without a
+    /// leader.
+    pub(super) fn needs(&self, node: i32) -> bool {
+        self.topics.iter().any(|topic| topic.leaders.contains(&node))
+            || self.coordinators.nodes.values().any(|coordinator| *coordinator == node)
+    }
+}
+
 /// Where transactional producers send their requests, and in which versions.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TransactionCoordinators {

@@ -296,6 +296,7 @@ impl Run<'_> {
     fn help(&mut self, driver: usize, action: Action) -> Result<(), ClientError> {
         let command = match action {
             Action::LearnTopology => {
+                self.cluster.ask_elsewhere();
                 for topic in &mut self.topics {
                     *topic = self.cluster.topic(&topic.name, false)?;
                 }

@@ -37,6 +37,7 @@ const REBALANCE_TIMEOUT_MS: i32 = 30_000;
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a member that leaves tries to commit.
 const LAST_COMMIT: Duration = Duration::from_secs(15);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A member of a group.
 #[derive(Debug)]
@@ -136,6 +137,7 @@ impl Member {
     /// # Errors
     /// What was read last is not committed, and comes again.
     pub fn leave(mut self) -> Result<(), ClientError> {
+        self.cluster.set_timeout(LAST_COMMIT);
         let mut patience = Patience::new(LAST_COMMIT);
         while self.heart.is_some()
             && let Err(error) = self.commit()
@@ -165,6 +167,8 @@ impl Member {
 
     /// Takes a failure to join: an error if it will not go away.
     fn failed(&mut self, error: ClientError) -> Result<(), ClientError> {
+        // It may have joined without learning where to read.
+        self.heart = None;
         match error.code() {
             Some(ErrorCode::UnknownMemberId) => self.membership.id.clear(),
             // The next generation has begun meanwhile.
@@ -317,6 +321,7 @@ impl Drop for Member {
         let members = [MemberIdentity { member_id, reason, ..Default::default() }];
         let members = Array::new(&members);
         let request = LeaveGroupRequest { group_id: &self.group, member_id, members };
+        self.cluster.set_timeout(LEAVE_TIMEOUT);
         // A broker that is away learns it by the silence.
         let _ = ask(&mut self.cluster, &self.group, &request, |answer| {
             answer.decode::<LeaveGroupResponse<'_>>().map(drop)
