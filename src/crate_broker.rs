@@ -4,6 +4,7 @@ pub mod connection;
 pub mod coordinator;
 pub mod handlers;
 pub mod peers;
+pub mod replication;
 pub mod shard;
 
 use millstream_base::*;

@@ -2,11 +2,12 @@
 
 use super::context::Context;
 use super::job::{Job, JobResult};
+use super::leading::PendingDeletion;
 use super::peer::{
     ActiveProducer, Answer, Ask, AskError, Bounds, FoundRecord, PartitionSize, ReadResult,
 };
 use crate::log::{FoundBatch, Parts, ReadError, ReadLimits};
-use crate::partition::{Partition, Waiter};
+use crate::partition::{Partition, ReplicaRole, Waiter};
 use crate::planted::{Bug, planted};
 use crate::store::{
     AppendError, DeleteError, Deletion, Outcome, ReadAnswer, ReadDone, ReadFailure, ReadOutcome,
@@ -36,7 +37,7 @@ impl Context<'_> {
                 read_committed,
             } => {
                 let limits = (offset, bytes_max, first_whole, read_committed);
-                self.read(slot, limits, (current_leader_epoch, last_fetched_epoch), reply)
+                self.read(slot, limits, (Some(current_leader_epoch), last_fetched_epoch), reply)
             }
             Ask::Watch { fetch, bytes } => {
                 let waiter = Waiter { shard: reply.shard, fetch, bytes };
@@ -53,35 +54,108 @@ impl Context<'_> {
                 partition.replica.unwatch(reply.shard, fetch);
                 None
             }
+            Ask::Replicate(read) => self.read_for_follower(slot, &read, reply),
+            other => self.serve_rare(id, slot, other, reply),
+        }
+    }
+
+    /// The questions that are not on the path of every record.
+    #[inline(never)]
+    fn serve_rare(
+        &mut self,
+        id: TopicPartition,
+        slot: u32,
+        ask: Ask,
+        reply: Reply,
+    ) -> Option<Answer> {
+        let partition = self.store.partition(slot);
+        match ask {
+            Ask::ReadFromRack { rack, read } => self.read_from_rack(slot, &rack, &read, reply),
             Ask::Bounds { current_leader_epoch } => {
-                let partition = self.store.partition(slot);
-                let checked = check_epoch(partition, current_leader_epoch);
+                let checked = check_leader(partition, current_leader_epoch);
                 let mut bounds = bounds(partition);
                 if planted(Bug::ListSegmentStart) {
                     bounds.log_start = partition.log.segment_bases().next().unwrap_or_default();
                 }
                 Some(Answer::Bounds(checked.map(|()| bounds)))
             }
+            Ask::Latest { current_leader_epoch, is_replica } => {
+                let checked = check_leader(partition, current_leader_epoch);
+                Some(Answer::Bounds(checked.and_then(|()| latest(partition, is_replica))))
+            }
             Ask::Find { target, current_leader_epoch } => {
-                let partition = self.store.partition(slot);
-                if let Err(error) = check_epoch(partition, current_leader_epoch) {
+                if let Err(error) = check_leader(partition, current_leader_epoch) {
                     return Some(Answer::Found(Err(error)));
                 }
                 match self.store.search(slot, target, reply) {
-                    ReadOutcome::Done(answer) => self.read_ended(id, reply, answer),
+                    ReadOutcome::Done(answer) => self.answer_read(id, reply, answer),
                     ReadOutcome::Pending => None,
                 }
             }
             Ask::At { offset } => self.look_at(slot, offset, reply),
+            Ask::DeleteRecords { .. } | Ask::AwaitDeletion { .. } if !partition.is_leader() => {
+                not_here(&ask, false)
+            }
             Ask::DeleteRecords { offset } => self.delete_records(slot, offset, reply),
+            Ask::AwaitDeletion { offset, until } => {
+                self.await_deletion(id, PendingDeletion { offset, until, reply });
+                None
+            }
             Ask::EpochEnd { epoch, current_leader_epoch } => {
-                let partition = self.store.partition(slot);
-                let checked = check_epoch(partition, current_leader_epoch);
+                let checked = check_leader(partition, current_leader_epoch);
                 Some(Answer::EpochEnd(checked.map(|()| epoch_end(partition, epoch))))
             }
             Ask::Size => Some(Answer::Size(Ok(self.size(slot)))),
-            Ask::Producers => Some(Answer::Producers(Ok(producers(self.store.partition(slot))))),
+            // Any replica answers, as in Kafka: a client may name the broker.
+            Ask::Producers => Some(Answer::Producers(Ok(producers(partition)))),
+            other => unreachable!("{other:?} is not rare"),
         }
+    }
+
+    /// The leader may name a follower. A follower serves what it has while it is in sync, and leaves every
+    /// verdict on an offset to the leader.
+    fn read_from_rack(
+        &mut self,
+        slot: u32,
+        rack: &str,
+        read: &Ask,
+        reply: Reply,
+    ) -> Option<Answer> {
+        let &Ask::Read {
+            offset,
+            bytes_max,
+            first_whole,
+            current_leader_epoch,
+            last_fetched_epoch,
+            read_committed,
+        } = read
+        else {
+            unreachable!("{read:?} is not a read")
+        };
+        let partition = self.store.partition(slot);
+        if let Err(error) = check_epoch(partition, current_leader_epoch) {
+            return Some(Answer::Read(Err(error)));
+        }
+        let is_valid = check_last_fetched(partition, last_fetched_epoch, offset).is_ok()
+            && (partition.log.start_offset()..=partition.end().offset).contains(&offset);
+        if let Some(leadership) = self.leading.leaderships.by_partition.get(&partition.id) {
+            let nearer = leadership.follower_in_rack(self.image, rack, offset);
+            if let Some(follower) =
+                nearer.filter(|_| is_valid && self.settings.replication.is_rack_aware)
+            {
+                let bounds = bounds(partition);
+                return Some(Answer::Read(Err(AskError::Nearer { bounds, follower })));
+            }
+        } else {
+            let state = self.image.partition(partition.id);
+            let is_in_sync =
+                state.is_some_and(|it| it.in_sync_replicas.contains(&self.identity.node));
+            if !is_valid || !is_in_sync || self.store.is_truncating(slot) {
+                return not_here(read, false);
+            }
+        }
+        let limits = (offset, bytes_max, first_whole, read_committed);
+        self.read(slot, limits, (None, last_fetched_epoch), reply)
     }
 
     /// Whether the log directory of a partition is offline.
@@ -89,15 +163,18 @@ impl Context<'_> {
         self.image.partition(id).is_some_and(|state| self.image.is_offline(state))
     }
 
+    /// With a `current` epoch, even an unknown one, only the leader answers.
+    #[inline]
     fn read(
         &mut self,
         slot: u32,
         (offset, bytes_max, first_whole, read_committed): (Offset, u64, bool, bool),
-        (current, last_fetched): (LeaderEpoch, LeaderEpoch),
+        (current, last_fetched): (Option<LeaderEpoch>, LeaderEpoch),
         reply: Reply,
     ) -> Option<Answer> {
         let partition = self.store.partition(slot);
-        let checked = check_epoch(partition, current)
+        let checked = current
+            .map_or(Ok(()), |current| check_leader(partition, current))
             .and_then(|()| check_last_fetched(partition, last_fetched, offset));
         if let Err(error) = checked {
             return Some(Answer::Read(Err(error)));
@@ -117,7 +194,7 @@ impl Context<'_> {
             false => self.store.read(slot, limits, reply),
         };
         match outcome {
-            ReadOutcome::Done(answer) => self.read_ended(id, reply, answer),
+            ReadOutcome::Done(answer) => self.answer_read(id, reply, answer),
             ReadOutcome::Pending => None,
         }
     }
@@ -141,7 +218,7 @@ impl Context<'_> {
         }
         let limits = ReadLimits { offset, end, bytes_max: 0, first_whole: false };
         match self.store.read_header(slot, limits, reply) {
-            ReadOutcome::Done(answer) => self.read_ended(id, reply, answer),
+            ReadOutcome::Done(answer) => self.answer_read(id, reply, answer),
             ReadOutcome::Pending => None,
         }
     }
@@ -155,6 +232,8 @@ impl Context<'_> {
         let deleted = match self.store.delete_records(slot, offset, reply) {
             Ok(Deletion::Done(start)) => Ok(start),
             Ok(Deletion::Pending) => return None,
+            // The client retries: the offset may be one that the previous leader has reported.
+            Err(_) if self.store.partition(slot).replica.is_catching_up() => Err(AskError::NotHere),
             Err(DeleteError::OffsetOutOfRange) => {
                 Err(AskError::OffsetOutOfRange(bounds(self.store.partition(slot))))
             }
@@ -170,6 +249,16 @@ impl Context<'_> {
         reply: Reply,
         answer: ReadAnswer,
     ) -> Option<Answer> {
+        self.leading.read_ended(self.now.instant, reply, &answer);
+        self.answer_read(id, reply, answer)
+    }
+
+    fn answer_read(
+        &mut self,
+        id: TopicPartition,
+        reply: Reply,
+        answer: ReadAnswer,
+    ) -> Option<Answer> {
         let Some(slot) = self.store.slot(id) else {
             return Some(Answer::Read(Err(AskError::NotHere)));
         };
@@ -179,7 +268,7 @@ impl Context<'_> {
             Ok(ReadDone::WithAborted(parts, aborted)) => {
                 Some(Answer::Read(Ok(ReadResult { aborted, ..read_result(partition, parts) })))
             }
-            Ok(ReadDone::Found(None)) => Some(Answer::Found(Ok(None))),
+            Ok(ReadDone::Found(None)) => Some(self.record_found(id, Ok(None))),
             Ok(ReadDone::Found(Some(found))) => self.find_record(id, reply, *found),
             Ok(ReadDone::Header(header)) => {
                 let (offset, leader_epoch) = (header.base_offset, header.leader_epoch);
@@ -228,10 +317,14 @@ impl Context<'_> {
         id: TopicPartition,
         found: Result<Option<FoundRecord>, AskError>,
     ) -> Answer {
-        let visible = self.store.slot(id).map(|slot| self.store.partition(slot).high_watermark());
-        Answer::Found(found.map(|record| {
-            record.filter(|record| visible.is_some_and(|end| record.offset < end.offset))
-        }))
+        let replica = self.store.slot(id).map(|slot| &self.store.partition(slot).replica);
+        let visible = replica.map(|replica| replica.high_watermark().offset);
+        Answer::Found(match found.map(|record| record.filter(|it| Some(it.offset) < visible)) {
+            Ok(None) if replica.is_some_and(|it| it.is_catching_up()) => {
+                Err(AskError::OffsetNotAvailable)
+            }
+            found => found,
+        })
     }
 
     fn report_damage(&mut self, id: TopicPartition, error: ReadError) {
@@ -255,19 +348,28 @@ fn not_here(ask: &Ask, is_offline: bool) -> Option<Answer> {
             Some(AppendError::Offline.into())
         }
         Ask::Append { .. } | Ask::EndTransaction(_) => Some(AppendError::NotHere.into()),
-        Ask::Read { .. } => Some(Answer::Read(Err(error))),
-        Ask::Bounds { .. } => Some(Answer::Bounds(Err(error))),
+        Ask::Read { .. } | Ask::ReadFromRack { .. } | Ask::Replicate(_) => {
+            Some(Answer::Read(Err(error)))
+        }
+        Ask::Bounds { .. } | Ask::Latest { .. } => Some(Answer::Bounds(Err(error))),
         Ask::Find { .. } | Ask::At { .. } => Some(Answer::Found(Err(error))),
         Ask::EpochEnd { .. } => Some(Answer::EpochEnd(Err(error))),
-        Ask::DeleteRecords { .. } => Some(Answer::Deleted(Err(error))),
+        Ask::DeleteRecords { .. } | Ask::AwaitDeletion { .. } => Some(Answer::Deleted(Err(error))),
         Ask::Size => Some(Answer::Size(Err(error))),
         Ask::Producers => Some(Answer::Producers(Err(error))),
         Ask::Watch { .. } | Ask::WatchStable { .. } | Ask::Unwatch { .. } => None,
     }
 }
 
+#[inline]
+fn check_leader(partition: &Partition, known: LeaderEpoch) -> Result<(), AskError> {
+    check_epoch(partition, known)?;
+    if partition.is_leader() { Ok(()) } else { Err(AskError::NotHere) }
+}
+
 /// KIP-320: a client that knows another epoch has to look for the leader again.
-fn check_epoch(partition: &Partition, known: LeaderEpoch) -> Result<(), AskError> {
+#[inline]
+pub(super) fn check_epoch(partition: &Partition, known: LeaderEpoch) -> Result<(), AskError> {
     match known.get() {
         ..0 => Ok(()),
         epoch if epoch < partition.leader_epoch.get() => Err(AskError::FencedLeaderEpoch),
@@ -276,10 +378,9 @@ fn check_epoch(partition: &Partition, known: LeaderEpoch) -> Result<(), AskError
     }
 }
 
-/// KIP-595: a client whose last record this log does not have is told where the logs part. Unlike
-/// for OffsetForLeaderEpoch the log's end counts, not the high watermark, as in Kafka's
-/// `Partition.readRecords`.
-fn check_last_fetched(
+/// KIP-595: a client whose last record this log does not have is told where the logs part.
+#[inline]
+pub(super) fn check_last_fetched(
     partition: &Partition,
     last_fetched: LeaderEpoch,
     offset: Offset,
@@ -287,8 +388,7 @@ fn check_last_fetched(
     if last_fetched < LeaderEpoch::new(0) {
         return Ok(());
     }
-    let log_end = partition.end().offset;
-    let end = partition.epochs.end_of(last_fetched, partition.leader_epoch, log_end);
+    let end = epoch_end_in_log(partition, last_fetched);
     let bounds = bounds(partition);
     match end {
         Some(_) if offset < bounds.log_start => Err(AskError::OffsetOutOfRange(bounds)),
@@ -308,7 +408,7 @@ fn read_result(partition: &Partition, parts: Parts) -> ReadResult {
     ReadResult { bounds, parts, aborted: Vec::new(), visible_bytes, newest_segment }
 }
 
-fn bounds(partition: &Partition) -> Bounds {
+pub(super) fn bounds(partition: &Partition) -> Bounds {
     let (log_start, end) = (partition.log.start_offset(), partition.high_watermark().offset);
     let last = Offset::new(end.get() - 1);
     Bounds {
@@ -320,7 +420,27 @@ fn bounds(partition: &Partition) -> Bounds {
     }
 }
 
+fn latest(partition: &Partition, is_replica: bool) -> Result<Bounds, AskError> {
+    let (bounds, end) = (bounds(partition), partition.end().offset);
+    if is_replica {
+        return Ok(Bounds { high_watermark: end, last_stable: end, ..bounds });
+    }
+    let is_early = partition.replica.is_catching_up() && !planted(Bug::ListOffsetsTooEarly);
+    if is_early { Err(AskError::OffsetNotAvailable) } else { Ok(bounds) }
+}
+
+/// In a cluster a leader's epoch has begun at its election, even in a log without records.
+fn epoch_end_in_log(partition: &Partition, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+    let (current, end) = (partition.leader_epoch, partition.end().offset);
+    let is_earlier = partition.replica.role != ReplicaRole::Standalone && epoch < current;
+    partition.epochs.end_of(epoch, current, end).or(is_earlier.then_some((epoch, end)))
+}
+
+/// A new leader's high watermark lags, and a consumer would take it for a truncation.
 fn epoch_end(partition: &Partition, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+    if partition.replica.role != ReplicaRole::Standalone {
+        return epoch_end_in_log(partition, epoch).filter(|_| epoch.get() >= 0);
+    }
     let end = partition.high_watermark().offset;
     partition.epochs.end_of(epoch, partition.leader_epoch, end)
 }

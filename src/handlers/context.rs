@@ -8,6 +8,7 @@ use super::api_versions::Software;
 use super::append_order::AppendOrder;
 use super::coordinator_call::CoordinatorQuestion;
 use super::job::{Job, Prepared};
+use super::leading::Leading;
 use super::operation::{Kind, OperationId};
 use super::peer::{Answer, Ask, owner};
 use super::producer_ids::ProducerIds;
@@ -34,7 +35,7 @@ const BODY_BUFFER_BYTES: usize = 1 << 20;
 const BODY_BUFFERS_MAX: usize = 16;
 
 /// The item of replies to appends that no request waits for: no request has as many items.
-const SILENT_ITEM: u32 = u32::MAX - 2;
+const SILENT_ITEM: u32 = Reply::leader_only_item(u32::MAX >> 2);
 
 /// The connection whose append is answered, if no request waits for that.
 pub fn silent_connection(reply: Reply) -> Option<ConnectionId> {
@@ -97,6 +98,7 @@ pub struct Context<'a> {
     pub append_order: &'a mut AppendOrder,
     /// The fetch sessions of this shard.
     pub sessions: &'a mut Sessions,
+    pub leading: &'a mut Leading,
     /// The subscriptions to clients' metrics.
     pub subscriptions: &'a mut Subscriptions,
     /// Producer ids at hand.

@@ -1,9 +1,11 @@
 //! DeleteRecords: moves the log start offset of partitions forward.
 //!
-//! Behaviour: answered when the new log start is durable, so the timeout has no use; an offset below
+//! Behaviour: answered when the new log start is durable on all replicas whose brokers run, which the
+//! timeout bounds in a cluster; an offset below
 //! the log start changes nothing; a topic that is compacted and not deleted from is refused with
 //! POLICY_VIOLATION, an internal one with INVALID_TOPIC_EXCEPTION, as in Kafka.
 
+use core::time::Duration;
 use std::collections::BTreeSet;
 
 use super::context::{Context, Frame, Handled, Responder};
@@ -15,7 +17,7 @@ use crate::protocol::messages::delete_records::{
     DeleteRecordsTopicResult,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
-use crate::types::Offset;
+use crate::types::{Instant, Offset, TopicPartition};
 
 /// Stands for the high watermark.
 const HIGH_WATERMARK: i64 = -1;
@@ -30,11 +32,15 @@ pub struct DeleteRecords {
     topics: Vec<(String, usize)>,
     items: Vec<Item>,
     waiting: usize,
+    /// When the wait for followers ends; none for a standalone broker.
+    until: Option<Instant>,
 }
 
 #[derive(Debug)]
 struct Item {
     partition: i32,
+    /// Set until the leader has deleted; then its followers are waited for.
+    at_leader: Option<TopicPartition>,
     result: Option<Result<Offset, ErrorCode>>,
 }
 
@@ -43,20 +49,31 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DeleteRecordsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DeleteRecords request that cannot be decoded");
     };
-    let mut operation =
-        DeleteRecords { version: frame.version, topics: Vec::new(), items: Vec::new(), waiting: 0 };
+    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let until = ctx.cluster.is_member.then(|| ctx.now.instant.after(timeout));
+    let mut operation = DeleteRecords {
+        version: frame.version,
+        topics: Vec::new(),
+        items: Vec::new(),
+        waiting: 0,
+        until,
+    };
     let mut seen = BTreeSet::new();
     for topic in request.topics {
         operation.topics.push((topic.name.to_owned(), operation.items.len()));
         for wanted in topic.partitions {
             let (partition, item) = (wanted.partition_index, operation.items.len());
-            let result = if seen.insert((topic.name, partition)) {
-                delete(ctx, topic.name, partition, wanted.offset, item)
-            } else {
-                Some(Err(ErrorCode::InvalidRequest))
+            let id = match seen.insert((topic.name, partition)) {
+                true => deletable(ctx, topic.name, partition),
+                false => Err(ErrorCode::InvalidRequest),
             };
-            operation.waiting += usize::from(result.is_none());
-            operation.items.push(Item { partition, result });
+            operation.items.push(Item { partition, at_leader: id.ok(), result: id.err().map(Err) });
+            let Ok(id) = id else { continue };
+            operation.waiting += 1;
+            let offset = (wanted.offset != HIGH_WATERMARK).then(|| Offset::new(wanted.offset));
+            if let Some(answer) = ctx.ask(id, Ask::DeleteRecords { offset }, item) {
+                operation.answered(ctx, item as u32, answer);
+            }
         }
     }
     if operation.waiting > 0 {
@@ -66,26 +83,17 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     Handled::Responded
 }
 
-fn delete(
-    ctx: &mut Context<'_>,
-    topic: &str,
-    partition: i32,
-    offset: i64,
-    item: usize,
-) -> Option<Result<Offset, ErrorCode>> {
-    let Some(id) = ctx.topics.partition(topic, partition) else {
-        return Some(Err(ErrorCode::UnknownTopicOrPartition));
-    };
+fn deletable(ctx: &Context<'_>, topic: &str, partition: i32) -> Result<TopicPartition, ErrorCode> {
+    let id = ctx.topics.partition(topic, partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let entry = ctx.topics.by_name(topic).expect("it has partitions");
     if entry.is_internal() {
-        return Some(Err(ErrorCode::InvalidTopicException));
+        return Err(ErrorCode::InvalidTopicException);
     }
     let cleanup = &entry.settings.cleanup;
     if cleanup.compact && !cleanup.delete {
-        return Some(Err(ErrorCode::PolicyViolation));
+        return Err(ErrorCode::PolicyViolation);
     }
-    let offset = (offset != HIGH_WATERMARK).then(|| Offset::new(offset));
-    ctx.ask(id, Ask::DeleteRecords { offset }, item).map(result)
+    Ok(id)
 }
 
 fn result(answer: Answer) -> Result<Offset, ErrorCode> {
@@ -100,9 +108,20 @@ impl DeleteRecords {
         size_of_val(&*self.items) + size_of_val(&*self.topics)
     }
 
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.until
+    }
+
     /// Takes an answer; `true` when it was the last.
-    pub(super) fn answered(&mut self, item: u32, answer: Answer) -> bool {
-        self.items[item as usize].result = Some(result(answer));
+    pub(super) fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> bool {
+        let (result, index) = (result(answer), item as usize);
+        if let (Ok(offset), Some(until), Some(id)) =
+            (result, self.until, self.items[index].at_leader.take())
+        {
+            let answer = ctx.ask(id, Ask::AwaitDeletion { offset, until }, index);
+            return answer.is_some_and(|answer| self.answered(ctx, item, answer));
+        }
+        self.items[index].result = Some(result);
         self.waiting -= 1;
         self.waiting == 0
     }
@@ -127,9 +146,9 @@ impl DeleteRecords {
 }
 
 fn partition_result(item: &Item) -> DeleteRecordsPartitionResult {
-    let (low_watermark, error) = match item.result.as_ref().expect("every item was answered") {
+    let (low_watermark, error) = match item.result.unwrap_or(Err(ErrorCode::RequestTimedOut)) {
         Ok(start) => (start.get(), ErrorCode::None),
-        Err(error) => (NO_LOW_WATERMARK, *error),
+        Err(error) => (NO_LOW_WATERMARK, error),
     };
     DeleteRecordsPartitionResult {
         partition_index: item.partition,

@@ -92,6 +92,15 @@ pub(super) fn append_error_code(error: AppendError) -> (ErrorCode, Message) {
             ErrorCode::NotLeaderOrFollower,
             Cow::Borrowed("the partition is not here: look for its leader again"),
         ),
+        AppendError::NotEnoughReplicas => (
+            ErrorCode::NotEnoughReplicas,
+            Cow::Borrowed("fewer replicas are in sync than min.insync.replicas demands"),
+        ),
+        // Producers retry after this code, in order, and keep their epoch.
+        AppendError::AwaitsFirstBatch => (
+            ErrorCode::NotEnoughReplicas,
+            Cow::Borrowed("the new leader waits for this producer's earlier batches: retry"),
+        ),
         AppendError::OutOfOrder => (
             ErrorCode::OutOfOrderSequenceNumber,
             Cow::Borrowed("a sequence number is missing in front of the batch"),
@@ -135,7 +144,8 @@ pub(super) fn append_error_code(error: AppendError) -> (ErrorCode, Message) {
 /// The code for a question that a partition could not answer.
 pub(super) fn ask_error_code(error: AskError) -> ErrorCode {
     match error {
-        AskError::NotHere => ErrorCode::NotLeaderOrFollower,
+        AskError::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,
+        AskError::NotHere | AskError::Nearer { .. } => ErrorCode::NotLeaderOrFollower,
         AskError::FencedLeaderEpoch => ErrorCode::FencedLeaderEpoch,
         AskError::UnknownLeaderEpoch => ErrorCode::UnknownLeaderEpoch,
         AskError::OffsetOutOfRange(_) | AskError::Diverging { .. } => ErrorCode::OffsetOutOfRange,

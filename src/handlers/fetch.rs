@@ -4,14 +4,17 @@
 //! Behaviour: the first batch is returned whole even above the limits; an offset between high
 //! watermark and log end gets nothing and waits; below the log start or above the log end it gets
 //! OFFSET_OUT_OF_RANGE. A client that names the epoch of its last record is told where its log parts
-//! from this one, consumers too. Any error, or enough bytes, ends the wait.
+//! from this one, consumers too. Any error, or enough bytes, ends the wait. A follower serves only
+//! consumers that name their rack. Followers' own requests go to `follower_fetch.rs`.
 
 use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use super::context::{Context, Frame, Handled, Responder};
+use super::context::{Context, Frame, Handled};
 use super::error::{ask_error_code, session_error_code};
+use super::follower_fetch;
+use super::leader_hints::LeaderHints;
 use super::operation::Kind;
 use super::peer::{Answer, Ask, AskError, Bounds, ReadResult};
 use super::session::{Mode, SessionRequest, TopicKey, Wanted};
@@ -19,18 +22,32 @@ use super::topics::Topics;
 use crate::log::Part;
 use crate::protocol::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchRequest, FetchResponse, FetchableTopicResponse,
-    PartitionData,
+    LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use crate::protocol::{Array, ErrorCode, Message as _, Records};
 use crate::record::{Codec, Compression};
-use crate::types::{Instant, LeaderEpoch, Map, Offset, PartitionIndex, TopicPartition, Uuid};
+use crate::types::{
+    Instant, LeaderEpoch, Map, NodeId, Offset, PartitionIndex, TopicPartition, Uuid,
+};
 
 /// The first version whose requests and responses name topics by id.
-const TOPIC_IDS_FROM: i16 = 13;
+pub(super) const TOPIC_IDS_FROM: i16 = 13;
 /// The first version whose clients know zstd (KIP-110).
 const ZSTD_FROM: i16 = 10;
+/// The first version whose responses have the endpoints of leaders (KIP-951).
+const HINTS_FROM: i16 = 16;
 /// The isolation level that hides aborted transactions.
 pub(super) const READ_COMMITTED: i8 = 1;
+/// The replica id of tools that compare replicas.
+const DEBUGGING_REPLICA: i32 = -2;
+
+/// Where a consumer of a cluster is.
+#[derive(Debug)]
+struct ConsumerPlace {
+    listener: Arc<str>,
+    /// Set if it may read from a follower.
+    rack: Option<Arc<str>>,
+}
 
 /// A fetch under way.
 #[derive(Debug)]
@@ -48,6 +65,7 @@ pub struct Fetch {
     watches_since: Instant,
     /// How long it has waited for that before.
     waited_nanos: u64,
+    place: Option<Box<ConsumerPlace>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,7 +86,12 @@ struct Item {
 
 /// Why a partition brings no records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Unread {
+pub(super) enum Unread {
+    /// The client should read from a follower in its rack.
+    Nearer {
+        bounds: Bounds,
+        follower: NodeId,
+    },
     Refused(ErrorCode),
     /// The client has records that the log does not have. It is told where the logs part, and no error.
     Diverging {
@@ -126,6 +149,22 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = FetchRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a Fetch request that cannot be decoded");
     };
+    let mut place = None;
+    if ctx.cluster.is_member {
+        // Each version has one of the two fields; the other one is -1.
+        let replica_id = if request.replica_id == -1 {
+            request.replica_state.replica_id
+        } else {
+            request.replica_id
+        };
+        if ctx.is_replica(replica_id) {
+            return follower_fetch::handle(ctx, frame, &request, replica_id);
+        }
+        let has_rack = !request.rack_id.is_empty() || replica_id == DEBUGGING_REPLICA;
+        let (listener, rack) =
+            (Arc::clone(frame.listener), has_rack.then(|| request.rack_id.into()));
+        place = Some(Box::new(ConsumerPlace { listener, rack }));
+    }
     let uses_ids = frame.version >= TOPIC_IDS_FROM;
     let wanted = once(wanted(&request, uses_ids, ctx.topics));
     let forgotten = forgotten(&request, uses_ids, ctx.topics);
@@ -160,6 +199,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         phase: Phase::Reading(0),
         watches_since: now,
         waited_nanos: 0,
+        place,
     };
     if fetch.read(ctx) == Progress::Waiting {
         return Handled::Pending(Kind::Fetch(Box::new(fetch)));
@@ -274,7 +314,7 @@ impl Fetch {
             let item = &mut self.items[index];
             let Some(id) = item.id else { continue };
             item.result = None;
-            let ask = Ask::Read {
+            let mut ask = Ask::Read {
                 offset: item.wanted.offset,
                 bytes_max: item.wanted.bytes_max.min(self.bytes_max.saturating_sub(bytes)),
                 first_whole: bytes == 0,
@@ -282,6 +322,9 @@ impl Fetch {
                 last_fetched_epoch: item.wanted.last_fetched_epoch,
                 read_committed: self.read_committed,
             };
+            if let Some(rack) = self.place.as_ref().and_then(|place| place.rack.clone()) {
+                ask = Ask::ReadFromRack { rack, read: Box::new(ask) };
+            }
             match ctx.ask(id, ask, index) {
                 Some(answer) => {
                     self.items[index].result = Some(read_result(answer));
@@ -386,7 +429,7 @@ impl Fetch {
                 session.move_to_end(&item.wanted.topic, item.wanted.partition);
             }
         }
-        self.write(ctx.responder, correlation_id, session_id);
+        self.write(ctx, correlation_id, session_id);
     }
 
     /// Keeps to `bytes_max`: several shards may together have brought more.
@@ -406,7 +449,26 @@ impl Fetch {
         }
     }
 
-    fn write(&mut self, responder: &mut Responder, correlation_id: i32, session_id: i32) {
+    #[inline(never)]
+    fn hint_at_leaders<'a>(
+        &self,
+        mut hints: LeaderHints<'a>,
+        partitions: &mut [PartitionData<'_>],
+    ) -> Vec<NodeEndpoint<'a>> {
+        for (item, data) in self.items.iter().zip(partitions) {
+            if let Some((leader_id, leader_epoch)) =
+                item.id.and_then(|id| hints.leader(id, data.error_code))
+            {
+                data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+            }
+        }
+        hints
+            .into_nodes()
+            .map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack })
+            .collect()
+    }
+
+    fn write(&mut self, ctx: &mut Context<'_>, correlation_id: i32, session_id: i32) {
         let mut parts: SmallVec<[Part; 4]> = SmallVec::new();
         let mut aborted = Vec::new();
         if self.read_committed {
@@ -418,7 +480,7 @@ impl Fetch {
             }));
         }
         let mut rest = self.read_committed.then_some(&aborted[..]);
-        let partitions: SmallVec<[PartitionData<'_>; 2]> = self
+        let mut partitions: SmallVec<[PartitionData<'_>; 2]> = self
             .items
             .iter()
             .map(|item| {
@@ -430,6 +492,12 @@ impl Fetch {
                 partition_data(item, bytes, aborted)
             })
             .collect();
+        let nodes;
+        let mut node_endpoints = Array::EMPTY;
+        if let Some(place) = self.place.as_ref().filter(|_| self.version >= HINTS_FROM) {
+            nodes = self.hint_at_leaders(LeaderHints::new(ctx, &place.listener), &mut partitions);
+            node_endpoints = Array::new(&nodes);
+        }
         let mut topics: SmallVec<[FetchableTopicResponse<'_>; 2]> = SmallVec::new();
         let mut start = 0;
         for end in 1..=self.items.len() {
@@ -449,17 +517,25 @@ impl Fetch {
             start = end;
         }
         let responses = Array::new(&topics);
-        let response = FetchResponse { session_id, responses, ..Default::default() };
-        responder.respond(correlation_id, self.version, &response, parts);
+        let response =
+            FetchResponse { session_id, responses, node_endpoints, ..Default::default() };
+        ctx.responder.respond(correlation_id, self.version, &response, parts);
+    }
+}
+
+impl From<AskError> for Unread {
+    fn from(error: AskError) -> Self {
+        match error {
+            AskError::Diverging { bounds, epoch, end } => Self::Diverging { bounds, epoch, end },
+            AskError::Nearer { bounds, follower } => Self::Nearer { bounds, follower },
+            error => Self::Refused(ask_error_code(error)),
+        }
     }
 }
 
 fn read_result(answer: Answer) -> Result<ReadResult, Unread> {
     match answer {
-        Answer::Read(read) => read.map_err(|error| match error {
-            AskError::Diverging { bounds, epoch, end } => Unread::Diverging { bounds, epoch, end },
-            error => Unread::Refused(ask_error_code(error)),
-        }),
+        Answer::Read(read) => read.map_err(Unread::from),
         other => unreachable!("a read was answered by {other:?}"),
     }
 }
@@ -469,27 +545,43 @@ fn partition_data<'a>(
     bytes: u64,
     aborted: Option<&'a [AbortedTransaction]>,
 ) -> PartitionData<'a> {
-    let partition_index = item.wanted.partition;
     match item.result.as_ref().expect("every item was answered") {
         Ok(read) => PartitionData {
-            partition_index,
-            high_watermark: read.bounds.high_watermark.get(),
-            last_stable_offset: read.bounds.last_stable.get(),
-            log_start_offset: read.bounds.log_start.get(),
             aborted_transactions: aborted.map(Array::new),
-            records: Some(Records::Cut { bytes: usize::try_from(bytes).expect("bounded above") }),
-            ..Default::default()
+            ..bounded_partition(item.wanted.partition, &read.bounds, bytes)
         },
-        Err(Unread::Diverging { bounds, epoch, end }) => PartitionData {
-            partition_index,
-            high_watermark: bounds.high_watermark.get(),
-            last_stable_offset: bounds.last_stable.get(),
-            log_start_offset: bounds.log_start.get(),
+        Err(unread) => unread_partition(item.wanted.partition, unread),
+    }
+}
+
+/// A partition's part of a response, with room for `bytes` of records.
+#[inline]
+pub(super) fn bounded_partition<'a>(
+    partition_index: i32,
+    bounds: &Bounds,
+    bytes: u64,
+) -> PartitionData<'a> {
+    PartitionData {
+        partition_index,
+        high_watermark: bounds.high_watermark.get(),
+        last_stable_offset: bounds.last_stable.get(),
+        log_start_offset: bounds.log_start.get(),
+        records: Some(Records::Cut { bytes: usize::try_from(bytes).expect("bounded above") }),
+        ..Default::default()
+    }
+}
+
+pub(super) fn unread_partition<'a>(partition_index: i32, unread: &Unread) -> PartitionData<'a> {
+    match unread {
+        Unread::Diverging { bounds, epoch, end } => PartitionData {
             diverging_epoch: EpochEndOffset { epoch: epoch.get(), end_offset: end.get() },
-            records: Some(Records::EMPTY),
-            ..Default::default()
+            ..bounded_partition(partition_index, bounds, 0)
         },
-        Err(Unread::Refused(error)) => PartitionData {
+        Unread::Nearer { bounds, follower } => PartitionData {
+            preferred_read_replica: follower.get(),
+            ..bounded_partition(partition_index, bounds, 0)
+        },
+        Unread::Refused(error) => PartitionData {
             partition_index,
             error_code: error.code(),
             high_watermark: -1,

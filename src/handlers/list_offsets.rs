@@ -3,6 +3,7 @@
 //! Behaviour: latest is the high watermark, or the last stable offset with `read_committed`;
 //! a timestamp after every record below that gives offset -1 and timestamp -1; nothing is ever
 //! tiered here, so the latest tiered offset is -1 and the earliest local one is the log start.
+//! For a follower, latest is the log end offset.
 
 use std::collections::BTreeSet;
 
@@ -25,6 +26,8 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
+/// The first version whose clients know OFFSET_NOT_AVAILABLE (KIP-207).
+const NOT_AVAILABLE_FROM: i16 = 5;
 
 /// Special timestamps and the first version that knows them.
 const SPECIAL: [(i64, i16); 6] = [
@@ -41,6 +44,7 @@ const SPECIAL: [(i64, i16); 6] = [
 pub struct ListOffsets {
     version: i16,
     read_committed: bool,
+    is_replica: bool,
     /// Names, and where their items begin.
     topics: Vec<(String, usize)>,
     items: Vec<Item>,
@@ -73,16 +77,21 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let mut operation = ListOffsets {
         version: frame.version,
         read_committed: request.isolation_level == READ_COMMITTED,
+        is_replica: ctx.is_replica(request.replica_id),
         topics: Vec::new(),
         items: Vec::new(),
         waiting: 0,
     };
+    let misplaced = ctx
+        .is_misplaced_replica(request.replica_id, frame)
+        .then_some(ErrorCode::ClusterAuthorizationFailed);
     let mut seen = BTreeSet::new();
     for topic in request.topics {
         operation.topics.push((topic.name.to_owned(), operation.items.len()));
         for partition in topic.partitions {
             let twice = !seen.insert((topic.name, partition.partition_index));
-            operation.partition(ctx, topic.name, &partition, twice);
+            let refusal = misplaced.or(twice.then_some(ErrorCode::InvalidRequest));
+            operation.partition(ctx, topic.name, &partition, refusal);
         }
     }
     if operation.waiting > 0 {
@@ -98,16 +107,12 @@ impl ListOffsets {
         ctx: &mut Context<'_>,
         topic: &str,
         wanted: &ListOffsetsPartition,
-        twice: bool,
+        refusal: Option<ErrorCode>,
     ) {
         let index = self.items.len();
         let (partition, timestamp) = (wanted.partition_index, wanted.timestamp);
         self.items.push(Item { partition, timestamp, result: None, last_stable: None });
-        let result = if twice {
-            Some(Err(ErrorCode::InvalidRequest))
-        } else {
-            self.ask(ctx, topic, wanted, index)
-        };
+        let result = refusal.map(Err).or_else(|| self.ask(ctx, topic, wanted, index));
         self.waiting += usize::from(result.is_none());
         self.items[index].result = result;
     }
@@ -137,7 +142,8 @@ impl ListOffsets {
         };
         let current_leader_epoch = LeaderEpoch::new(wanted.current_leader_epoch);
         let ask = match timestamp {
-            LATEST | EARLIEST | EARLIEST_LOCAL => Ask::Bounds { current_leader_epoch },
+            LATEST => Ask::Latest { current_leader_epoch, is_replica: self.is_replica },
+            EARLIEST | EARLIEST_LOCAL => Ask::Bounds { current_leader_epoch },
             LATEST_TIERED | EARLIEST_PENDING_UPLOAD => return Some(Ok(NONE)),
             MAX_TIMESTAMP => Ask::Find { target: TimestampTarget::Largest, current_leader_epoch },
             _ => {
@@ -170,7 +176,7 @@ impl ListOffsets {
     /// Writes the response.
     pub(super) fn respond(&self, responder: &mut Responder, correlation_id: i32) {
         let partitions: Vec<ListOffsetsPartitionResponse> =
-            self.items.iter().map(partition_response).collect();
+            self.items.iter().map(|item| partition_response(item, self.version)).collect();
         let ends = self.topics.iter().skip(1).map(|(_, start)| *start);
         let topics: Vec<ListOffsetsTopicResponse<'_>> = self
             .topics
@@ -223,7 +229,7 @@ fn record(found: FoundRecord) -> Found {
     }
 }
 
-fn partition_response(item: &Item) -> ListOffsetsPartitionResponse {
+fn partition_response(item: &Item, version: i16) -> ListOffsetsPartitionResponse {
     let partition_index = item.partition;
     match item.result.as_ref().expect("every item was answered") {
         Ok(found) => ListOffsetsPartitionResponse {
@@ -235,7 +241,12 @@ fn partition_response(item: &Item) -> ListOffsetsPartitionResponse {
         },
         Err(error) => ListOffsetsPartitionResponse {
             partition_index,
-            error_code: error.code(),
+            error_code: match error {
+                ErrorCode::OffsetNotAvailable if version < NOT_AVAILABLE_FROM => {
+                    ErrorCode::LeaderNotAvailable.code()
+                }
+                error => error.code(),
+            },
             ..Default::default()
         },
     }

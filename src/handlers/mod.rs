@@ -39,10 +39,14 @@ mod end_txn;
 mod error;
 mod fetch;
 mod find_coordinator;
+mod follower_fetch;
+mod follower_session;
 mod heartbeat;
 mod init_producer_id;
 mod job;
 mod join_group;
+mod leader_hints;
+mod leading;
 mod leave_group;
 mod list_config_resources;
 mod list_groups;
@@ -90,6 +94,7 @@ pub use self::coordinator_call::{CoordinatorQuestion, CoordinatorRequest};
 pub use self::coordinator_log::{LoadedBatches, LoadedEntry};
 pub use self::coordinator_topics::CoordinatorKind;
 pub use self::job::{Job, JobResult, Prepared};
+pub use self::leading::{FollowerWake, Leading};
 pub use self::operation::{Kind, Operation, OperationId, Operations};
 pub use self::peer::{Answer, Ask, AskError, ReadResult, owner};
 pub use self::producer_ids::ProducerIds;
@@ -182,6 +187,9 @@ impl Operation {
     pub fn due(kind: &Kind) -> Option<Instant> {
         match kind {
             Kind::Fetch(fetch) => fetch.deadline(),
+            Kind::FollowerFetch(fetch) => Some(fetch.deadline()),
+            Kind::Produce(produce) => produce.deadline(),
+            Kind::DeleteRecords(delete) => delete.deadline(),
             _ => None,
         }
     }
@@ -197,10 +205,11 @@ impl Operation {
         let done = match &mut self.kind {
             Kind::Produce(produce) => produce.answered(item, answer, self.version),
             Kind::Fetch(fetch) => fetch.answered(ctx, item, answer) == fetch::Progress::Done,
+            Kind::FollowerFetch(fetch) => fetch.answered(ctx, item, answer),
             Kind::ListOffsets(list) => list.answered(item, answer),
             Kind::OffsetForLeaderEpoch(epochs) => epochs.answered(item, answer),
             Kind::Coordinator(call) => call.answered(item, answer),
-            Kind::DeleteRecords(delete) => delete.answered(item, answer),
+            Kind::DeleteRecords(delete) => delete.answered(ctx, item, answer),
             Kind::DescribeLogDirs(directories) => directories.answered(item, answer),
             Kind::DescribeProducers(producers) => producers.answered(item, answer),
             other => unreachable!("{other:?} asks no partition"),
@@ -213,6 +222,7 @@ impl Operation {
                 return settle_produce(produce, ctx, correlation_id, self.version);
             }
             Kind::Fetch(fetch) => fetch.respond(ctx, correlation_id),
+            Kind::FollowerFetch(fetch) => fetch.respond(ctx, correlation_id, self.version),
             Kind::ListOffsets(list) => list.respond(ctx.responder, correlation_id),
             Kind::OffsetForLeaderEpoch(epochs) => epochs.respond(ctx.responder, correlation_id),
             Kind::Coordinator(call) => {
@@ -263,11 +273,22 @@ impl Operation {
 
     /// A partition that the operation watches has more to show, or its time has come.
     pub fn look_again(&mut self, ctx: &mut Context<'_>) -> Settled {
-        let Kind::Fetch(fetch) = &mut self.kind else { return Settled::Waiting };
-        if fetch.look_again(ctx) == fetch::Progress::Waiting {
-            return Settled::Waiting;
+        match &mut self.kind {
+            Kind::Fetch(fetch) => match fetch.look_again(ctx) {
+                fetch::Progress::Done => fetch.respond(ctx, self.correlation_id),
+                fetch::Progress::Waiting => return Settled::Waiting,
+            },
+            Kind::FollowerFetch(fetch) => match fetch.look_again(ctx) {
+                true => fetch.respond(ctx, self.correlation_id, self.version),
+                false => return Settled::Waiting,
+            },
+            Kind::Produce(produce) => {
+                produce.time_out();
+                produce.respond(ctx, self.correlation_id, self.version);
+            }
+            Kind::DeleteRecords(delete) => delete.respond(ctx.responder, self.correlation_id),
+            _ => return Settled::Waiting,
         }
-        fetch.respond(ctx, self.correlation_id);
         Settled::Responded
     }
 
@@ -285,8 +306,10 @@ impl Operation {
 
     /// Nobody waits for the response any more.
     pub fn abandon(&mut self, ctx: &mut Context<'_>) {
-        if let Kind::Fetch(fetch) = &mut self.kind {
-            fetch.unwatch(ctx);
+        match &mut self.kind {
+            Kind::Fetch(fetch) => fetch.unwatch(ctx),
+            Kind::FollowerFetch(fetch) => fetch.abandon(ctx),
+            _ => {}
         }
     }
 }
@@ -298,7 +321,7 @@ fn settle_produce(
     version: i16,
 ) -> Settled {
     if !produce.is_silent() {
-        produce.respond(ctx.responder, correlation_id, version);
+        produce.respond(ctx, correlation_id, version);
         return Settled::Responded;
     }
     produce.first_error().map_or(Settled::Silent, Settled::Unacknowledged)

@@ -41,12 +41,14 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         items: Vec::new(),
         waiting: 0,
     };
+    let is_misplaced = ctx.is_misplaced_replica(request.replica_id, frame);
     for topic in request.topics {
         operation.topics.push((topic.topic.to_owned(), operation.items.len()));
         for wanted in topic.partitions {
             let item = operation.items.len();
             let id = ctx.topics.partition(topic.topic, wanted.partition);
             let result = match id {
+                _ if is_misplaced => Some(Err(ErrorCode::ClusterAuthorizationFailed)),
                 None => Some(Err(ErrorCode::UnknownTopicOrPartition)),
                 Some(id) => ask(ctx, id, wanted.leader_epoch, wanted.current_leader_epoch, item),
             };

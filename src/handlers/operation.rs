@@ -18,6 +18,7 @@ use super::describe_log_dirs::DescribeLogDirs;
 use super::describe_producers::DescribeProducers;
 use super::fetch::Fetch;
 use super::find_coordinator::FindCoordinator;
+use super::follower_fetch::FollowerFetch;
 use super::init_producer_id::InitProducerId;
 use super::list_offsets::ListOffsets;
 use super::metadata::Metadata;
@@ -35,6 +36,7 @@ use crate::types::{ConnectionId, Instant};
 pub enum Kind {
     Produce(Produce),
     Fetch(Box<Fetch>),
+    FollowerFetch(Box<FollowerFetch>),
     ListOffsets(Box<ListOffsets>),
     OffsetForLeaderEpoch(Box<OffsetForLeaderEpoch>),
     DeleteRecords(Box<DeleteRecords>),
@@ -77,6 +79,8 @@ impl Kind {
         Some(match self {
             Self::Produce(produce) => produce.memory_bytes(),
             Self::Fetch(fetch) => fetch.memory_bytes(),
+            // Its session bounds it.
+            Self::FollowerFetch(_) => 0,
             Self::ListOffsets(list) => list.memory_bytes(),
             Self::OffsetForLeaderEpoch(epochs) => epochs.memory_bytes(),
             Self::Coordinator(call) => call.memory_bytes(),
@@ -121,6 +125,7 @@ impl Operation {
     pub fn times(&self, now: Instant) -> Times {
         let wait = match &self.kind {
             Kind::Fetch(fetch) => fetch.waited_nanos(),
+            Kind::FollowerFetch(_) => u64::MAX,
             // Members wait for each other.
             _ if matches!(self.api, ApiKey::JoinGroup | ApiKey::SyncGroup) => u64::MAX,
             _ => 0,

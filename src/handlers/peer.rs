@@ -1,12 +1,18 @@
 //! What shards ask each other, and what they answer. A shard asks itself in the same words.
 
+use std::sync::Arc;
+
 use crate::coordinator::group;
 use crate::coordinator::transaction::TransactionResponse;
 use crate::io::MemoryRange;
 use crate::log::{AbortedTransaction, Parts, TimestampTarget};
 use crate::record::BatchHeader;
+use crate::replication::{FetchPosition, FollowerId};
 use crate::store::{AppendAnswer, AppendError, Marker};
-use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, TopicPartition};
+use crate::types::{
+    ConnectionId, Instant, LeaderEpoch, NodeId, Offset, ProducerEpoch, ProducerId, Timestamp,
+    TopicPartition,
+};
 
 /// A question about a partition, for the shard that owns it.
 #[derive(Debug)]
@@ -36,6 +42,10 @@ pub enum Ask {
         /// Stop at the last stable offset, and list the aborted transactions.
         read_committed: bool,
     },
+    /// An [`Ask::Read`] of a consumer that may read from a follower (KIP-392).
+    ReadFromRack { rack: Arc<str>, read: Box<Self> },
+    /// Count a follower's position, and read from there.
+    Replicate(Box<FollowerRead>),
     /// Tell a fetch once the partition shows `bytes`, as [`ReadResult::visible_bytes`] counts.
     Watch { fetch: u64, bytes: u64 },
     /// Tell a fetch once the last stable offset is above `offset`.
@@ -47,6 +57,8 @@ pub enum Ask {
         /// As for [`Ask::Read`].
         current_leader_epoch: LeaderEpoch,
     },
+    /// The bounds with the latest offset as their high watermark: for a follower, the log end offset.
+    Latest { current_leader_epoch: LeaderEpoch, is_replica: bool },
     /// Find a record by timestamp.
     Find {
         target: TimestampTarget,
@@ -60,6 +72,8 @@ pub enum Ask {
         /// The new log start offset; none for the high watermark.
         offset: Option<Offset>,
     },
+    /// Answer when the followers have deleted the records before an offset, unless it takes too long.
+    AwaitDeletion { offset: Offset, until: Instant },
     /// Where a leader epoch ended (KIP-101).
     EpochEnd {
         epoch: LeaderEpoch,
@@ -72,11 +86,27 @@ pub enum Ask {
     Producers,
 }
 
+#[derive(Debug)]
+pub struct FollowerRead {
+    pub follower: FollowerId,
+    /// The connection of its session, on the shard that asks.
+    pub connection: ConnectionId,
+    pub position: FetchPosition,
+    /// 0 reads nothing; otherwise the first batch is read whole.
+    pub bytes_max: u64,
+    /// The fetch may go on waiting although it gets records.
+    pub waits_for_more: bool,
+}
+
 /// Why a question cannot be answered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AskError {
-    /// The partition is not here.
+    /// The partition is not here, or is not led here.
     NotHere,
+    /// A new leader's high watermark may be below one that a client has seen (KIP-207).
+    OffsetNotAvailable,
+    /// The consumer should read from this follower.
+    Nearer { bounds: Bounds, follower: NodeId },
     /// The client knows an older epoch of the leader.
     FencedLeaderEpoch,
     /// The client knows a newer epoch of the leader.
@@ -156,7 +186,13 @@ pub enum Answer {
     Appended(AppendAnswer),
     /// To [`Ask::Read`].
     Read(Result<ReadResult, AskError>),
-    /// To [`Ask::Bounds`].
+    /// To an [`Ask::Replicate`] that brings no records. An idle partition need not be asked before it wakes
+    /// the session.
+    Unread {
+        bounds: Bounds,
+        is_idle: bool,
+    },
+    /// To [`Ask::Bounds`] and [`Ask::Latest`].
     Bounds(Result<Bounds, AskError>),
     /// To [`Ask::Find`] and [`Ask::At`].
     Found(Result<Option<FoundRecord>, AskError>),

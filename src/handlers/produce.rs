@@ -1,21 +1,24 @@
 //! Produce: appends record batches. Each partition's batch is validated here, on the connection's
 //! core, and appended by the shard that owns the partition.
 //!
-//! Behaviour: exactly one batch per partition; acks 1 and -1 are answered when the batch is durable
-//! on as many replicas as the topic asks for, here one; acks 0 has no response, and an error closes
-//! the connection. A batch that duplicates one under way waits for it. Topics are never created.
+//! Behaviour: exactly one batch per partition; acks 1 is answered when the batch is durable on the
+//! leader, acks -1 when it is on all in-sync replicas or the timeout has passed; acks 0 has no response,
+//! and an error closes the connection.
+//! A batch that duplicates one under way waits for it. Topics are never created.
 //! The first batch of a transaction in a partition waits for its verification.
 
+use core::time::Duration;
 use std::borrow::Cow;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use super::context::{Context, Frame, Handled, Responder};
+use super::context::{Context, Frame, Handled};
 use super::error::{
     append_error_code, invalid_batch_code, transaction_error_code, transaction_error_text,
 };
 use super::job::{Job, Prepared, SMALL_BYTES, recompressed};
+use super::leader_hints::LeaderHints;
 use super::operation::Kind;
 use super::peer::{Answer, Ask, owner};
 use super::topics::TopicEntry;
@@ -23,13 +26,16 @@ use super::verification::{TransactionalWrite, VerificationRequest};
 use crate::coordinator::transaction::TransactionProtocol;
 use crate::metadata::Topic;
 use crate::protocol::messages::produce::{
-    BatchIndexAndErrorMessage, PartitionProduceData, PartitionProduceResponse, ProduceRequest,
-    ProduceResponse, TopicProduceData, TopicProduceResponse,
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData,
+    PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData,
+    TopicProduceResponse,
 };
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _, Records};
 use crate::record::{FaultKind, Invalid, Rules, Validated, record_faults, validate};
-use crate::store::{AppendAnswer, Appended, Batch, Outcome};
-use crate::types::{ClientFault, ConnectionId, PartitionIndex, Timestamp, TopicPartition, Uuid};
+use crate::store::{AppendAnswer, AppendError, Appended, Batch, Outcome, Reply};
+use crate::types::{
+    ClientFault, ConnectionId, Instant, PartitionIndex, Timestamp, TopicPartition, Uuid,
+};
 
 /// The first version whose requests and responses name topics by id.
 const TOPIC_IDS_FROM: i16 = 13;
@@ -51,7 +57,24 @@ pub struct Produce {
     topics: SmallVec<[Target; 1]>,
     items: SmallVec<[Item; 2]>,
     /// Items without an outcome.
-    waiting: usize,
+    waiting: u32,
+    in_cluster: Option<Box<ClusterProduce>>,
+}
+
+#[derive(Debug)]
+struct ClusterProduce {
+    listener: Arc<str>,
+    /// When the wait for followers ends.
+    until: Option<Instant>,
+}
+
+impl ClusterProduce {
+    #[inline(never)]
+    fn new(now: Instant, frame: &Frame<'_>, acks: i16, timeout_ms: i32) -> Box<Self> {
+        let millis = u64::try_from(timeout_ms).ok().filter(|millis| *millis > 0 && acks == -1);
+        let until = millis.map(|millis| now.after(Duration::from_millis(millis)));
+        Box::new(Self { listener: Arc::clone(frame.listener), until })
+    }
 }
 
 /// A topic of the request, and where its items begin.
@@ -116,8 +139,17 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if !(ctx.store.has_room(bytes) && ctx.outbound.may_lend(bytes)) {
         return Handled::NoRoom;
     }
-    let mut produce =
-        Produce { acks: request.acks, topics: SmallVec::new(), items: SmallVec::new(), waiting: 0 };
+    let in_cluster = ctx
+        .cluster
+        .is_member
+        .then(|| ClusterProduce::new(ctx.now.instant, frame, request.acks, request.timeout_ms));
+    let mut produce = Produce {
+        acks: request.acks,
+        topics: SmallVec::new(),
+        items: SmallVec::new(),
+        waiting: 0,
+        in_cluster,
+    };
     let transaction = request.transactional_id.map(|id| TransactionalWrite {
         transactional_id: id.into(),
         protocol: TransactionProtocol::of_version(frame.version, ADDS_PARTITIONS_FROM),
@@ -133,7 +165,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             Handled::Refuse(ClientFault::Unacknowledged, error.name())
         });
     }
-    produce.respond(ctx.responder, frame.correlation_id, frame.version);
+    produce.respond(ctx, frame.correlation_id, frame.version);
     Handled::Responded
 }
 
@@ -194,7 +226,7 @@ impl Produce {
                 None => Some(Err(Refusal::new(unknown, "the topic does not exist"))),
                 Some(entry) => self.partition(ctx, frame, entry, &partition, transaction, item),
             };
-            self.waiting += usize::from(outcome.is_none());
+            self.waiting += u32::from(outcome.is_none());
             self.items[item].outcome = outcome;
         }
     }
@@ -218,10 +250,13 @@ impl Produce {
             let code = ErrorCode::InvalidTopicException;
             return Some(Err(Refusal::new(code, "clients may not write to internal topics")));
         }
-        if self.acks == -1 && entry.lacks_replicas(data.index) {
-            let why = "fewer replicas are in sync than min.insync.replicas demands";
-            return Some(Err(Refusal::new(ErrorCode::NotEnoughReplicas, why)));
-        }
+        let item = match self.acks {
+            -1 if entry.lacks_replicas(data.index) => {
+                return Some(self.outcome(Err(AppendError::NotEnoughReplicas)));
+            }
+            -1 => item,
+            _ => Reply::leader_only_item(item as u32) as usize,
+        };
         let bytes = data.records.as_ref().map_or(&[][..], Records::bytes);
         let rules = entry.rules(ctx.settings, ctx.now.timestamp, frame.version >= ZSTD_FROM);
         let rules = Rules { transactional_allowed: transaction.is_some(), ..rules };
@@ -284,7 +319,7 @@ impl Produce {
             return None;
         }
         let Some(slot) = ctx.store.slot(id) else {
-            return Some(self.outcome(Err(crate::store::AppendError::NotHere)));
+            return Some(self.outcome(Err(AppendError::NotHere)));
         };
         let batch = Batch { header: &header, body, log_append_time };
         let is_silent = self.is_silent();
@@ -341,7 +376,7 @@ impl Produce {
     }
 
     fn decide(&mut self, item: u32, outcome: Result<Appended, Box<Refusal>>) -> bool {
-        let item = &mut self.items[item as usize];
+        let item = &mut self.items[Reply::index_of(item)];
         assert!(item.outcome.is_none(), "each item is answered once");
         item.outcome = Some(outcome);
         self.waiting -= 1;
@@ -352,6 +387,18 @@ impl Produce {
     pub(super) fn refused(&mut self, item: u32, invalid: Invalid) -> bool {
         let (code, message) = invalid_batch_code(invalid);
         self.decide(item, Err(Refusal::new(code, message)))
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.in_cluster.as_ref()?.until
+    }
+
+    /// Gives up on the batches without an outcome. They stay in their logs.
+    pub(super) fn time_out(&mut self) {
+        let why = "not all in-sync replicas have the batch yet";
+        for item in &mut self.items {
+            item.outcome.get_or_insert_with(|| Err(Refusal::new(ErrorCode::RequestTimedOut, why)));
+        }
     }
 
     /// The partitions that it writes to.
@@ -378,11 +425,34 @@ impl Produce {
         self.items.iter().find_map(|item| Some(item.outcome.as_ref()?.as_ref().err()?.code))
     }
 
+    #[cold]
+    fn hint_at_leaders<'a>(
+        &self,
+        mut hints: LeaderHints<'a>,
+        partitions: &mut [PartitionProduceResponse<'_>],
+    ) -> Vec<NodeEndpoint<'a>> {
+        for (index, response) in partitions.iter_mut().enumerate() {
+            let target =
+                &self.topics[self.topics.partition_point(|it| it.items_start <= index) - 1];
+            let id = TopicPartition {
+                topic: target.topic.id(),
+                partition: PartitionIndex::new(response.index),
+            };
+            if let Some((leader_id, leader_epoch)) = hints.leader(id, response.error_code) {
+                response.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+            }
+        }
+        hints
+            .into_nodes()
+            .map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack })
+            .collect()
+    }
+
     /// Writes the response.
-    pub(super) fn respond(&self, responder: &mut Responder, correlation_id: i32, version: i16) {
+    pub(super) fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32, version: i16) {
         let faults: Vec<Vec<BatchIndexAndErrorMessage<'_>>> =
             if self.has_failed() { self.items.iter().map(faults_of).collect() } else { Vec::new() };
-        let partitions: SmallVec<[PartitionProduceResponse<'_>; 4]> = self
+        let mut partitions: SmallVec<[PartitionProduceResponse<'_>; 4]> = self
             .items
             .iter()
             .enumerate()
@@ -391,6 +461,13 @@ impl Produce {
                 partition_response(item, faults)
             })
             .collect();
+        let nodes;
+        let mut node_endpoints = Array::EMPTY;
+        if let Some(in_cluster) = self.in_cluster.as_ref().filter(|_| !faults.is_empty()) {
+            nodes =
+                self.hint_at_leaders(LeaderHints::new(ctx, &in_cluster.listener), &mut partitions);
+            node_endpoints = Array::new(&nodes);
+        }
         let ends = self.topics.iter().skip(1).map(|target| target.items_start);
         let ends = ends.chain([self.items.len()]);
         let topics: SmallVec<[TopicProduceResponse<'_>; 2]> = self
@@ -403,8 +480,12 @@ impl Produce {
                 partition_responses: Array::new(&partitions[target.items_start..end]),
             })
             .collect();
-        let response = ProduceResponse { responses: Array::new(&topics), ..Default::default() };
-        responder.respond(correlation_id, version, &response, []);
+        let response = ProduceResponse {
+            responses: Array::new(&topics),
+            node_endpoints,
+            ..Default::default()
+        };
+        ctx.responder.respond(correlation_id, version, &response, []);
     }
 }
 

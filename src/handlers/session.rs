@@ -19,9 +19,9 @@ const REMEMBERED_BYTES_MAX: usize = 64 << 20;
 /// What a partition takes in a session, beside its topic's name.
 const PARTITION_BYTES: usize = 256;
 /// The epoch of a request that begins a session.
-const EPOCH_INITIAL: i32 = 0;
+pub(super) const EPOCH_INITIAL: i32 = 0;
 /// The epoch of a request that has no session, and ends the one it names.
-const EPOCH_FINAL: i32 = -1;
+pub(super) const EPOCH_FINAL: i32 = -1;
 
 /// A topic as the client names it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

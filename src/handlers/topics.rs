@@ -24,6 +24,7 @@ pub struct TopicEntry {
     pub topic: Arc<Topic>,
     /// Its settings, resolved.
     pub settings: Arc<TopicSettings>,
+    is_standalone: bool,
 }
 
 impl TopicEntry {
@@ -55,11 +56,11 @@ impl TopicEntry {
     }
 
     /// Whether a partition has fewer in-sync replicas than `min.insync.replicas`, so that records
-    /// with acks=all are refused.
+    /// with acks=all are refused. In a cluster the partition's leader decides that at the append.
     pub fn lacks_replicas(&self, partition: i32) -> bool {
         let state = usize::try_from(partition).ok().and_then(|it| self.topic.partitions.get(it));
         let in_sync = state.map_or(0, |state| state.in_sync_replicas.len());
-        in_sync < self.settings.in_sync_replicas_min as usize
+        in_sync < self.settings.in_sync_replicas_min as usize && self.is_standalone
     }
 
     /// The time that all records get, in topics that want that.
@@ -146,13 +147,19 @@ impl Topics {
     pub fn update(&mut self, image: &Image, changed: &[Uuid], broker: &BrokerSettings) {
         for id in changed {
             let Some(topic) = image.topic(*id) else {
-                if let Some(gone) = self.by_id.remove(id) {
+                if let Some(gone) = self.by_id.remove(id)
+                    && self.by_name.get(&gone.topic.name) == Some(id)
+                {
                     self.by_name.remove(&gone.topic.name);
                 }
                 continue;
             };
             let settings = TopicSettings::resolve_fitting(&topic.settings, broker);
-            let entry = TopicEntry { topic: Arc::clone(topic), settings: Arc::new(settings) };
+            let entry = TopicEntry {
+                topic: Arc::clone(topic),
+                settings: Arc::new(settings),
+                is_standalone: broker.cluster.is_none(),
+            };
             self.by_id.insert(*id, entry);
             self.by_name.insert(Arc::clone(&topic.name), *id);
         }
@@ -188,6 +195,7 @@ mod tests {
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
             .collect();
         TopicEntry {
+            is_standalone: true,
             settings: Arc::new(TopicSettings::resolve(&settings, &broker(&[])).unwrap()),
             topic: Arc::new(Topic {
                 id: Uuid::from_halves(id, id),

@@ -26,11 +26,12 @@ impl LeaderEpochs {
 
     /// Notes that the batch at `offset` was appended in `epoch`.
     pub fn assign(&mut self, epoch: LeaderEpoch, offset: Offset) {
-        if self.latest().is_some_and(|latest| latest >= epoch) {
+        if self.latest() == Some(epoch) {
             return;
         }
         // An epoch in which nothing was appended before this one began ends where it started.
-        while self.entries.last().is_some_and(|(_, start)| *start >= offset) {
+        // Higher epochs give way as in Kafka, so that a follower's epochs equal its leader's.
+        while self.entries.last().is_some_and(|last| last.1 >= offset || last.0 >= epoch) {
             self.entries.pop();
         }
         self.entries.push((epoch, offset));
@@ -128,7 +129,7 @@ mod tests {
         assert_eq!(epochs.entries().last().unwrap().0.get(), 3);
         assert_eq!(epochs.entries().len(), 2);
         epochs.assign(LeaderEpoch::new(2), Offset::new(11));
-        assert_eq!(epochs.latest(), Some(LeaderEpoch::new(3)));
+        assert_eq!(epochs.entries()[1..], [(LeaderEpoch::new(2), Offset::new(11))]);
     }
 
     #[test]

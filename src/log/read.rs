@@ -608,6 +608,21 @@ impl Log {
         self.layout
     }
 
+    /// A read of a removed replica must not take this log's files for its own.
+    pub fn set_generation(&mut self, generation: u32) {
+        self.layout += u64::from(generation) << 32;
+    }
+
+    /// Lowers the limit of a read from memory so that it ends with a batch. The rest of a cut batch would
+    /// be sent twice.
+    pub fn whole_batches_in_tail(&self, offset: Offset, bytes_max: u64) -> u64 {
+        let Some(first) = self.tail.find(offset) else { return bytes_max };
+        let (segment, end) = (first.segment_base_offset, first.position.plus(bytes_max));
+        let is_cut = self.segment_size(segment).is_some_and(|size| end < size);
+        let last = self.tail.last_batch(segment, end).filter(|it| is_cut && *it >= first.position);
+        last.map_or(bytes_max, |last| last.get() - first.position.get())
+    }
+
     /// Gives up what reads opened and loaded of a segment; the next one brings it back.
     pub fn unload(&mut self, base: Offset) {
         if let Some(writer) = self.writer_mut_of(base) {

@@ -235,7 +235,11 @@ impl LogRecovery {
 
     fn without_directory(&mut self) -> Result<(), RecoveryError> {
         let synced = self.synced();
-        if synced != Place::default() && self.checkpoint.is_some() {
+        // A follower's log may begin at any offset before it has a directory.
+        let start =
+            |it: LogCheckpoint| Place { segment_base_offset: it.start_offset, ..Place::default() };
+        if synced.position > Position::ZERO || self.checkpoint.is_some_and(|it| synced > start(it))
+        {
             return Err(RecoveryError::SegmentLost(synced));
         }
         self.offsets = Some(OffsetIndex::default());

@@ -73,6 +73,11 @@ impl Removals {
         self.durable_start = self.durable_start.max(start);
     }
 
+    /// A log that begins anew may begin below its earlier start.
+    pub(super) fn lower_start(&mut self, start: Offset) {
+        self.durable_start = self.durable_start.min(start);
+    }
+
     pub(super) fn removed(&mut self) {
         self.under_way = false;
     }

@@ -278,6 +278,14 @@ impl Tail {
         marks.find(|mark| mark.position >= position).map(|mark| mark.position)
     }
 
+    /// The place of the last batch that is known to begin at or before `position` of a segment.
+    pub(super) fn last_batch(&self, segment: Offset, position: Position) -> Option<Position> {
+        let key = (segment, position);
+        let after = self.marks.partition_point(|it| (it.segment_base_offset, it.position) <= key);
+        let mark = self.marks.get(after.checked_sub(1)?)?;
+        (mark.segment_base_offset == segment).then_some(mark.position)
+    }
+
     /// The header of the batch that begins there.
     pub(super) fn header(
         &self,

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use super::indexer::SegmentIndexer;
 use super::segment::{FileKind, INDEXES, file_name, parse_file_name};
-use super::{AbortedTransaction, Chunks, Log, LogSettings, Place};
+use super::{AbortedTransaction, Chunks, Directory, Log, LogSettings, Place};
 use crate::io::{DirectoryEntry, DiskDone, DiskOp, FileHandle, FileName, OpenMode};
 use crate::planted::{Bug, planted};
 use crate::record::BatchHeader;
@@ -94,7 +94,23 @@ impl Log {
             steps.retain(|step| !matches!(step, FileStep::Sync | FileStep::SyncNames));
         }
         self.aborted = aborted;
-        Shortening { directory: self.directory.clone(), cut, steps, file: None }
+        Shortening { directory: self.directory.clone(), cut, steps, file: None, removes_all: false }
+    }
+
+    /// Drops all segments in memory; the log goes on at `start`. A restart takes the files that are left
+    /// for segments before the log start offset, or for unsynced ones.
+    ///
+    /// # Panics
+    /// If a segment is not sealed.
+    pub fn begin_anew(&mut self, start: Offset, chunks: &mut Chunks) -> Shortening {
+        self.start_offset = start;
+        self.sealed.clear();
+        let mut shortening = self.truncate(KeptBatches::new(start), Vec::new(), chunks);
+        shortening.removes_all = true;
+        if self.directory_state != Directory::Present {
+            shortening.steps.clear();
+        }
+        shortening
     }
 
     /// The files end at the cut, durably.
@@ -102,6 +118,7 @@ impl Log {
         self.stopped =
             Some(Place { segment_base_offset: self.end_offset, position: Position::ZERO });
         self.forget_sealed_aborted();
+        self.removals.lower_start(self.start_offset);
     }
 }
 
@@ -123,6 +140,7 @@ pub struct Shortening {
     cut: Place,
     steps: VecDeque<FileStep>,
     file: Option<FileHandle>,
+    removes_all: bool,
 }
 
 impl Shortening {
@@ -170,6 +188,8 @@ impl Shortening {
     fn is_stale(&self, base: Offset, kind: FileKind) -> bool {
         let stays = kind == FileKind::ProducerSnapshot
             || (kind == FileKind::Log && self.cut.position > Position::ZERO);
-        base > self.cut.segment_base_offset || (base == self.cut.segment_base_offset && !stays)
+        self.removes_all
+            || base > self.cut.segment_base_offset
+            || (base == self.cut.segment_base_offset && !stays)
     }
 }

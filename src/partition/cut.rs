@@ -127,4 +127,16 @@ impl Partition {
         self.replica.truncate(end);
         shortening
     }
+
+    /// Drops all records, producers and epochs in memory. The log goes on at `start`.
+    pub fn begin_anew(&mut self, start: Offset, chunks: &mut Chunks) -> Shortening {
+        assert_eq!(self.durable_end.offset, self.end.offset);
+        let shortening = self.log.begin_anew(start, chunks);
+        (self.end.offset, self.end.place) = (start, self.log.end());
+        self.durable_end = self.end;
+        (self.producers, self.epochs) = Default::default();
+        self.first_dirty_offset = start;
+        self.replica.begin_anew(start);
+        shortening
+    }
 }

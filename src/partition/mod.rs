@@ -17,8 +17,16 @@ pub use self::producers::{
     EndedTransaction, Marker, MarkerFenced, ProducerBatch, ProducerEntry, Producers, SequenceCheck,
     TooMany, VerificationGuard,
 };
-pub use self::replica::Replica;
+pub use self::replica::{LeaderTerms, Replica, ReplicaRole};
 pub use self::waiting::{Waiter, Waiting};
+
+/// The sequences of one generation of a replica: ten years of 100,000 batches a second.
+const GENERATION_BITS: u32 = 45;
+
+/// The sequence at which a generation of a replica begins. All earlier generations have lower ones.
+pub fn first_sequence(generation: u32) -> PartitionSequence {
+    PartitionSequence::new(u64::from(generation) << GENERATION_BITS)
+}
 
 /// When an append is acknowledged (`ack.durability`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -64,7 +72,9 @@ pub struct Partition {
     pub producers: Producers,
     /// Its leader epochs, with their start offsets.
     pub epochs: LeaderEpochs,
-    /// The epoch in which this broker leads it.
+    /// How often this node has given its replica up before.
+    pub generation: u32,
+    /// The current leader's epoch.
     pub leader_epoch: LeaderEpoch,
     /// The number of changes so far.
     pub sequence: PartitionSequence,
@@ -95,6 +105,7 @@ impl Partition {
             log,
             producers: Producers::default(),
             epochs: LeaderEpochs::default(),
+            generation: 0,
             leader_epoch,
             sequence: PartitionSequence::new(0),
             settings,
@@ -104,6 +115,21 @@ impl Partition {
             end,
             durable_end: end,
         }
+    }
+
+    /// Separates a new or recovered partition from the replicas that this node has given up.
+    #[must_use]
+    pub fn of_generation(mut self, generation: u32) -> Self {
+        self.generation = generation;
+        self.sequence = self.sequence.max(first_sequence(generation));
+        self.truncation_sequence = self.truncation_sequence.max(first_sequence(generation));
+        self.log.set_generation(generation);
+        self
+    }
+
+    #[inline]
+    pub fn is_leader(&self) -> bool {
+        !matches!(self.replica.role, ReplicaRole::Follower)
     }
 
     /// The end of what was appended.

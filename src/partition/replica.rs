@@ -3,10 +3,37 @@
 
 use super::{LogEnd, Waiter, Waiting};
 use crate::log::ReadEnd;
-use crate::types::{Offset, ShardId};
+use crate::types::{Instant, Offset, ShardId};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum ReplicaRole {
+    /// The partition of a standalone broker.
+    #[default]
+    Standalone,
+    Leader(LeaderTerms),
+    /// Any other replica in a cluster, also while the partition has no leader.
+    Follower,
+}
+
+/// The conditions under which a leader serves clients.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct LeaderTerms {
+    /// The log end offset at the election. An earlier leader may have shown records up to here.
+    pub epoch_start: Offset,
+    pub elected_at: Instant,
+    /// Fewer replicas are in sync than `min.insync.replicas` demands.
+    pub lacks_in_sync: bool,
+    /// No follower would notice that another leader was elected, so `acks=all` needs a session too.
+    pub needs_session: bool,
+}
 
 #[derive(Debug, Default)]
 pub struct Replica {
+    pub role: ReplicaRole,
+    /// Followers wait for the next change of the log.
+    pub is_followed: bool,
+    /// Followers wait for the high watermark to pass this offset.
+    pub followed_high_watermark: Option<Offset>,
     high_watermark: ReadEnd,
     /// The bytes below the high watermark, counted as in [`LogEnd`].
     visible_bytes: u64,
@@ -76,8 +103,22 @@ impl Replica {
         self.high_watermark = ReadEnd { offset: self.high_watermark.offset.min(end), place: None };
     }
 
+    /// The log is empty and begins at `start`.
+    pub(super) fn begin_anew(&mut self, start: Offset) {
+        self.replicated = Some(start);
+        self.high_watermark = ReadEnd { offset: start, place: None };
+    }
+
+    /// Whether an earlier leader may have reported a higher high watermark (KIP-207).
+    pub fn is_catching_up(&self) -> bool {
+        matches!(self.role, ReplicaRole::Leader(it) if self.high_watermark.offset < it.epoch_start)
+    }
+
+    #[inline]
     pub fn is_watched(&self) -> bool {
-        !self.waiting.is_empty() || !self.waiting_stable.is_empty()
+        !self.waiting.is_empty()
+            || !self.waiting_stable.is_empty()
+            || self.followed_high_watermark.is_some()
     }
 
     /// Takes out the fetches that can be answered now.

@@ -96,10 +96,10 @@ impl Shard {
             StoreEvent::Plenty => self.retry_snapshot(),
             StoreEvent::Log(event) => self.effects.push(Effect::Log(event)),
             StoreEvent::Drained => self.send(ShardId::FIRST, Message::Drained),
-            StoreEvent::Removed => self.partitions_removed(),
+            StoreEvent::Removed => self.partitions_removed(now),
             StoreEvent::Copied(id, target) => self.partition_copied(now, id, target),
             StoreEvent::DirectoryFailed(it, error) => self.directory_failed(now, &it, error),
-            StoreEvent::Truncated(_) => self.coordinate_all(),
+            StoreEvent::Truncated(id) => self.truncated(now, id),
             StoreEvent::Stopped => self.store_stopped(now),
         }
     }
@@ -225,6 +225,7 @@ impl Shard {
             Message::AskHost(question) => self.route_to_host(now, question),
             Message::Answer { reply, answer } => self.deliver(now, reply, answer),
             Message::Readable { fetch } => self.look_again(now, fetch),
+            Message::Followed(wake) => self.parts.leading.sessions.wake(wake),
             Message::Command { reply, command } => self.route_command(now, reply, command),
             Message::Commanded { reply, answer } => self.deliver_command(now, reply, answer),
             Message::Image { image, changed } => self.apply_image(now, image, &changed),
@@ -235,7 +236,7 @@ impl Shard {
                 self.recover(now, image, *sources, &fences, &directories);
             }
             Message::Recovered => self.shard_recovered(now),
-            Message::Serve => self.serve(),
+            Message::Serve => self.serve(now),
             Message::Used { usage } => {
                 self.throttle.quotas.used_elsewhere(&usage, now.instant);
             }

@@ -29,19 +29,26 @@ impl Shard {
         }
         self.parts.topics.update(&image, &changed, &self.parts.settings);
         for topic in changed.iter().filter_map(|id| image.topic(*id)) {
-            self.take_topic(topic);
+            self.take_topic(now, topic);
         }
         let index = image.at.index;
         self.take_quotas(&image);
         let configured =
             altered || !image.has_same_settings(&self.parts.image, resource_type::GROUP);
-        self.parts.image = image;
+        let before = std::mem::replace(&mut self.parts.image, image);
+        if self.parts.cluster.is_member && self.serving {
+            self.take_roles(now, &changed);
+            if before.brokers != self.parts.image.brokers {
+                self.check_followers(now);
+            }
+            self.uncoordinate_lost(now);
+        }
         self.tell_coordinators(topics_created, configured);
         self.unacknowledged.push(index);
         if self.serving {
             self.coordinate_all();
         }
-        self.partitions_removed();
+        self.partitions_removed(now);
     }
 
     /// Takes over the quotas of an image.
@@ -90,15 +97,27 @@ impl Shard {
         let topic = Arc::clone(&entry.topic);
         self.coordinators_without_topic(now, &topic);
         for partition in partitions_of(&topic) {
-            self.parts.store.remove(partition, now);
+            self.drop_replica(now, partition);
         }
     }
 
-    fn take_topic(&mut self, topic: &Arc<Topic>) {
+    fn drop_replica(&mut self, now: Now, id: TopicPartition) {
+        self.drop_role(id);
+        self.parts.store.remove(id, now);
+    }
+
+    fn take_topic(&mut self, now: Now, topic: &Arc<Topic>) {
         let entry = self.parts.topics.by_id(topic.id).expect("updated").clone();
         for (id, state) in partitions_of(topic).zip(&topic.partitions) {
-            let here = owner(id, self.parts.shards) == self.parts.shard
-                && state.leader == self.parts.identity.node
+            if owner(id, self.parts.shards) != self.parts.shard {
+                continue;
+            }
+            let (store, generation) = (&self.parts.store, state.replica_generation);
+            // One that went offline has left the store, but not its role.
+            if store.slot(id).is_none_or(|slot| store.partition(slot).generation != generation) {
+                self.drop_replica(now, id);
+            }
+            let here = (self.parts.cluster.is_member || state.leader == self.parts.identity.node)
                 && self.parts.store.log_directory(state.log_directory).is_some();
             if !here {
                 continue;
@@ -112,20 +131,33 @@ impl Shard {
                     self.parts.store.set_leader_epoch(slot, state.leader_epoch);
                     self.parts.store.partition_mut(slot).settings = settings;
                 }
+                None if generation > 0 && self.parts.store.is_removing() => {
+                    self.deferred_topics.insert(topic.id);
+                }
                 None => {
                     let name = directory_name(topic, id);
                     let log = self.parts.store.new_log(state.log_directory, id, &name);
                     let partition = Partition::new(id, log, state.leader_epoch, settings);
-                    self.parts.store.add(partition);
+                    self.parts.store.add(partition.of_generation(generation));
                 }
             }
         }
     }
 
     /// Tells the first shard how far this one is, once names of deleted partitions are free.
-    pub(super) fn partitions_removed(&mut self) {
+    pub(super) fn partitions_removed(&mut self, now: Now) {
         if self.parts.store.is_removing() {
             return;
+        }
+        while !self.stopping
+            && let Some(id) = self.deferred_topics.pop_first()
+        {
+            let Some(topic) = self.parts.image.topic(id).cloned() else { continue };
+            self.take_topic(now, &topic);
+            if self.serving {
+                self.take_roles(now, &[id]);
+                self.coordinate_all();
+            }
         }
         for index in std::mem::take(&mut self.unacknowledged) {
             self.send(ShardId::FIRST, Message::ImageApplied { index });

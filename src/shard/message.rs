@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::directories::FoundDirectory;
 use crate::controller;
-use crate::handlers::{Answer, Ask, CoordinatorQuestion};
+use crate::handlers::{Answer, Ask, CoordinatorQuestion, FollowerWake};
 use crate::io::FileName;
 use crate::metadata::Image;
 use crate::quota::{Usage, Verdict};
@@ -34,6 +34,8 @@ pub enum Message {
     },
     /// A partition that a fetch of the receiver watches has more to show.
     Readable { fetch: u64 },
+    /// A partition has changed that a follower's session at the receiver waits for.
+    Followed(FollowerWake),
     /// For the controller, which is with the first shard.
     Command {
         /// Who wants the answer, if anybody does.

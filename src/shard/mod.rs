@@ -39,6 +39,7 @@ use self::boot::Boot;
 use self::connections::Connections;
 use self::coordinators::Coordinators;
 use self::director::Director;
+use self::replication::{Following, InSyncDuties};
 use self::start::Start;
 use self::throttle::Throttle;
 use self::timestamps::Lookups;
@@ -47,8 +48,8 @@ use crate::config::BrokerSettings;
 use crate::connection::Outbox;
 use crate::controller::Allowance;
 use crate::handlers::{
-    AppendOrder, ClusterView, Context, Identity, Mutations, OperationId, Operations, Outbound,
-    ProducerIds, Responder, Sessions, Subscriptions, Topics,
+    AppendOrder, ClusterView, Context, Identity, Leading, Mutations, OperationId, Operations,
+    Outbound, ProducerIds, Responder, Sessions, Subscriptions, Topics,
 };
 use crate::io::{DiskRequest, FileName};
 use crate::metadata::Image;
@@ -116,6 +117,7 @@ struct Parts {
     outbound: Outbound,
     append_order: AppendOrder,
     sessions: Sessions,
+    leading: Leading,
     subscriptions: Subscriptions,
     producer_ids: ProducerIds,
     responder: Responder,
@@ -138,6 +140,7 @@ impl Parts {
             outbound: &mut self.outbound,
             append_order: &mut self.append_order,
             sessions: &mut self.sessions,
+            leading: &mut self.leading,
             subscriptions: &mut self.subscriptions,
             producer_ids: &mut self.producer_ids,
             responder: &mut self.responder,
@@ -161,6 +164,10 @@ pub struct Shard {
     operations: Operations,
     coordinators: Coordinators,
     lookups: Lookups,
+    following: Following,
+    in_sync: InSyncDuties,
+    /// Topics with a new replica that waits until the directory of a removed one is gone.
+    deferred_topics: BTreeSet<Uuid>,
     shared: Vec<u8>,
     start: Start,
     /// Only with the first shard.
@@ -219,6 +226,7 @@ impl Shard {
                 outbound: Outbound::new(lent_bytes_max),
                 append_order: AppendOrder::default(),
                 sessions: Sessions::new(sessions),
+                leading: Leading::default(),
                 subscriptions: Subscriptions::default(),
                 producer_ids: ProducerIds::default(),
                 responder: Responder::default(),
@@ -230,6 +238,9 @@ impl Shard {
             operations: Operations::default(),
             coordinators: Coordinators::default(),
             lookups: Lookups::default(),
+            following: Following::default(),
+            in_sync: InSyncDuties::default(),
+            deferred_topics: BTreeSet::new(),
             shared: vec![0; SHARED_BUFFER_BYTES],
             start: Start::default(),
             director,

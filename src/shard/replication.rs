@@ -1,9 +1,18 @@
 //! What the other replicas of a partition mean for this shard.
 
-use super::Shard;
-use crate::types::{Now, Offset, TopicPartition};
+mod following;
+mod leading;
+mod roles;
 
-/// News about a replicated partition.
+pub(super) use self::following::Following;
+pub(super) use self::leading::InSyncDuties;
+use super::Shard;
+use crate::peers::Lane;
+use crate::protocol::CallResult;
+use crate::replication::{FollowerId, ReplicationFigures};
+use crate::types::{BrokerEpoch, Instant, Now, Offset, TopicPartition};
+
+/// News about a partition whose other replicas are simulated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReplicationInput {
     /// All other in-sync replicas have the batches before this offset.
@@ -13,6 +22,65 @@ pub enum ReplicationInput {
 }
 
 impl Shard {
+    /// Runs at the end of each turn, before the commit begins: followers write while the leader does.
+    pub(super) fn tick_replication(&mut self, now: Now) {
+        if self.serving && !self.stopping {
+            self.parts.store.set_session(self.parts.cluster.session_until.unwrap_or_default());
+            self.tick_leading(now);
+            self.tick_following(now);
+        }
+    }
+
+    pub(super) fn replication_deadline(&self) -> Option<Instant> {
+        let following = self.following.deadline().into_iter();
+        (self.serving && !self.stopping)
+            .then(|| following.fold(self.leading_deadline(), Instant::min))
+    }
+
+    pub(super) fn replication_answered(
+        &mut self,
+        now: Now,
+        lane: Lane,
+        token: u64,
+        result: CallResult<'_>,
+    ) {
+        match lane {
+            // The last checkpoint may have been taken.
+            _ if self.stopping => {}
+            Lane::Fetcher(leader) => self.leader_answered(now, leader, token, result),
+            _ => self.in_sync_answered(now, result),
+        }
+    }
+
+    fn own_follower_id(&self) -> FollowerId {
+        let node = self.parts.identity.node;
+        let registered = self.parts.image.brokers.get(&node);
+        FollowerId { node, broker_epoch: registered.map_or(BrokerEpoch::new(-1), |it| it.epoch) }
+    }
+
+    /// A truncation has ended: the partition takes the role that it has by now.
+    pub(super) fn truncated(&mut self, now: Now, id: TopicPartition) {
+        self.take_role(now, id);
+        if let Some(leader) = self.following.leader_of(id) {
+            return self.following.follow(now.instant, id, leader);
+        }
+        self.coordinate_all();
+    }
+
+    pub fn replication_figures(&self) -> ReplicationFigures {
+        let (store, leading) = (&self.parts.store, &self.parts.leading);
+        let count = |is_leader| store.partitions().filter(|it| it.is_leader() == is_leader).count();
+        ReplicationFigures {
+            leaders: count(true) as u64,
+            followers: count(false) as u64,
+            bytes_in: self.following.bytes_in,
+            bytes_out: leading.bytes_out,
+            follower_lag_max: self.following.lag_max(store),
+            truncations: store.figures().truncations,
+            ..leading.leaderships.figures(&self.parts.image)
+        }
+    }
+
     pub(super) fn replication(&mut self, now: Now, id: TopicPartition, input: ReplicationInput) {
         let Some(slot) = self.parts.store.slot(id) else { return };
         match input {

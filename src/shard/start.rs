@@ -73,12 +73,15 @@ impl Shard {
         for topic in image.topics() {
             let entry = self.parts.topics.by_id(topic.id).expect("updated");
             for (id, state) in partitions_of(topic).zip(&topic.partitions) {
-                if owner(id, self.parts.shards) != self.parts.shard {
+                let is_elsewhere =
+                    self.parts.cluster.is_member && state.log_directory == Uuid::ZERO;
+                if is_elsewhere || owner(id, self.parts.shards) != self.parts.shard {
                     continue;
                 }
                 let name = directory_name(topic, id);
                 let log_directory = state.log_directory;
-                let source = sources.partitions.remove(&id).unwrap_or_default();
+                let mut source = sources.partitions.remove(&id).unwrap_or_default();
+                source.keep_generation(id, state.replica_generation);
                 let Some(home) = directories.iter().find(|it| it.directory.id == log_directory)
                 else {
                     offline.push(source);
@@ -99,6 +102,9 @@ impl Shard {
         self.parts.image = image;
         self.start.fences = fences.to_vec();
         let directories = directories.iter().map(|found| found.directory.clone());
+        if self.parts.cluster.is_member {
+            self.parts.store.join_cluster();
+        }
         self.parts.store.open(now, directories.collect());
         self.parts.store.keep(offline.into_iter());
         let mut recovery = Recovery::new(returning, sources.logs_bytes);
@@ -129,8 +135,12 @@ impl Shard {
     }
 
     /// Accepts connections.
-    pub(super) fn serve(&mut self) {
+    pub(super) fn serve(&mut self, now: Now) {
         self.serving = true;
+        if self.parts.cluster.is_member {
+            let topics: Vec<Uuid> = self.parts.image.topics().map(|topic| topic.id).collect();
+            self.take_roles(now, &topics);
+        }
         self.want_moves();
         self.coordinate_all();
         self.effects.push(Effect::Listen);

@@ -33,15 +33,20 @@ pub(super) struct Strays {
     rest: Option<(Arc<Image>, Sources)>,
 }
 
-/// Whether a partition of the topic `id` has its directory, called `name`, where the metadata says.
-fn is_at_home(image: &Image, directories: &[FoundDirectory], id: Uuid, name: &str) -> bool {
+/// Whether a partition of the topic `id` has its directory, called `name`, where the metadata says, or this
+/// node has given up the replica that had it.
+fn is_superseded(image: &Image, directories: &[FoundDirectory], id: Uuid, name: &str) -> bool {
     let Some((topic, partition)) = partition_named(name) else { return false };
     let topic = image.topic(id).filter(|known| &*known.name == topic);
     let state = topic.and_then(|topic| topic.partitions.get(partition as usize));
     let is_home = |found: &&FoundDirectory| {
         state.is_some_and(|state| state.log_directory == found.directory.id)
     };
-    directories.iter().find(is_home).is_some_and(|home| home.names.contains(name))
+    let given_up = state.filter(|state| state.replica_generation > 0);
+    match directories.iter().find(is_home) {
+        Some(home) => home.names.contains(name) || given_up.is_some(),
+        None => given_up.is_some_and(|state| state.log_directory == Uuid::ZERO),
+    }
 }
 
 impl Shard {
@@ -100,7 +105,8 @@ impl Shard {
         let Boot { strays, directories, .. } = self.boot();
         let (parent, name) = strays.names.last().expect("its owner was asked for");
         let (image, _) = strays.rest.as_ref().expect("the start waits");
-        let is_waste = |id| image.removed.contains(&id) || is_at_home(image, directories, id, name);
+        let is_waste =
+            |id| image.removed.contains(&id) || is_superseded(image, directories, id, name);
         let suffix = if id.is_some_and(is_waste) { DELETED_SUFFIX } else { STRAY_SUFFIX };
         let aside = name_aside(name, &unique.to_string(), suffix);
         let (from, to) = (parent.join(name), parent.join(&aside));

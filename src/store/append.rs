@@ -33,8 +33,12 @@ pub struct Appended {
 /// Why a batch was not appended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AppendError {
-    /// The partition is not here.
+    /// The partition is not led here. A batch that was waiting for followers may stay in the log.
     NotHere,
+    /// Fewer replicas are in sync than `min.insync.replicas` demands.
+    NotEnoughReplicas,
+    /// A new leader waits for the first batch of a producer that it does not know.
+    AwaitsFirstBatch,
     /// A sequence is missing in front of it.
     OutOfOrder,
     /// A newer epoch of the same producer has written.
@@ -82,7 +86,12 @@ pub(super) enum AppendClass {
     /// A coordinator's record that ends a transaction.
     Decision,
     /// A batch of the partition's leader, which has checked and stamped it.
-    Follower,
+    Follower {
+        /// The log end offset that it follows. Gaps are valid, so nothing else would show a refused batch.
+        after: Offset,
+        /// It came with enough others to be synced in its segment.
+        is_bulk: bool,
+    },
 }
 
 /// Bytes of an append in the write-ahead log, with a block that may have to be carried along.
@@ -136,7 +145,7 @@ struct Queued {
     header: BatchHeader,
     body: MemoryRange,
     log_append_time: Option<Timestamp>,
-    reply: Reply,
+    reply: Option<Reply>,
 }
 
 /// Commits that are not durable yet, in the order of their numbers.
@@ -224,6 +233,11 @@ impl Store {
             self.partitions[slot as usize].producers.refused(batch.header, now);
             return Outcome::Answered(Err(AppendError::NotHere));
         }
+        if self.roles.is_member
+            && let Err(error) = self.admit(class, slot, batch.header, reply, now)
+        {
+            return Outcome::Answered(Err(error));
+        }
         if self.commits.has_queued() {
             // Behind those that came first: whether a sequence follows is only known then.
             self.wait_for(Lack::Commit, 0);
@@ -244,7 +258,10 @@ impl Store {
         if self.refuses(slot, bytes) {
             return self.append_to_full_device(class, slot, batch, reply, now);
         }
-        let bypasses = self.bypasses(slot);
+        let bypasses = match class {
+            AppendClass::Follower { is_bulk: true, .. } if self.may_begin_bypass(slot) => true,
+            _ => self.bypasses(slot),
+        };
         if let Some(lack) = self.make_room(slot, bytes, bypasses) {
             self.wait_for(lack, with_carried(bytes));
             return Outcome::NoRoom;
@@ -270,11 +287,11 @@ impl Store {
                 Err(MarkerFenced::Coordinator) => Err(AppendError::OldCoordinatorEpoch),
             };
         }
-        if let AppendClass::Follower = class {
+        if let AppendClass::Follower { after, .. } = *class {
             if header.attributes.is_control() {
                 partition.producers.void_verifications(header.producer_id, |_| true);
             }
-            let ascends = header.base_offset >= partition.end().offset;
+            let ascends = after == partition.end().offset && header.base_offset >= after;
             return if ascends { Ok(None) } else { Err(AppendError::OutOfOrder) };
         }
         let segment_bytes = partition.settings.log.segment_bytes;
@@ -312,7 +329,7 @@ impl Store {
                 producers.refused(batch.header, now);
                 false
             }
-            AppendClass::Marker(_) | AppendClass::Follower => {
+            AppendClass::Marker(_) | AppendClass::Follower { .. } => {
                 batch.header.attributes.is_control()
                     && producers.has_open_transaction(batch.header.producer_id)
             }
@@ -373,7 +390,14 @@ impl Store {
         reply: Reply,
         now: Now,
     ) -> Outcome {
-        self.append_or_queue_as(&AppendClass::Ordinary, slot, batch, || body.clone(), reply, now)
+        self.append_or_queue_as(
+            &AppendClass::Ordinary,
+            slot,
+            batch,
+            || body.clone(),
+            Some(reply),
+            now,
+        )
     }
 
     pub(super) fn append_or_queue_as(
@@ -382,10 +406,10 @@ impl Store {
         slot: u32,
         batch: &Batch<'_>,
         body: impl FnOnce() -> MemoryRange,
-        reply: Reply,
+        reply: Option<Reply>,
         now: Now,
     ) -> Outcome {
-        let outcome = self.append_as(class, slot, batch, Some(reply), now);
+        let outcome = self.append_as(class, slot, batch, reply, now);
         if outcome == Outcome::NoRoom {
             let (id, header) = (self.partitions[slot as usize].id, *batch.header);
             let (class, log_append_time) = (*class, batch.log_append_time);
@@ -403,7 +427,7 @@ impl Store {
         log_append_time: Option<Timestamp>,
         reply: Reply,
     ) {
-        let class = AppendClass::Ordinary;
+        let (class, reply) = (AppendClass::Ordinary, Some(reply));
         self.enqueue(Queued { class, id, header, body, log_append_time, reply });
     }
 
@@ -423,11 +447,13 @@ impl Store {
 
     /// Refuses the appends that wait for room in a partition: they belong to a leadership that has ended.
     pub(super) fn refuse_queued(&mut self, slot: u32, now: Now) {
+        self.partitions[slot as usize].unsettled.queued = 0;
         let partition = &mut self.partitions[slot as usize].partition;
         for queue in [&mut self.commits.held_back, &mut self.commits.queued] {
             for queued in queue.iter().filter(|queued| queued.id == partition.id) {
+                let Some(reply) = queued.reply else { continue };
                 partition.producers.refused(&queued.header, now);
-                self.events.push(StoreEvent::Appended(queued.reply, Err(AppendError::NotHere)));
+                self.events.push(StoreEvent::Appended(reply, Err(AppendError::NotHere)));
             }
             queue.retain(|queued| queued.id != partition.id);
         }
@@ -448,11 +474,16 @@ impl Store {
             let Queued { header, body, log_append_time, reply, .. } = &next;
             let batch = Batch { header, body, log_append_time: *log_append_time };
             let outcome = match self.slot(next.id) {
-                Some(slot) => self.append_as(&next.class, slot, &batch, Some(*reply), now),
+                Some(slot) => self.append_as(&next.class, slot, &batch, *reply, now),
                 None => Outcome::Answered(Err(AppendError::NotHere)),
             };
+            if reply.is_none() && outcome != Outcome::NoRoom {
+                self.fetched_batch_dequeued(next.id);
+            }
             match outcome {
-                Outcome::Answered(answer) => self.events.push(StoreEvent::Appended(*reply, answer)),
+                Outcome::Answered(answer) => {
+                    self.events.extend(reply.map(|reply| StoreEvent::Appended(reply, answer)));
+                }
                 Outcome::Pending => {}
                 Outcome::NoRoom if self.slot(next.id).is_some_and(|it| self.holds_back(it)) => {
                     self.commits.held_back.push_back(next);
@@ -504,7 +535,7 @@ impl Store {
         }
         let partition = &self.partitions[slot as usize];
         let prepared = match class {
-            AppendClass::Follower => partition.place(*batch.header),
+            AppendClass::Follower { .. } => partition.place(*batch.header),
             _ => partition.prepare(batch.header, batch.log_append_time),
         };
         let head = prepared.header.encode();

@@ -145,6 +145,22 @@ impl Store {
             && !partition.must_carry()
     }
 
+    /// Whether a follower syncs `bytes` of a response with `response_bytes` in their segment. It knows how
+    /// much has come without waiting for a commit.
+    pub(super) fn is_bulk(&self, slot: u32, bytes: usize, response_bytes: usize) -> bool {
+        let group_bytes_min = self.config.group_bytes_min;
+        response_bytes >= group_bytes_min * GROUPS_LOGGED
+            && bytes >= group_bytes_min.max(state_costs(&self.partitions[slot as usize]))
+    }
+
+    /// A partition's first batch is logged in any case: that reserves the room for its carried block.
+    pub(super) fn may_begin_bypass(&self, slot: u32) -> bool {
+        let partition = &self.partitions[slot as usize];
+        partition.log.log_directory().index == FIRST
+            && partition.needed_generation().is_some()
+            && !partition.must_carry()
+    }
+
     /// Whether so much waits for a group already that more is held back.
     pub(super) fn bypass_is_full(&self, slot: u32) -> bool {
         self.bypass.busy.get(&slot).is_some_and(|it| self.is_full(it))

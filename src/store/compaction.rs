@@ -69,6 +69,8 @@ struct UnderWay {
     /// Files to remove, after which it ends without an effect.
     giving_up: Option<VecDeque<DiskOp>>,
     begun: Instant,
+    /// The partition has left the store. A new replica may have its id and its slot by now.
+    is_orphaned: bool,
 }
 
 #[derive(Debug, Default)]
@@ -227,6 +229,9 @@ impl Store {
     pub(super) fn forget_compaction_of(&mut self, id: TopicPartition) {
         self.compactor.skipped.remove(&id);
         self.compactor.served.remove(&id);
+        if let Some(under_way) = &mut self.compactor.under_way {
+            under_way.is_orphaned |= under_way.id == id;
+        }
     }
 
     /// The partition that is being compacted.
@@ -289,7 +294,8 @@ impl Store {
     fn in_turn(&self, now: Now) -> Vec<u32> {
         let mut dirty: Vec<((bool, bool, f64), u32)> = Vec::new();
         for (slot, partition) in &self.partitions {
-            let wanted = partition.settings.cleanup.compact && self.slot(partition.id).is_some();
+            let wanted =
+                partition.settings.cleanup.compact && self.slot(partition.id) == Some(slot as u32);
             let is_damaged = self.compactor.skipped.get(&partition.id) == Some(&Skip::Damaged);
             if !wanted
                 || is_damaged
@@ -342,6 +348,7 @@ impl Store {
             is_asking: false,
             giving_up: None,
             begun: now.instant,
+            is_orphaned: false,
         });
     }
 
@@ -353,7 +360,7 @@ impl Store {
             && under_way.next_turn(&limits) <= now.instant
         {
             let slot = under_way.slot;
-            if self.slots.get(&under_way.id) != Some(&slot) {
+            if under_way.is_orphaned {
                 // Deleted meanwhile: its directory goes with all that is in it.
                 self.compactor.under_way = None;
                 return;
@@ -413,7 +420,7 @@ impl Store {
         self.outstanding[slot as usize] -= 1;
         let under_way = self.compactor.under_way.as_mut().expect("it asked");
         under_way.is_asking = false;
-        if self.slots.get(&under_way.id) == Some(&slot) && under_way.giving_up.is_none() {
+        if !under_way.is_orphaned && under_way.giving_up.is_none() {
             let completed = under_way.compaction.completed(result);
             self.compaction_went(completed)?;
         }
@@ -435,7 +442,7 @@ impl Store {
         let Some(under_way) = &mut self.compactor.under_way else { return Ok(()) };
         assert_eq!(under_way.id, id, "one compaction is under way");
         under_way.is_asking = false;
-        if self.slots.get(&id) == Some(&under_way.slot) {
+        if !under_way.is_orphaned {
             let computed = under_way.compaction.computed(work);
             self.compaction_went(computed)?;
         }

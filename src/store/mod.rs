@@ -8,6 +8,7 @@ mod checkpoint;
 mod compaction;
 mod directories;
 mod figures;
+mod following;
 mod memory;
 mod moves;
 mod offline;
@@ -18,6 +19,7 @@ mod record;
 mod removal;
 mod replication;
 mod retention;
+mod roles;
 mod space;
 mod start;
 mod stored;
@@ -41,12 +43,13 @@ use self::reading::Reading;
 use self::removal::Removals;
 use self::replication::Unreplicated;
 use self::retention::Retention;
+use self::roles::Roles;
 use self::space::Space;
 use self::stored::StoredPartition;
 use self::truncation::Truncations;
 use crate::io::{DiskError, DiskQueue, DiskRequest, DiskResult, FileName};
 use crate::log::{Chunks, CompactionStep, LogDirectory};
-use crate::partition::{Partition, Waiter};
+use crate::partition::{Partition, ReplicaRole, Waiter};
 use crate::planted::{Bug, planted};
 use crate::trace::Event;
 use crate::types::{Instant, Map, Now, Offset, ShardId, TopicPartition, Uuid};
@@ -77,6 +80,25 @@ pub struct Reply {
     pub operation: u64,
     /// Which of the operation's items this is.
     pub item: u32,
+}
+
+impl Reply {
+    /// The two highest bits of the item of an append that does not wait for followers.
+    const LEADER_ONLY: u32 = 1 << 30;
+
+    /// The item under which a batch with `acks=0` or `acks=1` is appended.
+    pub const fn leader_only_item(index: u32) -> u32 {
+        index | Self::LEADER_ONLY
+    }
+
+    /// The index of a produced batch within its request.
+    pub const fn index_of(item: u32) -> usize {
+        (item & !Self::LEADER_ONLY) as usize
+    }
+
+    const fn is_leader_only(self) -> bool {
+        self.item / Self::LEADER_ONLY == 1
+    }
 }
 
 /// What a store is made with.
@@ -166,6 +188,7 @@ pub struct Store {
     compactor: Compactor,
     moves: Moves,
     unreplicated: Unreplicated,
+    roles: Roles,
     truncations: Truncations,
     figures: StoreFigures,
     /// Slots in the order in which their chunks were full, once for each: who gives memory up first.
@@ -179,6 +202,8 @@ pub struct Store {
     log_lacks_space: bool,
     /// Every partition is back: a checkpoint before that would leave some out.
     recovered: bool,
+    /// The start has not found everything that a partition may have acknowledged.
+    may_have_lost: bool,
     /// What appends have lacked since the last [`StoreEvent::Room`].
     room_wanted: Option<Lack>,
     /// What the largest of them takes.
@@ -206,6 +231,7 @@ impl Store {
             compactor: Compactor::default(),
             moves: Moves::default(),
             unreplicated: Unreplicated::default(),
+            roles: Roles::default(),
             truncations: Truncations::default(),
             figures: StoreFigures::default(),
             grown: VecDeque::new(),
@@ -215,6 +241,7 @@ impl Store {
             stopping: false,
             log_lacks_space: false,
             recovered: false,
+            may_have_lost: false,
             room_wanted: None,
             room_wanted_bytes: 0,
         }
@@ -267,7 +294,9 @@ impl Store {
     /// # Panics
     /// When it is there already.
     pub fn add(&mut self, mut partition: Partition) -> u32 {
-        if !self.unreplicated.has_peers {
+        if self.roles.is_member {
+            partition.replica.role = ReplicaRole::Follower;
+        } else if !self.unreplicated.has_peers {
             partition.set_replicated(None);
         }
         let id = partition.id;

@@ -145,7 +145,10 @@ impl Store {
     /// Keeps what earlier lives left of partitions whose log directory is not there.
     pub fn keep(&mut self, sources: impl Iterator<Item = PartitionSource>) {
         let mut kept = Kept::default();
-        sources.for_each(|source| kept.take_source(source));
+        for source in sources {
+            self.may_have_lost = true;
+            kept.take_source(source);
+        }
         if !kept.records.is_empty() || !kept.entries.is_empty() {
             self.offline.waiting.push_back(kept);
             self.next_archive();

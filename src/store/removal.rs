@@ -4,7 +4,7 @@
 use slab::Slab;
 
 use super::{AppendError, Owner, Store, StoreEvent};
-use crate::io::{DiskOp, DiskQueue, DiskResult, FileName};
+use crate::io::{DiskError, DiskOp, DiskQueue, DiskResult, FileName};
 use crate::partition::Partition;
 use crate::types::{Lsn, Now, TopicPartition};
 
@@ -17,6 +17,7 @@ const NAME_BYTES_MAX: usize = 255;
 const TOKEN_RENAME: u32 = 0;
 const TOKEN_SYNC: u32 = 1;
 const TOKEN_REMOVE: u32 = 2;
+const TOKEN_REMOVE_IN_PLACE: u32 = 3;
 
 /// The name for a partition's directory that is not the partition's any more: the same with something
 /// `unique` behind it, and shorter where that would be too long.
@@ -31,6 +32,7 @@ pub fn name_aside(name: &str, unique: &str, suffix: &str) -> String {
 #[derive(Debug)]
 struct Removal {
     parent: FileName,
+    original: FileName,
     renamed: FileName,
     /// The name is free, for good.
     is_free: bool,
@@ -55,7 +57,12 @@ impl Removals {
     ) {
         let removal = &mut self.under_way[key as usize];
         match (token, result) {
-            (TOKEN_RENAME, Ok(_)) => {
+            // A longer name may need space, and the next partition of this name must not find the files.
+            (TOKEN_RENAME, Err(DiskError::Full)) => {
+                let path = removal.original.clone();
+                queue.push(TOKEN_REMOVE_IN_PLACE, DiskOp::RemoveDirectory { path });
+            }
+            (TOKEN_RENAME | TOKEN_REMOVE_IN_PLACE, Ok(_)) => {
                 queue.push(TOKEN_SYNC, DiskOp::SyncDirectory { path: removal.parent.clone() });
             }
             (TOKEN_SYNC, Ok(_)) => {
@@ -74,9 +81,14 @@ impl Store {
         renaming || !self.removals.closing.is_empty() || self.moves.is_ending()
     }
 
-    /// Deletes a partition. Its id is known to be deleted by the metadata, durably, before this.
+    /// Deletes a partition. Before this, the metadata say durably that its topic is deleted, or that its
+    /// generation has ended.
     pub fn remove(&mut self, id: TopicPartition, now: Now) {
         let Some(slot) = self.slot(id) else { return };
+        if self.roles.is_member {
+            // A later replica of the partition must not get them.
+            self.refuse_queued(slot, now);
+        }
         self.retire(slot);
         self.checkpointer.removed(slot);
         self.removals.closing.push((slot, self.wal.last_lsn()));
@@ -86,10 +98,8 @@ impl Store {
 
     /// Nobody finds the partition in `slot` any more.
     pub(super) fn retire(&mut self, slot: u32) {
-        let partition = &mut self.partitions[slot as usize];
-        let (id, mut told) = (partition.id, Vec::new());
-        partition.replica.wake_all(&mut told);
-        self.events.extend(told.into_iter().map(StoreEvent::Readable));
+        let id = self.partitions[slot as usize].id;
+        self.wake_all(slot);
         self.slots.remove(&id);
         let is_online =
             self.directories.is_online(self.partitions[slot as usize].log.log_directory());
@@ -137,7 +147,8 @@ impl Store {
     pub(super) fn remove_directory(&mut self, parent: FileName, name: &str, unique: &str) {
         let (from, to) =
             (parent.join(name), parent.join(&name_aside(name, unique, DELETED_SUFFIX)));
-        let removal = Removal { parent, renamed: to.clone(), is_free: false };
+        let removal =
+            Removal { parent, original: from.clone(), renamed: to.clone(), is_free: false };
         let key = u32::try_from(self.removals.under_way.insert(removal)).expect("few");
         let mut queue = DiskQueue::new(Owner::Removal(key).encode(), &mut self.requests);
         queue.push(TOKEN_RENAME, DiskOp::Rename { from, to });

@@ -1,14 +1,12 @@
-//! The store's side of replication: answers wait here for the high watermark, and a follower appends its
-//! leader's batches as they are.
+//! The store's side of replication: answers and fetches wait here for the high watermark.
 
 use core::ops::RangeInclusive;
 use std::collections::BTreeMap;
 
-use super::append::AppendClass;
-use super::{AppendError, Appended, Batch, Outcome, Reply, Store, StoreEvent};
-use crate::partition::Waiter;
+use super::{AppendError, Appended, Outcome, Reply, Store, StoreEvent};
+use crate::partition::{ReplicaRole, Waiter};
 use crate::planted::{Bug, planted};
-use crate::types::{Now, Offset};
+use crate::types::Offset;
 
 /// Appends that are done here and missing on other replicas.
 #[derive(Debug, Default)]
@@ -21,7 +19,8 @@ pub(super) struct Unreplicated {
 }
 
 impl Store {
-    /// Partitions that are added from now on wait for [`Store::set_replicated`].
+    /// Partitions that are added from now on wait for [`Store::set_replicated`] although they have no
+    /// role: for the simulation of one node.
     pub fn expect_peers(&mut self) {
         self.unreplicated.has_peers = true;
     }
@@ -41,12 +40,6 @@ impl Store {
         self.show(slot);
     }
 
-    /// Appends a batch with the offsets and the epoch that its leader gave it. No event follows: a follower
-    /// goes by the durable end.
-    pub fn append_as_follower(&mut self, slot: u32, batch: &Batch<'_>, now: Now) -> Outcome {
-        self.append_as(&AppendClass::Follower, slot, batch, None, now)
-    }
-
     /// Decides about an append that has all it needs from this replica.
     #[inline]
     pub(super) fn acknowledge(
@@ -63,15 +56,17 @@ impl Store {
     }
 
     fn await_peers(&mut self, slot: u32, reply: Option<Reply>, appended: Appended) -> Outcome {
-        let is_here = self.slot(self.partitions[slot as usize].id) == Some(slot);
-        if !is_here || self.stopping || self.is_truncating(slot) {
+        let Some(reply) = reply else { return Outcome::Pending };
+        let partition = &self.partitions[slot as usize];
+        if self.slot(partition.id) != Some(slot) || self.stopping || !self.leads(slot) {
             return Outcome::Answered(Err(AppendError::NotHere));
+        }
+        if reply.is_leader_only() && partition.replica.role != ReplicaRole::Standalone {
+            return Outcome::Answered(Ok(appended));
         }
         let Unreplicated { answers, arrivals, .. } = &mut self.unreplicated;
         *arrivals += 1;
-        answers.extend(
-            reply.map(|reply| ((slot, appended.base_offset, *arrivals), (reply, appended))),
-        );
+        answers.insert((slot, appended.base_offset, *arrivals), (reply, appended));
         Outcome::Pending
     }
 
@@ -108,7 +103,24 @@ impl Store {
             let last_stable = partition.last_stable().offset;
             partition.replica.wake(last_stable, &mut self.commits.woken);
             self.events.extend(self.commits.woken.drain(..).map(StoreEvent::Readable));
+            let shown = partition.high_watermark().offset;
+            if partition.replica.followed_high_watermark.take_if(|it| *it < shown).is_some() {
+                self.wake_followers(slot);
+            }
         }
+    }
+
+    /// Wakes every fetch that waits for a partition.
+    pub(super) fn wake_all(&mut self, slot: u32) {
+        self.partitions[slot as usize].replica.wake_all(&mut self.commits.woken);
+        self.events.extend(self.commits.woken.drain(..).map(StoreEvent::Readable));
+        self.wake_followers(slot);
+    }
+
+    /// For [`Bug::KeepWaitingProducers`].
+    pub(super) fn acknowledge_unreplicated(&mut self, slot: u32) {
+        let answers = self.unreplicated.answers.extract_if(.., |key, _| key.0 == slot);
+        self.events.extend(answers.map(|(_, (reply, it))| StoreEvent::Appended(reply, Ok(it))));
     }
 
     /// Tells waiting producers to look for the leader. Their batches may or may not become final.

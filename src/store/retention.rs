@@ -261,7 +261,12 @@ impl Store {
     }
 
     /// Moves a log start offset; `false` where there is no room for that.
-    fn move_log_start(&mut self, slot: u32, start: Offset, reply: Option<Reply>) -> bool {
+    pub(super) fn move_log_start(
+        &mut self,
+        slot: u32,
+        start: Offset,
+        reply: Option<Reply>,
+    ) -> bool {
         let payload = start.get().to_le_bytes();
         // The write-ahead log must know of what is deleted.
         let is_known = start <= self.partitions[slot as usize].durable_end().offset;
@@ -286,7 +291,9 @@ impl Store {
             self.checkpointer.changed(slot);
         }
         partition.log_start_moved(start, logged.generation);
+        partition.unsettled.log_start = logged.lsn;
         self.retention.moves.push_back(Move { lsn: logged.lsn, slot, id, start, reply });
+        self.wake_followers(slot);
         true
     }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use super::{Owner, PartitionRecord, Store, retention};
 use crate::io::{DiskQueue, DiskResult, FileName};
 use crate::log::{Log, LogRecovery, RecoveryError, ReplayedBytes};
-use crate::partition::{Partition, PartitionSettings};
+use crate::partition::{Partition, PartitionSettings, first_sequence};
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, HEADER_BYTES};
 use crate::types::{LeaderEpoch, Lsn, Map, Now, Offset, PartitionSequence, TopicPartition, Uuid};
@@ -24,6 +24,25 @@ pub struct PartitionSource {
     pub record_bytes: Option<Vec<u8>>,
     /// Entries of the write-ahead logs, in no order.
     pub entries: Vec<ReplayedEntry>,
+    /// Set by [`PartitionSource::keep_generation`].
+    pub generation: u32,
+}
+
+impl PartitionSource {
+    /// Drops what belongs to replicas that this node has given up. Without a checkpoint of its own a later
+    /// generation gets an empty one, by which recovery removes the files of an earlier one.
+    pub fn keep_generation(&mut self, id: TopicPartition, generation: u32) {
+        self.generation = generation;
+        let sequence = first_sequence(generation);
+        if generation == 0 || planted(Bug::ReviveRemovedReplica) {
+            return;
+        }
+        self.entries.retain(|entry| entry.meta.sequence >= sequence);
+        if self.record.as_ref().is_none_or(|record| record.sequence < sequence) {
+            self.record = Some(PartitionRecord { id, sequence, ..PartitionRecord::default() });
+            self.record_bytes = None;
+        }
+    }
 }
 
 /// What earlier lives left, sorted by whom it is for.
@@ -117,7 +136,8 @@ impl Sources {
 
     fn take_record(&mut self, record: PartitionRecord, bytes: &[u8]) {
         let source = self.partitions.entry(record.id).or_default();
-        let age = |record: &PartitionRecord| (record.sequence, record.log.synced);
+        let age =
+            |record: &PartitionRecord| (record.sequence, record.log.synced, record.high_watermark);
         if source.record.as_ref().is_none_or(|known| age(known) < age(&record)) {
             source.record = Some(record);
             source.record_bytes = Some(bytes.to_vec());
@@ -225,6 +245,8 @@ impl Store {
                 self.add(Partition::new(id, log, epoch, returning.settings));
                 continue;
             }
+            // Files of which no write-ahead log knows: that log may have been removed.
+            self.may_have_lost |= nothing;
             sort(&mut returning.source.entries);
             let directory = log.directory().clone();
             let checkpoint = returning.source.record.as_ref().map(|record| record.log);
@@ -279,6 +301,11 @@ impl Store {
         let under_way = recovery.under_way.remove(&key).expect("still there");
         recovery.offline.push(under_way.returning.source);
         self.recover(recovery)
+    }
+
+    /// Whether the start has found everything that this shard's partitions had acknowledged from disk.
+    pub fn has_recovered_all(&self) -> bool {
+        !self.may_have_lost
     }
 
     /// An empty log of a partition.
@@ -358,8 +385,13 @@ fn restore(mut log: Log, returning: Returning, now: Now) -> Result<Partition, Re
     }
     partition.epochs = state.epochs;
     partition.first_dirty_offset = state.first_dirty_offset;
-    partition.set_replicated(Some(state.high_watermark));
-    Ok(partition)
+    let is_wrong = planted(Bug::RestartAtLogEnd);
+    partition.set_replicated(Some(if is_wrong {
+        state.log.end_offset
+    } else {
+        state.high_watermark
+    }));
+    Ok(partition.of_generation(source.generation))
 }
 
 /// Brings a checkpoint's state up to an entry that was logged after it.

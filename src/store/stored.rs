@@ -4,6 +4,7 @@ use core::ops::{Deref, DerefMut};
 
 use smallvec::SmallVec;
 
+use super::following::Unsettled;
 use crate::log::Place;
 use crate::partition::Partition;
 use crate::types::Offset;
@@ -23,6 +24,7 @@ pub(super) struct StoredPartition {
     /// The last commit of the write-ahead log that an append found in flight, and the bytes appended by
     /// then.
     commit_met: (u64, u64),
+    pub(super) unsettled: Unsettled,
 }
 
 impl Deref for StoredPartition {
@@ -53,6 +55,7 @@ impl StoredPartition {
             unrecorded: None,
             recorded_segment: Offset::ZERO,
             commit_met: (0, 0),
+            unsettled: Unsettled::default(),
         }
     }
 

@@ -22,7 +22,7 @@ impl Store {
         let (header, body) = marker.batch(now.timestamp);
         let batch = Batch { header: &header, body: &body, log_append_time: None };
         let kept = || MemoryRange::copy_of(&body);
-        self.append_or_queue_as(&AppendClass::Marker(marker), slot, &batch, kept, reply, now)
+        self.append_or_queue_as(&AppendClass::Marker(marker), slot, &batch, kept, Some(reply), now)
     }
 
     /// As [`Store::append_or_queue`], for a coordinator's record that ends an open transaction.
@@ -34,7 +34,14 @@ impl Store {
         reply: Reply,
         now: Now,
     ) -> Outcome {
-        self.append_or_queue_as(&AppendClass::Decision, slot, batch, || body.clone(), reply, now)
+        self.append_or_queue_as(
+            &AppendClass::Decision,
+            slot,
+            batch,
+            || body.clone(),
+            Some(reply),
+            now,
+        )
     }
 
     /// The room that the markers of all open transactions need, counted in carried blocks.

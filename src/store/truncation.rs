@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::{AppendError, Owner, Store, StoreEvent, StoreFault, record};
 use crate::io::{DiskError, DiskOp, DiskQueue, DiskResult};
-use crate::log::{ReadError, Shortening};
-use crate::partition::CutSearch;
+use crate::log::{Chunks, ReadError, Shortening};
+use crate::partition::{CutSearch, Partition};
 use crate::planted::{Bug, planted};
 use crate::trace::Event;
 use crate::types::{Lsn, Now, Offset};
@@ -27,6 +27,8 @@ enum TruncationStage {
     Claiming,
     Sealing,
     Searching(Box<CutSearch>),
+    /// All records go, and the log begins at this offset.
+    Emptying(Offset),
     /// Begins when the write-ahead log is durable up to this number.
     Shortening(Lsn, Box<Shortening>),
 }
@@ -42,6 +44,8 @@ struct RunningTruncation {
 pub(super) struct Truncations {
     /// Where to cut, by slot.
     offsets: BTreeMap<u32, Offset>,
+    /// Where to begin anew instead.
+    new_starts: BTreeMap<u32, Offset>,
     queued: VecDeque<u32>,
     running: BTreeMap<u32, RunningTruncation>,
 }
@@ -59,6 +63,7 @@ impl Truncations {
     /// The partition is deleted or offline. A restart can use its state at every stage.
     pub(super) fn forget(&mut self, slot: u32) {
         self.offsets.remove(&slot);
+        self.new_starts.remove(&slot);
         self.queued.retain(|queued| *queued != slot);
         self.running.remove(&slot);
     }
@@ -78,6 +83,13 @@ impl Store {
         *lowest = offset.min(*lowest);
         self.refuse_unreplicated(slot..=slot, AppendError::NotHere);
         self.refuse_queued(slot, now);
+    }
+
+    /// Removes all records and goes on at `start`, which may lie anywhere. It ends as a truncation does.
+    pub fn begin_anew(&mut self, slot: u32, start: Offset, now: Now) {
+        self.truncate(slot, start, now);
+        self.truncations.offsets.insert(slot, start);
+        self.truncations.new_starts.insert(slot, start);
     }
 
     #[inline]
@@ -107,8 +119,11 @@ impl Store {
             // Answers to earlier requests and commits would speak of the log as it was.
             let is_durable = !self.bypass.has(slot) && !self.commits.has(slot);
             let is_quiet = is_durable && self.outstanding(slot) == 0;
+            let new_start = self.truncations.new_starts.get(&slot).copied();
             running.stage = match &mut running.stage {
-                TruncationStage::Claiming if offset >= partition.end().offset => {
+                TruncationStage::Claiming
+                    if new_start.is_none() && offset >= partition.end().offset =>
+                {
                     if !is_durable {
                         break;
                     }
@@ -122,9 +137,10 @@ impl Store {
                     TruncationStage::Sealing
                 }
                 _ if !is_quiet => break,
-                TruncationStage::Sealing if partition.log.is_sealed_whole() => {
-                    TruncationStage::Searching(Box::new(CutSearch::new(partition, offset)))
-                }
+                TruncationStage::Sealing if partition.log.is_sealed_whole() => match new_start {
+                    Some(start) => TruncationStage::Emptying(start),
+                    None => TruncationStage::Searching(Box::new(CutSearch::new(partition, offset))),
+                },
                 TruncationStage::Sealing => {
                     self.seal_log(slot);
                     break;
@@ -136,7 +152,12 @@ impl Store {
                         break;
                     }
                     let TruncationStage::Searching(search) = running.stage else { unreachable!() };
-                    self.cut(slot, *search, now)
+                    self.cut(slot, |partition, chunks| partition.truncate(*search, chunks, now))
+                }
+                TruncationStage::Emptying(_) if !self.has_truncation_room(slot, (0, 0)) => break,
+                TruncationStage::Emptying(start) => {
+                    self.truncations.new_starts.remove(&slot);
+                    self.cut(slot, |partition, chunks| partition.begin_anew(*start, chunks))
                 }
                 TruncationStage::Shortening(lsn, shortening) => {
                     let is_logged =
@@ -147,16 +168,20 @@ impl Store {
                     {
                         break;
                     }
-                    let log = &mut self.partitions[slot as usize].log;
-                    log.shortened();
-                    log.claim(false);
-                    self.log_state(slot, EntryKind::State);
+                    self.shortened(slot);
                     // It ends there, unless a lower offset was asked for meanwhile.
                     TruncationStage::Claiming
                 }
             };
         }
         self.truncations.running.insert(slot, running);
+    }
+
+    fn shortened(&mut self, slot: u32) {
+        let log = &mut self.partitions[slot as usize].log;
+        log.shortened();
+        log.claim(false);
+        self.log_state(slot, EntryKind::State);
     }
 
     fn claim_segments(&mut self, slot: u32) -> bool {
@@ -181,9 +206,13 @@ impl Store {
         self.has_state_room(bytes, false)
     }
 
-    fn cut(&mut self, slot: u32, found: CutSearch, now: Now) -> TruncationStage {
+    fn cut(
+        &mut self,
+        slot: u32,
+        in_memory: impl FnOnce(&mut Partition, &mut Chunks) -> Shortening,
+    ) -> TruncationStage {
         let partition = &mut self.partitions[slot as usize];
-        let shortening = partition.truncate(found, &mut self.chunks, now);
+        let shortening = in_memory(partition, &mut self.chunks);
         partition.truncated();
         self.figures.truncations += 1;
         self.bypass.recorded(slot);

@@ -209,6 +209,13 @@ impl Producers {
         if overtakes { SequenceCheck::OutOfOrder } else { SequenceCheck::Append }
     }
 
+    /// Whether a batch continues a sequence of which this partition has seen nothing.
+    pub fn lacks_first_batch(&self, header: &BatchHeader) -> bool {
+        header.has_producer()
+            && header.base_sequence > 0
+            && !self.entries.contains_key(&header.producer_id)
+    }
+
     /// The newest epoch of a producer.
     ///
     /// # Panics

@@ -66,6 +66,9 @@ impl Shard {
         while let Some(completion) = self.peers.next_completion() {
             let (token, result) = (completion.token, completion.result());
             match completion.lane {
+                lane @ (Lane::Fetcher(_) | Lane::InSync) => {
+                    self.replication_answered(now, lane, token, result)
+                }
                 _ => {}
             }
             self.peers.recycle(completion);

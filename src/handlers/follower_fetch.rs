@@ -1,0 +1,266 @@
+//! Fetch from a follower: reports its positions to the partitions' owners, and reads to the log end.
+//!
+//! Behaviour: the wait ends with enough bytes, an error, a divergence or a new log start offset. A new high
+//! watermark ends it only where consumers read from followers. On a listener other than the inter-broker one
+//! every partition gets CLUSTER_AUTHORIZATION_FAILED.
+
+use core::time::Duration;
+
+use super::context::{Context, Frame, Handled};
+use super::error::{ask_error_code, session_error_code};
+use super::fetch::{TOPIC_IDS_FROM, Unread, bounded_partition, unread_partition};
+use super::operation::Kind;
+use super::peer::{Answer, Ask, AskError, Bounds, FollowerRead};
+use crate::log::{Part, Parts};
+use crate::protocol::messages::fetch::{
+    FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
+};
+use crate::protocol::{Array, ErrorCode};
+use crate::replication::FollowerId;
+use crate::types::{BrokerEpoch, ConnectionId, Instant, NodeId, TopicPartition};
+
+#[derive(Debug)]
+pub struct FollowerFetch {
+    connection: ConnectionId,
+    items: Vec<FollowerItem>,
+    /// The number of questions without an answer.
+    waiting: usize,
+    bytes_min: u64,
+    bytes_max: u64,
+    until: Instant,
+    /// Something other than records ends the wait.
+    is_urgent: bool,
+    /// It was woken while it waited for answers.
+    is_woken: bool,
+}
+
+#[derive(Debug)]
+struct FollowerItem {
+    id: TopicPartition,
+    result: Result<Bounds, Unread>,
+    parts: Parts,
+    /// The owner wakes the session at the next change; until then there is nothing to read or to count.
+    is_idle: bool,
+}
+
+impl FollowerItem {
+    fn bytes(&self) -> u64 {
+        self.parts.iter().map(Part::len).sum()
+    }
+}
+
+pub(super) fn handle(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    request: &FetchRequest<'_>,
+    replica_id: i32,
+) -> Handled {
+    if ctx.is_misplaced_replica(replica_id, frame) {
+        return refuse(ctx, frame, request, ErrorCode::ClusterAuthorizationFailed);
+    }
+    if frame.version < TOPIC_IDS_FROM {
+        return refuse(ctx, frame, request, ErrorCode::UnsupportedVersion);
+    }
+    let (connection, sessions) = (frame.connection, &mut ctx.leading.sessions);
+    if sessions.is_fetching(connection) {
+        return Handled::Close("a follower's Fetch request before the response to its last one");
+    }
+    let broker_epoch = BrokerEpoch::new(request.replica_state.replica_epoch);
+    let follower = FollowerId { node: NodeId::new(replica_id), broker_epoch };
+    if let Err(error) = sessions.request(connection, follower, request, ctx.operation) {
+        let error_code = session_error_code(error).code();
+        return ctx.respond(frame, &FetchResponse { error_code, ..Default::default() });
+    }
+    let positive = |number: i32| u64::try_from(number).unwrap_or(0);
+    let bytes_max = positive(request.max_bytes).min(ctx.settings.network.fetch_bytes_max).max(1);
+    Handled::Pending(Kind::FollowerFetch(Box::new(FollowerFetch {
+        connection,
+        items: Vec::new(),
+        waiting: 0,
+        bytes_min: positive(request.min_bytes).min(bytes_max),
+        bytes_max,
+        until: ctx.now.instant.after(Duration::from_millis(positive(request.max_wait_ms))),
+        is_urgent: false,
+        is_woken: false,
+    })))
+}
+
+fn refuse(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    request: &FetchRequest<'_>,
+    code: ErrorCode,
+) -> Handled {
+    let refused = |index| unread_partition(index, &Unread::Refused(code));
+    let partitions = request.topics.iter().map(|it| it.partitions.iter());
+    let partitions: Vec<Vec<_>> =
+        partitions.map(|all| all.map(|it| refused(it.partition)).collect()).collect();
+    let topics =
+        request.topics.iter().zip(&partitions).map(|(it, partitions)| FetchableTopicResponse {
+            topic: it.topic,
+            topic_id: it.topic_id,
+            partitions: partitions.into(),
+        });
+    let topics: Vec<_> = topics.collect();
+    ctx.respond(frame, &FetchResponse { responses: Array::new(&topics), ..Default::default() })
+}
+
+impl FollowerFetch {
+    pub(super) fn deadline(&self) -> Instant {
+        self.until
+    }
+
+    pub(super) fn abandon(&self, ctx: &mut Context<'_>) {
+        ctx.leading.sessions.remove(self.connection);
+    }
+
+    /// Reads the partitions that are due. Returns whether the response can be written.
+    pub(super) fn look_again(&mut self, ctx: &mut Context<'_>) -> bool {
+        self.is_woken = self.waiting > 0;
+        if self.is_woken {
+            return false;
+        }
+        let session = ctx.leading.sessions.of(self.connection);
+        if self.until <= ctx.now.instant {
+            // Their high watermarks may have moved.
+            self.items.iter().filter(|it| !it.is_idle).for_each(|it| session.set_due(it.id));
+        }
+        let mut bytes_left = self.bytes_max;
+        for (_, id) in session.take_due() {
+            bytes_left = bytes_left.saturating_sub(self.read(ctx, id, bytes_left > 0));
+        }
+        self.is_ready(ctx)
+    }
+
+    /// Asks a partition's owner. Returns the bytes that it has brought or is expected to bring.
+    fn read(&mut self, ctx: &mut Context<'_>, id: TopicPartition, has_room: bool) -> u64 {
+        let session = ctx.leading.sessions.of(self.connection);
+        let partition = session.partitions.get_mut(&id).expect("it is due");
+        let index = *partition.item.get_or_insert(self.items.len());
+        let unknown = match ctx.image.topic(id.topic) {
+            Some(_) => ErrorCode::UnknownTopicOrPartition,
+            None => ErrorCode::UnknownTopicId,
+        };
+        let result = Err(Unread::Refused(unknown));
+        let item = FollowerItem { id, result, parts: Parts::new(), is_idle: false };
+        match self.items.get_mut(index) {
+            Some(earlier) => *earlier = item,
+            None => self.items.push(item),
+        }
+        if ctx.image.partition(id).is_none() {
+            self.is_urgent = true;
+            return 0;
+        }
+        let read = FollowerRead {
+            follower: session.follower,
+            connection: self.connection,
+            position: partition.position,
+            bytes_max: if has_room { partition.bytes_max.min(self.bytes_max) } else { 0 },
+            waits_for_more: self.bytes_min > 1,
+        };
+        let expected_bytes = partition.backlog_bytes;
+        let Some(answer) = ctx.ask(id, Ask::Replicate(Box::new(read)), index) else {
+            self.waiting += 1;
+            return expected_bytes;
+        };
+        self.take(ctx, index, answer);
+        self.items[index].bytes()
+    }
+
+    fn take(&mut self, ctx: &mut Context<'_>, index: usize, answer: Answer) {
+        let item = &mut self.items[index];
+        let session = ctx.leading.sessions.of(self.connection);
+        let partition = session.partitions.get_mut(&item.id).expect("it was asked for");
+        let position = partition.position;
+        item.result = match answer {
+            Answer::Unread { bounds, is_idle } => {
+                item.is_idle = is_idle;
+                Ok(bounds)
+            }
+            // The leadership has ended while the disk was read.
+            Answer::Read(Ok(read))
+                if (0..read.bounds.leader_epoch.get()).contains(&position.leader_epoch.get()) =>
+            {
+                Err(Unread::Refused(ask_error_code(AskError::FencedLeaderEpoch)))
+            }
+            Answer::Read(Ok(read)) => {
+                self.is_urgent |= position.offset < read.newest_segment;
+                item.parts = read.parts;
+                Ok(read.bounds)
+            }
+            Answer::Read(Err(error)) => Err(error.into()),
+            other => unreachable!("a follower's read was answered by {other:?}"),
+        };
+        self.is_urgent |= match (&item.result, partition.told) {
+            (Err(_), _) => true,
+            (Ok(bounds), Some((log_start, high_watermark))) => {
+                let has_moved = bounds.high_watermark != high_watermark;
+                bounds.log_start != log_start
+                    || (has_moved && ctx.settings.replication.is_rack_aware)
+            }
+            // Without a session every response would be the first.
+            (Ok(_), None) => session.id != 0,
+        };
+    }
+
+    /// Takes an owner's answer. Returns whether the response can be written.
+    pub(super) fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> bool {
+        self.take(ctx, item as usize, answer);
+        self.waiting -= 1;
+        self.is_ready(ctx) || (self.is_woken && self.look_again(ctx))
+    }
+
+    fn is_ready(&self, ctx: &Context<'_>) -> bool {
+        let bytes = || self.items.iter().map(FollowerItem::bytes).sum::<u64>();
+        self.waiting == 0
+            && (self.is_urgent || self.until <= ctx.now.instant || bytes() >= self.bytes_min)
+    }
+
+    pub(super) fn respond(&mut self, ctx: &mut Context<'_>, correlation_id: i32, version: i16) {
+        let session = ctx.leading.sessions.of(self.connection);
+        let mut sent_bytes = 0;
+        self.items.retain_mut(|item| {
+            if !item.is_idle {
+                session.set_due(item.id);
+            }
+            let partition = session.partitions.get_mut(&item.id).expect("it was asked for");
+            let bytes = item.bytes();
+            if bytes > 0 && sent_bytes > 0 && sent_bytes + bytes > self.bytes_max {
+                partition.backlog_bytes = bytes;
+                item.parts.clear();
+            } else if bytes > 0 {
+                (partition.served, partition.backlog_bytes) = (session.requests, 0);
+                sent_bytes += bytes;
+            }
+            partition.item = None;
+            let told = item.result.ok().map(|bounds| (bounds.log_start, bounds.high_watermark));
+            let is_news = std::mem::replace(&mut partition.told, told) != told;
+            is_news || told.is_none() || !item.parts.is_empty()
+        });
+        if sent_bytes == 0 {
+            session.forget_backlogs();
+        }
+        session.pending = None;
+        let session_id = session.id;
+        ctx.leading.bytes_out += sent_bytes;
+        self.write(ctx, correlation_id, version, session_id);
+    }
+
+    fn write(&mut self, ctx: &mut Context<'_>, correlation_id: i32, version: i16, session_id: i32) {
+        let partitions = self.items.iter().map(|item| match &item.result {
+            Ok(bounds) => bounded_partition(item.id.partition.get(), bounds, item.bytes()),
+            Err(unread) => unread_partition(item.id.partition.get(), unread),
+        });
+        let partitions: Vec<PartitionData<'_>> = partitions.collect();
+        let mut rest = &partitions[..];
+        let topics = self.items.chunk_by(|a, b| a.id.topic == b.id.topic).map(|run| {
+            let partitions = Array::new(rest.split_off(..run.len()).expect("one for each item"));
+            FetchableTopicResponse { topic: "", topic_id: run[0].id.topic, partitions }
+        });
+        let topics: Vec<_> = topics.collect();
+        let responses = Array::new(&topics);
+        let response = FetchResponse { session_id, responses, ..Default::default() };
+        let parts = self.items.drain(..).flat_map(|item| item.parts);
+        ctx.responder.respond(correlation_id, version, &response, parts);
+    }
+}

@@ -1,0 +1,170 @@
+//! The fetch sessions of followers, one for each connection. Unlike a consumer's session, which reads all
+//! its partitions for each request, it reads only those that are due: named by the request, woken by their
+//! owner, or not idle at the last response.
+
+use super::leading::FollowerWake;
+use super::operation::OperationId;
+use super::session::{EPOCH_FINAL, EPOCH_INITIAL, SessionError};
+use crate::protocol::messages::fetch::{FetchPartition, FetchRequest};
+use crate::replication::{FetchPosition, FollowerId};
+use crate::types::{ConnectionId, LeaderEpoch, Map, Offset, PartitionIndex, TopicPartition};
+
+/// The partitions of all sessions of a shard: about 64 MiB.
+const PARTITIONS_MAX: usize = 1 << 19;
+
+#[derive(Debug, Default)]
+pub(super) struct SessionPartition {
+    pub(super) position: FetchPosition,
+    pub(super) bytes_max: u64,
+    /// The log start offset and the high watermark of the last response.
+    pub(super) told: Option<(Offset, Offset)>,
+    /// Its item in the pending fetch.
+    pub(super) item: Option<usize>,
+    /// The size of a read that did not fit into a response.
+    pub(super) backlog_bytes: u64,
+    /// The last request that got records of it. Partitions that have waited longest come first.
+    pub(super) served: u64,
+    is_due: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct FollowerSession {
+    /// 0 if the follower wants no session.
+    pub(super) id: i32,
+    epoch: i32,
+    pub(super) follower: FollowerId,
+    pub(super) requests: u64,
+    pub(super) pending: Option<OperationId>,
+    pub(super) partitions: Map<TopicPartition, SessionPartition>,
+    due: Vec<TopicPartition>,
+}
+
+impl FollowerSession {
+    pub(super) fn set_due(&mut self, id: TopicPartition) {
+        let partition = self.partitions.get_mut(&id);
+        if partition.is_some_and(|it| !std::mem::replace(&mut it.is_due, true)) {
+            self.due.push(id);
+        }
+    }
+
+    /// The partitions to read, in the order in which they get room in the response.
+    pub(super) fn take_due(&mut self) -> Vec<(u64, TopicPartition)> {
+        let due = self.due.drain(..).filter_map(|id| {
+            let partition = self.partitions.get_mut(&id)?;
+            std::mem::take(&mut partition.is_due).then_some((partition.served, id))
+        });
+        let mut due: Vec<_> = due.collect();
+        due.sort_unstable();
+        due
+    }
+
+    /// The expected bytes have not come, and must not keep other partitions out of the next response.
+    pub(super) fn forget_backlogs(&mut self) {
+        for id in &self.due {
+            self.partitions.entry(*id).and_modify(|partition| partition.backlog_bytes = 0);
+        }
+    }
+
+    fn set(&mut self, id: TopicPartition, wanted: &FetchPartition) {
+        let position = FetchPosition {
+            leader_epoch: LeaderEpoch::new(wanted.current_leader_epoch),
+            offset: Offset::new(wanted.fetch_offset),
+            last_epoch: LeaderEpoch::new(wanted.last_fetched_epoch),
+            log_start: Offset::new(wanted.log_start_offset),
+        };
+        let partition = self.partitions.entry(id).or_default();
+        // A follower ignores the last response of an epoch.
+        partition.told.take_if(|_| partition.position.leader_epoch != position.leader_epoch);
+        partition.position = position;
+        partition.bytes_max = u64::try_from(wanted.partition_max_bytes).unwrap_or(0).max(1);
+        self.set_due(id);
+    }
+
+    fn apply(&mut self, request: &FetchRequest<'_>) {
+        let id = |topic, index| TopicPartition { topic, partition: PartitionIndex::new(index) };
+        for topic in request.topics {
+            for wanted in topic.partitions {
+                self.set(id(topic.topic_id, wanted.partition), &wanted);
+            }
+        }
+        for topic in request.forgotten_topics_data {
+            for index in topic.partitions {
+                self.partitions.remove(&id(topic.topic_id, index));
+            }
+        }
+        self.epoch = self.epoch.checked_add(1).unwrap_or(1);
+        self.requests += 1;
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct FollowerSessions {
+    sessions: Map<ConnectionId, FollowerSession>,
+    last_id: i32,
+    /// Fetches that read their due partitions at the end of the turn, and so get all its appends at once.
+    pub woken: Vec<OperationId>,
+}
+
+impl FollowerSessions {
+    pub(super) fn has(&self, connection: ConnectionId) -> bool {
+        self.sessions.contains_key(&connection)
+    }
+
+    pub(super) fn is_fetching(&self, connection: ConnectionId) -> bool {
+        self.sessions.get(&connection).is_some_and(|session| session.pending.is_some())
+    }
+
+    pub(super) fn of(&mut self, connection: ConnectionId) -> &mut FollowerSession {
+        self.sessions.get_mut(&connection).expect("a pending fetch has its session")
+    }
+
+    pub(super) fn remove(&mut self, connection: ConnectionId) {
+        self.sessions.remove(&connection);
+    }
+
+    pub fn retain(&mut self, is_open: impl Fn(ConnectionId) -> bool) {
+        self.sessions.retain(|connection, _| is_open(*connection));
+    }
+
+    /// Takes a request in, which becomes the `operation`.
+    pub(super) fn request(
+        &mut self,
+        connection: ConnectionId,
+        follower: FollowerId,
+        request: &FetchRequest<'_>,
+        operation: OperationId,
+    ) -> Result<(), SessionError> {
+        let is_full = matches!(request.session_epoch, EPOCH_INITIAL | EPOCH_FINAL);
+        if is_full {
+            self.last_id = self.last_id.checked_add(1).unwrap_or(1);
+            let id = if request.session_epoch == EPOCH_FINAL { 0 } else { self.last_id };
+            self.sessions
+                .insert(connection, FollowerSession { id, follower, ..Default::default() });
+        }
+        let session = self.sessions.get_mut(&connection);
+        let session = session
+            .filter(|it| is_full || (it.id == request.session_id && it.follower == follower))
+            .ok_or(SessionError::NotFound)?;
+        if !is_full && session.epoch != request.session_epoch {
+            return Err(SessionError::Epoch);
+        }
+        let before = session.partitions.len();
+        session.apply(request);
+        session.pending = Some(operation);
+        if session.partitions.len() > before
+            && self.sessions.values().map(|it| it.partitions.len()).sum::<usize>() > PARTITIONS_MAX
+        {
+            self.remove(connection);
+            return Err(SessionError::NotFound);
+        }
+        self.woken.push(operation);
+        Ok(())
+    }
+
+    pub fn wake(&mut self, wake: FollowerWake) {
+        let Some(session) = self.sessions.get_mut(&wake.watcher.connection) else { return };
+        session.set_due(wake.id);
+        let pending = session.pending.filter(|it| wake.is_urgent && !self.woken.contains(it));
+        self.woken.extend(pending);
+    }
+}

@@ -1,0 +1,43 @@
+//! A refusal names the partition's leader, which saves the client a Metadata request (KIP-951).
+
+use std::collections::BTreeMap;
+
+use super::context::Context;
+use crate::metadata::Image;
+use crate::protocol::ErrorCode;
+use crate::types::{NodeId, TopicPartition};
+
+/// A node id, host, port and rack.
+type HintedNode<'a> = (i32, &'a str, i32, Option<&'a str>);
+
+/// The leaders that one response names.
+pub(super) struct LeaderHints<'a> {
+    image: &'a Image,
+    own: NodeId,
+    listener: &'a str,
+    nodes: BTreeMap<NodeId, HintedNode<'a>>,
+}
+
+impl<'a> LeaderHints<'a> {
+    pub(super) fn new<'c: 'a>(ctx: &Context<'c>, listener: &'a str) -> Self {
+        Self { image: ctx.image, own: ctx.identity.node, listener, nodes: BTreeMap::new() }
+    }
+
+    /// The id and the epoch of the leader to which a client with this error should go.
+    pub(super) fn leader(&mut self, id: TopicPartition, error_code: i16) -> Option<(i32, i32)> {
+        let is_fenced = error_code == ErrorCode::FencedLeaderEpoch.code();
+        if !is_fenced && error_code != ErrorCode::NotLeaderOrFollower.code() {
+            return None;
+        }
+        let state = self.image.partition(id).filter(|it| is_fenced || it.leader != self.own)?;
+        let broker = self.image.brokers.get(&state.leader)?;
+        let (leader, endpoint) = (state.leader.get(), broker.endpoint(self.listener)?);
+        let node = (leader, endpoint.host.as_str(), endpoint.port.into(), broker.rack.as_deref());
+        self.nodes.insert(state.leader, node);
+        Some((leader, state.leader_epoch.get()))
+    }
+
+    pub(super) fn into_nodes(self) -> impl Iterator<Item = HintedNode<'a>> {
+        self.nodes.into_values()
+    }
+}

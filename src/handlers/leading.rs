@@ -1,0 +1,227 @@
+//! The leader's side of replication on one shard: it connects the leaderships with the store, and answers
+//! followers' questions about partitions of this shard.
+
+use std::collections::BTreeMap;
+
+use super::ask::{bounds, check_epoch, check_last_fetched};
+use super::context::{Context, Frame};
+use super::follower_session::FollowerSessions;
+use super::peer::{Answer, AskError, FollowerRead};
+use crate::log::{Part, ReadEnd, ReadLimits};
+use crate::metadata::METADATA_VERSION;
+use crate::planted::{Bug, planted};
+use crate::replication::{
+    FollowerId, FollowerWatcher, LeaderFacts, Leadership, Leaderships, ReplicationThrottle,
+};
+use crate::store::{ReadAnswer, ReadDone, ReadOutcome, Reply};
+use crate::types::{ConnectionId, Instant, Offset, TopicPartition};
+
+/// The first `metadata.version` whose followers send their broker epoch: 3.5-IV1.
+const BROKER_EPOCHS_FROM: i16 = 10;
+
+/// Tells a follower's session to read a partition again.
+#[derive(Clone, Copy, Debug)]
+pub struct FollowerWake {
+    pub watcher: FollowerWatcher,
+    pub id: TopicPartition,
+    /// A waiting fetch reads it now; otherwise the next one does.
+    pub is_urgent: bool,
+}
+
+/// A DeleteRecords request that waits for the followers.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PendingDeletion {
+    pub(super) offset: Offset,
+    pub(super) until: Instant,
+    pub(super) reply: Reply,
+}
+
+#[derive(Debug, Default)]
+pub struct Leading {
+    pub leaderships: Leaderships,
+    /// The sessions of this shard's connections, whichever shards own their partitions.
+    pub sessions: FollowerSessions,
+    pub throttle: ReplicationThrottle,
+    /// For the shard to deliver.
+    pub wakes: Vec<FollowerWake>,
+    pub answers: Vec<(Reply, Answer)>,
+    pub bytes_out: u64,
+    deletions: BTreeMap<TopicPartition, Vec<PendingDeletion>>,
+    /// Reads that count against the throttle, and whether their follower is in sync.
+    throttled_reads: Vec<(Reply, bool)>,
+}
+
+impl Leading {
+    /// Whether a follower fetches over this connection.
+    pub fn is_follower(&self, connection: ConnectionId) -> bool {
+        self.sessions.has(connection)
+    }
+
+    pub fn wake_followers(&mut self, id: TopicPartition) {
+        let Some(leadership) = self.leaderships.by_partition.get_mut(&id) else { return };
+        let wake = |watcher| FollowerWake { watcher, id, is_urgent: true };
+        self.wakes.extend(leadership.take_watchers().map(wake));
+    }
+
+    /// Ends the leadership of a partition, if there is one.
+    pub fn resign(&mut self, id: TopicPartition) {
+        self.wake_followers(id);
+        self.leaderships.by_partition.remove(&id);
+        let deletions = self.deletions.remove(&id).into_iter().flatten();
+        self.answers
+            .extend(deletions.map(|it| (it.reply, Answer::Deleted(Err(AskError::NotHere)))));
+    }
+
+    pub(super) fn read_ended(&mut self, now: Instant, reply: Reply, answer: &ReadAnswer) {
+        let Some(at) = self.throttled_reads.iter().rposition(|it| it.0 == reply) else { return };
+        let (_, is_in_sync) = self.throttled_reads.swap_remove(at);
+        if let Ok(ReadDone::Parts(parts)) = answer {
+            self.throttle.charge(now, parts.iter().map(Part::len).sum(), is_in_sync);
+        }
+    }
+}
+
+impl Context<'_> {
+    /// Whether a request with this replica id comes from a follower. A standalone broker has none.
+    #[inline]
+    pub(super) fn is_replica(&self, replica_id: i32) -> bool {
+        replica_id >= 0 && self.cluster.is_member
+    }
+
+    /// Whether a request poses as a follower's on a listener for clients.
+    pub(super) fn is_misplaced_replica(&self, replica_id: i32, frame: &Frame<'_>) -> bool {
+        let cluster = self.settings.cluster.as_ref();
+        replica_id >= 0 && cluster.is_some_and(|it| *it.inter_broker_listener != **frame.listener)
+    }
+
+    /// Gives an input to a partition's leadership and carries out what follows: the high watermark, a proposal,
+    /// answers to deletions. `None` if the partition is not led here.
+    pub fn with_leadership<T>(
+        &mut self,
+        id: TopicPartition,
+        input: impl FnOnce(&mut Leadership, &LeaderFacts<'_>) -> T,
+    ) -> Option<T> {
+        let Some(slot) = self.store.slot(id) else {
+            // Its log directory has failed.
+            self.leading.resign(id);
+            return None;
+        };
+        let Leading { leaderships, deletions, answers, .. } = &mut *self.leading;
+        let leadership = leaderships.by_partition.get_mut(&id)?;
+        let partition = self.store.partition(slot);
+        let facts = LeaderFacts {
+            now: self.now.instant,
+            image: self.image,
+            lag_max: self.settings.replication.lag_time_max,
+            log_end: partition.end().offset,
+            high_watermark: partition.high_watermark().offset,
+        };
+        let result = input(leadership, &facts);
+        self.store.lead(slot, leadership.terms(), leadership.replicated(&facts));
+        if let Some(pending) = deletions.get_mut(&id) {
+            let done = pending.extract_if(.., |it| leadership.have_deleted(facts.image, it.offset));
+            answers.extend(done.map(|it| (it.reply, Answer::Deleted(Ok(it.offset)))));
+            pending.retain(|it| it.until > facts.now);
+            if pending.is_empty() {
+                deletions.remove(&id);
+            }
+        }
+        leaderships.collect_proposal(id);
+        Some(result)
+    }
+
+    pub(super) fn await_deletion(&mut self, id: TopicPartition, deletion: PendingDeletion) {
+        self.leading.deletions.entry(id).or_default().push(deletion);
+        self.with_leadership(id, |_, _| ());
+    }
+
+    /// Counts a follower's position, and reads from there to the log end.
+    pub(super) fn read_for_follower(
+        &mut self,
+        slot: u32,
+        read: &FollowerRead,
+        reply: Reply,
+    ) -> Option<Answer> {
+        let follower = match self.check_follower(slot, read) {
+            Ok(follower) => follower,
+            Err(error) => return Some(Answer::Read(Err(error))),
+        };
+        let id = self.store.partition(slot).id;
+        let (is_awaited, is_throttled) = self
+            .with_leadership(id, |leadership, facts| {
+                leadership.fetched(facts, follower, &read.position);
+                (leadership.depends_on(facts, follower.node), leadership.policy.is_throttled)
+            })
+            .expect("checked");
+        let throttle = &mut self.leading.throttle;
+        let is_throttled = is_throttled && throttle.is_set();
+        let is_paused = is_throttled && !is_awaited && throttle.pause(self.now.instant).is_some();
+        let partition = self.store.partition(slot);
+        let (offset, end) = (read.position.offset, partition.end());
+        if offset == end.offset || read.bytes_max == 0 || is_paused {
+            return Some(self.watch_for_follower(slot, read, reply));
+        }
+        let limits = ReadLimits {
+            offset,
+            end: ReadEnd { offset: end.offset, place: Some(end.place) },
+            bytes_max: partition.log.whole_batches_in_tail(offset, read.bytes_max),
+            first_whole: true,
+        };
+        if read.waits_for_more {
+            self.watch_for_follower(slot, read, reply);
+        }
+        self.leading.throttled_reads.extend(is_throttled.then_some((reply, is_awaited)));
+        match self.store.read(slot, limits, reply) {
+            ReadOutcome::Done(answer) => self.read_ended(id, reply, answer),
+            ReadOutcome::Pending => None,
+        }
+    }
+
+    /// The checks of Kafka's `Partition.fetchRecords`, in their order. Returns the follower as registered.
+    fn check_follower(&mut self, slot: u32, read: &FollowerRead) -> Result<FollowerId, AskError> {
+        let (partition, FollowerRead { follower, position, .. }) =
+            (self.store.partition(slot), read);
+        check_epoch(partition, position.leader_epoch)?;
+        let id = partition.id;
+        let leadership = self.leading.leaderships.by_partition.get(&id).ok_or(AskError::NotHere)?;
+        if !leadership.has_follower(follower.node) {
+            return Err(AskError::UnknownLeaderEpoch);
+        }
+        let broker_epoch = self.image.brokers.get(&follower.node).ok_or(AskError::NotHere)?.epoch;
+        let may_omit_epoch =
+            || self.image.features.get(METADATA_VERSION).is_some_and(|it| *it < BROKER_EPOCHS_FROM);
+        let is_registered = follower.broker_epoch == broker_epoch
+            || (follower.broker_epoch.get() < 0 && may_omit_epoch());
+        if !is_registered {
+            return Err(AskError::NotHere);
+        }
+        if let Err(error) = check_last_fetched(partition, position.last_epoch, position.offset) {
+            if planted(Bug::CountDivergingFetch) {
+                self.with_leadership(id, |it, facts| it.fetched(facts, *follower, position));
+            }
+            return Err(error);
+        }
+        if !(partition.log.start_offset()..=partition.end().offset).contains(&position.offset) {
+            return Err(AskError::OffsetOutOfRange(bounds(partition)));
+        }
+        Ok(FollowerId { broker_epoch, ..*follower })
+    }
+
+    /// Has the follower's session woken at the partition's next change.
+    fn watch_for_follower(&mut self, slot: u32, read: &FollowerRead, reply: Reply) -> Answer {
+        let partition = self.store.partition_mut(slot);
+        let (id, node, bounds) = (partition.id, read.follower.node, bounds(partition));
+        let leadership = self.leading.leaderships.by_partition.get_mut(&id).expect("checked");
+        let watcher = FollowerWatcher { shard: reply.shard, connection: read.connection };
+        // Two sessions of one follower must not wake each other without end.
+        let displaced = leadership.watch(node, watcher);
+        let wake = |watcher| FollowerWake { watcher, id, is_urgent: false };
+        self.leading.wakes.extend(displaced.map(wake));
+        partition.replica.is_followed = true;
+        if self.settings.replication.is_rack_aware {
+            partition.replica.followed_high_watermark = Some(bounds.high_watermark);
+        }
+        let has_all = read.position.offset.min(bounds.high_watermark) == partition.end().offset;
+        Answer::Unread { bounds, is_idle: has_all && leadership.is_in_sync(node) }
+    }
+}

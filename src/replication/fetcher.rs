@@ -1,0 +1,305 @@
+//! The partitions that one shard follows at one leader: one call in flight, in an incremental fetch session.
+//! The work for a call grows with the partitions that have changed, not with those that are followed.
+//!
+//! A fetch offset acknowledges the records before it. So a partition that got records is unsettled, and no
+//! fetch is sent until the host has reported its durable position.
+
+use core::ops::Range;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::requests::{self, SessionChanges};
+use super::{FetchPosition, FollowerId, RetryPause};
+use crate::config::ReplicationSettings;
+use crate::metadata::Image;
+use crate::planted::{Bug, planted};
+use crate::protocol::Call;
+use crate::types::{Instant, LeaderEpoch, Map, Offset, TopicPartition};
+
+/// A new partition waits this long for the response to a parked fetch; then the connection is closed.
+const PATIENCE: Duration = Duration::from_millis(3);
+/// The same for a call that should not be parked.
+const PATIENCE_FOR_SHORT_CALLS: Duration = Duration::from_secs(2);
+/// Changes come in bursts. For this long after one, fetches wait only briefly, which saves the session.
+const EAGER_FOR: Duration = Duration::from_millis(300);
+const EAGER_WAIT: Duration = Duration::from_millis(10);
+
+#[derive(Clone, Copy, Debug)]
+pub struct FetcherContext<'a> {
+    pub now: Instant,
+    pub own: FollowerId,
+    pub image: &'a Image,
+    pub settings: &'a ReplicationSettings,
+    /// A further limit for a response.
+    pub memory_bytes: usize,
+}
+
+/// An end of the leader's log, with its timestamp in ListOffsets.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OffsetLookup {
+    LogStart = -2,
+    LogEnd = -1,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FetcherCall {
+    Fetch,
+    ListOffsets,
+}
+
+/// What a followed partition does next.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FollowerStep {
+    /// Waits for the host to report its position.
+    Settle,
+    Fetch(FetchPosition),
+    LookUp(OffsetLookup),
+    PauseUntil(Instant),
+    /// Waits for [`ReplicaFetcher::follow`]: after a truncation, or in a later epoch.
+    Rest,
+}
+
+#[derive(Debug)]
+struct FollowedPartition {
+    leader_epoch: LeaderEpoch,
+    step: FollowerStep,
+    /// The leader knows of the step. Otherwise its response is about an earlier one (KAFKA-18991).
+    is_sent: bool,
+    pause: RetryPause,
+    /// From the leader's log start offset to its high watermark.
+    committed: Range<Offset>,
+}
+
+#[derive(Debug)]
+struct CallInFlight {
+    kind: FetcherCall,
+    token: u64,
+    /// From then on a new partition may end it.
+    interruptible_from: Instant,
+    interrupt_at: Option<Instant>,
+}
+
+#[derive(Debug, Default)]
+pub struct ReplicaFetcher {
+    partitions: Map<TopicPartition, FollowedPartition>,
+    unsettled: BTreeSet<TopicPartition>,
+    paused: BTreeSet<(Instant, TopicPartition)>,
+    lookups: BTreeMap<TopicPartition, OffsetLookup>,
+    /// Partitions whose step the session may not reflect.
+    changed: BTreeSet<TopicPartition>,
+    /// The session as the leader has it.
+    session: Map<TopicPartition, FetchPosition>,
+    session_id: i32,
+    session_epoch: i32,
+    version: Option<i16>,
+    in_flight: Option<CallInFlight>,
+    retry_at: Instant,
+    pause: RetryPause,
+    eager_until: Instant,
+}
+
+impl ReplicaFetcher {
+    pub fn is_empty(&self) -> bool {
+        self.partitions.is_empty()
+    }
+
+    /// Begins to fetch a partition, or begins again from its log end.
+    pub fn follow(&mut self, now: Instant, id: TopicPartition, leader_epoch: LeaderEpoch) {
+        if self.partitions.get(&id).is_none_or(|it| it.leader_epoch != leader_epoch) {
+            self.unfollow(id);
+            let followed = FollowedPartition {
+                leader_epoch,
+                step: FollowerStep::Rest,
+                is_sent: false,
+                pause: RetryPause::default(),
+                committed: Range::default(),
+            };
+            self.partitions.insert(id, followed);
+        }
+        self.set_step(id, FollowerStep::Settle);
+        (self.retry_at, self.pause) = (now, RetryPause::default());
+        self.eager_until = now.after(EAGER_FOR);
+        if let Some(call) = &mut self.in_flight {
+            call.interrupt_at.get_or_insert(now.after(PATIENCE).max(call.interruptible_from));
+        }
+    }
+
+    pub fn unfollow(&mut self, id: TopicPartition) {
+        self.set_step(id, FollowerStep::Rest);
+        self.partitions.remove(&id);
+    }
+
+    pub fn set_step(&mut self, id: TopicPartition, step: FollowerStep) {
+        let Some(followed) = self.partitions.get_mut(&id) else { return };
+        followed.is_sent = false;
+        match std::mem::replace(&mut followed.step, step) {
+            FollowerStep::Settle => _ = self.unsettled.remove(&id),
+            FollowerStep::LookUp(_) => _ = self.lookups.remove(&id),
+            FollowerStep::PauseUntil(until) => _ = self.paused.remove(&(until, id)),
+            FollowerStep::Fetch(_) | FollowerStep::Rest => {}
+        }
+        match step {
+            FollowerStep::Settle => _ = self.unsettled.insert(id),
+            FollowerStep::LookUp(lookup) => _ = self.lookups.insert(id, lookup),
+            FollowerStep::PauseUntil(until) => _ = self.paused.insert((until, id)),
+            FollowerStep::Fetch(_) | FollowerStep::Rest => {}
+        }
+        self.changed.insert(id);
+    }
+
+    /// Leaves a partition out for a while. Returns whether it has failed for long.
+    pub fn back_off(&mut self, now: Instant, id: TopicPartition, pause_max: Duration) -> bool {
+        let Some(FollowedPartition { pause, .. }) = self.partitions.get_mut(&id) else {
+            return false;
+        };
+        let (until, is_lasting) = (now.after(pause.next(pause_max)), pause.is_lasting());
+        self.set_step(id, FollowerStep::PauseUntil(until));
+        is_lasting
+    }
+
+    /// The host has applied a partition's part of a response.
+    pub fn progressed(&mut self, id: TopicPartition) {
+        if let Some(followed) = self.partitions.get_mut(&id) {
+            followed.pause = RetryPause::default();
+        }
+        self.set_step(id, FollowerStep::Settle);
+    }
+
+    pub fn set_committed(&mut self, id: TopicPartition, committed: Range<Offset>) {
+        if let Some(followed) = self.partitions.get_mut(&id) {
+            followed.committed = committed;
+        }
+    }
+
+    pub fn leader_high_watermarks(&self) -> impl Iterator<Item = (TopicPartition, Offset)> {
+        self.partitions.iter().map(|(id, it)| (*id, it.committed.end))
+    }
+
+    /// A partition that the next call waits for, and the committed offsets that its leader has.
+    pub fn next_unsettled(&mut self, now: Instant) -> Option<(TopicPartition, Range<Offset>)> {
+        if self.in_flight.is_some() {
+            return None;
+        }
+        while let Some(&(_, id)) = self.paused.first().filter(|(until, _)| *until <= now) {
+            self.set_step(id, FollowerStep::Settle);
+        }
+        self.unsettled.first().map(|id| (*id, self.partitions[id].committed.clone()))
+    }
+
+    /// When there is something to do without a response or a commit.
+    pub fn deadline(&self) -> Option<Instant> {
+        if let Some(call) = &self.in_flight {
+            return call.interrupt_at;
+        }
+        let retry = self.has_call().then_some(self.retry_at);
+        self.paused.first().map(|(until, _)| *until).into_iter().chain(retry).min()
+    }
+
+    fn has_call(&self) -> bool {
+        let is_idle = self.session.is_empty() && self.changed.is_empty() && self.lookups.is_empty();
+        self.in_flight.is_none() && self.unsettled.is_empty() && !is_idle
+    }
+
+    /// Gives up the call in flight if a new partition has waited for it. The host closes the connection.
+    pub fn interrupt(&mut self, now: Instant) -> bool {
+        let call = self.in_flight.take_if(|call| call.interrupt_at.is_some_and(|at| at <= now));
+        call.map(|_| self.end_session()).is_some()
+    }
+
+    pub fn next_call(&mut self, context: &FetcherContext<'_>, token: u64) -> Option<Call> {
+        let now = context.now;
+        if !self.has_call() || now < self.retry_at {
+            return None;
+        }
+        let (kind, call, wait) = if self.lookups.is_empty() {
+            let (changes, wait) = (self.session_changes()?, self.wait(context));
+            (FetcherCall::Fetch, requests::fetch(context, self.version, &changes, wait), wait)
+        } else {
+            let lookups = self.lookups.iter().map(|(id, lookup)| {
+                let followed = self.partitions.get_mut(id).expect("it has a step");
+                followed.is_sent = true;
+                (*id, (followed.leader_epoch, *lookup))
+            });
+            let call = requests::list_offsets(context, &lookups.collect::<Vec<_>>());
+            (FetcherCall::ListOffsets, call, Duration::ZERO)
+        };
+        let interruptible_from =
+            if wait > EAGER_WAIT { now } else { now.after(PATIENCE_FOR_SHORT_CALLS) };
+        self.in_flight = Some(CallInFlight { kind, token, interruptible_from, interrupt_at: None });
+        Some(call)
+    }
+
+    /// A fetch returns in time for the next retry of a partition.
+    fn wait(&self, context: &FetcherContext<'_>) -> Duration {
+        let retry = self.paused.first().map(|(until, _)| until.since(context.now));
+        let eager = (context.now < self.eager_until).then_some(EAGER_WAIT);
+        retry.into_iter().chain(eager).fold(context.settings.fetch_wait_max, Duration::min)
+    }
+
+    /// Brings the session up to date; `None` if nothing is left to fetch.
+    fn session_changes(&mut self) -> Option<SessionChanges> {
+        let (id, epoch) = (self.session_id, self.session_epoch);
+        let mut changes = SessionChanges { id, epoch, ..SessionChanges::default() };
+        while let Some(id) = self.changed.pop_first() {
+            match self.partitions.get_mut(&id) {
+                Some(FollowedPartition {
+                    step: FollowerStep::Fetch(position), is_sent, ..
+                }) => {
+                    *is_sent = true;
+                    if self.session.insert(id, *position) != Some(*position) {
+                        changes.fetched.push((id, *position));
+                    }
+                }
+                _ => changes.forgotten.extend(self.session.remove(&id).map(|_| (id, ()))),
+            }
+        }
+        if self.session.is_empty() {
+            self.end_session();
+            return None;
+        }
+        Some(changes)
+    }
+
+    /// The next fetch names all partitions, and replaces the session at the leader.
+    fn end_session(&mut self) {
+        (self.session_epoch, self.version) = (0, None);
+        self.changed.extend(self.session.drain().map(|(id, _)| id));
+    }
+
+    /// Ends the call with this token, unless it was given up.
+    pub fn answered(&mut self, token: u64) -> Option<FetcherCall> {
+        self.in_flight.take_if(|call| call.token == token).map(|call| call.kind)
+    }
+
+    /// The call has failed as a whole. Returns whether calls have failed for long.
+    pub fn failed(&mut self, now: Instant, pause_max: Duration) -> bool {
+        self.end_session();
+        self.retry_at = now.after(self.pause.next(pause_max));
+        self.pause.is_lasting()
+    }
+
+    /// A fetch was answered. A leader without room for a session gives the id 0.
+    pub fn fetched(&mut self, version: i16, session_id: i32) {
+        self.session_epoch = self.session_epoch.checked_add(1).unwrap_or(1);
+        if session_id == 0 {
+            self.end_session();
+        }
+        (self.session_id, self.version) = (session_id, Some(version));
+        self.pause = RetryPause::default();
+    }
+
+    /// Whether a partition's part of a fetch response is about its current position.
+    pub fn expects_records(&self, id: TopicPartition) -> bool {
+        self.partitions.get(&id).is_some_and(|it| match it.step {
+            FollowerStep::Fetch(_) => it.is_sent,
+            FollowerStep::Settle => planted(Bug::AcceptStaleFetch),
+            _ => false,
+        })
+    }
+
+    /// The lookups that a response to ListOffsets is about.
+    pub fn sent_lookups(&self) -> Vec<(TopicPartition, OffsetLookup)> {
+        let sent = self.lookups.iter().filter(|(id, _)| self.partitions[*id].is_sent);
+        sent.map(|(id, lookup)| (*id, *lookup)).collect()
+    }
+}

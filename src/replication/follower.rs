@@ -1,0 +1,143 @@
+//! What a leader's response means for a follower's log.
+
+use core::fmt;
+
+use super::{FetchPosition, OffsetLookup};
+use crate::log::LeaderEpochs;
+use crate::partition::Partition;
+use crate::planted::{Bug, planted};
+use crate::record::{BatchHeader, Batches, BatchesEnd};
+use crate::types::{LeaderEpoch, Offset};
+
+/// Checkpoints hold offsets below twice this.
+const OFFSET_MAX: Offset = Offset::new(1 << 61);
+
+/// What has to happen to a log before it can follow.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LogRepair {
+    Truncate(Offset),
+    BeginAnew(Offset),
+}
+
+/// Why the first batch of a response cannot be appended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum UnfitBatch {
+    /// The empty log has to begin at this offset instead.
+    BeginsAt(Offset),
+    /// The leader has followed another one since it accepted the fetch (KAFKA-18723).
+    LaterEpoch,
+    Overlaps,
+    OldFormat,
+    Damaged,
+}
+
+impl fmt::Display for UnfitBatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::BeginsAt(_) | Self::Overlaps => "a batch does not continue this replica's log",
+            Self::LaterEpoch => "a batch has a later leader epoch than this node knows",
+            Self::OldFormat => "its log has message format 0 or 1, which is not supported",
+            Self::Damaged => "a batch is damaged: check the leader's disk",
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct FollowerLog<'a> {
+    pub leader_epoch: LeaderEpoch,
+    pub start: Offset,
+    pub end: Offset,
+    pub epochs: &'a LeaderEpochs,
+}
+
+impl<'a> FollowerLog<'a> {
+    pub fn of(partition: &'a Partition) -> Self {
+        let (start, end) = (partition.log.start_offset(), partition.end().offset);
+        Self { leader_epoch: partition.leader_epoch, start, end, epochs: &partition.epochs }
+    }
+
+    /// The leader's log may start within a batch. A new log then begins with that batch, but has to ask
+    /// for it by the leader's log start offset.
+    pub fn position(&self, leader_start: Offset) -> FetchPosition {
+        let last_epoch = self.epochs.latest();
+        FetchPosition {
+            leader_epoch: self.leader_epoch,
+            offset: if last_epoch.is_none() { self.end.max(leader_start) } else { self.end },
+            last_epoch: last_epoch
+                .filter(|_| !planted(Bug::IgnoreDivergence))
+                .unwrap_or(LeaderEpoch::UNKNOWN),
+            log_start: self.start,
+        }
+    }
+
+    /// The leader's `epoch` ends at `end`. If this log lacks that epoch, the next fetch finds the next
+    /// divergence (KIP-279).
+    pub fn diverged(&self, epoch: LeaderEpoch, end: Offset) -> Option<LogRepair> {
+        let own = self.epochs.end_of(epoch, LeaderEpoch::new(i32::MAX), self.end);
+        self.cut_at(own.map_or(self.end, |(_, own_end)| own_end).min(end))
+    }
+
+    fn cut_at(&self, offset: Offset) -> Option<LogRepair> {
+        match offset {
+            _ if offset < Offset::ZERO => None,
+            // An empty log may still remember an epoch that the leader does not have.
+            _ if offset < self.start || self.start == self.end => {
+                Some(LogRepair::BeginAnew(offset))
+            }
+            _ => (offset < self.end).then_some(LogRepair::Truncate(offset)),
+        }
+    }
+
+    /// The fetch offset was out of range, and the leader has reported one end of its log.
+    pub fn out_of_range(&self, lookup: OffsetLookup, offset: Offset) -> Option<LogRepair> {
+        match lookup {
+            OffsetLookup::LogStart => {
+                let is_ahead = offset > self.end && offset <= OFFSET_MAX;
+                (is_ahead && !planted(Bug::NeverBeginAnew)).then_some(LogRepair::BeginAnew(offset))
+            }
+            OffsetLookup::LogEnd => self.cut_at(offset).filter(|_| offset < self.end),
+        }
+    }
+
+    /// The whole, valid batches at the start of `records`.
+    ///
+    /// # Errors
+    /// Not even the first one can be appended.
+    pub fn appendable<'r>(&self, records: &'r [u8]) -> Result<&'r [u8], UnfitBatch> {
+        let (mut batches, mut end) = (Batches::new(records), self.end);
+        loop {
+            let valid = &records[..batches.position()];
+            let next = match batches.next() {
+                Some(batch) if batch.checksum_holds() => self.check(batch.header(), end),
+                Some(_) => Err(UnfitBatch::Damaged),
+                None => match batches.end() {
+                    Some(BatchesEnd::OldFormat(_)) => Err(UnfitBatch::OldFormat),
+                    Some(BatchesEnd::Garbage(_)) => Err(UnfitBatch::Damaged),
+                    _ => return Ok(valid),
+                },
+            };
+            match next {
+                Ok(next) => end = next,
+                Err(unfit) if valid.is_empty() => return Err(unfit),
+                Err(_) => return Ok(valid),
+            }
+        }
+    }
+
+    /// Returns the log end offset after a batch that is appended at `end`.
+    fn check(&self, header: &BatchHeader, end: Offset) -> Result<Offset, UnfitBatch> {
+        let base = header.base_offset;
+        if !(Offset::ZERO..=OFFSET_MAX).contains(&base) || header.last_offset_delta < 0 {
+            return Err(UnfitBatch::Damaged);
+        }
+        if header.leader_epoch > self.leader_epoch {
+            return Err(UnfitBatch::LaterEpoch);
+        }
+        // The first segment begins at the log start offset, and its indexes have 32 bits.
+        let distance = header.last_offset().get() - end.get();
+        if end == self.start && distance >= 0 && (base < end || distance > i64::from(i32::MAX)) {
+            return Err(UnfitBatch::BeginsAt(base));
+        }
+        if base < end { Err(UnfitBatch::Overlaps) } else { Ok(header.next_offset()) }
+    }
+}

@@ -1,0 +1,291 @@
+//! One partition in one leader epoch: the positions of its followers, its in-sync replicas, and how far the
+//! high watermark may go. The rules are those of Kafka's `Partition` and `Replica`.
+
+use core::time::Duration;
+
+use smallvec::SmallVec;
+
+use super::{FetchPosition, FollowerId};
+use crate::metadata::{Image, PartitionState};
+use crate::partition::LeaderTerms;
+use crate::planted::{Bug, planted};
+use crate::types::{BrokerEpoch, ConnectionId, Instant, LeaderEpoch, NodeId, Offset, ShardId};
+
+/// After a refusal the image needs a moment to show the controller's reason.
+const REFUSAL_PAUSE: Duration = Duration::from_millis(100);
+const NO_LIMIT: Offset = Offset::new(i64::MAX);
+const UNKNOWN_BROKER_EPOCH: BrokerEpoch = BrokerEpoch::new(-1);
+
+/// What a decision depends on beside the followers.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaderFacts<'a> {
+    pub now: Instant,
+    pub image: &'a Image,
+    /// `replica.lag.time.max.ms`.
+    pub lag_max: Duration,
+    pub log_end: Offset,
+    pub high_watermark: Offset,
+}
+
+/// The topic's settings.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LeaderPolicy {
+    pub in_sync_min: usize,
+    pub allows_unclean_election: bool,
+    pub is_throttled: bool,
+}
+
+/// The connection of a follower's fetch session.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct FollowerWatcher {
+    pub shard: ShardId,
+    pub connection: ConnectionId,
+}
+
+#[derive(Debug, Default)]
+struct FollowerProgress {
+    id: FollowerId,
+    /// As the controller has committed it.
+    is_in_sync: bool,
+    /// None before its first fetch in this epoch.
+    log_end: Option<Offset>,
+    log_start: Offset,
+    /// The last instant at which it is known to have had all of the leader's log.
+    caught_up_at: Option<Instant>,
+    /// The time of its last fetch, and the leader's log end offset then.
+    last_fetch: Option<(Instant, Offset)>,
+    watcher: Option<FollowerWatcher>,
+}
+
+impl FollowerProgress {
+    fn is_caught_up(&self, facts: &LeaderFacts<'_>) -> bool {
+        self.caught_up_at.is_some_and(|at| facts.now.since(at) <= facts.lag_max)
+    }
+
+    /// KIP-841 and KIP-903: the position of another incarnation says nothing about this one's disk.
+    fn is_eligible(&self, image: &Image) -> bool {
+        image.brokers.get(&self.id.node).is_some_and(|broker| {
+            !broker.is_fenced && !broker.is_shutting_down && broker.epoch == self.id.broker_epoch
+        })
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ProposalStage {
+    Unsent,
+    Sent,
+    /// The controller has a newer state, which may or may not be this proposal.
+    AwaitsImage,
+}
+
+/// A change of the in-sync replicas that the controller has not confirmed.
+#[derive(Debug)]
+pub(super) struct InSyncProposal {
+    /// With the leader.
+    pub(super) members: Vec<FollowerId>,
+    pub(super) stage: ProposalStage,
+}
+
+#[derive(Debug)]
+pub struct Leadership {
+    node: NodeId,
+    pub epoch: LeaderEpoch,
+    pub policy: LeaderPolicy,
+    pub(super) partition_epoch: i32,
+    pub(super) proposal: Option<InSyncProposal>,
+    epoch_start: Offset,
+    elected_at: Instant,
+    followers: SmallVec<[FollowerProgress; 2]>,
+    joins_from: Instant,
+}
+
+impl Leadership {
+    /// Positions of an earlier epoch never count: another leader may have come in between unseen.
+    pub fn new(now: Instant, state: &PartitionState, log_end: Offset) -> Self {
+        let mut leadership = Self {
+            node: state.leader,
+            epoch: state.leader_epoch,
+            policy: LeaderPolicy::default(),
+            partition_epoch: i32::MIN,
+            proposal: None,
+            epoch_start: log_end,
+            elected_at: now,
+            followers: SmallVec::new(),
+            joins_from: now,
+        };
+        leadership.update(now, state);
+        if planted(Bug::AssumeFollowersCaughtUp) {
+            leadership.followers.iter_mut().for_each(|it| it.log_end = Some(log_end));
+        }
+        leadership
+    }
+
+    /// Takes the image's state in the same leader epoch. Returns whether the state was new; the response to
+    /// a proposal may have come first.
+    pub fn update(&mut self, now: Instant, state: &PartitionState) -> bool {
+        if state.partition_epoch < self.partition_epoch {
+            return false;
+        }
+        self.followers.retain(|it| state.replicas.contains(&it.id.node));
+        for &node in &state.replicas {
+            if node != self.node && !self.has_follower(node) {
+                let id = FollowerId { node, broker_epoch: UNKNOWN_BROKER_EPOCH };
+                self.followers.push(FollowerProgress { id, ..FollowerProgress::default() });
+            }
+        }
+        let is_new = state.partition_epoch > self.partition_epoch;
+        if is_new {
+            self.commit(now, state.partition_epoch, &state.in_sync_replicas);
+        }
+        is_new
+    }
+
+    pub(super) fn commit(&mut self, now: Instant, partition_epoch: i32, in_sync: &[NodeId]) {
+        (self.partition_epoch, self.proposal) = (partition_epoch, None);
+        for follower in &mut self.followers {
+            let is_in_sync = in_sync.contains(&follower.id.node);
+            if std::mem::replace(&mut follower.is_in_sync, is_in_sync) != is_in_sync {
+                (follower.caught_up_at, follower.last_fetch) = (is_in_sync.then_some(now), None);
+            }
+        }
+    }
+
+    /// The controller has refused the proposal and changed nothing.
+    pub(super) fn withdraw(&mut self, now: Instant) {
+        (self.proposal, self.joins_from) = (None, now.after(REFUSAL_PAUSE));
+    }
+
+    pub fn has_follower(&self, node: NodeId) -> bool {
+        self.followers.iter().any(|it| it.id.node == node)
+    }
+
+    pub fn is_in_sync(&self, node: NodeId) -> bool {
+        self.followers.iter().any(|it| it.id.node == node && it.is_in_sync)
+    }
+
+    /// Whether the high watermark waits for a follower, which therefore must not be throttled.
+    pub fn depends_on(&self, facts: &LeaderFacts<'_>, node: NodeId) -> bool {
+        self.followers.iter().any(|it| it.id.node == node && self.waits_for(facts, it))
+    }
+
+    /// A pending change counts only if it adds a follower. A follower that is about to join counts too, or
+    /// it would never reach the high watermark.
+    fn waits_for(&self, facts: &LeaderFacts<'_>, follower: &FollowerProgress) -> bool {
+        match (follower.is_in_sync, self.is_proposed(follower.id.node)) {
+            (true, false) => self.proposal.is_none() || !planted(Bug::ShrinkBeforeController),
+            (true, true) => true,
+            (false, true) => !planted(Bug::HighWatermarkIgnoresJoiner),
+            (false, false) => follower.is_caught_up(facts) && follower.is_eligible(facts.image),
+        }
+    }
+
+    fn is_proposed(&self, node: NodeId) -> bool {
+        self.proposal.iter().flat_map(|it| &it.members).any(|member| member.node == node)
+    }
+
+    pub fn in_sync_count(&self) -> usize {
+        1 + self.followers.iter().filter(|it| it.is_in_sync).count()
+    }
+
+    /// `min.insync.replicas`, but no more than there are replicas.
+    pub fn in_sync_min(&self) -> usize {
+        self.policy.in_sync_min.min(1 + self.followers.len())
+    }
+
+    pub fn terms(&self) -> LeaderTerms {
+        let (count, has_followers) = (self.in_sync_count(), !self.followers.is_empty());
+        LeaderTerms {
+            epoch_start: self.epoch_start,
+            elected_at: self.elected_at,
+            lacks_in_sync: count < self.in_sync_min() && !planted(Bug::AdvanceBelowMinInSync),
+            needs_session: count == 1 && has_followers && self.policy.allows_unclean_election,
+        }
+    }
+
+    /// The offset up to which the high watermark may rise.
+    pub fn replicated(&self, facts: &LeaderFacts<'_>) -> Offset {
+        if self.terms().lacks_in_sync {
+            return facts.high_watermark;
+        }
+        let awaited = self.followers.iter().filter(|it| self.waits_for(facts, it));
+        awaited.map(|it| it.log_end.unwrap_or_default()).min().unwrap_or(NO_LIMIT)
+    }
+
+    /// Counts a fetch whose position is part of the leader's log.
+    pub fn fetched(&mut self, facts: &LeaderFacts<'_>, id: FollowerId, position: &FetchPosition) {
+        let Some(follower) = self.followers.iter_mut().find(|it| it.id.node == id.node) else {
+            return;
+        };
+        let offset = position.offset;
+        if std::mem::replace(&mut follower.id, id) != id {
+            follower.last_fetch = None;
+            follower.caught_up_at.take_if(|_| !follower.is_in_sync);
+        } else if follower.is_in_sync && Some(offset) < follower.log_end {
+            // A late request of an earlier connection.
+            return;
+        }
+        (follower.log_end, follower.log_start) = (Some(offset), position.log_start);
+        let fetches =
+            [follower.last_fetch.replace((facts.now, facts.log_end)), follower.last_fetch];
+        let reached = fetches.into_iter().flatten().filter(|(_, end)| offset >= *end);
+        follower.caught_up_at = follower.caught_up_at.max(reached.map(|(at, _)| at).max());
+        let has_committed = offset >= facts.high_watermark.max(self.epoch_start)
+            || planted(Bug::JoinBelowHighWatermark);
+        let may_join = !follower.is_in_sync && has_committed && follower.is_eligible(facts.image);
+        if may_join && facts.now >= self.joins_from {
+            self.propose(facts.image, |it| it.is_in_sync || it.id == id);
+        }
+    }
+
+    /// Proposes to remove the followers that lag. Fetches of an idle partition are not counted, so a
+    /// follower that has everything is caught up until the `next_check`.
+    pub fn check_lag(&mut self, facts: &LeaderFacts<'_>, next_check: Instant) {
+        for follower in self.followers.iter_mut().filter(|it| it.is_in_sync) {
+            if follower.log_end == Some(facts.log_end) {
+                follower.caught_up_at = Some(next_check);
+            }
+        }
+        let lags = self.followers.iter().any(|it| it.is_in_sync && !it.is_caught_up(facts));
+        if lags && !planted(Bug::NeverShrink) {
+            self.propose(facts.image, |it| it.is_in_sync && it.is_caught_up(facts));
+        }
+    }
+
+    fn propose(&mut self, image: &Image, is_member: impl Fn(&FollowerProgress) -> bool) {
+        if self.proposal.is_some() {
+            return;
+        }
+        let followers = self.followers.iter().filter(|it| is_member(it)).map(|it| it.id.node);
+        let members = [self.node].into_iter().chain(followers).map(|node| FollowerId {
+            node,
+            broker_epoch: image.brokers.get(&node).map_or(UNKNOWN_BROKER_EPOCH, |it| it.epoch),
+        });
+        self.proposal =
+            Some(InSyncProposal { members: members.collect(), stage: ProposalStage::Unsent });
+    }
+
+    /// Whether every follower that runs has deleted the records before `offset`.
+    pub fn have_deleted(&self, image: &Image, offset: Offset) -> bool {
+        let runs = |node| image.brokers.get(&node).is_some_and(|broker| !broker.is_fenced);
+        self.followers.iter().all(|it| it.log_start >= offset || !runs(it.id.node))
+    }
+
+    /// The in-sync follower in a consumer's rack that has `offset`, unless the leader is there (KIP-392).
+    pub fn follower_in_rack(&self, image: &Image, rack: &str, offset: Offset) -> Option<NodeId> {
+        let is_near =
+            |node| image.brokers.get(&node).and_then(|it| it.rack.as_deref()) == Some(rack);
+        let near = self.followers.iter().filter(|it| it.is_in_sync && is_near(it.id.node));
+        let able = near.filter(|it| it.log_start <= offset && Some(offset) <= it.log_end);
+        able.max_by_key(|it| it.log_end).map(|it| it.id.node).filter(|_| !is_near(self.node))
+    }
+
+    /// Notes where a follower waits for the next change. Returns the other session that waited for it.
+    pub fn watch(&mut self, node: NodeId, watcher: FollowerWatcher) -> Option<FollowerWatcher> {
+        let follower = self.followers.iter_mut().find(|it| it.id.node == node)?;
+        follower.watcher.replace(watcher).filter(|other| *other != watcher)
+    }
+
+    pub fn take_watchers(&mut self) -> impl Iterator<Item = FollowerWatcher> {
+        self.followers.iter_mut().filter_map(|it| it.watcher.take())
+    }
+}

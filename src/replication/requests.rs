@@ -1,0 +1,132 @@
+//! The requests that replicas send.
+
+use core::ops::{Range, RangeInclusive};
+use core::time::Duration;
+
+use super::{FetchPosition, FetcherContext, FollowerId, Leadership, OffsetLookup};
+use crate::protocol::messages::alter_partition::{
+    AlterPartitionRequest, BrokerState, PartitionData, TopicData,
+};
+use crate::protocol::messages::fetch::{
+    FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState,
+};
+use crate::protocol::messages::list_offsets::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
+use crate::protocol::{Array, Call};
+use crate::types::{LeaderEpoch, TopicPartition, Uuid};
+
+/// The versions with topic ids, up to the first with the broker epoch. Later ones add nothing for a follower.
+const FETCH_VERSIONS: RangeInclusive<i16> = 13..=15;
+
+/// The runs of partitions of one topic.
+fn topics_of<T>(items: &[(TopicPartition, T)]) -> impl Iterator<Item = (Uuid, Range<usize>)> {
+    items.chunk_by(|a, b| a.0.topic == b.0.topic).scan(0, |end, run| {
+        *end += run.len();
+        Some((run[0].0.topic, *end - run.len()..*end))
+    })
+}
+
+pub(super) fn alter_partition(own: FollowerId, items: &[(TopicPartition, &Leadership)]) -> Call {
+    let member = |it: &FollowerId| {
+        let (broker_id, broker_epoch) = (it.node.get(), it.broker_epoch.get());
+        (broker_id, BrokerState { broker_id, broker_epoch })
+    };
+    let members: Vec<(Vec<i32>, Vec<BrokerState>)> = items
+        .iter()
+        .map(|(_, it)| it.proposal.iter().flat_map(|it| &it.members).map(member).unzip())
+        .collect();
+    let partitions = items.iter().zip(&members).map(|((id, leadership), members)| PartitionData {
+        partition_index: id.partition.get(),
+        leader_epoch: leadership.epoch.get(),
+        new_isr: Array::new(&members.0),
+        new_isr_with_epochs: Array::new(&members.1),
+        // A leader has nothing to do after an unclean election, so it has always recovered (KIP-704).
+        leader_recovery_state: 0,
+        partition_epoch: leadership.partition_epoch,
+    });
+    let partitions: Vec<_> = partitions.collect();
+    let topics: Vec<_> = topics_of(items)
+        .map(|(topic_id, run)| TopicData { topic_id, partitions: Array::new(&partitions[run]) })
+        .collect();
+    let (broker_id, broker_epoch) = (own.node.get(), own.broker_epoch.get());
+    Call::new(
+        2..=3,
+        &AlterPartitionRequest { broker_id, broker_epoch, topics: Array::new(&topics) },
+    )
+}
+
+/// What a fetch changes in its session.
+#[derive(Debug, Default)]
+pub(super) struct SessionChanges {
+    pub(super) id: i32,
+    pub(super) epoch: i32,
+    pub(super) fetched: Vec<(TopicPartition, FetchPosition)>,
+    pub(super) forgotten: Vec<(TopicPartition, ())>,
+}
+
+/// `version` is that of the leader's last response, which saves encoding the others.
+pub(super) fn fetch(
+    context: &FetcherContext<'_>,
+    version: Option<i16>,
+    changes: &SessionChanges,
+    wait: Duration,
+) -> Call {
+    let FetcherContext { own, settings, .. } = context;
+    let partitions = changes.fetched.iter().map(|(id, position)| FetchPartition {
+        partition: id.partition.get(),
+        current_leader_epoch: position.leader_epoch.get(),
+        fetch_offset: position.offset.get(),
+        last_fetched_epoch: position.last_epoch.get(),
+        log_start_offset: position.log_start.get(),
+        partition_max_bytes: settings.partition_bytes_max,
+        ..Default::default()
+    });
+    let partitions: Vec<_> = partitions.collect();
+    let topics = topics_of(&changes.fetched).map(|(topic_id, run)| FetchTopic {
+        topic: "",
+        topic_id,
+        partitions: Array::new(&partitions[run]),
+    });
+    let indexes: Vec<i32> = changes.forgotten.iter().map(|it| it.0.partition.get()).collect();
+    let forgotten = topics_of(&changes.forgotten).map(|(topic_id, run)| ForgottenTopic {
+        topic: "",
+        topic_id,
+        partitions: Array::new(&indexes[run]),
+    });
+    let (topics, forgotten): (Vec<_>, Vec<_>) = (topics.collect(), forgotten.collect());
+    let (replica_id, replica_epoch) = (own.node.get(), own.broker_epoch.get());
+    let memory_bytes = i32::try_from(context.memory_bytes).unwrap_or(i32::MAX);
+    let request = FetchRequest {
+        replica_id,
+        replica_state: ReplicaState { replica_id, replica_epoch },
+        max_wait_ms: i32::try_from(wait.as_micros().div_ceil(1000)).unwrap_or(i32::MAX),
+        min_bytes: settings.fetch_bytes_min,
+        max_bytes: settings.response_bytes_max.min(memory_bytes),
+        session_id: changes.id,
+        session_epoch: changes.epoch,
+        topics: Array::new(&topics),
+        forgotten_topics_data: Array::new(&forgotten),
+        ..Default::default()
+    };
+    Call::new(version.map_or(FETCH_VERSIONS, |version| version..=version), &request)
+}
+
+pub(super) fn list_offsets(
+    context: &FetcherContext<'_>,
+    items: &[(TopicPartition, (LeaderEpoch, OffsetLookup))],
+) -> Call {
+    let partitions = items.iter().map(|(id, (epoch, lookup))| ListOffsetsPartition {
+        partition_index: id.partition.get(),
+        current_leader_epoch: epoch.get(),
+        timestamp: *lookup as i64,
+    });
+    let partitions: Vec<_> = partitions.collect();
+    let topics = topics_of(items).filter_map(|(topic, run)| {
+        let name = &context.image.topic(topic)?.name;
+        Some(ListOffsetsTopic { name, partitions: Array::new(&partitions[run]) })
+    });
+    let topics: Vec<_> = topics.collect();
+    let (replica_id, topics) = (context.own.node.get(), Array::new(&topics));
+    Call::new(7..=7, &ListOffsetsRequest { replica_id, topics, ..Default::default() })
+}

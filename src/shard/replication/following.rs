@@ -1,0 +1,349 @@
+//! The fetchers of a shard, between the store and the connections to the leaders.
+
+use core::fmt::Display;
+use core::ops::Bound;
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use crate::peers::Lane;
+use crate::planted::{Bug, planted};
+use crate::protocol::messages::fetch::{FetchResponse, PartitionData};
+use crate::protocol::messages::list_offsets::ListOffsetsResponse;
+use crate::protocol::{CallResponse, CallResult, ErrorCode, Records};
+use crate::replication::{
+    FetcherCall, FetcherContext, FollowerLog, FollowerStep, LogRepair, OffsetLookup,
+    ReplicaFetcher, ReplicationThrottle, UnfitBatch,
+};
+use crate::shard::{Effect, Parts, Shard};
+use crate::store::Store;
+use crate::trace::Event;
+use crate::types::{
+    Address, Instant, LeaderEpoch, Map, NodeId, Now, Offset, PartitionIndex, TopicPartition,
+};
+
+/// The responses of all fetchers together take at most one part in this many of the tails' memory.
+const MEMORY_SHARE: usize = 4;
+/// A throttled partition notices a changed rate after this long.
+const THROTTLE_PAUSE_MAX: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Default)]
+pub(in crate::shard) struct Following {
+    fetchers: BTreeMap<NodeId, ReplicaFetcher>,
+    leaders: Map<TopicPartition, (NodeId, LeaderEpoch)>,
+    pub(super) throttle: ReplicationThrottle,
+    pub(super) bytes_in: u64,
+    last_token: u64,
+}
+
+impl Following {
+    pub(super) fn leader_of(&self, id: TopicPartition) -> Option<(NodeId, LeaderEpoch)> {
+        self.leaders.get(&id).copied()
+    }
+
+    pub(super) fn follow(
+        &mut self,
+        now: Instant,
+        id: TopicPartition,
+        leader: (NodeId, LeaderEpoch),
+    ) {
+        self.leaders.insert(id, leader);
+        self.fetchers.entry(leader.0).or_default().follow(now, id, leader.1);
+    }
+
+    pub(super) fn unfollow(&mut self, id: TopicPartition) {
+        if let Some((leader, _)) = self.leaders.remove(&id) {
+            self.fetchers.get_mut(&leader).expect("it has a partition").unfollow(id);
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.fetchers.values().filter_map(ReplicaFetcher::deadline).min()
+    }
+
+    pub(super) fn lag_max(&self, store: &Store) -> u64 {
+        let all = self.fetchers.values().flat_map(ReplicaFetcher::leader_high_watermarks);
+        let lags = all.filter_map(|(id, high_watermark)| {
+            let end = store.partition(store.slot(id)?).end().offset;
+            u64::try_from(high_watermark.get().saturating_sub(end.get())).ok()
+        });
+        lags.max().unwrap_or(0)
+    }
+}
+
+/// One fetcher with what it works on.
+struct FetcherHost<'a> {
+    now: Now,
+    leader: NodeId,
+    fetcher: &'a mut ReplicaFetcher,
+    throttle: &'a mut ReplicationThrottle,
+    bytes_in: &'a mut u64,
+    parts: &'a mut Parts,
+    effects: &'a mut Vec<Effect>,
+}
+
+impl Shard {
+    fn fetcher_host(&mut self, now: Now, leader: NodeId) -> Option<FetcherHost<'_>> {
+        let Following { fetchers, throttle, bytes_in, .. } = &mut self.following;
+        let (fetcher, parts) = (fetchers.get_mut(&leader)?, &mut self.parts);
+        Some(FetcherHost {
+            now,
+            leader,
+            fetcher,
+            throttle,
+            bytes_in,
+            parts,
+            effects: &mut self.effects,
+        })
+    }
+
+    pub(super) fn tick_following(&mut self, now: Now) {
+        let mut after = Bound::Unbounded;
+        while let Some((&leader, fetcher)) =
+            self.following.fetchers.range_mut((after, Bound::Unbounded)).next()
+        {
+            after = Bound::Excluded(leader);
+            let is_empty = fetcher.is_empty();
+            if is_empty || fetcher.interrupt(now.instant) {
+                self.hang_up(|lane, _| lane == Lane::Fetcher(leader));
+            }
+            if is_empty {
+                self.following.fetchers.remove(&leader);
+            } else {
+                self.call_leader(now, leader);
+            }
+        }
+    }
+
+    fn call_leader(&mut self, now: Now, leader: NodeId) {
+        let (own, token) = (self.own_follower_id(), self.following.last_token + 1);
+        let memory_bytes =
+            self.parts.store.tail_bytes_max() / (MEMORY_SHARE * self.following.fetchers.len());
+        let Some(mut host) = self.fetcher_host(now, leader) else { return };
+        host.settle();
+        let (image, settings) = (&*host.parts.image, &host.parts.settings.replication);
+        let context = FetcherContext { now: now.instant, own, image, settings, memory_bytes };
+        let Some(call) = host.fetcher.next_call(&context, token) else { return };
+        let timeout = settings.socket_timeout + settings.fetch_wait_max;
+        let cluster = host.parts.settings.cluster.as_ref();
+        let endpoint = cluster.and_then(|it| image.endpoint(leader, &it.inter_broker_listener));
+        let Some(address) = endpoint.map(|it| Address { host: it.host.clone(), port: it.port })
+        else {
+            host.fetcher.answered(token);
+            return host.call_failed(&"it has no listener of inter.broker.listener.name");
+        };
+        self.following.last_token = token;
+        self.call(now, Lane::Fetcher(leader), &address, call, timeout, token);
+    }
+
+    pub(super) fn leader_answered(
+        &mut self,
+        now: Now,
+        leader: NodeId,
+        token: u64,
+        result: CallResult<'_>,
+    ) {
+        let Some(mut host) = self.fetcher_host(now, leader) else { return };
+        match (host.fetcher.answered(token), result) {
+            (None, _) => {}
+            (Some(_), Err(failure)) => host.call_failed(&failure),
+            (Some(FetcherCall::Fetch), Ok(response)) => host.fetched(response),
+            (Some(FetcherCall::ListOffsets), Ok(response)) => host.listed(response),
+        }
+    }
+}
+
+fn error_name(code: i16) -> &'static str {
+    ErrorCode::from_code(code).map_or("an unknown error code", ErrorCode::name)
+}
+
+impl FetcherHost<'_> {
+    /// Reports the positions that are durable, up to the first that is not.
+    fn settle(&mut self) {
+        let now = self.now.instant;
+        while let Some((id, committed)) = self.fetcher.next_unsettled(now) {
+            let Some(slot) = self.slot(id) else { continue };
+            if !self.parts.store.follow_log_start(slot, committed.start) {
+                self.back_off(id, &"the write-ahead log is full");
+                continue;
+            }
+            if !self.parts.store.is_settled(slot) {
+                return;
+            }
+            let position = self.log(slot).position(committed.start);
+            let may_pause = position.offset < committed.end && self.throttling(id) == Some(false);
+            let step = match self.throttle.pause(now).filter(|_| may_pause) {
+                Some(pause) => FollowerStep::PauseUntil(now.after(pause.min(THROTTLE_PAUSE_MAX))),
+                None => FollowerStep::Fetch(position),
+            };
+            self.fetcher.set_step(id, step);
+        }
+    }
+
+    /// A partition whose log directory has failed is not fetched any more.
+    fn slot(&mut self, id: TopicPartition) -> Option<u32> {
+        let slot = self.parts.store.slot(id);
+        if slot.is_none() {
+            self.fetcher.set_step(id, FollowerStep::Rest);
+        }
+        slot
+    }
+
+    fn log(&self, slot: u32) -> FollowerLog<'_> {
+        FollowerLog::of(self.parts.store.partition(slot))
+    }
+
+    /// For a throttled replica, whether it is in sync.
+    fn throttling(&self, id: TopicPartition) -> Option<bool> {
+        let own = self.throttle.is_set().then_some(self.parts.identity.node)?;
+        let throttled = &self.parts.topics.by_id(id.topic)?.settings.follower_throttled;
+        let state = self.parts.image.partition(id)?;
+        throttled.contains(id.partition, own).then(|| state.in_sync_replicas.contains(&own))
+    }
+
+    fn call_failed(&mut self, why: &dyn Display) {
+        if self.fetcher.failed(self.now.instant, self.parts.settings.replication.fetch_backoff) {
+            let problem = format!("cannot replicate from node {}: {why}", self.leader);
+            self.effects.push(Effect::Log(Event::ClusterProblem(problem)));
+        }
+    }
+
+    fn back_off(&mut self, id: TopicPartition, why: &dyn Display) {
+        if self.fetcher.back_off(
+            self.now.instant,
+            id,
+            self.parts.settings.replication.fetch_backoff,
+        ) {
+            // Without the partition's number, since lines are limited by their text.
+            let topic = self.parts.image.topic(id.topic).map_or("", |topic| &topic.name);
+            let problem =
+                format!("cannot replicate topic {topic} from node {}: {why}", self.leader);
+            self.effects.push(Effect::Log(Event::ClusterProblem(problem)));
+        }
+    }
+
+    fn fetched(&mut self, response: CallResponse<'_>) {
+        let fetched = match response.decode::<FetchResponse<'_>>() {
+            Ok(fetched) if fetched.error_code == 0 => fetched,
+            Ok(refused) => return self.call_failed(&error_name(refused.error_code)),
+            Err(_) => return self.call_failed(&"its response cannot be decoded"),
+        };
+        self.fetcher.fetched(response.version, fetched.session_id);
+        for topic in fetched.responses {
+            for data in topic.partitions {
+                let partition = PartitionIndex::new(data.partition_index);
+                let id = TopicPartition { topic: topic.topic_id, partition };
+                if self.fetcher.expects_records(id) {
+                    self.partition_fetched(id, &data, response.body.len());
+                }
+            }
+        }
+    }
+
+    fn partition_fetched(
+        &mut self,
+        id: TopicPartition,
+        data: &PartitionData<'_>,
+        response_bytes: usize,
+    ) {
+        let Some(slot) = self.slot(id) else { return };
+        let diverging = &data.diverging_epoch;
+        match ErrorCode::from_code(data.error_code) {
+            // The high watermark of this response says nothing about this log (KAFKA-14704).
+            Some(ErrorCode::None) if diverging.epoch >= 0 => {
+                let end = Offset::new(diverging.end_offset);
+                match self.log(slot).diverged(LeaderEpoch::new(diverging.epoch), end) {
+                    Some(repair) => self.repair(id, slot, repair),
+                    None => self.back_off(id, &"it reports a divergence outside this log"),
+                }
+            }
+            Some(ErrorCode::None) => self.append(id, slot, data, response_bytes),
+            Some(ErrorCode::OffsetOutOfRange) => {
+                self.fetcher.set_step(id, FollowerStep::LookUp(OffsetLookup::LogStart));
+            }
+            Some(ErrorCode::FencedLeaderEpoch) => self.fetcher.set_step(id, FollowerStep::Rest),
+            Some(ErrorCode::OffsetMovedToTieredStorage) => {
+                self.back_off(id, &"tiered storage is not supported");
+            }
+            _ => self.back_off(id, &error_name(data.error_code)),
+        }
+    }
+
+    fn append(
+        &mut self,
+        id: TopicPartition,
+        slot: u32,
+        data: &PartitionData<'_>,
+        response_bytes: usize,
+    ) {
+        let (start, end) = (Offset::new(data.log_start_offset), Offset::new(data.high_watermark));
+        self.fetcher.set_committed(id, start..end);
+        let records = data.records.as_ref().map_or(&[][..], Records::bytes);
+        let batches = match self.log(slot).appendable(records) {
+            Ok(batches) => batches,
+            Err(UnfitBatch::BeginsAt(at)) => {
+                return self.repair(id, slot, LogRepair::BeginAnew(at));
+            }
+            Err(unfit) => return self.back_off(id, &unfit),
+        };
+        let store = &mut self.parts.store;
+        let end = if planted(Bug::FollowerShowsLogEnd) { Offset::new(i64::MAX) } else { end };
+        store.set_replicated(slot, Some(end));
+        // Here and not only when it settles, so that all partitions of the response share a commit.
+        store.follow_log_start(slot, start);
+        if !batches.is_empty() && store.is_ending_move(slot) {
+            return self.back_off(id, &"it is being moved to another log directory");
+        }
+        if store.append_fetched(slot, batches, response_bytes, self.now).is_err() {
+            return self.back_off(id, &"this node's disk is full");
+        }
+        *self.bytes_in += batches.len() as u64;
+        if let Some(is_in_sync) = self.throttling(id) {
+            self.throttle.charge(self.now.instant, batches.len() as u64, is_in_sync);
+        }
+        self.fetcher.progressed(id);
+    }
+
+    fn listed(&mut self, response: CallResponse<'_>) {
+        let Ok(listed) = response.decode::<ListOffsetsResponse<'_>>() else {
+            return self.call_failed(&"its response cannot be decoded");
+        };
+        let mut offsets = Map::default();
+        for topic in listed.topics {
+            for found in topic.partitions.iter().filter(|it| it.error_code == 0) {
+                let id = self.parts.topics.partition(topic.name, found.partition_index);
+                offsets.extend(id.map(|id| (id, Offset::new(found.offset))));
+            }
+        }
+        for (id, lookup) in self.fetcher.sent_lookups() {
+            let Some(slot) = self.slot(id) else { continue };
+            match offsets.get(&id).map(|offset| self.log(slot).out_of_range(lookup, *offset)) {
+                Some(Some(repair)) => self.repair(id, slot, repair),
+                Some(None) if lookup == OffsetLookup::LogStart => {
+                    self.fetcher.set_step(id, FollowerStep::LookUp(OffsetLookup::LogEnd));
+                }
+                _ => self.back_off(id, &ErrorCode::OffsetOutOfRange.name()),
+            }
+        }
+    }
+
+    fn repair(&mut self, id: TopicPartition, slot: u32, repair: LogRepair) {
+        let (store, leader) = (&mut self.parts.store, self.leader);
+        let partition = store.partition(slot);
+        let (directory, end) = (partition.log.directory(), partition.end().offset);
+        let (LogRepair::Truncate(offset) | LogRepair::BeginAnew(offset)) = repair;
+        let shown = partition.high_watermark().offset;
+        let text = format!(
+            "{directory}: the log end moves from {end} to {offset} to follow node {leader}"
+        );
+        self.effects.push(Effect::Log(if offset.max(partition.log.start_offset()) < shown {
+            Event::ClusterProblem(format!("{text}; committed records up to {shown} are lost"))
+        } else {
+            Event::Cluster(text)
+        }));
+        match repair {
+            LogRepair::Truncate(_) => store.truncate(slot, offset, self.now),
+            LogRepair::BeginAnew(_) => store.begin_anew(slot, offset, self.now),
+        }
+        self.fetcher.set_step(id, FollowerStep::Rest);
+    }
+}

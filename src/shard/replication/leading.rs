@@ -1,0 +1,104 @@
+//! A leader's work at the end of a turn: followers' fetches, lagging followers, AlterPartition.
+
+use core::time::Duration;
+
+use crate::peers::Lane;
+use crate::protocol::CallResult;
+use crate::shard::{Message, Shard};
+use crate::types::{Address, Instant, Now, TopicPartition};
+
+/// A follower leaves the in-sync replicas at most two checks after `replica.lag.time.max.ms`.
+const CHECKS_PER_LAG_TIME: u32 = 4;
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(10);
+const ALTER_PARTITION_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Default)]
+pub(in crate::shard) struct InSyncDuties {
+    next_check: Instant,
+    /// The controller that has the AlterPartition request in flight.
+    asked: Option<Address>,
+}
+
+impl Shard {
+    pub(super) fn tick_leading(&mut self, now: Now) {
+        if self.in_sync.next_check <= now.instant {
+            self.check_followers(now);
+        }
+        while self.has_news_for_followers() {
+            self.serve_followers(now);
+        }
+        let controller = self.parts.cluster.controller.as_ref().map(|(_, address)| address);
+        if self.in_sync.asked.take_if(|asked| controller.is_some_and(|it| it != asked)).is_some() {
+            return self.hang_up(|lane, _| lane == Lane::InSync);
+        }
+        if self.parts.leading.leaderships.deadline().is_none() {
+            return;
+        }
+        let own = self.own_follower_id();
+        if let Some(address) = controller.cloned()
+            && let Some(call) = self.parts.leading.leaderships.next_call(now.instant, own)
+        {
+            self.call(now, Lane::InSync, &address, call, ALTER_PARTITION_TIMEOUT, 0);
+            self.in_sync.asked = Some(address);
+        }
+    }
+
+    pub(super) fn leading_deadline(&self) -> Instant {
+        if self.has_news_for_followers() {
+            return Instant::new(0);
+        }
+        let call = self.parts.leading.leaderships.deadline();
+        let call = call.filter(|_| self.parts.cluster.controller.is_some());
+        call.into_iter().fold(self.in_sync.next_check, Instant::min)
+    }
+
+    fn has_news_for_followers(&self) -> bool {
+        let leading = &self.parts.leading;
+        self.parts.store.has_news_for_followers()
+            || !leading.sessions.woken.is_empty()
+            || !leading.wakes.is_empty()
+            || !leading.answers.is_empty()
+    }
+
+    fn serve_followers(&mut self, now: Now) {
+        while let Some(id) = self.parts.store.next_news_for_followers() {
+            self.parts.leading.wake_followers(id);
+        }
+        while let Some(wake) = self.parts.leading.wakes.pop() {
+            match wake.watcher.shard {
+                shard if shard == self.parts.shard => self.parts.leading.sessions.wake(wake),
+                shard => self.send(shard, Message::Followed(wake)),
+            }
+        }
+        while let Some(fetch) = self.parts.leading.sessions.woken.pop() {
+            self.look_again(now, fetch);
+        }
+        while let Some((reply, answer)) = self.parts.leading.answers.pop() {
+            self.deliver(now, reply, answer);
+        }
+    }
+
+    /// Also after a change of the brokers: the high watermark and deletions do not wait for a fenced one.
+    pub(in crate::shard) fn check_followers(&mut self, now: Now) {
+        let interval = self.parts.settings.replication.lag_time_max / CHECKS_PER_LAG_TIME;
+        let next_check = now.instant.after(interval.max(CHECK_INTERVAL_MIN));
+        self.in_sync.next_check = next_check;
+        let led: Vec<TopicPartition> =
+            self.parts.leading.leaderships.by_partition.keys().copied().collect();
+        let mut context = self.parts.context(now, 0);
+        for id in led {
+            context
+                .with_leadership(id, |leadership, facts| leadership.check_lag(facts, next_check));
+        }
+        self.parts.leading.sessions.retain(|it| self.connections.get(it).is_some());
+    }
+
+    pub(super) fn in_sync_answered(&mut self, now: Now, result: CallResult<'_>) {
+        self.in_sync.asked = None;
+        for id in self.parts.leading.leaderships.answered(now.instant, result) {
+            self.parts.context(now, 0).with_leadership(id, |_, _| ());
+            // The next follower may be ready to join.
+            self.parts.leading.wake_followers(id);
+        }
+    }
+}

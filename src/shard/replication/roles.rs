@@ -1,0 +1,118 @@
+//! Each replica leads or follows as the image says.
+
+use crate::handlers::owner;
+use crate::metadata::PartitionState;
+use crate::planted::{Bug, planted};
+use crate::replication::{LeaderPolicy, Leadership};
+use crate::shard::Shard;
+use crate::shard::images::partitions_of;
+use crate::types::{Now, TopicPartition, Uuid};
+
+impl Shard {
+    /// Takes the roles in the changed topics.
+    pub(in crate::shard) fn take_roles(&mut self, now: Now, topics: &[Uuid]) {
+        self.parts.store.set_session(self.parts.cluster.session_until.unwrap_or_default());
+        for topic in topics {
+            let Some(topic) = self.parts.image.topic(*topic) else { continue };
+            for id in partitions_of(topic) {
+                self.take_role(now, id);
+            }
+        }
+        self.share_throttles(now);
+    }
+
+    /// A truncation ends first, also if this node is elected meanwhile.
+    pub(in crate::shard) fn take_role(&mut self, now: Now, id: TopicPartition) {
+        let store = &self.parts.store;
+        let Some(slot) = store.slot(id).filter(|slot| !store.is_truncating(*slot)) else { return };
+        if !self.parts.cluster.is_member || !self.serving {
+            return;
+        }
+        let image = std::sync::Arc::clone(&self.parts.image);
+        let Some(state) = image.partition(id) else { return };
+        if state.leader == self.parts.identity.node {
+            self.lead(now, slot, id, state);
+        } else {
+            self.follow(now, slot, id, state);
+        }
+    }
+
+    /// Ends a partition's role outside the store.
+    pub(in crate::shard) fn drop_role(&mut self, id: TopicPartition) {
+        self.parts.leading.resign(id);
+        self.following.unfollow(id);
+    }
+
+    fn lead(&mut self, now: Now, slot: u32, id: TopicPartition, state: &PartitionState) {
+        let leaderships = &mut self.parts.leading.leaderships;
+        if leaderships.by_partition.get(&id).is_none_or(|it| it.epoch != state.leader_epoch) {
+            self.drop_role(id);
+            // A leader that stays has an unchanged log, so its producers go on waiting.
+            if !self.parts.store.leads(slot) {
+                self.parts.store.resign(slot, now);
+            }
+            let log_end = self.parts.store.partition(slot).end().offset;
+            let leadership = Leadership::new(now.instant, state, log_end);
+            self.parts.leading.leaderships.by_partition.insert(id, leadership);
+        } else if leaderships.update(now.instant, id, state) {
+            self.parts.leading.wake_followers(id);
+        }
+        let settings = &self.parts.topics.by_id(id.topic).expect("the image has it").settings;
+        let policy = LeaderPolicy {
+            in_sync_min: settings.in_sync_replicas_min as usize,
+            allows_unclean_election: settings.unclean_election,
+            is_throttled: settings.leader_throttled.contains(id.partition, state.leader),
+        };
+        self.parts.context(now, 0).with_leadership(id, |leadership, _| leadership.policy = policy);
+    }
+
+    fn follow(&mut self, now: Now, slot: u32, id: TopicPartition, state: &PartitionState) {
+        let own = self.parts.identity.node;
+        let is_leaving = !state.in_sync_replicas.contains(&own)
+            && self.parts.image.brokers.get(&own).is_some_and(|it| it.is_shutting_down);
+        let leader = Some((state.leader, state.leader_epoch))
+            .filter(|_| state.leader.get() >= 0 && !is_leaving);
+        if leader.is_some() && self.following.leader_of(id) == leader {
+            return;
+        }
+        self.drop_role(id);
+        self.parts.store.resign(slot, now);
+        let partition = self.parts.store.partition(slot);
+        let high_watermark = partition.high_watermark().offset;
+        if planted(Bug::TruncateToHighWatermark) && high_watermark < partition.end().offset {
+            return self.parts.store.truncate(slot, high_watermark, now);
+        }
+        if let Some(leader) = leader {
+            self.following.follow(now.instant, id, leader);
+        }
+    }
+
+    /// Shards share no counter. Each takes the part of the broker's rates that it has of the throttled
+    /// replicas that are catching up.
+    fn share_throttles(&mut self, now: Now) {
+        let (settings, own) = (&self.parts.settings.replication, self.parts.identity.node);
+        let (mut led, mut followed) = ([0, 0], [0, 0]);
+        let is_set = settings.leader_rate.or(settings.follower_rate).is_some();
+        for topic in self.parts.image.topics().take_while(|_| is_set) {
+            let Some(entry) = self.parts.topics.by_id(topic.id) else { continue };
+            for (id, state) in partitions_of(topic).zip(&topic.partitions) {
+                let mut lagging =
+                    state.replicas.iter().filter(|it| !state.in_sync_replicas.contains(it));
+                let (counts, throttled) = match state.leader == own {
+                    true => (&mut led, &entry.settings.leader_throttled),
+                    false => (&mut followed, &entry.settings.follower_throttled),
+                };
+                if lagging.any(|it| state.leader == own || *it == own)
+                    && throttled.contains(id.partition, own)
+                {
+                    counts[0] += u64::from(owner(id, self.parts.shards) == self.parts.shard);
+                    counts[1] += 1;
+                }
+            }
+        }
+        let share =
+            |rate: Option<u64>, [here, all]: [u64; 2]| Some(rate? / all.max(1) * here.max(1));
+        self.parts.leading.throttle.set_rate(now.instant, share(settings.leader_rate, led));
+        self.following.throttle.set_rate(now.instant, share(settings.follower_rate, followed));
+    }
+}

@@ -1,0 +1,122 @@
+//! The roles of replicas in a cluster, and which appends each role accepts.
+
+use core::time::Duration;
+
+use super::append::AppendClass;
+use super::{AppendError, Reply, Store};
+use crate::partition::{LeaderTerms, ReplicaRole};
+use crate::planted::{Bug, planted};
+use crate::record::BatchHeader;
+use crate::types::{Instant, Now, Offset, TopicPartition};
+
+/// A producer's first batch may have been refused or lost just before an election, and its second one must
+/// not overtake it (KAFKA-14312). Later an unknown producer is taken for one that has expired.
+const AWAITS_FIRST_BATCHES_FOR: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+pub(super) struct Roles {
+    pub(super) is_member: bool,
+    /// After this instant the controller may have elected other leaders.
+    session_until: Instant,
+    /// Partitions that have changed while followers waited for them.
+    news: Vec<TopicPartition>,
+}
+
+impl Store {
+    /// Partitions that are added from now on are followers until [`Store::lead`].
+    pub fn join_cluster(&mut self) {
+        self.roles.is_member = true;
+    }
+
+    pub fn set_session(&mut self, until: Instant) {
+        self.roles.session_until = until;
+    }
+
+    /// Whether clients and coordinators may append to the partition.
+    pub fn leads(&self, slot: u32) -> bool {
+        self.partitions[slot as usize].is_leader() && !self.is_truncating(slot)
+    }
+
+    /// Leads a partition whose in-sync followers have the batches before `replicated`.
+    ///
+    /// # Panics
+    /// During a truncation.
+    pub fn lead(&mut self, slot: u32, terms: LeaderTerms, replicated: Offset) {
+        assert!(!self.is_truncating(slot), "a leader's log does not shrink");
+        self.partitions[slot as usize].replica.role = ReplicaRole::Leader(terms);
+        self.set_replicated(slot, Some(replicated));
+    }
+
+    /// Ends a partition's role under one leader. Waiting producers and fetches are answered, fetched batches
+    /// that wait for room are dropped, and the high watermark stands.
+    pub fn resign(&mut self, slot: u32, now: Now) {
+        let partition = &mut self.partitions[slot as usize];
+        partition.replica.role = ReplicaRole::Follower;
+        partition.unsettled.end = partition.end().offset;
+        let high_watermark = partition.high_watermark().offset;
+        self.set_replicated(slot, Some(high_watermark));
+        if planted(Bug::KeepWaitingProducers) {
+            self.acknowledge_unreplicated(slot);
+        }
+        self.refuse_unreplicated(slot..=slot, AppendError::NotHere);
+        self.refuse_queued(slot, now);
+        self.wake_all(slot);
+    }
+
+    /// Judges an append by the partition's role.
+    #[inline(never)]
+    pub(super) fn admit(
+        &mut self,
+        class: &AppendClass,
+        slot: u32,
+        header: &BatchHeader,
+        reply: Option<Reply>,
+        now: Now,
+    ) -> Result<(), AppendError> {
+        let partition = &mut self.partitions[slot as usize];
+        if let AppendClass::Follower { .. } = class {
+            return if partition.is_leader() { Err(AppendError::NotHere) } else { Ok(()) };
+        }
+        let is_leader_only = reply.is_some_and(Reply::is_leader_only);
+        let has_session =
+            now.instant < self.roles.session_until || planted(Bug::LeadWithoutSession);
+        let error = match partition.replica.role {
+            ReplicaRole::Follower if !planted(Bug::AppendOnFollower) => AppendError::NotHere,
+            ReplicaRole::Leader(it) if !has_session && (is_leader_only || it.needs_session) => {
+                AppendError::NotHere
+            }
+            ReplicaRole::Leader(it) if it.lacks_in_sync && !is_leader_only => {
+                AppendError::NotEnoughReplicas
+            }
+            ReplicaRole::Leader(it)
+                if now.instant < it.elected_at.after(AWAITS_FIRST_BATCHES_FOR)
+                    && partition.producers.lacks_first_batch(header) =>
+            {
+                AppendError::AwaitsFirstBatch
+            }
+            _ => {
+                self.wake_followers(slot);
+                return Ok(());
+            }
+        };
+        partition.producers.refused(header, now);
+        Err(error)
+    }
+
+    /// Puts a partition among the news if followers wait for it.
+    pub fn wake_followers(&mut self, slot: u32) {
+        let partition = &mut self.partitions[slot as usize];
+        if std::mem::take(&mut partition.replica.is_followed) {
+            self.roles.news.push(partition.id);
+        }
+    }
+
+    pub fn has_news_for_followers(&self) -> bool {
+        !self.roles.news.is_empty()
+    }
+
+    /// The next partition that has changed while followers waited for it.
+    pub fn next_news_for_followers(&mut self) -> Option<TopicPartition> {
+        self.roles.news.pop()
+    }
+}
