@@ -9,8 +9,10 @@ use crate::config::{
     altered_list, check_alterable,
 };
 use crate::metadata::{
-    Image, InvalidTopicName, MetadataRecord, resource_type, validate_topic_name,
+    ELIGIBLE_LEADERS_VERSION, IN_SYNC_MIN_SETTING, Image, InvalidTopicName, MILLSTREAM_REPLICATION,
+    MetadataRecord, resource_type, validate_topic_name,
 };
+use crate::types::NodeId;
 
 /// What happens to one setting.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -108,7 +110,7 @@ fn alter(
     policy: &Policy<'_>,
     alteration: &Alteration,
 ) -> Result<(Settings, Settings), AlterSettingsError> {
-    check_resource(policy, alteration)?;
+    check_resource(image, policy, alteration)?;
     check_changes(alteration)?;
     let before = own_settings(image, alteration)?;
     let mut after = if alteration.replaces { Settings::new() } else { before.clone() };
@@ -123,7 +125,11 @@ fn alter(
     Ok((before, after))
 }
 
-fn check_resource(policy: &Policy<'_>, alteration: &Alteration) -> Result<(), AlterSettingsError> {
+fn check_resource(
+    image: &Image,
+    policy: &Policy<'_>,
+    alteration: &Alteration,
+) -> Result<(), AlterSettingsError> {
     let name = alteration.resource.as_str();
     match alteration.resource_type {
         resource_type::TOPIC | resource_type::GROUP | resource_type::CLIENT_METRICS
@@ -137,6 +143,15 @@ fn check_resource(policy: &Policy<'_>, alteration: &Alteration) -> Result<(), Al
             Err(request("levels of loggers are not replaced as a whole"))
         }
         resource_type::BROKER | resource_type::BROKER_LOGGER => match name.parse::<i32>() {
+            Ok(node) if image.is_member => {
+                let id = NodeId::new(node);
+                let is_known = id == policy.broker
+                    || image.brokers.contains_key(&id)
+                    || image.controllers.contains_key(&id)
+                    || image.settings(resource_type::BROKER, name).is_some();
+                let unknown = || request(format!("no node with the id {name} is registered"));
+                (is_known && id.to_string() == name).then_some(()).ok_or_else(unknown)
+            }
             Ok(node) if node == policy.broker.get() => Ok(()),
             Ok(_) => Err(request(format!("this is broker {}: ask broker {name}", policy.broker))),
             Err(_) => Err(request(format!("a broker's id is a whole number, not {name:?}"))),
@@ -268,6 +283,25 @@ fn check_broker(
     resource: &str,
     after: &Settings,
 ) -> Result<(), AlterSettingsError> {
+    let is_pinned = image.feature_level(ELIGIBLE_LEADERS_VERSION) > 0;
+    if is_pinned && after.contains_key(IN_SYNC_MIN_SETTING) != resource.is_empty() {
+        return Err(AlterSettingsError::Setting(format!(
+            "while {ELIGIBLE_LEADERS_VERSION} is 1, {IN_SYNC_MIN_SETTING} must be set for all \
+             brokers, and for no single one"
+        )));
+    }
+    let mut after = after.clone();
+    let other_node = resource.parse().ok().map(NodeId::new).filter(|id| *id != policy.broker);
+    if let Some(id) = other_node {
+        let broker = image.brokers.get(&id);
+        if broker.is_some_and(|it| !it.features.contains_key(MILLSTREAM_REPLICATION)) {
+            // A Kafka broker checks its own settings before it forwards them.
+            return Ok(());
+        }
+        // The paths of another node are not known here.
+        after.remove("cordoned.log.dirs");
+    }
+    let after = &after;
     check_alterable(after, resource.is_empty()).map_err(|error| request(error.to_string()))?;
     let (own, none) = (policy.broker.to_string(), Settings::new());
     let other = if resource.is_empty() { own.as_str() } else { "" };

@@ -3,9 +3,10 @@
 use core::fmt;
 use std::collections::BTreeMap;
 
-use super::placement::{self, ALL_CORDONED, Directories, InvalidAssignment, PARTITIONS_MAX};
+use super::placement::{self, ALL_CORDONED, DirectoryChooser, InvalidAssignment, PARTITIONS_MAX};
 use super::{Allowance, Answer, Decision, Exhausted, Policy};
 use crate::metadata::{Image, MetadataRecord, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topic};
+use crate::prng::Prng;
 use crate::types::{NodeId, PartitionIndex};
 
 /// A topic that gets more partitions.
@@ -87,6 +88,7 @@ impl fmt::Display for CreatePartitionsError {
 pub(super) fn decide(
     image: &Image,
     policy: &Policy<'_>,
+    prng: &mut Prng,
     topics: &[NewPartitions],
     validate_only: bool,
     mut allowance: Allowance,
@@ -95,7 +97,7 @@ pub(super) fn decide(
     for topic in topics {
         *named.entry(&topic.topic).or_default() += 1;
     }
-    let mut directories = Directories::of(image, policy);
+    let mut directories = DirectoryChooser::of(image, policy);
     let mut records = Vec::new();
     let mut left = PARTITIONS_MAX as usize;
     let results = topics.iter().map(|wanted| {
@@ -110,12 +112,12 @@ pub(super) fn decide(
         if wanted.topic == TRANSACTIONS_TOPIC {
             return Err(CreatePartitionsError::Transactions);
         }
-        let replicas = plan(image, policy, topic, wanted, left)?;
+        let replicas = plan(image, policy, prng, topic, wanted, left)?;
         allowance.take(replicas.len()).map_err(CreatePartitionsError::Exhausted)?;
         left -= replicas.len();
         let first = topic.partitions.len() as i32;
         for (partition, replicas) in (first..).map(PartitionIndex::new).zip(&replicas) {
-            let state = directories.new_partition(replicas);
+            let state = directories.new_partition(image, replicas);
             records.push(MetadataRecord::Partition { topic: topic.id, partition, state });
         }
         Ok(replicas.len())
@@ -131,6 +133,7 @@ pub(super) fn decide(
 fn plan(
     image: &Image,
     policy: &Policy<'_>,
+    prng: &mut Prng,
     topic: &Topic,
     wanted: &NewPartitions,
     left: usize,
@@ -142,19 +145,23 @@ fn plan(
     if new > left {
         return Err(CreatePartitionsError::TooMany);
     }
-    if policy.log_directories.is_empty() {
+    if !image.is_member && policy.log_directories.is_empty() {
         return Err(CreatePartitionsError::AllCordoned);
     }
-    let factor = topic.partitions.first().map_or(1, |state| state.replicas.len());
+    let factor = topic
+        .partitions
+        .first()
+        .map_or(1, |state| state.replicas.len().saturating_sub(state.removing_replicas.len()));
     let Some(assignments) = &wanted.assignments else {
-        return Ok(placement::spread(image, policy, present, new, factor));
+        return placement::spread(image, policy, prng, present, new, factor)
+            .map_err(CreatePartitionsError::Assignment);
     };
     if assignments.len() != new {
         let given = assignments.len();
         return Err(CreatePartitionsError::Assignments { wanted: new, given });
     }
     for replicas in assignments {
-        placement::check_assignment(image, replicas, Some(factor))
+        placement::check_new_assignment(image, replicas, Some(factor))
             .map_err(CreatePartitionsError::Assignment)?;
     }
     Ok(assignments.clone())

@@ -3,7 +3,7 @@
 use core::fmt;
 use std::collections::BTreeMap;
 
-use super::placement::{self, ALL_CORDONED, Directories, InvalidAssignment, PARTITIONS_MAX};
+use super::placement::{self, ALL_CORDONED, DirectoryChooser, InvalidAssignment, PARTITIONS_MAX};
 use super::{Allowance, Answer, Batch, Decision, Exhausted, Policy, TOO_LARGE};
 use crate::config::TopicSettings;
 use crate::metadata::{
@@ -145,7 +145,7 @@ pub(super) fn decide(
         let known = image.topics().map(|topic| &*topic.name).filter(|name| collides(name));
         in_metrics.extend(known.map(|name| (name_in_metrics(name), name)));
     }
-    let mut directories = Directories::of(image, policy);
+    let mut directories = DirectoryChooser::of(image, policy);
     let mut results = Vec::new();
     let mut partitions_left = PARTITIONS_MAX as usize;
     for topic in topics {
@@ -153,13 +153,13 @@ pub(super) fn decide(
             Err(CreateTopicError::Duplicate(topic.name.clone()))
         } else {
             check_name(image, &in_metrics, &topic.name)
-                .and_then(|()| plan(image, policy, topic))
+                .and_then(|()| plan(image, policy, prng, topic, partitions_left))
                 .and_then(|plan| within(&mut partitions_left, plan))
                 .and_then(|plan| {
                     let taken = allowance.take(plan.replicas.len());
                     taken.map_err(CreateTopicError::Exhausted).map(|()| plan)
                 })
-                .and_then(|plan| create(&mut directories, prng, topic, &plan, &mut batch))
+                .and_then(|plan| create(image, &mut directories, prng, topic, &plan, &mut batch))
         };
         if result.is_ok() && collides(&topic.name) {
             in_metrics.insert(name_in_metrics(&topic.name), &topic.name);
@@ -212,12 +212,18 @@ struct Plan {
     settings: BTreeMap<String, String>,
 }
 
-fn plan(image: &Image, policy: &Policy<'_>, topic: &NewTopic) -> Result<Plan, CreateTopicError> {
-    if policy.log_directories.is_empty() {
+fn plan(
+    image: &Image,
+    policy: &Policy<'_>,
+    prng: &mut Prng,
+    topic: &NewTopic,
+    left: usize,
+) -> Result<Plan, CreateTopicError> {
+    if !image.is_member && policy.log_directories.is_empty() {
         return Err(CreateTopicError::AllCordoned);
     }
     let replicas = if topic.assignments.is_empty() {
-        spread(image, policy, topic)?
+        spread(image, policy, prng, topic, left)?
     } else {
         assigned(image, topic)?
     };
@@ -237,7 +243,9 @@ fn plan(image: &Image, policy: &Policy<'_>, topic: &NewTopic) -> Result<Plan, Cr
 fn spread(
     image: &Image,
     policy: &Policy<'_>,
+    prng: &mut Prng,
     topic: &NewTopic,
+    left: usize,
 ) -> Result<Vec<Vec<NodeId>>, CreateTopicError> {
     let defaults = &policy.settings.topic_creation;
     let count = if topic.partitions == -1 { defaults.partitions } else { topic.partitions };
@@ -245,13 +253,17 @@ fn spread(
         return Err(CreateTopicError::Partitions(topic.partitions));
     }
     let wanted = match topic.replication_factor {
-        -1 => defaults.replication_factor,
+        -1 => placement::default_factor(image, policy.settings, &topic.name),
         other => other,
     };
     let brokers = image.brokers.len();
     let factor = usize::try_from(wanted).ok().filter(|factor| (1..=brokers).contains(factor));
     let factor = factor.ok_or(CreateTopicError::ReplicationFactor { wanted, brokers })?;
-    Ok(placement::spread(image, policy, 0, count as usize, factor))
+    if count as usize > left {
+        return Err(CreateTopicError::TooMany);
+    }
+    placement::spread(image, policy, prng, 0, count as usize, factor)
+        .map_err(CreateTopicError::Assignment)
 }
 
 fn assigned(image: &Image, topic: &NewTopic) -> Result<Vec<Vec<NodeId>>, CreateTopicError> {
@@ -273,7 +285,7 @@ fn assigned(image: &Image, topic: &NewTopic) -> Result<Vec<Vec<NodeId>>, CreateT
     }
     let mut factor = None;
     for replicas in by_index.values() {
-        placement::check_assignment(image, replicas, factor)
+        placement::check_new_assignment(image, replicas, factor)
             .map_err(CreateTopicError::Assignment)?;
         factor = Some(replicas.len());
     }
@@ -281,7 +293,8 @@ fn assigned(image: &Image, topic: &NewTopic) -> Result<Vec<Vec<NodeId>>, CreateT
 }
 
 fn create(
-    directories: &mut Directories,
+    image: &Image,
+    directories: &mut DirectoryChooser,
     prng: &mut Prng,
     topic: &NewTopic,
     plan: &Plan,
@@ -291,7 +304,7 @@ fn create(
     let name = topic.name.clone();
     let mut records = vec![MetadataRecord::Topic { id, name: name.clone() }];
     for (partition, replicas) in (0..).map(PartitionIndex::new).zip(&plan.replicas) {
-        let state = directories.new_partition(replicas);
+        let state = directories.new_partition(image, replicas);
         records.push(MetadataRecord::Partition { topic: id, partition, state });
     }
     for (setting, value) in &plan.settings {

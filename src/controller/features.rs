@@ -5,50 +5,10 @@ use std::collections::BTreeMap;
 
 use super::{Answer, Decision};
 use crate::metadata::{
-    ELIGIBLE_LEADERS_VERSION, Image, KRAFT_VERSION, MILLSTREAM_REPLICATION, MetadataRecord,
-    TRANSACTION_VERSION,
+    ELIGIBLE_LEADERS_VERSION, FEATURES, Feature, Image, KRAFT_VERSION, METADATA_VERSION,
+    MILLSTREAM_REPLICATION, MetadataRecord, known_features, metadata_level,
 };
 use crate::types::NodeId;
-
-/// A feature that this version knows.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Feature {
-    /// Kafka's name for it.
-    pub name: &'static str,
-    /// The lowest level; 0 is off.
-    pub level_min: i16,
-    /// The highest, which new clusters have.
-    pub level_max: i16,
-}
-
-/// All features. Clients choose protocols by what is here, so a feature comes when it is complete.
-///
-/// The levels of `metadata.version` are those of Kafka 4.3, from 3.3-IV3 to 4.3-IV0: records here
-/// have a format of their own, which any of them names as well.
-pub const FEATURES: [Feature; 4] = [
-    Feature { name: GROUP_VERSION, level_min: 0, level_max: 1 },
-    Feature { name: "metadata.version", level_min: 7, level_max: 30 },
-    Feature { name: STREAMS_VERSION, level_min: 0, level_max: 1 },
-    Feature { name: TRANSACTION_VERSION, level_min: 0, level_max: 2 },
-];
-
-/// The features that only the nodes of a cluster have.
-const CLUSTER_FEATURES: [Feature; 3] = [
-    Feature { name: ELIGIBLE_LEADERS_VERSION, level_min: 0, level_max: 1 },
-    Feature { name: KRAFT_VERSION, level_min: 0, level_max: 1 },
-    Feature { name: MILLSTREAM_REPLICATION, level_min: 0, level_max: 1 },
-];
-
-/// The features with which a node of a cluster registers.
-pub fn supported_features() -> Vec<Feature> {
-    FEATURES.into_iter().chain(CLUSTER_FEATURES).collect()
-}
-
-/// Groups of the consumer protocol, from level 1 on (KIP-848).
-pub const GROUP_VERSION: &str = "group.version";
-
-/// Streams groups, from level 1 on (KIP-1071).
-pub const STREAMS_VERSION: &str = "streams.version";
 
 /// A feature's new level.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -67,7 +27,8 @@ pub enum FeatureUpdateError {
     Duplicate(String),
     /// This version does not know it.
     Unknown(String),
-    Level(Feature, i16),
+    /// The level is not possible, for this reason.
+    Level(String),
     /// The level is lower, and the request does not allow that.
     Downgrade {
         name: String,
@@ -84,9 +45,7 @@ impl fmt::Display for FeatureUpdateError {
         match self {
             Self::Duplicate(name) => write!(f, "the request names the feature {name} twice"),
             Self::Unknown(name) => write!(f, "{name} is no feature of this version"),
-            Self::Level(Feature { name, level_min, level_max }, level) => {
-                write!(f, "{name} has no level {level}: expected {level_min} to {level_max}")
-            }
+            Self::Level(reason) => f.write_str(reason),
             Self::Downgrade { name, present } => write!(
                 f,
                 "{name} is at level {present}: a lower one needs a request for a downgrade"
@@ -109,8 +68,13 @@ pub(super) fn missing(image: &Image, starting: NodeId) -> impl Iterator<Item = M
     })
 }
 
-/// Decides: all updates, or none where one cannot be.
-pub(super) fn decide(image: &Image, updates: &[FeatureUpdate], validate_only: bool) -> Decision {
+/// Decides: all updates, or none where one cannot be. `voters` are the other controllers.
+pub(super) fn decide(
+    image: &Image,
+    voters: &[NodeId],
+    updates: &[FeatureUpdate],
+    validate_only: bool,
+) -> Decision {
     let mut named = BTreeMap::<&str, usize>::new();
     for update in updates {
         *named.entry(&update.name).or_default() += 1;
@@ -118,7 +82,13 @@ pub(super) fn decide(image: &Image, updates: &[FeatureUpdate], validate_only: bo
     let results: Vec<_> = updates
         .iter()
         .map(|update| match named[update.name.as_str()] {
-            1 => check(image, update),
+            1 => check(image, update).and_then(|()| {
+                let Some(reason) = obstacle_in_cluster(image, voters, updates, update) else {
+                    return Ok(());
+                };
+                let FeatureUpdate { name, level, .. } = update;
+                Err(FeatureUpdateError::Level(format!("cannot set {name} to {level}: {reason}")))
+            }),
             _ => Err(FeatureUpdateError::Duplicate(update.name.clone())),
         })
         .collect();
@@ -126,7 +96,8 @@ pub(super) fn decide(image: &Image, updates: &[FeatureUpdate], validate_only: bo
     if !validate_only && results.iter().all(Result::is_ok) {
         let changed = updates
             .iter()
-            .filter(|update| image.features.get(&update.name).copied() != Some(update.level));
+            .filter(|update| image.features.get(&update.name).copied() != Some(update.level))
+            .filter(|update| !image.is_member || image.feature_level(&update.name) != update.level);
         records.extend(changed.map(|update| MetadataRecord::Feature {
             name: update.name.clone(),
             level: update.level,
@@ -137,18 +108,61 @@ pub(super) fn decide(image: &Image, updates: &[FeatureUpdate], validate_only: bo
 
 fn check(image: &Image, update: &FeatureUpdate) -> Result<(), FeatureUpdateError> {
     let name = &update.name;
-    let feature = FEATURES.iter().find(|feature| feature.name == *name);
+    let feature = known_features(image.is_member).find(|feature| feature.name == *name);
     let feature = feature.ok_or_else(|| FeatureUpdateError::Unknown(name.clone()))?;
     let downgrade = update.downgrade.ok_or_else(|| FeatureUpdateError::Kind(name.clone()))?;
     if update.level == 0 && feature.level_min > 0 {
         return Err(FeatureUpdateError::Required(name.clone()));
     }
     if !(feature.level_min..=feature.level_max).contains(&update.level) {
-        return Err(FeatureUpdateError::Level(*feature, update.level));
+        let (Feature { level_min, level_max, .. }, level) = (feature, update.level);
+        let reason = format!("{name} has no level {level}: expected {level_min} to {level_max}");
+        return Err(FeatureUpdateError::Level(reason));
     }
     let present = image.features.get(name).copied().unwrap_or(0);
     if update.level < present && !downgrade {
         return Err(FeatureUpdateError::Downgrade { name: name.clone(), present });
     }
     Ok(())
+}
+
+/// Why a cluster cannot have a level that this node supports.
+fn obstacle_in_cluster(
+    image: &Image,
+    voters: &[NodeId],
+    updates: &[FeatureUpdate],
+    update: &FeatureUpdate,
+) -> Option<String> {
+    let (name, level) = (update.name.as_str(), update.level);
+    let present = image.feature_level(name);
+    if !image.is_member || level == present {
+        return None;
+    }
+    let metadata = image.feature_level(METADATA_VERSION);
+    let next_metadata =
+        updates.iter().find(|it| it.name == METADATA_VERSION).map_or(metadata, |it| it.level);
+    let is_crossed = |step: &i16| level < *step && *step <= present;
+    match name {
+        KRAFT_VERSION | MILLSTREAM_REPLICATION => return Some("its level is fixed".to_owned()),
+        METADATA_VERSION if metadata_level::WITH_NEW_RECORDS.iter().any(is_crossed) => {
+            return Some("the downgrade might delete metadata".to_owned());
+        }
+        ELIGIBLE_LEADERS_VERSION if next_metadata < metadata_level::ELIGIBLE_LEADERS => {
+            return Some("it needs metadata.version 4.0-IV1 or later".to_owned());
+        }
+        _ => {}
+    }
+    let brokers = image.brokers.values().map(|it| ("broker", it.id, Some(&it.features)));
+    let voters = voters.iter().filter(|_| metadata >= metadata_level::CONTROLLERS);
+    let voters =
+        voters.map(|id| ("controller", *id, image.controllers.get(id).map(|it| &it.features)));
+    brokers.chain(voters).find_map(|(role, id, features)| {
+        let Some(features) = features else {
+            return Some(format!("{role} {id} has not registered yet: start it"));
+        };
+        let (min, max) = features.get(name).copied().unwrap_or_default();
+        let is_supported = (min..=max).contains(&level);
+        (!is_supported)
+            .then(|| format!("{role} {id} supports {min} to {max}: upgrade or remove it"))
+    })
 }

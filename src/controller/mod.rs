@@ -1,6 +1,9 @@
 //! Decides changes of the cluster: a command and the image give records and an answer. Nothing is
 //! changed here; the records become true once they are decided and applied.
+//!
+//! [`decide`] alone serves a standalone broker. In a cluster, [`ActiveController`] uses it.
 
+mod active;
 mod alter_quotas;
 mod alter_settings;
 mod create_partitions;
@@ -10,6 +13,7 @@ mod features;
 mod move_partitions;
 mod placement;
 mod start;
+mod striping;
 #[cfg(test)]
 mod tests;
 
@@ -20,17 +24,19 @@ use crate::metadata::{Image, MetadataRecord};
 use crate::prng::Prng;
 use crate::types::{NodeId, ProducerId, TopicPartition, Uuid};
 
+pub use self::active::{
+    ActiveController, BrokerBeat, BrokerStanding, ControlError, ElectionKind, InSyncProposal,
+    ProbeResult, check_reassignment,
+};
 pub use self::alter_quotas::{QUOTA_ENTITY_TYPES, QuotaAlteration};
 pub use self::alter_settings::{AlterSettingsError, Alteration, SettingChange, without_effect};
 pub use self::create_partitions::{CreatePartitionsError, NewPartitions};
 pub use self::create_topics::{CreateTopicError, CreatedTopic, METADATA_LOG, NewTopic};
 pub use self::delete_topics::{DeleteTopicError, DeletedTopic, TopicReference};
-pub use self::features::{
-    FEATURES, Feature, FeatureUpdate, FeatureUpdateError, GROUP_VERSION, STREAMS_VERSION,
-    supported_features,
-};
+pub use self::features::{FeatureUpdate, FeatureUpdateError};
 pub use self::move_partitions::{MovePartitionError, PartitionMoves};
-pub use self::placement::{Candidate, InvalidAssignment, check_assignment};
+pub use self::placement::{Candidate, DirectoryChooser, InvalidAssignment};
+pub use crate::metadata::{FEATURES, Feature, GROUP_VERSION, STREAMS_VERSION, supported_features};
 
 /// Producer ids handed to a shard at a time, as Kafka hands them to brokers.
 pub const PRODUCER_IDS_PER_BLOCK: i64 = 1000;
@@ -176,7 +182,7 @@ pub struct Decision {
 pub struct Policy<'a> {
     /// The settings of the broker, under which all others are.
     pub settings: &'a BrokerSettings,
-    /// The broker that gets the partitions.
+    /// This node. A standalone broker gets all partitions.
     pub broker: NodeId,
     /// Its log directories that take new partitions, in the order in which they were named.
     pub log_directories: Vec<Candidate>,
@@ -220,7 +226,7 @@ pub fn decide(image: &Image, policy: &Policy<'_>, prng: &mut Prng, command: &Com
             delete_topics::decide(image, policy, topics, *allowance)
         }
         Command::CreatePartitions { topics, validate_only, allowance } => {
-            create_partitions::decide(image, policy, topics, *validate_only, *allowance)
+            create_partitions::decide(image, policy, prng, topics, *validate_only, *allowance)
         }
         Command::AlterSettings { alterations, validate_only } => {
             alter_settings::decide(image, policy, alterations, *validate_only)
@@ -229,7 +235,7 @@ pub fn decide(image: &Image, policy: &Policy<'_>, prng: &mut Prng, command: &Com
             alter_quotas::decide(image, alterations, *validate_only)
         }
         Command::UpdateFeatures { updates, validate_only } => {
-            features::decide(image, updates, *validate_only)
+            features::decide(image, &[], updates, *validate_only)
         }
         Command::MovePartitions { moves } => move_partitions::decide(image, policy, moves),
         Command::EndMove { id, log_directory, move_epoch } => {

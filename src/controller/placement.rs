@@ -5,11 +5,46 @@ use core::fmt;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Policy;
-use crate::metadata::{Image, PartitionState};
-use crate::types::{LeaderEpoch, NodeId, Uuid};
+use super::striping::Striping;
+use crate::config::BrokerSettings;
+use crate::metadata::{
+    Image, OFFSETS_TOPIC, PartitionState, TRANSACTIONS_TOPIC, UNASSIGNED_DIRECTORY,
+};
+use crate::prng::Prng;
+use crate::types::{NodeId, Uuid};
 
 /// More partitions in one request are refused, as by Kafka.
 pub(super) const PARTITIONS_MAX: i32 = 10_000;
+
+/// The replicas of an internal topic whose factor is not set, once there are as many brokers.
+pub(super) const INTERNAL_REPLICAS: usize = 3;
+
+/// The internal topics, each with its replication factor if that is set.
+pub(super) fn internal_topics(settings: &BrokerSettings) -> [(&'static str, Option<i16>); 2] {
+    [
+        (OFFSETS_TOPIC, settings.offsets.replication_factor),
+        (TRANSACTIONS_TOPIC, settings.transactions.replication_factor),
+    ]
+}
+
+/// The replication factor of a topic that is created without one.
+pub(super) fn default_factor(image: &Image, settings: &BrokerSettings, topic: &str) -> i16 {
+    match internal_topics(settings).into_iter().find(|(name, _)| image.is_member && *name == topic)
+    {
+        Some((_, Some(factor))) => factor,
+        Some((_, None)) => Striping::new(image).brokers().clamp(1, INTERNAL_REPLICAS) as i16,
+        None => settings.topic_creation.replication_factor,
+    }
+}
+
+/// The directory of a new replica in a cluster. A broker with several chooses and reports it.
+pub(super) fn first_directory(image: &Image, broker: NodeId) -> Uuid {
+    match image.brokers.get(&broker).map(|broker| &broker.log_directories[..]) {
+        Some([]) => Uuid::ZERO,
+        Some([only]) => only.id,
+        _ => UNASSIGNED_DIRECTORY,
+    }
+}
 
 /// Why a partition cannot have these replicas.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,6 +54,14 @@ pub enum InvalidAssignment {
     /// One broker twice.
     Twice(NodeId),
     UnknownBroker(NodeId),
+    /// None of the brokers could lead.
+    AllOffline,
+    /// The controller cannot place `factor` replicas on the brokers that are not cordoned.
+    TooFewBrokers {
+        factor: usize,
+        usable: usize,
+        active: usize,
+    },
     /// Other partitions have another number of replicas.
     Factor {
         /// Of the others.
@@ -31,6 +74,14 @@ impl fmt::Display for InvalidAssignment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Empty => f.write_str("a partition is assigned to no broker"),
+            Self::AllOffline => {
+                f.write_str("all brokers of a partition are fenced or shutting down")
+            }
+            Self::TooFewBrokers { factor, usable, active } => write!(
+                f,
+                "{factor} replicas are not possible: {usable} broker(s) are registered and not \
+                 cordoned (cordoned.log.dirs), and {active} of them are running"
+            ),
             Self::Twice(broker) => {
                 write!(f, "a partition is assigned to the broker {broker} twice")
             }
@@ -47,10 +98,7 @@ impl fmt::Display for InvalidAssignment {
 
 /// Checks what a client wants the replicas of a partition to be; `factor` is their number, where it
 /// is known.
-///
-/// # Errors
-/// Why they cannot be.
-pub fn check_assignment(
+pub(super) fn check_assignment(
     image: &Image,
     replicas: &[NodeId],
     factor: Option<usize>,
@@ -75,22 +123,36 @@ pub fn check_assignment(
     }
 }
 
-/// Replicas for `count` partitions from the index `first` on: each next one begins with the next
-/// broker.
+/// The same for a new partition, which also needs a leader.
+pub(super) fn check_new_assignment(
+    image: &Image,
+    replicas: &[NodeId],
+    factor: Option<usize>,
+) -> Result<(), InvalidAssignment> {
+    check_assignment(image, replicas, factor)?;
+    let has_leader = replicas.iter().any(|replica| image.is_active(*replica));
+    has_leader.then_some(()).ok_or(InvalidAssignment::AllOffline)
+}
+
+/// Replicas for `count` partitions from the index `first` on.
 pub(super) fn spread(
     image: &Image,
     policy: &Policy<'_>,
+    prng: &mut Prng,
     first: usize,
     count: usize,
     factor: usize,
-) -> Vec<Vec<NodeId>> {
+) -> Result<Vec<Vec<NodeId>>, InvalidAssignment> {
+    if image.is_member {
+        return Striping::new(image).place(prng, count, factor);
+    }
     let brokers: Vec<NodeId> = image.brokers.keys().copied().collect();
     let start = brokers.iter().position(|broker| *broker == policy.broker).unwrap_or(0);
     let replicas = |partition: usize| {
         let replicas = 0..factor.min(brokers.len());
         replicas.map(|replica| brokers[(start + partition + replica) % brokers.len()]).collect()
     };
-    (first..first + count).map(replicas).collect()
+    Ok((first..first + count).map(replicas).collect())
 }
 
 /// What is said where no log directory takes new partitions.
@@ -108,14 +170,14 @@ pub struct Candidate {
 }
 
 /// Shares the partitions of one command out among the log directories.
-pub(super) struct Directories(Vec<(Candidate, usize)>);
+pub struct DirectoryChooser(Vec<(Candidate, usize)>);
 
-impl Directories {
-    pub(super) fn of(image: &Image, policy: &Policy<'_>) -> Self {
+impl DirectoryChooser {
+    pub fn of(image: &Image, policy: &Policy<'_>) -> Self {
         let candidates = &policy.log_directories;
         let counts = match candidates.len() {
             // There is nothing to choose.
-            1 => BTreeMap::new(),
+            0 | 1 => BTreeMap::new(),
             _ => image.partitions_by_directory(),
         };
         let count = |id| counts.get(&id).copied().unwrap_or(0);
@@ -123,8 +185,8 @@ impl Directories {
     }
 
     /// The one that has the fewest partitions, as in Kafka. Of equals it is the one with the most room,
-    /// and one without any comes last.
-    fn next(&mut self) -> Uuid {
+    /// and one without any comes last. The policy must have named a directory.
+    pub fn choose(&mut self) -> Uuid {
         let order = |(candidate, count): &&mut (Candidate, usize)| {
             (candidate.is_full, *count, Reverse(candidate.free_bytes))
         };
@@ -134,15 +196,20 @@ impl Directories {
     }
 
     /// A partition's state at its creation.
-    pub(super) fn new_partition(&mut self, replicas: &[NodeId]) -> PartitionState {
-        PartitionState {
+    pub(super) fn new_partition(&mut self, image: &Image, replicas: &[NodeId]) -> PartitionState {
+        let active: Vec<NodeId> =
+            replicas.iter().copied().filter(|it| image.is_active(*it)).collect();
+        let mut state = PartitionState {
             replicas: replicas.to_vec(),
-            in_sync_replicas: replicas.to_vec(),
-            leader: replicas[0],
-            leader_epoch: LeaderEpoch::new(0),
-            partition_epoch: 0,
-            log_directory: self.next(),
+            leader: active[0],
+            in_sync_replicas: active,
             ..PartitionState::default()
+        };
+        if image.is_member {
+            state.directories = replicas.iter().map(|it| first_directory(image, *it)).collect();
+        } else {
+            state.log_directory = self.choose();
         }
+        state
     }
 }

@@ -1,30 +1,48 @@
-//! AlterPartitionReassignments: moves partitions between brokers (KIP-455). There is one broker: a
-//! partition that is to be where it is already stays there, and everything else is refused.
+//! AlterPartitionReassignments: starts and cancels moves of partitions between brokers (KIP-455).
 
 use super::context::{Context, Frame, Handled};
-use crate::controller::check_assignment;
-use crate::metadata::Image;
+use super::control::code_and_message;
+use crate::controller::{ControlError, InvalidAssignment, check_reassignment};
 use crate::protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartition,
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };
-use crate::protocol::{Array, ErrorCode, Message as _};
-use crate::types::NodeId;
+use crate::protocol::{Array, Message as _};
+use crate::types::{NodeId, TopicPartition};
 
-/// Handles a request.
+/// Handles a request to a standalone broker, where partitions can only stay.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    let image = ctx.image;
+    serve(ctx, frame, |id, target, may_change_factor| {
+        let state = image.partition(id).ok_or(ControlError::UnknownPartition)?;
+        check_reassignment(image, state, target, may_change_factor)?;
+        let stays = target == Some(&state.replicas);
+        stays.then_some(()).ok_or(ControlError::Assignment(InvalidAssignment::AllOffline))
+    })
+}
+
+pub(super) fn serve(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    mut reassign: impl FnMut(TopicPartition, Option<&[NodeId]>, bool) -> Result<(), ControlError>,
+) -> Handled {
     let Ok(request) = AlterPartitionReassignmentsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an AlterPartitionReassignments request that cannot be decoded");
     };
     let may_grow = request.allow_replication_factor_change;
-    let results: Vec<Vec<(i32, ErrorCode, String)>> = request
+    let results: Vec<Vec<_>> = request
         .topics
         .iter()
         .map(|topic| {
             let judge = |partition: ReassignablePartition<'_>| {
-                let judged = reassign(ctx.image, topic.name, &partition, may_grow);
-                let (code, reason) = judged.err().unwrap_or((ErrorCode::None, String::new()));
-                (partition.partition_index, code, reason)
+                let index = partition.partition_index;
+                let target =
+                    partition.replicas.map(|it| Vec::from_iter(it.iter().map(NodeId::new)));
+                let result = match ctx.image.partition_named(topic.name, index) {
+                    Some((id, _)) => reassign(id, target.as_deref(), may_grow),
+                    None => Err(ControlError::UnknownPartition),
+                };
+                (index, code_and_message(&result))
             };
             topic.partitions.iter().map(judge).collect()
         })
@@ -48,42 +66,12 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     ctx.respond(frame, &response)
 }
 
-fn response(result: &(i32, ErrorCode, String)) -> ReassignablePartitionResponse<'_> {
-    let (partition_index, code, reason) = result;
+fn response(
+    (index, (code, message)): &(i32, (i16, Option<String>)),
+) -> ReassignablePartitionResponse<'_> {
     ReassignablePartitionResponse {
-        partition_index: *partition_index,
-        error_code: code.code(),
-        error_message: code.is_error().then_some(reason.as_str()),
+        partition_index: *index,
+        error_code: *code,
+        error_message: message.as_deref(),
     }
-}
-
-fn reassign(
-    image: &Image,
-    topic: &str,
-    wanted: &ReassignablePartition<'_>,
-    may_grow: bool,
-) -> Result<(), (ErrorCode, String)> {
-    let index = usize::try_from(wanted.partition_index).ok();
-    let topic = image.topic_named(topic);
-    let Some(state) = topic.zip(index).and_then(|(topic, index)| topic.partitions.get(index))
-    else {
-        let reason = "there is no such partition".to_owned();
-        return Err((ErrorCode::UnknownTopicOrPartition, reason));
-    };
-    let Some(replicas) = wanted.replicas else {
-        let reason = "the partition is not being moved".to_owned();
-        return Err((ErrorCode::NoReassignmentInProgress, reason));
-    };
-    let replicas: Vec<NodeId> = replicas.iter().map(NodeId::new).collect();
-    check_assignment(image, &replicas, None)
-        .map_err(|error| (ErrorCode::InvalidReplicaAssignment, error.to_string()))?;
-    if !may_grow && replicas.len() != state.replicas.len() {
-        let reason = format!("the partition has {} replicas", state.replicas.len());
-        return Err((ErrorCode::InvalidReplicationFactor, reason));
-    }
-    if replicas == state.replicas {
-        return Ok(());
-    }
-    let reason = "brokers do not replicate to each other yet".to_owned();
-    Err((ErrorCode::InvalidReplicaAssignment, reason))
 }

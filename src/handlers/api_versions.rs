@@ -6,9 +6,11 @@
 //! whose lowest level is 0 are left out: Java's clients 3.3 to 3.7 refuse the whole response
 //! otherwise, and cannot connect (KAFKA-17492).
 
+use core::ops::RangeInclusive;
+
 use super::context::{Context, Frame, Handled};
 use super::table;
-use crate::controller::FEATURES;
+use crate::metadata::{MILLSTREAM_REPLICATION, known_features};
 use crate::protocol::messages::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
@@ -27,8 +29,26 @@ pub struct Software {
     pub version: Box<str>,
 }
 
-/// Handles a request in a version that is served.
+/// Handles a request on a broker's listener.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    // A broker of a cluster also forwards changes of the voters.
+    let is_member = ctx.settings.cluster.is_some();
+    let forwarded =
+        [ApiKey::AddRaftVoter, ApiKey::RemoveRaftVoter].into_iter().filter(|_| is_member);
+    let own = table::served().map(|(api, versions)| (api, versions.clone()));
+    list(ctx, frame, own.chain(forwarded.map(|api| (api, api.versions()))))
+}
+
+/// Handles a request of any version on a listener that serves `apis`.
+pub(super) fn list(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    apis: impl Iterator<Item = (ApiKey, RangeInclusive<i16>)>,
+) -> Handled {
+    if table::handler(ApiKey::ApiVersions, frame.version).is_err() {
+        let frame = Frame { version: 0, ..*frame };
+        return respond(ctx, &frame, apis, ErrorCode::UnsupportedVersion.code());
+    }
     let Ok(request) = ApiVersionsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an ApiVersions request that cannot be decoded");
     };
@@ -57,26 +77,31 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     } else {
         0
     };
-    respond(ctx, frame, error_code)
+    respond(ctx, frame, apis, error_code)
 }
 
 /// Answers a request in a version that is not served.
 pub(super) fn unsupported(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    let frame = Frame { version: 0, ..*frame };
-    respond(ctx, &frame, ErrorCode::UnsupportedVersion.code())
+    handle(ctx, frame)
 }
 
-fn respond(ctx: &mut Context<'_>, frame: &Frame<'_>, error_code: i16) -> Handled {
-    let keys: Vec<ApiVersion> = table::served()
+fn respond(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    apis: impl Iterator<Item = (ApiKey, RangeInclusive<i16>)>,
+    error_code: i16,
+) -> Handled {
+    let mut keys: Vec<ApiVersion> = apis
         .map(|(api, versions)| ApiVersion {
             api_key: api.key(),
             min_version: if api == ApiKey::Produce { 0 } else { *versions.start() },
             max_version: *versions.end(),
         })
         .collect();
+    keys.sort_by_key(|it| it.api_key);
     let image = std::sync::Arc::clone(ctx.image);
-    let supported: Vec<SupportedFeatureKey<'_>> = FEATURES
-        .iter()
+    let supported: Vec<SupportedFeatureKey<'_>> = known_features(ctx.settings.cluster.is_some())
+        .filter(|feature| feature.name != MILLSTREAM_REPLICATION)
         .filter(|feature| feature.level_min > 0 || frame.version >= LEVEL_0_VERSION)
         .map(|feature| SupportedFeatureKey {
             name: feature.name,

@@ -40,15 +40,22 @@ struct Known<'a> {
 
 /// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    serve(ctx, frame, ctx.settings)
+}
+
+/// A controller without the broker role has dynamic settings in the cluster image only.
+pub(super) fn handle_on_controller(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    let dynamic = |name: &str| ctx.image.settings(resource_type::BROKER, name).cloned();
+    let [for_all, own] =
+        ["", &ctx.identity.node.to_string()].map(dynamic).map(Option::unwrap_or_default);
+    serve(ctx, frame, &ctx.settings.altered_fitting(&for_all, &own))
+}
+
+fn serve(ctx: &mut Context<'_>, frame: &Frame<'_>, settings: &BrokerSettings) -> Handled {
     let Ok(request) = DescribeConfigsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeConfigs request that cannot be decoded");
     };
-    let known = Known {
-        settings: ctx.settings,
-        topics: ctx.topics,
-        image: ctx.image,
-        node: ctx.identity.node,
-    };
+    let known = Known { settings, topics: ctx.topics, image: ctx.image, node: ctx.identity.node };
     known.answer(&request, |response| {
         ctx.responder.respond(frame.correlation_id, frame.version, response, []);
     });
@@ -140,11 +147,11 @@ impl Known<'_> {
     fn topic(&self, name: &str, wanted: impl Fn(&str) -> bool) -> Rows {
         validate_topic_name(name)
             .map_err(|error| (ErrorCode::InvalidTopicException, error.to_string()))?;
-        let Some(entry) = self.topics.by_name(name) else {
+        let Some(topic) = self.image.topic_named(name) else {
             let code = ErrorCode::UnknownTopicOrPartition;
             return Err((code, format!("the topic {name} does not exist")));
         };
-        Ok(self.topics.describe(self.settings, &entry.topic.settings, wanted))
+        Ok(self.topics.describe(self.settings, &topic.settings, wanted))
     }
 
     /// Brokers are asked for their own settings only.

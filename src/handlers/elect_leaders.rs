@@ -1,65 +1,70 @@
-//! ElectLeaders: the preferred leader of a partition takes over (KIP-183, KIP-460). With one replica
-//! each, it always leads already, and there is nothing to elect.
+//! ElectLeaders: the preferred replica takes over, or any replica of a partition without a leader
+//! (KIP-183, KIP-460).
 //!
-//! Behaviour: asked for all partitions, only those are named for which something was done.
+//! Behaviour: asked for all partitions, the response leaves out those that need no election.
 
 use super::context::{Context, Frame, Handled};
-use crate::metadata::Image;
+use super::control::{code_and_message, error_code};
+use crate::controller::{ControlError, ElectionKind};
 use crate::protocol::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::types::TopicPartition;
 
-const PREFERRED: i8 = 0;
-const UNCLEAN: i8 = 1;
-
-/// Handles a request.
+/// Handles a request to a standalone broker, which leads all partitions.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    serve(ctx, frame, |_, _| Err(ControlError::ElectionNotNeeded))
+}
+
+pub(super) fn serve(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    mut elect: impl FnMut(TopicPartition, ElectionKind) -> Result<(), ControlError>,
+) -> Handled {
     let Ok(request) = ElectLeadersRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an ElectLeaders request that cannot be decoded");
     };
-    let is_known = [PREFERRED, UNCLEAN].contains(&request.election_type);
-    let topics = request.topic_partitions.unwrap_or(Array::EMPTY);
-    let results: Vec<Vec<PartitionResult<'_>>> = topics
-        .iter()
-        .map(|topic| {
-            let partitions = topic.partitions.iter();
-            let result = |partition| result(ctx.image, is_known, topic.topic, partition);
-            partitions.map(result).collect()
-        })
-        .collect();
-    let results: Vec<ReplicaElectionResult<'_>> = topics
-        .iter()
-        .zip(&results)
-        .map(|(topic, results)| ReplicaElectionResult {
-            topic: topic.topic,
-            partition_result: Array::new(results),
-        })
-        .collect();
-    let replica_election_results = Array::new(&results);
-    let error = if is_known { ErrorCode::None } else { ErrorCode::InvalidRequest };
+    let kind = match request.election_type {
+        0 => Ok(ElectionKind::Preferred),
+        1 => Ok(ElectionKind::Unclean),
+        _ => Err(ControlError::InvalidRequest("there is no such kind of election")),
+    };
+    let image = ctx.image;
+    let mut decide = |topic: &str, index: i32| {
+        let id = image.partition_named(topic, index).ok_or(ControlError::UnknownPartition);
+        (index, code_and_message(&kind.clone().and_then(|kind| elect(id?.0, kind))))
+    };
+    let mut decided: Vec<(&str, Vec<_>)> = Vec::new();
+    if let Some(topics) = request.topic_partitions {
+        for it in topics {
+            decided.push((
+                it.topic,
+                it.partitions.iter().map(|index| decide(it.topic, index)).collect(),
+            ));
+        }
+    } else if kind.is_ok() {
+        for topic in image.topics() {
+            let all = (0..topic.partitions.len() as i32).map(|index| decide(&topic.name, index));
+            let needed = all.filter(|(_, (code, _))| *code != ErrorCode::ElectionNotNeeded.code());
+            decided.push((&topic.name, needed.collect()));
+        }
+        decided.retain(|(_, results)| !results.is_empty());
+    }
+    let results: Vec<Vec<_>> = decided.iter().map(|it| it.1.iter().map(result).collect()).collect();
+    let topics = decided.iter().zip(&results).map(|((topic, _), results)| ReplicaElectionResult {
+        topic,
+        partition_result: Array::new(results),
+    });
+    let topics: Vec<_> = topics.collect();
     let response = ElectLeadersResponse {
-        error_code: error.code(),
-        replica_election_results,
+        error_code: error_code(&kind),
+        replica_election_results: Array::new(&topics),
         ..Default::default()
     };
     ctx.respond(frame, &response)
 }
 
-fn result(
-    image: &Image,
-    is_known: bool,
-    topic: &str,
-    partition_id: i32,
-) -> PartitionResult<'static> {
-    let state = image.topic_named(topic).and_then(|topic| {
-        let index = usize::try_from(partition_id).ok()?;
-        topic.partitions.get(index)
-    });
-    let (code, reason) = match state {
-        _ if !is_known => (ErrorCode::InvalidRequest, "there is no such kind of election"),
-        Some(_) => (ErrorCode::ElectionNotNeeded, "the only replica leads already"),
-        None => (ErrorCode::UnknownTopicOrPartition, "there is no such partition"),
-    };
-    PartitionResult { partition_id, error_code: code.code(), error_message: Some(reason) }
+fn result((index, (code, message)): &(i32, (i16, Option<String>))) -> PartitionResult<'_> {
+    PartitionResult { partition_id: *index, error_code: *code, error_message: message.as_deref() }
 }

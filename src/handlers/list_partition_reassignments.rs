@@ -1,15 +1,56 @@
-//! ListPartitionReassignments: which partitions move between brokers (KIP-455): none ever do here.
+//! ListPartitionReassignments: which partitions are moving between brokers (KIP-455).
+
+use std::collections::BTreeMap;
 
 use super::context::{Context, Frame, Handled};
-use crate::protocol::Message as _;
+use crate::metadata::PartitionState;
 use crate::protocol::messages::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+    OngoingPartitionReassignment, OngoingTopicReassignment,
 };
+use crate::protocol::{Array, Message as _};
+use crate::types::TopicPartition;
 
 /// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    if ListPartitionReassignmentsRequest::decode(frame.body, frame.version).is_err() {
+    let Ok(request) = ListPartitionReassignmentsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a ListPartitionReassignments request that cannot be decoded");
+    };
+    let image = ctx.image;
+    let mut moving = BTreeMap::<&str, BTreeMap<i32, [Vec<i32>; 3]>>::new();
+    let mut add = |name, (id, state): (TopicPartition, &PartitionState)| {
+        if state.is_reassigning() {
+            let lists = [&state.replicas, &state.adding_replicas, &state.removing_replicas];
+            let lists = lists.map(|nodes| nodes.iter().map(|node| node.get()).collect());
+            moving.entry(name).or_default().insert(id.partition.get(), lists);
+        }
+    };
+    if let Some(topics) = request.topics {
+        for topic in topics {
+            let indexes = topic.partition_indexes.iter();
+            let found = indexes.filter_map(|index| image.partition_named(topic.name, index));
+            found.for_each(|partition| add(topic.name, partition));
+        }
+    } else {
+        for topic in image.topics() {
+            topic.states().for_each(|partition| add(&*topic.name, partition));
+        }
     }
-    ctx.respond(frame, &ListPartitionReassignmentsResponse::default())
+    let rows: Vec<Vec<_>> = moving.values().map(|it| it.iter().map(ongoing).collect()).collect();
+    let topics = moving.keys().zip(&rows);
+    let topics =
+        topics.map(|(name, rows)| OngoingTopicReassignment { name, partitions: Array::new(rows) });
+    let topics: Vec<_> = topics.collect();
+    let topics = Array::new(&topics);
+    ctx.respond(frame, &ListPartitionReassignmentsResponse { topics, ..Default::default() })
+}
+
+fn ongoing<'a>((index, lists): (&i32, &'a [Vec<i32>; 3])) -> OngoingPartitionReassignment<'a> {
+    let [replicas, adding_replicas, removing_replicas] = lists.each_ref().map(Array::from);
+    OngoingPartitionReassignment {
+        partition_index: *index,
+        replicas,
+        adding_replicas,
+        removing_replicas,
+    }
 }

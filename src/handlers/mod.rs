@@ -15,6 +15,7 @@ mod ask;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
 mod context;
+pub mod control;
 mod coordinator_call;
 mod coordinator_log;
 mod coordinator_topics;

@@ -1,26 +1,33 @@
-//! UnregisterBroker: takes a broker that is gone out of the cluster. The one that answers is not gone:
-//! unlike Kafka, it does not take itself out while it serves.
+//! UnregisterBroker: takes a broker that is gone out of the cluster.
 
 use super::context::{Context, Frame, Handled};
+use super::control::code_and_message;
+use crate::controller::ControlError;
+use crate::protocol::Message as _;
 use crate::protocol::messages::unregister_broker::{
     UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
-use crate::protocol::{ErrorCode, Message as _};
+use crate::types::NodeId;
 
-/// Handles a request.
+/// Handles a request to a standalone broker. Unlike Kafka, it does not unregister itself.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    let own = ctx.identity.node;
+    let running = ControlError::InvalidRequest("the broker is running: stop it first");
+    serve(ctx, frame, |id| Err(if id == own { running } else { ControlError::UnknownBroker }))
+}
+
+pub(super) fn serve(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    unregister: impl FnOnce(NodeId) -> Result<(), ControlError>,
+) -> Handled {
     let Ok(request) = UnregisterBrokerRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an UnregisterBroker request that cannot be decoded");
     };
-    let (code, reason) = if request.broker_id == ctx.identity.node.get() {
-        (ErrorCode::InvalidRequest, "the broker is running: stop it first")
-    } else {
-        (ErrorCode::BrokerIdNotRegistered, "no broker has registered under this id")
-    };
-    let response = UnregisterBrokerResponse {
-        error_code: code.code(),
-        error_message: Some(reason),
-        ..Default::default()
-    };
-    ctx.respond(frame, &response)
+    let (error_code, message) = code_and_message(&unregister(NodeId::new(request.broker_id)));
+    let error_message = message.as_deref();
+    ctx.respond(
+        frame,
+        &UnregisterBrokerResponse { error_code, error_message, ..Default::default() },
+    )
 }

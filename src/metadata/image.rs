@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use super::kafka::KeptKey;
 use super::node::{Broker, ControllerNode};
 use super::quota::{QuotaEntity, QuotaValue, Quotas};
 use super::record::{
@@ -26,6 +27,14 @@ pub struct Topic {
     pub partitions: Vec<PartitionState>,
     /// Its own settings, as given.
     pub settings: Arc<Settings>,
+}
+
+impl Topic {
+    /// Each partition with its state.
+    pub fn states(&self) -> impl Iterator<Item = (TopicPartition, &PartitionState)> {
+        let id = |index| TopicPartition { topic: self.id, partition: PartitionIndex::new(index) };
+        (0..).map(id).zip(&self.partitions)
+    }
 }
 
 /// The image. Cheap to share, replaced as a whole.
@@ -51,6 +60,8 @@ pub struct Image {
     by_name: BTreeMap<Arc<str>, Uuid>,
     /// Settings of everything but topics.
     settings: BTreeMap<(i8, String), Arc<Settings>>,
+    /// Kafka's records that are only passed on, such as ACLs and credentials. Cluster image only.
+    pub(super) kept: Arc<BTreeMap<KeptKey, Vec<u8>>>,
 }
 
 /// Why an entry cannot be applied: the log is not the one that this image stands for.
@@ -78,6 +89,7 @@ impl Image {
             topics: Map::default(),
             by_name: BTreeMap::new(),
             settings: BTreeMap::new(),
+            kept: Arc::default(),
         }
     }
 
@@ -93,6 +105,23 @@ impl Image {
     pub fn partition(&self, id: TopicPartition) -> Option<&PartitionState> {
         let index = usize::try_from(id.partition.get()).ok()?;
         self.topic(id.topic)?.partitions.get(index)
+    }
+
+    pub fn partition_named(
+        &self,
+        topic: &str,
+        index: i32,
+    ) -> Option<(TopicPartition, &PartitionState)> {
+        let id = TopicPartition {
+            topic: *self.by_name.get(topic)?,
+            partition: PartitionIndex::new(index),
+        };
+        Some((id, self.partition(id)?))
+    }
+
+    pub(super) fn partition_mut(&mut self, id: TopicPartition) -> Option<&mut PartitionState> {
+        let index = usize::try_from(id.partition.get()).ok()?;
+        Arc::make_mut(self.topics.get_mut(&id.topic)?).partitions.get_mut(index)
     }
 
     pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
@@ -198,16 +227,14 @@ impl Image {
         Ok(next)
     }
 
-    fn apply_record(&mut self, record: &MetadataRecord) -> Result<(), &'static str> {
+    pub(super) fn apply_record(&mut self, record: &MetadataRecord) -> Result<(), &'static str> {
         match record {
             MetadataRecord::Topic { id, name } => self.add_topic(*id, name),
             MetadataRecord::Partition { topic, partition, state } => {
                 self.set_partition(*topic, *partition, state)
             }
             MetadataRecord::TopicRemoval { id } => {
-                if let Some(topic) = self.topics.remove(id) {
-                    self.by_name.remove(&topic.name);
-                }
+                self.remove_topic(*id);
                 Arc::make_mut(&mut self.removed).insert(*id);
                 Ok(())
             }
@@ -252,7 +279,7 @@ impl Image {
         }
     }
 
-    fn add_topic(&mut self, id: Uuid, name: &str) -> Result<(), &'static str> {
+    pub(super) fn add_topic(&mut self, id: Uuid, name: &str) -> Result<(), &'static str> {
         if id == Uuid::ZERO || self.topics.contains_key(&id) || self.by_name.contains_key(name) {
             return Err("creates a topic that exists");
         }
@@ -264,7 +291,22 @@ impl Image {
         Ok(())
     }
 
-    fn set_partition(
+    pub(super) fn remove_topic(&mut self, id: Uuid) {
+        if let Some(topic) = self.topics.remove(&id) {
+            self.by_name.remove(&topic.name);
+        }
+    }
+
+    /// Takes equal topics from `other`, so that comparing pointers finds the changed ones.
+    pub(super) fn share_topics(&mut self, other: &Self) {
+        for topic in self.topics.values_mut() {
+            if let Some(same) = other.topic(topic.id).filter(|it| **it == *topic) {
+                *topic = Arc::clone(same);
+            }
+        }
+    }
+
+    pub(super) fn set_partition(
         &mut self,
         topic: Uuid,
         partition: PartitionIndex,
@@ -281,7 +323,7 @@ impl Image {
         Ok(())
     }
 
-    fn set(
+    pub(super) fn set(
         &mut self,
         resource_type: i8,
         resource: &str,
@@ -305,7 +347,12 @@ impl Image {
         Ok(())
     }
 
-    fn set_quota(&mut self, entity: &QuotaEntity, name: &str, value: Option<QuotaValue>) {
+    pub(super) fn set_quota(
+        &mut self,
+        entity: &QuotaEntity,
+        name: &str,
+        value: Option<QuotaValue>,
+    ) {
         let all = Arc::make_mut(&mut self.quotas);
         let quotas = all.entry(entity.clone()).or_default();
         match value {

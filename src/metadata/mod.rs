@@ -1,16 +1,26 @@
 //! What the cluster consists of: an immutable image, and the records that lead from one image to the
 //! next. Every node that applies the same records has the same image.
 
+mod feature;
 mod image;
+mod kafka;
 mod node;
 mod quota;
 mod record;
 mod topic_name;
 
+pub use self::feature::{
+    ELIGIBLE_LEADERS_VERSION, FEATURES, Feature, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION,
+    MILLSTREAM_REPLICATION, STREAMS_VERSION, TRANSACTION_VERSION, known_features,
+    supported_features,
+};
 pub use self::image::{ApplyError, Image, Topic};
+pub use self::kafka::{Loader, RecordEncoder, metadata_level};
 pub use self::node::{Broker, ControllerNode, DirectoryState, FeatureRanges, UNASSIGNED_DIRECTORY};
 pub use self::quota::{QuotaEntity, QuotaValue, Quotas};
-pub use self::record::{LogIndex, MetadataEntry, MetadataRecord, PartitionState, SnapshotFault};
+pub use self::record::{
+    LogIndex, MetadataEntry, MetadataRecord, NO_LEADER, PartitionState, SnapshotFault,
+};
 pub use self::topic_name::{InvalidTopicName, name_in_metrics, validate_topic_name};
 
 /// The topic that holds groups and committed offsets, one partition for each coordinator.
@@ -18,16 +28,7 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The topic that holds the state of transactional ids, one partition for each coordinator.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
-/// The feature of transactions: level 1 has flexible records, level 2 the protocol of KIP-890.
-pub const TRANSACTION_VERSION: &str = "transaction.version";
-/// The feature that decides the versions of metadata records and of requests between brokers.
-pub const METADATA_VERSION: &str = "metadata.version";
-/// The feature of voters that join and leave (KIP-853). The quorum stores its level.
-pub const KRAFT_VERSION: &str = "kraft.version";
-/// The feature of eligible leader replicas (KIP-966).
-pub const ELIGIBLE_LEADERS_VERSION: &str = "eligible.leader.replicas.version";
-/// Never finalized: its presence in a registration marks a Millstream node.
-pub const MILLSTREAM_REPLICATION: &str = "millstream.replication";
+pub const IN_SYNC_MIN_SETTING: &str = "min.insync.replicas";
 
 /// Kafka's numbers for kinds of resources (`ConfigResource.Type`).
 pub mod resource_type {

@@ -117,6 +117,8 @@ impl MetadataRecord {
     }
 }
 
+pub const NO_LEADER: NodeId = NodeId::new(-1);
+
 /// What the controller knows of one partition. The journal stores the fields up to `move_epoch`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PartitionState {

@@ -1,0 +1,206 @@
+//! Completes a change of one partition: in-sync replicas, the end of a reassignment, eligible
+//! leaders, the leader and its epoch. Every change of a partition goes through here.
+
+use crate::controller::placement::first_directory;
+use crate::metadata::{
+    ELIGIBLE_LEADERS_VERSION, IN_SYNC_MIN_SETTING, Image, METADATA_VERSION, NO_LEADER,
+    PartitionState, Topic, metadata_level, resource_type,
+};
+use crate::planted::{Bug, planted};
+use crate::types::{LeaderEpoch, NodeId};
+
+const UNCLEAN_SETTING: &str = "unclean.leader.election.enable";
+
+/// The settings of a topic that elections depend on.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ElectionSettings {
+    pub(super) in_sync_min: usize,
+    pub(super) allows_unclean: bool,
+}
+
+/// Decides changes of the partitions of one topic.
+#[derive(Clone, Copy)]
+pub(super) struct PartitionRules<'a> {
+    image: &'a Image,
+    pub(super) settings: ElectionSettings,
+    tracks_eligible: bool,
+    /// This broker has restarted and may have lost committed records.
+    pub(super) lossy: Option<NodeId>,
+}
+
+pub(super) fn without(nodes: &[NodeId], gone: &[NodeId]) -> Vec<NodeId> {
+    nodes.iter().copied().filter(|node| !gone.contains(node)).collect()
+}
+
+fn contains_all(nodes: &[NodeId], wanted: &[NodeId]) -> bool {
+    wanted.iter().all(|node| nodes.contains(node))
+}
+
+impl<'a> PartitionRules<'a> {
+    /// The topic's settings override the cluster's, and those the `defaults` of this node's file.
+    pub(super) fn new(image: &'a Image, topic: &Topic, defaults: ElectionSettings) -> Self {
+        let cluster = image.settings(resource_type::BROKER, "");
+        let value =
+            |name: &str| Some(topic.settings.get(name).or_else(|| cluster?.get(name))?.trim());
+        let in_sync_min = value(IN_SYNC_MIN_SETTING).and_then(|text| text.parse().ok());
+        let allows_unclean = value(UNCLEAN_SETTING).map(|text| text.eq_ignore_ascii_case("true"));
+        let settings = ElectionSettings {
+            in_sync_min: in_sync_min.unwrap_or(defaults.in_sync_min).max(1),
+            allows_unclean: allows_unclean.unwrap_or(defaults.allows_unclean),
+        };
+        let tracks_eligible = image.feature_level(ELIGIBLE_LEADERS_VERSION) > 0;
+        Self { image, settings, tracks_eligible, lossy: None }
+    }
+
+    /// Whether a replica may lead and be in sync.
+    pub(super) fn is_online(&self, state: &PartitionState, replica: NodeId) -> bool {
+        let broker = self.image.brokers.get(&replica);
+        broker.is_some_and(|it| {
+            it.is_active() && it.has_online_directory(state.directory_of(replica))
+        })
+    }
+
+    /// False only if [`Self::settle`] would change nothing. Spares copies of healthy partitions.
+    pub(super) fn may_change(&self, state: &PartitionState) -> bool {
+        state.leader == NO_LEADER
+            || state.is_reassigning()
+            || !state.eligible_leaders.is_empty()
+            || !state.in_sync_replicas.iter().all(|replica| self.is_online(state, *replica))
+    }
+
+    /// Replaces the replicas, and removes the dropped ones from all other lists.
+    pub(super) fn set_replicas(&self, state: &mut PartitionState, replicas: Vec<NodeId>) {
+        let directory = |replica: &NodeId| {
+            let is_known = state.replicas.contains(replica);
+            if is_known {
+                state.directory_of(*replica)
+            } else {
+                first_directory(self.image, *replica)
+            }
+        };
+        state.directories = replicas.iter().map(directory).collect();
+        for list in [
+            &mut state.in_sync_replicas,
+            &mut state.eligible_leaders,
+            &mut state.last_known_eligible,
+            &mut state.adding_replicas,
+            &mut state.removing_replicas,
+        ] {
+            list.retain(|replica| replicas.contains(replica));
+        }
+        state.replicas = replicas;
+    }
+
+    /// The state that follows `before` when `next` is asked for. `next.leader` stays if it can.
+    pub(super) fn settle(
+        &self,
+        before: &PartitionState,
+        mut next: PartitionState,
+    ) -> PartitionState {
+        let is_kept = |replica: &NodeId| {
+            let is_follower = *replica != before.leader;
+            self.is_online(&next, *replica)
+                || planted(Bug::ControllerKeepsFencedInSync) && is_follower
+                || planted(Bug::ControllerAdmitsFenced)
+                    && !before.in_sync_replicas.contains(replica)
+        };
+        next.in_sync_replicas = next.in_sync_replicas.iter().copied().filter(is_kept).collect();
+        self.end_reassignment(&mut next);
+        self.note_eligible(before, &mut next);
+        self.elect(&mut next);
+        if next.leader == NO_LEADER {
+            self.remember_last_leader(before, &mut next);
+        } else {
+            next.last_known_eligible.clear();
+        }
+        let is_safe = next.in_sync_replicas.len() >= self.in_sync_min(&next.replicas);
+        if !self.tracks_eligible || is_safe && !planted(Bug::ControllerKeepsEligibleLeaders) {
+            next.eligible_leaders.clear();
+        }
+        // A new epoch fences the fetches of a dropped replica.
+        let needs_epoch = next.leader != before.leader
+            || !contains_all(&next.replicas, &before.replicas)
+            || self.image.feature_level(METADATA_VERSION) < metadata_level::SHRINK_KEEPS_EPOCH
+                && !contains_all(&next.in_sync_replicas, &before.in_sync_replicas);
+        let epoch = before.leader_epoch.get().saturating_add(needs_epoch.into());
+        next.leader_epoch = LeaderEpoch::new(epoch);
+        next
+    }
+
+    fn in_sync_min(&self, replicas: &[NodeId]) -> usize {
+        self.settings.in_sync_min.min(replicas.len())
+    }
+
+    /// Old replicas go when the new ones are in sync. Unlike Kafka, this also waits until
+    /// `min.insync.replicas` of the remaining ones are.
+    fn end_reassignment(&self, state: &mut PartitionState) {
+        if !state.is_reassigning() {
+            return;
+        }
+        let target = without(&state.replicas, &state.removing_replicas);
+        let in_sync = without(&state.in_sync_replicas, &state.removing_replicas);
+        let shrinks = state.adding_replicas.len() < state.removing_replicas.len();
+        let awaited = if shrinks { &target } else { &state.adding_replicas };
+        let is_ready =
+            contains_all(&in_sync, awaited) && in_sync.len() >= self.in_sync_min(&target);
+        if !target.is_empty() && (is_ready || planted(Bug::ControllerEndsReassignmentEarly)) {
+            self.set_replicas(state, target);
+            state.adding_replicas.clear();
+        }
+    }
+
+    /// The high watermark stands while too few replicas are in sync, so a replica that leaves them
+    /// keeps every committed record (KIP-966). [`Self::settle`] clears the list otherwise.
+    fn note_eligible(&self, before: &PartitionState, next: &mut PartitionState) {
+        let lossy = self.lossy.filter(|_| self.tracks_eligible);
+        let mut eligible = without(&next.replicas, &next.in_sync_replicas);
+        eligible.retain(|replica| {
+            let was_complete = before.in_sync_replicas.contains(replica)
+                || before.eligible_leaders.contains(replica);
+            was_complete && Some(*replica) != lossy
+        });
+        eligible.sort_unstable();
+        next.eligible_leaders = eligible;
+    }
+
+    fn elect(&self, state: &mut PartitionState) {
+        if state.in_sync_replicas.contains(&state.leader) {
+            return;
+        }
+        let first_online = |among: &[NodeId]| {
+            let mut replicas = state.replicas.iter().copied();
+            replicas.find(|replica| among.contains(replica) && self.is_online(state, *replica))
+        };
+        let may_lose = self.settings.allows_unclean || planted(Bug::ControllerElectsOutOfSync);
+        let last_leader = match state.last_known_eligible[..] {
+            [last] if state.eligible_leaders.is_empty() => first_online(&[last]),
+            _ => None,
+        };
+        let unclean = last_leader.or_else(|| first_online(&state.replicas).filter(|_| may_lose));
+        if let Some(leader) = first_online(&state.in_sync_replicas) {
+            state.leader = leader;
+        } else if let Some(leader) = first_online(&state.eligible_leaders) {
+            (state.leader, state.in_sync_replicas) = (leader, vec![leader]);
+            state.eligible_leaders.retain(|replica| *replica != leader);
+        } else if let Some(leader) = unclean {
+            (state.leader, state.in_sync_replicas) = (leader, vec![leader]);
+            state.eligible_leaders.clear();
+            state.is_recovering = true;
+        } else {
+            state.leader = NO_LEADER;
+        }
+    }
+
+    /// Records which replica a partition without a leader waits for.
+    fn remember_last_leader(&self, before: &PartitionState, next: &mut PartitionState) {
+        if next.last_known_eligible.is_empty() {
+            let mut candidates = [&before.leader].into_iter().chain(&before.in_sync_replicas);
+            next.last_known_eligible.extend(candidates.find(|it| next.replicas.contains(it)));
+        }
+        if !self.tracks_eligible {
+            // Without KIP-966 the last complete replica stays in sync although it is offline.
+            let last = core::mem::take(&mut next.last_known_eligible);
+            next.in_sync_replicas = next.eligible_leaders.first().map_or(last, |it| vec![*it]);
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Why the active controller refuses a request.
+
+use core::fmt;
+
+use crate::controller::InvalidAssignment;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ControlError {
+    /// This node is not the active controller, or the sender has seen a newer one's records.
+    NotController,
+    OtherCluster(String),
+    DuplicateBroker,
+    InvalidRegistration(String),
+    /// A feature level does not allow it.
+    Unsupported(String),
+    UnknownBroker,
+    StaleBrokerEpoch,
+    UnknownTopicId,
+    UnknownPartition,
+    NotReplica,
+    StaleLeaderEpoch,
+    StalePartitionEpoch,
+    IneligibleReplica,
+    /// The change was made and has ended a reassignment that removed the sender.
+    NewLeaderElected,
+    InvalidRequest(&'static str),
+    ElectionNotNeeded,
+    PreferredUnavailable,
+    NoReplicaAvailable,
+    Assignment(InvalidAssignment),
+    /// The request forbids changing the number of replicas, which is this.
+    FactorChanged(usize),
+    NoReassignment,
+    UncleanCancel,
+}
+
+impl fmt::Display for ControlError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NotController => "this node is not the active controller",
+            Self::OtherCluster(id) => {
+                return write!(f, "its log directories belong to another cluster, {id:.40}");
+            }
+            Self::DuplicateBroker => "another running broker has the same node.id",
+            Self::InvalidRegistration(reason) | Self::Unsupported(reason) => reason,
+            Self::UnknownBroker => "no broker has registered under this id",
+            Self::StaleBrokerEpoch => "the broker is not registered with this epoch",
+            Self::UnknownTopicId => "there is no topic of this id",
+            Self::UnknownPartition => "there is no such partition",
+            Self::NotReplica => "the broker has no replica of the partition",
+            Self::StaleLeaderEpoch => "the partition has a newer leader epoch",
+            Self::StalePartitionEpoch => "the partition has a newer partition epoch",
+            Self::IneligibleReplica => "a replica is offline, shutting down, or has restarted",
+            Self::NewLeaderElected => "the reassignment has ended with another leader",
+            Self::InvalidRequest(reason) => reason,
+            Self::ElectionNotNeeded => "the partition has such a leader already",
+            Self::PreferredUnavailable => "the preferred replica is offline or not in sync",
+            Self::NoReplicaAvailable => "no replica is online: start one of their brokers",
+            Self::Assignment(error) => return write!(f, "{error}"),
+            Self::FactorChanged(count) => return write!(f, "the partition has {count} replicas"),
+            Self::NoReassignment => "the partition is not being moved",
+            Self::UncleanCancel => {
+                "only new replicas are in sync, so cancelling would lose records: wait for an old \
+                 replica, or set unclean.leader.election.enable"
+            }
+        })
+    }
+}

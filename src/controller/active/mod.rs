@@ -1,0 +1,290 @@
+//! The controller of a cluster, on the node that leads the metadata quorum. It performs no I/O.
+//!
+//! Each decision becomes records, which are replayed at once on the *head*: the committed image plus
+//! all that this controller has decided. The host appends the records and holds each response until
+//! they are committed. It drops the controller when the node loses the leadership.
+
+mod election;
+mod error;
+mod partitions;
+mod reassignment;
+mod registration;
+mod sessions;
+#[cfg(test)]
+mod tests;
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use self::election::ElectionSettings;
+pub use self::error::ControlError;
+pub use self::partitions::{ElectionKind, InSyncProposal};
+pub use self::reassignment::check_reassignment;
+use self::sessions::BrokerSession;
+pub use self::sessions::{BrokerBeat, BrokerStanding, ProbeResult};
+use super::{Answer, Command, PRODUCER_IDS_PER_BLOCK, Policy, features, supported_features};
+use crate::config::{BrokerSettings, ClusterSettings};
+use crate::metadata::{
+    ELIGIBLE_LEADERS_VERSION, IN_SYNC_MIN_SETTING, Image, Loader, METADATA_VERSION,
+    MILLSTREAM_REPLICATION, MetadataRecord, RecordEncoder, resource_type,
+};
+use crate::planted::{Bug, planted};
+use crate::prng::Prng;
+use crate::trace::Event;
+use crate::types::{Address, BrokerEpoch, Instant, NodeId, Now, Offset, ProducerId, Uuid};
+
+/// Decisions share a batch up to this size. The records of one command are never split.
+const BATCH_BYTES: usize = 1 << 20;
+/// The pause between two rounds of preferred elections while more are due.
+const REBALANCE_PAUSE: Duration = Duration::from_millis(100);
+
+#[derive(Debug)]
+pub struct ActiveController {
+    node: NodeId,
+    settings: ClusterSettings,
+    /// From this node's file, without dynamic settings.
+    defaults: ElectionSettings,
+    head: Loader,
+    prng: Prng,
+    voters: Vec<NodeId>,
+    own_incarnation: Option<Uuid>,
+    /// The offset that the next record will get.
+    next_offset: Offset,
+    batches: Vec<Vec<Vec<u8>>>,
+    last_batch_bytes: usize,
+    events: Vec<Event>,
+    /// Every unfenced broker has a session.
+    sessions: BTreeMap<NodeId, BrokerSession>,
+    probes: Vec<(u64, Address)>,
+    last_tick: Instant,
+    /// The log end, and when it was first seen.
+    idle_since: (Offset, Instant),
+    rebalance_at: Option<Instant>,
+}
+
+impl ActiveController {
+    /// Takes office. `loader` has applied the whole log; `bootstrap` are the records of Kafka's
+    /// format step, if there was one.
+    pub fn new(
+        now: Now,
+        loader: &Loader,
+        log_end: Offset,
+        bootstrap: &[Vec<u8>],
+        settings: &BrokerSettings,
+        prng: Prng,
+    ) -> Self {
+        let cluster = settings.cluster.clone().expect("only nodes of a cluster are elected");
+        let of_file = settings.altered_fitting(&BTreeMap::new(), &BTreeMap::new()).topic_defaults;
+        let mut controller = Self {
+            node: settings.node_id,
+            rebalance_at: cluster.leader_rebalance.map(|interval| now.instant.after(interval)),
+            settings: cluster,
+            defaults: ElectionSettings {
+                in_sync_min: of_file.in_sync_replicas_min as usize,
+                allows_unclean: of_file.unclean_election,
+            },
+            head: loader.clone(),
+            prng,
+            voters: Vec::new(),
+            own_incarnation: None,
+            next_offset: log_end,
+            batches: Vec::new(),
+            last_batch_bytes: 0,
+            events: Vec::new(),
+            sessions: BTreeMap::new(),
+            probes: Vec::new(),
+            last_tick: now.instant,
+            idle_since: (log_end, now.instant),
+        };
+        if loader.is_in_transaction() {
+            controller.write(vec![RecordEncoder::abort_transaction()]);
+        }
+        let is_skipped = planted(Bug::ControllerSkipsBootstrap) && log_end.get() > 1;
+        if controller.level() == 0 && !is_skipped {
+            controller.bootstrap(bootstrap);
+        }
+        // The predecessor may have been deposed between two batches of one decision.
+        controller.pin_in_sync_min();
+        controller.settle_partitions(None);
+        controller.inherit_sessions(now.instant);
+        controller
+    }
+
+    /// Call before each use: the quorum appends records of its own.
+    pub fn set_quorum(&mut self, log_end: Offset, voters: &[NodeId]) {
+        self.next_offset = log_end.plus(self.batches.iter().map(|it| it.len() as i64).sum());
+        voters.clone_into(&mut self.voters);
+    }
+
+    /// Names the broker in this process, which proves that an older one of this node is gone.
+    pub fn set_own_incarnation(&mut self, incarnation: Uuid) {
+        self.own_incarnation = Some(incarnation);
+        if self.head().brokers.get(&self.node).is_some_and(|it| it.incarnation != incarnation) {
+            self.end_session(self.node, "it has restarted");
+        }
+    }
+
+    pub fn head(&self) -> &Arc<Image> {
+        self.head.image()
+    }
+
+    /// The record values to append, batch by batch.
+    pub fn take_batches(&mut self) -> Vec<Vec<Vec<u8>>> {
+        core::mem::take(&mut self.batches)
+    }
+
+    pub fn take_events(&mut self) -> Vec<Event> {
+        core::mem::take(&mut self.events)
+    }
+
+    pub fn tick(&mut self, now: Now, _settings: &BrokerSettings) {
+        let now = now.instant;
+        self.tick_sessions(now);
+        if self.rebalance_at.is_some_and(|due| due <= now) {
+            let is_done = self.rebalance();
+            let interval = self.settings.leader_rebalance.filter(|_| is_done).unwrap_or_default();
+            self.rebalance_at = Some(now.after(interval.max(REBALANCE_PAUSE)));
+        }
+        if self.idle_since.0 == self.next_offset && self.no_op_at().is_some_and(|due| due <= now) {
+            self.write(vec![RecordEncoder::no_op()]);
+        }
+        if self.idle_since.0 != self.next_offset {
+            self.idle_since = (self.next_offset, now);
+        }
+    }
+
+    /// When [`Self::tick`] is due.
+    pub fn deadline(&self) -> Option<Instant> {
+        [self.sessions_deadline(), self.rebalance_at, self.no_op_at()].into_iter().flatten().min()
+    }
+
+    /// An idle log still advances, so that lag shows a stuck node (KIP-835).
+    fn no_op_at(&self) -> Option<Instant> {
+        let interval = self.settings.idle_interval;
+        (!interval.is_zero()).then(|| self.idle_since.1.after(interval))
+    }
+
+    /// Decides a client's command about topics, settings, quotas or features.
+    pub fn command(&mut self, settings: &BrokerSettings, command: &Command) -> Answer {
+        let image = self.head.image();
+        let decision = if let Command::UpdateFeatures { updates, validate_only } = command {
+            let others = election::without(&self.voters, &[self.node]);
+            features::decide(image, &others, updates, *validate_only)
+        } else {
+            let policy = Policy { settings, broker: self.node, log_directories: Vec::new() };
+            super::decide(image, &policy, &mut self.prng, command)
+        };
+        self.write_records(&decision.records);
+        let has_new_rules =
+            matches!(command, Command::AlterSettings { .. } | Command::UpdateFeatures { .. });
+        if has_new_rules && !decision.records.is_empty() {
+            self.pin_in_sync_min();
+            self.settle_partitions(None);
+        }
+        decision.answer
+    }
+
+    /// The first id of a new block of [`PRODUCER_IDS_PER_BLOCK`].
+    ///
+    /// # Errors
+    /// The broker is not registered with this epoch.
+    pub fn allocate_producer_ids(
+        &mut self,
+        broker: NodeId,
+        epoch: BrokerEpoch,
+    ) -> Result<ProducerId, ControlError> {
+        self.check_epoch(broker, epoch)?;
+        let first = self.head().next_producer_id;
+        let next = first.get().checked_add(PRODUCER_IDS_PER_BLOCK);
+        let next = next.ok_or(ControlError::InvalidRequest("all producer ids are used up"))?;
+        if !planted(Bug::ControllerReusesProducerIds) {
+            self.write(vec![RecordEncoder::producer_ids(broker, epoch, ProducerId::new(next))]);
+        }
+        Ok(first)
+    }
+
+    fn level(&self) -> i16 {
+        self.head().feature_level(METADATA_VERSION)
+    }
+
+    fn encoder(&self) -> RecordEncoder {
+        RecordEncoder::of(self.head())
+    }
+
+    /// Adds records that must be committed together.
+    fn write(&mut self, records: Vec<Vec<u8>>) {
+        if records.is_empty() {
+            return;
+        }
+        self.next_offset = self.next_offset.plus(records.len() as i64);
+        let epoch = self.head().at.term as i32;
+        self.head.apply(self.next_offset, epoch, &records).expect("decisions fit the head");
+        let bytes: usize = records.iter().map(Vec::len).sum();
+        self.last_batch_bytes += bytes;
+        match self.batches.last_mut() {
+            Some(last) if self.last_batch_bytes <= BATCH_BYTES => last.extend(records),
+            _ => {
+                self.batches.push(records);
+                self.last_batch_bytes = bytes;
+            }
+        }
+    }
+
+    fn write_records(&mut self, records: &[MetadataRecord]) {
+        let encoder = self.encoder();
+        self.write(records.iter().filter_map(|record| encoder.record(record)).collect());
+    }
+
+    /// Writes the first features: those of the format step as far as supported, or else all.
+    fn bootstrap(&mut self, formatted: &[Vec<u8>]) {
+        let mut loader = Loader::new(self.head().cluster_id);
+        if let Err(problem) = loader.load_snapshot(Offset::ZERO, 0, formatted) {
+            self.events.push(Event::ClusterProblem(format!("ignoring the format step: {problem}")));
+        }
+        let (mut image, supported) = (Image::clone(loader.image()), supported_features());
+        if image.feature_level(METADATA_VERSION) == 0 {
+            let all = supported.iter().filter(|it| it.name != MILLSTREAM_REPLICATION);
+            image.features = all.map(|it| (it.name.to_owned(), it.level_max)).collect();
+        }
+        for (name, level) in &mut image.features {
+            let feature = supported.iter().find(|it| it.name == name);
+            let possible = feature.map_or(0, |it| (*level).clamp(it.level_min, it.level_max));
+            if possible != *level {
+                self.events.push(Event::ClusterProblem(format!(
+                    "the format step chose {name}={level}, which is not supported: using {possible}"
+                )));
+                *level = possible;
+            }
+        }
+        self.write(image.kafka_records());
+    }
+
+    /// Eligible leaders are only right if the controller and all brokers use one
+    /// `min.insync.replicas`, so it has to come from the metadata (KAFKA-16540).
+    fn pin_in_sync_min(&mut self) {
+        let image = self.head();
+        if image.feature_level(ELIGIBLE_LEADERS_VERSION) == 0 {
+            return;
+        }
+        let has_it = |resource: &str| {
+            let settings = image.settings(resource_type::BROKER, resource);
+            settings.is_some_and(|it| it.contains_key(IN_SYNC_MIN_SETTING))
+        };
+        let record = |resource, value| in_sync_min_record(resource_type::BROKER, resource, value);
+        let brokers =
+            image.resources(resource_type::BROKER).filter(|it| !it.is_empty() && has_it(it));
+        let mut records: Vec<_> = brokers.map(|broker| record(broker, None)).collect();
+        records.extend((!has_it("")).then(|| record("", Some(self.defaults.in_sync_min))));
+        self.write_records(&records);
+    }
+}
+
+fn in_sync_min_record(resource_type: i8, resource: &str, value: Option<usize>) -> MetadataRecord {
+    MetadataRecord::Setting {
+        resource_type,
+        resource: resource.to_owned(),
+        name: IN_SYNC_MIN_SETTING.to_owned(),
+        value: value.map(|value| value.to_string()),
+    }
+}

@@ -1,0 +1,237 @@
+//! Changes of partitions: after a change of brokers or settings, and on request.
+
+use super::election::{PartitionRules, without};
+use super::{ActiveController, ControlError};
+use crate::metadata::{NO_LEADER, PartitionState, metadata_level};
+use crate::planted::{Bug, planted};
+use crate::trace::Event;
+use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicPartition, Uuid};
+
+/// As in Kafka: clients of so many partitions look for a new leader at a time.
+const PREFERRED_ELECTIONS_MAX: usize = 1000;
+
+/// The in-sync replicas that a leader asks for.
+#[derive(Clone, Debug)]
+pub struct InSyncProposal {
+    pub leader: NodeId,
+    pub leader_epoch: LeaderEpoch,
+    pub partition_epoch: i32,
+    /// Each with the broker epoch of its last fetch, or -1 (KIP-903).
+    pub members: Vec<(NodeId, BrokerEpoch)>,
+    pub is_recovering: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ElectionKind {
+    Preferred,
+    Unclean,
+}
+
+impl InSyncProposal {
+    fn check(&self, state: &PartitionState, members: &[NodeId]) -> Result<(), ControlError> {
+        let replicas = state.replicas.iter().filter(|replica| members.contains(replica));
+        let is_valid = replicas.count() == members.len()
+            && members.contains(&self.leader)
+            && (!self.is_recovering || state.is_recovering && members.len() == 1);
+        let is_stale = self.partition_epoch < state.partition_epoch;
+        if self.leader_epoch > state.leader_epoch || self.partition_epoch > state.partition_epoch {
+            Err(ControlError::NotController)
+        } else if self.leader_epoch < state.leader_epoch {
+            Err(ControlError::StaleLeaderEpoch)
+        } else if self.leader != state.leader {
+            Err(ControlError::InvalidRequest("the sender does not lead the partition"))
+        } else if is_stale && !planted(Bug::ControllerIgnoresPartitionEpoch) {
+            Err(ControlError::StalePartitionEpoch)
+        } else if !is_valid {
+            Err(ControlError::InvalidRequest("the partition cannot have these in-sync replicas"))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+impl ActiveController {
+    pub(super) fn partition(
+        &self,
+        id: TopicPartition,
+    ) -> Result<(PartitionRules<'_>, &PartitionState), ControlError> {
+        let image = self.head();
+        let topic = image.topic(id.topic).ok_or(ControlError::UnknownTopicId)?;
+        let state = image.partition(id).ok_or(ControlError::UnknownPartition)?;
+        Ok((PartitionRules::new(image, topic, self.defaults), state))
+    }
+
+    fn name_of(&self, id: TopicPartition) -> String {
+        format!("{}-{}", self.head().topic(id.topic).map_or("", |it| &it.name), id.partition)
+    }
+
+    /// Writes a settled state, unless the partition is in it already.
+    pub(super) fn write_partition(&mut self, id: TopicPartition, next: &PartitionState) {
+        let before = self.head.image().partition(id).expect("the state was made from it");
+        if before == next {
+            return;
+        }
+        if next.is_recovering && !before.is_recovering && next.replicas.len() > 1 {
+            self.events.push(Event::ClusterProblem(format!(
+                "unclean election: broker {} leads {} and may lack acknowledged records",
+                next.leader,
+                self.name_of(id)
+            )));
+        }
+        self.write(vec![self.encoder().partition_change(id, before, next)]);
+    }
+
+    /// Brings all partitions in line with the brokers and settings of the head. `lossy` names a
+    /// broker that may have lost committed records.
+    pub(super) fn settle_partitions(&mut self, lossy: Option<NodeId>) {
+        let image = self.head();
+        let (mut changes, mut offline) = (Vec::new(), Vec::new());
+        for topic in image.topics() {
+            let mut rules = PartitionRules::new(image, topic, self.defaults);
+            rules.lossy = lossy;
+            for (id, state) in topic.states().filter(|(_, state)| rules.may_change(state)) {
+                let next = rules.settle(state, state.clone());
+                if next.leader == NO_LEADER && state.leader != NO_LEADER {
+                    offline.push(id);
+                }
+                changes.push((id, next));
+            }
+        }
+        for (id, next) in changes {
+            self.write_partition(id, &next);
+        }
+        if let Some(first) = offline.first() {
+            self.events.push(Event::Cluster(format!(
+                "{} partition(s), such as {}, have no leader until an in-sync replica is back",
+                offline.len(),
+                self.name_of(*first)
+            )));
+        }
+    }
+
+    /// Changes the in-sync replicas and returns the new state. Check the sender's epoch first.
+    ///
+    /// # Errors
+    /// Why nothing has changed, or [`ControlError::NewLeaderElected`].
+    pub fn alter_in_sync(
+        &mut self,
+        id: TopicPartition,
+        proposal: &InSyncProposal,
+    ) -> Result<&PartitionState, ControlError> {
+        let (rules, state) = self.partition(id)?;
+        let in_sync_replicas: Vec<NodeId> = proposal.members.iter().map(|(id, _)| *id).collect();
+        proposal.check(state, &in_sync_replicas)?;
+        for (member, epoch) in &proposal.members {
+            let is_current = epoch.get() == -1
+                || self.check_epoch(*member, *epoch).is_ok()
+                || planted(Bug::ControllerIgnoresReplicaEpoch);
+            let is_online = rules.is_online(state, *member) || planted(Bug::ControllerAdmitsFenced);
+            if !is_current || !is_online {
+                return Err(ControlError::IneligibleReplica);
+            }
+        }
+        let is_recovering = proposal.is_recovering;
+        let next = rules
+            .settle(state, PartitionState { in_sync_replicas, is_recovering, ..state.clone() });
+        self.write_partition(id, &next);
+        let state = self.head().partition(id).filter(|state| state.leader == proposal.leader);
+        state.ok_or(ControlError::NewLeaderElected)
+    }
+
+    /// # Errors
+    /// Why the leader stays.
+    pub fn elect(&mut self, id: TopicPartition, kind: ElectionKind) -> Result<(), ControlError> {
+        let (mut rules, state) = self.partition(id)?;
+        let preferred = state.replicas.first().copied().unwrap_or(NO_LEADER);
+        let leader = match kind {
+            ElectionKind::Preferred if state.leader != preferred => {
+                if !state.in_sync_replicas.contains(&preferred)
+                    || !rules.is_online(state, preferred)
+                {
+                    return Err(ControlError::PreferredUnavailable);
+                }
+                preferred
+            }
+            ElectionKind::Unclean if state.leader == NO_LEADER => {
+                rules.settings.allows_unclean = true;
+                NO_LEADER
+            }
+            _ => return Err(ControlError::ElectionNotNeeded),
+        };
+        let next = rules.settle(state, PartitionState { leader, ..state.clone() });
+        if next.leader == NO_LEADER {
+            return Err(ControlError::NoReplicaAvailable);
+        }
+        self.write_partition(id, &next);
+        Ok(())
+    }
+
+    /// Elects preferred leaders. False if there may be more to elect.
+    pub(super) fn rebalance(&mut self) -> bool {
+        let all = self.head().topics().flat_map(|topic| topic.states());
+        let displaced = all.filter(|(_, state)| state.replicas.first() != Some(&state.leader));
+        let displaced: Vec<TopicPartition> = displaced.map(|(id, _)| id).collect();
+        let elected =
+            displaced.into_iter().filter(|id| self.elect(*id, ElectionKind::Preferred).is_ok());
+        let count = elected.take(PREFERRED_ELECTIONS_MAX).count();
+        if count > 0 {
+            self.events.push(Event::Cluster(format!("elected {count} preferred leader(s)")));
+        }
+        count < PREFERRED_ELECTIONS_MAX
+    }
+
+    /// Records in which directory a broker has its replica. Check the sender's epoch first.
+    ///
+    /// # Errors
+    /// The broker has no such replica.
+    pub fn assign_directory(
+        &mut self,
+        id: TopicPartition,
+        broker: NodeId,
+        directory: Uuid,
+    ) -> Result<(), ControlError> {
+        self.require_level(metadata_level::DIRECTORIES)?;
+        let (rules, state) = self.partition(id)?;
+        let index = state.replicas.iter().position(|replica| *replica == broker);
+        let index = index.ok_or(ControlError::NotReplica)?;
+        let registered = self.head().brokers.get(&broker).ok_or(ControlError::UnknownBroker)?;
+        let mut next = state.clone();
+        let old = core::mem::replace(&mut next.directories[index], directory);
+        // A replica that reappears after its directory was lost is empty. As the leader it would
+        // make the other replicas delete all that they have.
+        let is_empty =
+            !registered.has_online_directory(old) && registered.has_online_directory(directory);
+        let mut was_awaited = false;
+        if is_empty && state.replicas.len() > 1 {
+            for list in [
+                &mut next.in_sync_replicas,
+                &mut next.eligible_leaders,
+                &mut next.last_known_eligible,
+            ] {
+                was_awaited |= list.contains(&broker);
+                list.retain(|replica| *replica != broker);
+            }
+        }
+        if was_awaited && next.in_sync_replicas.is_empty() {
+            next.last_known_eligible.extend(next.eligible_leaders.first());
+            next.last_known_eligible.truncate(1);
+        }
+        let is_lost =
+            was_awaited && next.in_sync_replicas.is_empty() && next.last_known_eligible.is_empty();
+        if is_lost {
+            // An unclean election takes the first replica that is online.
+            let order = [without(&state.replicas, &[broker]), vec![broker]].concat();
+            rules.set_replicas(&mut next, order);
+        }
+        let next = rules.settle(&next, next.clone());
+        self.write_partition(id, &next);
+        if is_lost && next.leader == NO_LEADER {
+            self.events.push(Event::ClusterProblem(format!(
+                "broker {broker} has lost the last in-sync replica of {}: set \
+                 unclean.leader.election.enable for the topic to continue with another replica",
+                self.name_of(id)
+            )));
+        }
+        Ok(())
+    }
+}

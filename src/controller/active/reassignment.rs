@@ -1,0 +1,127 @@
+//! Moves partitions between brokers (KIP-455), and grows internal topics with the cluster.
+
+use super::election::{PartitionRules, without};
+use super::{ActiveController, ControlError, in_sync_min_record};
+use crate::config::BrokerSettings;
+use crate::controller::placement::{INTERNAL_REPLICAS, check_assignment, internal_topics};
+use crate::controller::striping::Striping;
+use crate::metadata::{
+    IN_SYNC_MIN_SETTING, Image, PartitionState, TRANSACTIONS_TOPIC, resource_type,
+};
+use crate::trace::Event;
+use crate::types::{NodeId, TopicPartition};
+
+/// Checks a request to move a partition to `target`, or to cancel its move.
+///
+/// # Errors
+/// Why the request is invalid.
+pub fn check_reassignment(
+    image: &Image,
+    state: &PartitionState,
+    target: Option<&[NodeId]>,
+    may_change_factor: bool,
+) -> Result<(), ControlError> {
+    let Some(target) = target else {
+        return state.is_reassigning().then_some(()).ok_or(ControlError::NoReassignment);
+    };
+    check_assignment(image, target, None).map_err(ControlError::Assignment)?;
+    let factor = without(&state.replicas, &state.removing_replicas).len();
+    if !may_change_factor && target.len() != factor {
+        return Err(ControlError::FactorChanged(factor));
+    }
+    Ok(())
+}
+
+/// The replicas that could be elected without `unclean.leader.election.enable`.
+fn electable(state: &PartitionState) -> Vec<NodeId> {
+    let complete = [&state.in_sync_replicas[..], &state.eligible_leaders].concat();
+    if complete.is_empty() { state.last_known_eligible.clone() } else { complete }
+}
+
+fn started(
+    rules: &PartitionRules<'_>,
+    state: &PartitionState,
+    target: &[NodeId],
+) -> PartitionState {
+    let original = without(&state.replicas, &state.adding_replicas);
+    // Unfinished copies for an earlier target are dropped at once.
+    let unfinished = without(&state.adding_replicas, &electable(state));
+    let mut next = state.clone();
+    next.adding_replicas = without(target, &original);
+    next.removing_replicas = without(&without(&state.replicas, target), &unfinished);
+    next.adding_replicas.sort_unstable();
+    next.removing_replicas.sort_unstable();
+    let replicas = [target, &next.removing_replicas].concat();
+    rules.set_replicas(&mut next, replicas);
+    next
+}
+
+fn cancelled(
+    rules: &PartitionRules<'_>,
+    state: &PartitionState,
+) -> Result<PartitionState, ControlError> {
+    let electable = electable(state);
+    let loses = !electable.is_empty() && without(&electable, &state.adding_replicas).is_empty();
+    let original = without(&state.replicas, &state.adding_replicas);
+    if original.is_empty() || loses && !rules.settings.allows_unclean {
+        return Err(ControlError::UncleanCancel);
+    }
+    let mut next = PartitionState { removing_replicas: Vec::new(), ..state.clone() };
+    rules.set_replicas(&mut next, original);
+    Ok(next)
+}
+
+impl ActiveController {
+    /// Starts moving a partition to `target`; `None` cancels its move.
+    ///
+    /// # Errors
+    /// Why nothing has changed.
+    pub fn reassign(
+        &mut self,
+        id: TopicPartition,
+        target: Option<&[NodeId]>,
+        may_change_factor: bool,
+    ) -> Result<(), ControlError> {
+        let (rules, state) = self.partition(id)?;
+        check_reassignment(self.head(), state, target, may_change_factor)?;
+        let next = match target {
+            Some(target) => started(&rules, state, target),
+            None => cancelled(&rules, state)?,
+        };
+        let next = rules.settle(state, next);
+        self.write_partition(id, &next);
+        Ok(())
+    }
+
+    /// Adds replicas to the internal topics whose replication factor is not set: groups and
+    /// transactions must not depend on the node that happened to be first.
+    pub(super) fn grow_internal_topics(&mut self, settings: &BrokerSettings) {
+        for (name, _) in internal_topics(settings).into_iter().filter(|it| it.1.is_none()) {
+            let image = self.head.image();
+            let Some(topic) = image.topic_named(name) else { continue };
+            let rules = PartitionRules::new(image, topic, self.defaults);
+            let mut striping = Striping::new(image).only_active();
+            let mut grown = Vec::new();
+            for (id, state) in topic.states().filter(|it| it.1.removing_replicas.is_empty()) {
+                let mut target = state.replicas.clone();
+                striping.fill(&mut self.prng, &mut target, INTERNAL_REPLICAS);
+                if target != state.replicas {
+                    grown.push((id, rules.settle(state, started(&rules, state, &target))));
+                }
+            }
+            let Some(factor) = grown.iter().map(|it| it.1.replicas.len()).min() else { continue };
+            let needs_two_in_sync = name == TRANSACTIONS_TOPIC
+                && factor == INTERNAL_REPLICAS
+                && settings.transactions.in_sync_replicas_min.is_none()
+                && topic.settings.get(IN_SYNC_MIN_SETTING).is_some_and(|value| value == "1");
+            for (id, next) in grown {
+                self.write_partition(id, &next);
+            }
+            if needs_two_in_sync {
+                self.write_records(&[in_sync_min_record(resource_type::TOPIC, name, Some(2))]);
+            }
+            let text = format!("raising the replication factor of {name} to {factor}");
+            self.events.push(Event::Cluster(text));
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! Registers brokers and controllers, and unregisters brokers.
+
+use std::collections::BTreeSet;
+
+use super::{ActiveController, ControlError};
+use crate::config::Endpoint;
+use crate::metadata::{
+    Broker, ControllerNode, Image, METADATA_VERSION, RecordEncoder, metadata_level,
+};
+use crate::planted::{Bug, planted};
+use crate::trace::Event;
+use crate::types::{BrokerEpoch, ConnectionId, NodeId, Now, Uuid};
+
+/// Every node holds every registration in memory.
+const REGISTRATION_BYTES_MAX: usize = 64 << 10;
+/// Kafka reserves the directory ids below this one.
+const FIRST_DIRECTORY: Uuid = Uuid::from_halves(0, 100);
+
+fn invalid(reason: impl Into<String>) -> Result<(), ControlError> {
+    Err(ControlError::InvalidRegistration(reason.into()))
+}
+
+/// Refuses a record that a Kafka node would fail to replay.
+fn check_node(
+    id: NodeId,
+    endpoints: &[Endpoint],
+    protocols: &[i16],
+    record: &[u8],
+) -> Result<(), ControlError> {
+    let names: BTreeSet<&str> = endpoints.iter().map(|it| it.name.as_str()).collect();
+    if id.get() < 0 {
+        invalid("its node.id is negative")
+    } else if record.len() > REGISTRATION_BYTES_MAX {
+        invalid("its registration is larger than 64 KiB")
+    } else if names.is_empty() || names.len() < endpoints.len() || names.contains("") {
+        invalid("it needs listeners, each with a name of its own")
+    } else if !protocols.iter().all(|protocol| (0..=3).contains(protocol)) {
+        invalid("a listener has an unknown security protocol")
+    } else {
+        Ok(())
+    }
+}
+
+fn check_directories(image: &Image, broker: &Broker) -> Result<(), ControlError> {
+    let own: BTreeSet<Uuid> = broker.online_directories().collect();
+    if own.len() < broker.log_directories.len()
+        || own.first().is_none_or(|id| *id < FIRST_DIRECTORY)
+    {
+        return invalid("it needs log directories, each with a directory.id of its own");
+    }
+    for other in image.brokers.values().filter(|other| other.id != broker.id) {
+        if let Some(shared) = other.online_directories().find(|id| own.contains(id)) {
+            return invalid(format!(
+                "its log directory {shared} is that of broker {}, or a copy of it: start a new \
+                 node with an empty directory",
+                other.id
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn check_features(image: &Image, broker: &Broker) -> Result<(), ControlError> {
+    if !broker.features.contains_key(METADATA_VERSION) {
+        return invalid("it names no levels of metadata.version");
+    }
+    for name in image.features.keys().chain(broker.features.keys()) {
+        let (min, max) = broker.features.get(name).copied().unwrap_or_default();
+        let level = image.feature_level(name);
+        if !(min..=max).contains(&level) {
+            return Err(ControlError::Unsupported(format!(
+                "the cluster has {name:.100}={level}, and the broker supports {min} to {max}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+impl ActiveController {
+    /// # Errors
+    /// The broker is not registered with this epoch.
+    pub fn check_epoch(&self, id: NodeId, epoch: BrokerEpoch) -> Result<&Broker, ControlError> {
+        let broker = self.head().brokers.get(&id).filter(|broker| broker.epoch == epoch);
+        broker.ok_or(ControlError::StaleBrokerEpoch)
+    }
+
+    pub(super) fn require_level(&self, level: i16) -> Result<(), ControlError> {
+        let too_low = || ControlError::Unsupported(format!("this needs metadata.version {level}"));
+        (self.level() >= level).then_some(()).ok_or_else(too_low)
+    }
+
+    /// Registers a broker and returns its epoch. `broker.epoch` is that of its previous run if it
+    /// has lost no record since, else -1.
+    ///
+    /// # Errors
+    /// Why the broker may not join. After [`ControlError::DuplicateBroker`] a retry can succeed.
+    pub fn register_broker(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        cluster_id: &str,
+        mut broker: Broker,
+    ) -> Result<BrokerEpoch, ControlError> {
+        let id = broker.id;
+        if let Err(error) = self.check_broker(cluster_id, &broker) {
+            // The response has no field for the reason.
+            self.events.push(Event::ClusterProblem(format!("refused broker {id}: {error}")));
+            return Err(error);
+        }
+        match self.head().brokers.get(&id) {
+            Some(known) if known.incarnation == broker.incarnation => {
+                broker.epoch = known.epoch;
+                (broker.is_fenced, broker.is_shutting_down) =
+                    (known.is_fenced, known.is_shutting_down);
+                broker.cordoned_directories.clone_from(&known.cordoned_directories);
+                if !known.log_directories.is_empty() {
+                    // A directory that has failed stays offline until the broker restarts.
+                    broker.log_directories.clone_from(&known.log_directories);
+                }
+            }
+            known => {
+                let old_epoch = known.map(|known| known.epoch);
+                self.displace(now.instant, id, broker.incarnation)?;
+                if old_epoch != Some(broker.epoch) && !planted(Bug::ControllerTrustsUncleanRestart)
+                {
+                    self.settle_partitions(Some(id));
+                }
+                // The offset of the registration, so that heartbeats show when the broker has it.
+                let kept = old_epoch.filter(|_| planted(Bug::ControllerKeepsBrokerEpoch));
+                broker.epoch = kept.unwrap_or(BrokerEpoch::new(self.next_offset.get()));
+                broker.is_fenced = true;
+                let text = format!("registered broker {id} with epoch {}", broker.epoch);
+                self.events.push(Event::Cluster(text));
+            }
+        }
+        if self.head().brokers.get(&id) != Some(&broker) {
+            self.write(vec![self.encoder().broker(&broker)]);
+        }
+        self.renew_session(now.instant, id, connection);
+        Ok(broker.epoch)
+    }
+
+    fn check_broker(&self, cluster_id: &str, broker: &Broker) -> Result<(), ControlError> {
+        let image = self.head();
+        if cluster_id != image.cluster_id.to_string() {
+            return Err(ControlError::OtherCluster(cluster_id.to_owned()));
+        }
+        let record = self.encoder().broker(broker);
+        check_node(broker.id, &broker.endpoints, &broker.security_protocols, &record)?;
+        if self.level() >= metadata_level::DIRECTORIES {
+            check_directories(image, broker)?;
+        }
+        check_features(image, broker)
+    }
+
+    /// # Errors
+    /// The registration is invalid, or `metadata.version` has no record for it.
+    pub fn register_controller(&mut self, node: &ControllerNode) -> Result<(), ControlError> {
+        self.require_level(metadata_level::CONTROLLERS)?;
+        let record = RecordEncoder::controller(node);
+        check_node(node.id, &node.endpoints, &node.security_protocols, &record)?;
+        if self.head().controllers.get(&node.id) != Some(node) {
+            self.write(vec![record]);
+        }
+        Ok(())
+    }
+
+    /// Forgets a broker. Its replicas stay assigned to its id.
+    ///
+    /// # Errors
+    /// The broker is not registered.
+    pub fn unregister_broker(&mut self, id: NodeId) -> Result<(), ControlError> {
+        let broker = self.head().brokers.get(&id).ok_or(ControlError::UnknownBroker)?;
+        let record = RecordEncoder::broker_removal(broker);
+        self.end_session(id, "it is being unregistered");
+        self.write(vec![record]);
+        self.events.push(Event::Cluster(format!("unregistered broker {id}")));
+        Ok(())
+    }
+}

@@ -1,0 +1,314 @@
+//! Heartbeats, fencing and controlled shutdown. Sessions exist in the active controller only.
+//!
+//! A broker without a heartbeat connection is probed. Fencing a running broker by mistake costs
+//! elections and no committed record, so a refused connection is evidence enough.
+
+use core::time::Duration;
+
+use super::{ActiveController, ControlError};
+use crate::config::BrokerSettings;
+use crate::metadata::{Broker, MILLSTREAM_REPLICATION, metadata_level};
+use crate::planted::{Bug, planted};
+use crate::trace::Event;
+use crate::types::{Address, BrokerEpoch, ConnectionId, Instant, NodeId, Now, Offset, Uuid};
+
+/// Probes are repeated: a dying process may close its listener after its connections.
+const PROBE_PAUSE: Duration = Duration::from_millis(100);
+
+/// What became of an ApiVersions request on a new connection to a broker.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ProbeResult {
+    Answered,
+    /// Nothing listens on the port.
+    Refused,
+    Silent,
+}
+
+/// A broker's heartbeat.
+#[derive(Clone, Debug, Default)]
+pub struct BrokerBeat {
+    pub broker: NodeId,
+    pub epoch: BrokerEpoch,
+    /// The last metadata record that the broker has applied.
+    pub last_applied: Offset,
+    pub wants_fence: bool,
+    pub wants_shutdown: bool,
+    pub offline_directories: Vec<Uuid>,
+    pub cordoned_directories: Option<Vec<Uuid>>,
+}
+
+/// The response to a heartbeat.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct BrokerStanding {
+    pub is_caught_up: bool,
+    pub is_fenced: bool,
+    pub may_shut_down: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum BrokerContact {
+    Connected(ConnectionId),
+    ProbeAt(Instant),
+    Probing(u64),
+    /// The broker has no address to probe.
+    Unknown,
+}
+
+#[derive(Debug)]
+pub(super) struct BrokerSession {
+    expires: Instant,
+    contact: BrokerContact,
+    /// Another incarnation has asked for this id since the last sign of life.
+    is_challenged: bool,
+    last_applied: Offset,
+    /// The last record that moved leaderships away for the broker's shutdown.
+    handed_over: Option<Offset>,
+}
+
+impl BrokerSession {
+    fn new(expires: Instant, contact: BrokerContact) -> Self {
+        Self {
+            expires,
+            contact,
+            is_challenged: false,
+            last_applied: Offset::new(-1),
+            handed_over: None,
+        }
+    }
+}
+
+impl ActiveController {
+    /// Gives every unfenced broker a full session, and probes it.
+    pub(super) fn inherit_sessions(&mut self, now: Instant) {
+        if planted(Bug::ControllerForgetsSessions) {
+            return;
+        }
+        let expires = now.after(self.settings.session_timeout);
+        for broker in self.head.image().brokers.values().filter(|broker| !broker.is_fenced) {
+            self.sessions
+                .insert(broker.id, BrokerSession::new(expires, BrokerContact::ProbeAt(now)));
+        }
+        self.start_probes(now);
+    }
+
+    pub(super) fn renew_session(
+        &mut self,
+        now: Instant,
+        id: NodeId,
+        connection: ConnectionId,
+    ) -> &mut BrokerSession {
+        let expires = now.after(self.settings.session_timeout);
+        let contact = BrokerContact::Connected(connection);
+        let session = self.sessions.entry(id).or_insert(BrokerSession::new(expires, contact));
+        (session.expires, session.contact, session.is_challenged) = (expires, contact, false);
+        session
+    }
+
+    pub(super) fn end_session(&mut self, id: NodeId, reason: &str) {
+        self.sessions.remove(&id);
+        self.fence(id, reason);
+    }
+
+    fn fence(&mut self, id: NodeId, reason: &str) {
+        if self.head().brokers.get(&id).is_some_and(|broker| !broker.is_fenced) {
+            self.events.push(Event::Cluster(format!("fenced broker {id}: {reason}")));
+            self.change_broker(id, |broker| broker.is_fenced = true);
+        }
+    }
+
+    /// Changes a registration and the partitions that depend on it.
+    fn change_broker(&mut self, id: NodeId, change: impl FnOnce(&mut Broker)) {
+        let before = &self.head().brokers[&id];
+        let mut after = before.clone();
+        change(&mut after);
+        if after != *before {
+            self.write(vec![self.encoder().broker_change(before, &after)]);
+            self.settle_partitions(None);
+        }
+    }
+
+    /// Ends the registered incarnation for a new one, unless it may still be running.
+    pub(super) fn displace(
+        &mut self,
+        now: Instant,
+        id: NodeId,
+        incarnation: Uuid,
+    ) -> Result<(), ControlError> {
+        let is_own = id == self.node && self.own_incarnation == Some(incarnation);
+        let is_proven = is_own || planted(Bug::ControllerReplacesLiveBroker);
+        let Some(session) = self.sessions.get_mut(&id).filter(|_| !is_proven) else {
+            self.end_session(id, "it has restarted");
+            return Ok(());
+        };
+        session.is_challenged = true;
+        match session.contact {
+            BrokerContact::ProbeAt(_) => session.contact = BrokerContact::ProbeAt(now),
+            BrokerContact::Probing(_) => {}
+            BrokerContact::Connected(_) | BrokerContact::Unknown => {
+                let text = format!("refused broker {id}: {}", ControlError::DuplicateBroker);
+                self.events.push(Event::ClusterProblem(text));
+            }
+        }
+        self.start_probes(now);
+        Err(ControlError::DuplicateBroker)
+    }
+
+    /// # Errors
+    /// The broker is not registered with this epoch.
+    pub fn heartbeat(
+        &mut self,
+        now: Now,
+        settings: &BrokerSettings,
+        connection: ConnectionId,
+        beat: &BrokerBeat,
+    ) -> Result<BrokerStanding, ControlError> {
+        let id = beat.broker;
+        let broker = self.check_epoch(id, beat.epoch)?;
+        let may_unfence = broker.is_fenced && !broker.is_shutting_down;
+        let is_millstream = broker.features.contains_key(MILLSTREAM_REPLICATION);
+        let is_caught_up = beat.last_applied.get() >= beat.epoch.get();
+        self.renew_session(now.instant, id, connection).last_applied = beat.last_applied;
+        if !self.note_directories(beat) {
+            self.fence(id, "all of its log directories have failed");
+        } else if beat.wants_fence {
+            self.fence(id, "it has asked for that");
+        } else if may_unfence && is_caught_up && !beat.wants_shutdown {
+            self.events.push(Event::Cluster(format!("unfenced broker {id}")));
+            self.change_broker(id, |broker| broker.is_fenced = false);
+            if is_millstream {
+                self.grow_internal_topics(settings);
+            }
+        }
+        let may_shut_down = beat.wants_shutdown && self.hand_over(id);
+        if may_shut_down {
+            self.end_session(id, "it is shutting down");
+        }
+        let is_fenced = self.head().brokers[&id].is_fenced;
+        Ok(BrokerStanding { is_caught_up, is_fenced, may_shut_down })
+    }
+
+    /// False if no directory is left, which Kafka's records cannot express.
+    fn note_directories(&mut self, beat: &BrokerBeat) -> bool {
+        let id = beat.broker;
+        let known = self.head().brokers[&id].log_directories.iter().cloned();
+        let (failed, online): (Vec<_>, Vec<_>) =
+            known.partition(|it| beat.offline_directories.contains(&it.id));
+        if online.is_empty() {
+            return failed.is_empty();
+        }
+        for directory in failed {
+            let text = format!("log directory {} of broker {id} has failed", directory.id);
+            self.events.push(Event::ClusterProblem(text));
+        }
+        let cordoned = beat.cordoned_directories.as_ref();
+        let cordoned = cordoned.filter(|_| self.level() >= metadata_level::CORDONING);
+        self.change_broker(id, |broker| {
+            broker.log_directories = online;
+            if let Some(cordoned) = cordoned {
+                let own = broker.online_directories().filter(|id| cordoned.contains(id));
+                broker.cordoned_directories = Some(own.collect());
+            }
+        });
+        true
+    }
+
+    /// Moves a broker's leaderships away. True once all active brokers know the new leaders.
+    fn hand_over(&mut self, id: NodeId) -> bool {
+        let image = self.head();
+        let broker = &image.brokers[&id];
+        let leads = || image.topics().flat_map(|it| &it.partitions).any(|it| it.leader == id);
+        if broker.is_fenced || !broker.is_shutting_down && !leads() {
+            return true;
+        }
+        self.change_broker(id, |broker| broker.is_shutting_down = true);
+        let session = self.sessions.get_mut(&id).expect("the heartbeat has renewed it");
+        let last = *session.handed_over.get_or_insert(Offset::new(self.next_offset.get() - 1));
+        let mut active = self.sessions.iter().filter(|(id, _)| self.head().is_active(**id));
+        active.all(|(_, session)| session.last_applied >= last)
+    }
+
+    /// A connection to the controller listener has closed.
+    pub fn connection_closed(&mut self, now: Now, connection: ConnectionId) {
+        for session in self.sessions.values_mut() {
+            if session.contact == BrokerContact::Connected(connection) {
+                session.contact = BrokerContact::ProbeAt(now.instant);
+            }
+        }
+        self.start_probes(now.instant);
+    }
+
+    fn start_probes(&mut self, now: Instant) {
+        for (id, session) in &mut self.sessions {
+            if !matches!(session.contact, BrokerContact::ProbeAt(due) if due <= now) {
+                continue;
+            }
+            let broker = &self.head.image().brokers[id];
+            let endpoint = broker.endpoint(&self.settings.inter_broker_listener);
+            session.contact = match endpoint.or(broker.endpoints.first()) {
+                Some(endpoint) => {
+                    // Random, so that a result for an earlier term of office matches nothing.
+                    let token = self.prng.next_u64() >> 32;
+                    let address = Address { host: endpoint.host.clone(), port: endpoint.port };
+                    self.probes.push((token, address));
+                    BrokerContact::Probing(token)
+                }
+                None => BrokerContact::Unknown,
+            };
+        }
+    }
+
+    /// The listeners to probe, each with the token for [`Self::probed`].
+    pub fn take_probes(&mut self) -> Vec<(u64, Address)> {
+        core::mem::take(&mut self.probes)
+    }
+
+    pub fn probed(
+        &mut self,
+        now: Now,
+        _settings: &BrokerSettings,
+        token: u64,
+        result: ProbeResult,
+    ) {
+        let found =
+            self.sessions.iter_mut().find(|it| it.1.contact == BrokerContact::Probing(token));
+        let Some((&id, session)) = found else { return };
+        match result {
+            ProbeResult::Refused => self.end_session(id, "its listener refuses connections"),
+            // A new process binds the port long before it answers.
+            ProbeResult::Silent if session.is_challenged => {
+                self.end_session(id, "it has restarted")
+            }
+            ProbeResult::Silent | ProbeResult::Answered => {
+                session.is_challenged = false;
+                session.contact = BrokerContact::ProbeAt(now.instant.after(PROBE_PAUSE));
+            }
+        }
+    }
+
+    pub(super) fn tick_sessions(&mut self, now: Instant) {
+        let timeout = self.settings.session_timeout;
+        let pause = now.since(core::mem::replace(&mut self.last_tick, now));
+        if pause > timeout / 2 {
+            // This process stood still, and heartbeats may be waiting in its sockets.
+            for session in self.sessions.values_mut() {
+                session.expires = session.expires.max(now.after(timeout / 2));
+            }
+        }
+        // The broker that was heard last goes last, and so stays eligible to lead.
+        while let Some((expires, id)) = self.sessions.iter().map(|(id, it)| (it.expires, *id)).min()
+            && expires <= now
+        {
+            self.end_session(id, "no heartbeat within broker.session.timeout.ms");
+        }
+        self.start_probes(now);
+    }
+
+    pub(super) fn sessions_deadline(&self) -> Option<Instant> {
+        let due = self.sessions.values().map(|session| match session.contact {
+            BrokerContact::ProbeAt(due) => due.min(session.expires),
+            _ => session.expires,
+        });
+        // Regular ticks tell a pause of this process from a quiet time.
+        Some(due.min()?.min(self.last_tick.after(self.settings.session_timeout / 4)))
+    }
+}

@@ -1,0 +1,377 @@
+//! One rule of the controller in each test.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::metadata::{ControllerNode, OFFSETS_TOPIC, STREAMS_VERSION, TRANSACTIONS_TOPIC};
+use crate::types::LeaderEpoch;
+
+const TWO_IN_SYNC: &[&str] = &["min.insync.replicas=2"];
+
+impl ControlBench {
+    /// Creates the topic `t` with one partition.
+    fn assign(&mut self, replicas: &[i32]) -> TopicPartition {
+        let assignments = vec![(0, nodes(replicas))];
+        let topic = NewTopic {
+            name: "t".into(),
+            partitions: -1,
+            replication_factor: -1,
+            assignments,
+            settings: Vec::new(),
+        };
+        self.create_as(topic).unwrap();
+        self.controller.head().partition_named("t", 0).unwrap().0
+    }
+
+    /// Replicas, leader, in-sync replicas and eligible leaders.
+    fn show(&self, id: TopicPartition) -> String {
+        let state = self.state(id);
+        let lists = [
+            &state.replicas,
+            &vec![state.leader],
+            &state.in_sync_replicas,
+            &state.eligible_leaders,
+        ];
+        lists.map(|list| list.iter().map(ToString::to_string).collect::<String>()).join("/")
+    }
+
+    fn sync(&mut self, id: TopicPartition, members: &[i32]) -> Result<(), ControlError> {
+        let proposal = self.proposal(id, &nodes(members));
+        self.controller.alter_in_sync(id, &proposal).map(drop)
+    }
+
+    fn reassign(&mut self, id: TopicPartition, target: &[i32]) -> String {
+        let target = nodes(target);
+        let result = self.controller.reassign(id, (!target.is_empty()).then_some(&target), true);
+        result.map_or_else(|error| error.to_string(), |()| self.show(id))
+    }
+
+    fn partitions(&self, topic: &str) -> &[PartitionState] {
+        &self.controller.head().topic_named(topic).unwrap().partitions
+    }
+}
+
+#[test]
+fn a_formatted_cluster_gets_the_supported_part_of_its_features() {
+    let mut bench = ControlBench::new(TWO_IN_SYNC);
+    assert_eq!(bench.controller.head().features.len(), 5);
+    let pinned = bench.controller.head().settings(resource_type::BROKER, "").unwrap();
+    assert_eq!(pinned[IN_SYNC_MIN_SETTING], "2");
+    let mut formatted = Image::new(CLUSTER);
+    formatted.features = [(METADATA_VERSION.into(), 14), ("share.version".into(), 1)].into();
+    // The predecessor was deposed inside its bootstrap transaction.
+    bench.append(&[vec![1, 23, 0, 0]]);
+    bench.fail_over(&formatted.kafka_records());
+    bench.start(1, false);
+    let id = bench.assign(&[1]);
+    bench.commit();
+    assert_eq!(bench.committed.image().features, [(METADATA_VERSION.into(), 14)].into());
+    assert_eq!(bench.state(id).directories, [Uuid::ZERO]);
+    assert!(bench.set_feature(ELIGIBLE_LEADERS_VERSION, 1).unwrap_err().contains("4.0-IV1"));
+}
+
+#[test]
+fn invalid_registrations_are_refused_and_change_nothing() {
+    let mut bench = ControlBench::with_brokers(1, &[]);
+    bench.commit();
+    let mut refusal = |change: fn(&mut Broker)| {
+        let mut broker = bench.process(2);
+        change(&mut broker);
+        bench.register(&broker).unwrap_err().to_string()
+    };
+    assert!(refusal(|it| it.id = NodeId::new(1)).contains("same node.id"));
+    assert!(refusal(|it| it.id = NodeId::new(-2)).contains("negative"));
+    assert!(refusal(|it| it.log_directories[0].id = Uuid::from_halves(2, 1)).contains("a copy"));
+    assert!(refusal(|it| it.log_directories[0].id = Uuid::ZERO).contains("directory.id"));
+    assert!(refusal(|it| it.log_directories.clear()).contains("directory.id"));
+    assert!(refusal(|it| it.endpoints.clear()).contains("listeners"));
+    assert!(refusal(|it| it.security_protocols = vec![9]).contains("security protocol"));
+    assert!(refusal(|it| it.features.clear()).contains("metadata.version"));
+    assert!(refusal(|it| _ = it.features.remove(STREAMS_VERSION)).contains("streams.version=1"));
+    let stranger = bench.process(2);
+    let refused = bench.controller.register_broker(bench.now, ConnectionId::new(0), "x", stranger);
+    assert_eq!(refused, Err(ControlError::OtherCluster("x".into())));
+    let stale = bench.controller.allocate_producer_ids(NodeId::new(1), BrokerEpoch::new(0));
+    assert_eq!(stale, Err(ControlError::StaleBrokerEpoch));
+    let same = bench.broker(1).clone();
+    assert_eq!(bench.register(&same), Ok(same.epoch));
+    assert!(bench.controller.take_batches().is_empty());
+}
+
+#[test]
+fn a_broker_is_unfenced_once_it_has_applied_its_registration() {
+    let mut bench = ControlBench::new(&[]);
+    let process = bench.process(1);
+    let epoch = bench.register(&process).unwrap().get();
+    assert!(bench.beat(1, |it| it.last_applied = Offset::new(epoch - 1)).is_fenced);
+    assert!(bench.beat(1, |it| it.wants_fence = true).is_fenced);
+    assert!(bench.create("t", 1, 1).unwrap_err().contains("0 of them are running"));
+    assert!(!bench.beat(1, |it| it.last_applied = Offset::new(epoch)).is_fenced);
+}
+
+#[test]
+fn only_a_refused_probe_or_a_successor_ends_a_session_early() {
+    let mut bench = ControlBench::with_brokers(3, &[]);
+    let id = bench.assign(&[1, 2, 3]);
+    bench.disconnect(1, ProbeResult::Silent);
+    let successor = bench.process(1);
+    for (result, state) in
+        [(ProbeResult::Answered, "123/1/123/"), (ProbeResult::Silent, "123/2/23/")]
+    {
+        assert_eq!(bench.register(&successor), Err(ControlError::DuplicateBroker));
+        bench.answer_probes(|_| result);
+        assert_eq!(bench.show(id), state);
+    }
+    bench.register(&successor).unwrap();
+    bench.commit();
+    bench.fail_over(&[]);
+    // A heartbeat outdates the probe.
+    bench.beat(3, |_| ());
+    bench.answer_probes(|_| ProbeResult::Refused);
+    assert_eq!(bench.show(id), "123/3/3/");
+    bench.start(9, false);
+    bench.controller.set_own_incarnation(Uuid::from_halves(5, 5));
+    assert!(bench.broker(9).is_fenced);
+}
+
+#[test]
+fn a_paused_controller_waits_for_heartbeats_before_it_fences() {
+    let mut bench = ControlBench::with_brokers(2, &[]);
+    bench.now.instant = bench.now.instant.after(Duration::from_secs(60));
+    bench.pass(1, &[]);
+    assert!(!bench.broker(1).is_fenced);
+    bench.pass(5, &[1]);
+    assert_eq!([1, 2].map(|id| bench.broker(id).is_fenced), [false, true]);
+}
+
+#[test]
+fn a_leader_may_stop_when_all_others_know_its_successor_and_leads_again_later() {
+    let mut bench = ControlBench::with_brokers(3, &["leader.imbalance.check.interval.seconds=5"]);
+    let id = bench.assign(&[1, 2, 3]);
+    for other in [2, 3] {
+        assert!(!bench.beat(1, |it| it.wants_shutdown = true).may_shut_down);
+        assert_eq!(bench.show(id), "123/2/23/");
+        bench.beat(other, |_| ());
+    }
+    assert!(bench.beat(1, |it| it.wants_shutdown = true).may_shut_down);
+    bench.start(1, true);
+    assert_eq!(
+        bench.controller.elect(id, ElectionKind::Preferred),
+        Err(ControlError::PreferredUnavailable)
+    );
+    bench.sync(id, &[1, 2, 3]).unwrap();
+    bench.pass(5, &[1, 2, 3]);
+    assert_eq!(bench.show(id), "123/1/123/");
+    bench.controller.unregister_broker(NodeId::new(1)).unwrap();
+    assert_eq!(bench.show(id), "123/2/23/");
+    assert_eq!(
+        bench.controller.unregister_broker(NodeId::new(1)),
+        Err(ControlError::UnknownBroker)
+    );
+}
+
+#[test]
+fn an_eligible_replica_leads_instead_of_a_last_leader_that_lost_records() {
+    let mut bench = ControlBench::with_brokers(3, TWO_IN_SYNC);
+    let id = bench.assign(&[1, 2, 3]);
+    (1..=3).for_each(|id| bench.kill(id));
+    assert_eq!(bench.show(id), "123/-1//23");
+    assert_eq!(
+        bench.controller.elect(id, ElectionKind::Unclean),
+        Err(ControlError::NoReplicaAvailable)
+    );
+    bench.start(1, true);
+    bench.start(3, false);
+    assert_eq!(bench.show(id), "123/-1//2");
+    bench.start(2, true);
+    assert_eq!((bench.show(id), bench.state(id).is_recovering), ("123/2/2/".into(), false));
+    bench.kill(2);
+    bench.set(resource_type::BROKER, "", UNCLEAN, "true").unwrap();
+    assert_eq!((bench.show(id), bench.state(id).is_recovering), ("123/1/1/".into(), true));
+}
+
+#[test]
+fn an_emptied_last_replica_does_not_erase_the_others() {
+    for level in [0, 1] {
+        let mut bench = ControlBench::with_brokers(2, &[]);
+        bench.set_feature(ELIGIBLE_LEADERS_VERSION, level).unwrap();
+        let (id, new_disk) = (bench.assign(&[1, 2]), Uuid::from_halves(3, 3));
+        bench.sync(id, &[1]).unwrap();
+        bench.kill(1);
+        bench.start_as(1, |it| it.log_directories[0].id = new_disk);
+        bench.controller.assign_directory(id, NodeId::new(1), new_disk).unwrap();
+        assert_eq!(bench.show(id), "21/-1//");
+        bench.controller.elect(id, ElectionKind::Unclean).unwrap();
+        assert_eq!(bench.show(id), "21/2/2/");
+    }
+}
+
+#[test]
+fn a_failed_directory_takes_its_replicas_offline() {
+    let mut bench = ControlBench::with_brokers(1, &[]);
+    let disks = [1, 2].map(|low| Uuid::from_halves(3, low));
+    bench.start_as(2, |it| it.log_directories = disks.map(DirectoryState::online).into());
+    let id = bench.assign(&[2, 1]);
+    bench.controller.assign_directory(id, NodeId::new(2), disks[0]).unwrap();
+    assert_eq!(bench.show(id), "21/2/21/");
+    assert!(!bench.beat(2, |it| it.offline_directories = vec![disks[0]]).is_fenced);
+    assert_eq!(bench.show(id), "21/1/1/");
+    assert_eq!(bench.sync(id, &[1, 2]), Err(ControlError::IneligibleReplica));
+    assert!(bench.beat(2, |it| it.offline_directories = disks.into()).is_fenced);
+}
+
+#[test]
+fn stale_and_invalid_in_sync_changes_are_refused() {
+    let mut bench = ControlBench::with_brokers(3, &[]);
+    let id = bench.assign(&[1, 2]);
+    let mut refusal = |change: fn(&mut InSyncProposal)| {
+        let mut proposal = bench.proposal(id, &nodes(&[1, 2]));
+        change(&mut proposal);
+        bench.controller.alter_in_sync(id, &proposal).unwrap_err()
+    };
+    assert_eq!(refusal(|it| it.partition_epoch += 1), ControlError::NotController);
+    assert_eq!(refusal(|it| it.partition_epoch -= 1), ControlError::StalePartitionEpoch);
+    assert_eq!(
+        refusal(|it| it.leader_epoch = LeaderEpoch::new(-1)),
+        ControlError::StaleLeaderEpoch
+    );
+    assert_eq!(
+        refusal(|it| it.members[1].1 = BrokerEpoch::new(0)),
+        ControlError::IneligibleReplica
+    );
+    assert!(matches!(refusal(|it| it.leader = NodeId::new(2)), ControlError::InvalidRequest(_)));
+    assert!(matches!(refusal(|it| it.is_recovering = true), ControlError::InvalidRequest(_)));
+    for members in [&[2][..], &[1, 1], &[1, 3], &[]] {
+        assert!(matches!(bench.sync(id, members), Err(ControlError::InvalidRequest(_))));
+    }
+}
+
+#[test]
+fn a_reassignment_can_be_redirected_cancelled_and_completed() {
+    let mut bench = ControlBench::with_brokers(4, TWO_IN_SYNC);
+    let id = bench.assign(&[1, 2]);
+    assert!(bench.reassign(id, &[1, 7]).contains("not registered"));
+    assert!(bench.reassign(id, &[]).contains("not being moved"));
+    assert_eq!(
+        bench.controller.reassign(id, Some(&nodes(&[1])), false),
+        Err(ControlError::FactorChanged(2))
+    );
+    assert_eq!(bench.reassign(id, &[3, 2]), "321/1/12/");
+    assert_eq!(bench.reassign(id, &[4, 2]), "421/1/12/");
+    assert_eq!(bench.reassign(id, &[]), "21/1/12/");
+    bench.reassign(id, &[3, 2]);
+    bench.sync(id, &[1, 3]).unwrap();
+    assert_eq!(bench.show(id), "321/1/13/", "one in-sync replica would be left");
+    assert_eq!(bench.sync(id, &[1, 2, 3]), Err(ControlError::NewLeaderElected));
+    assert_eq!(bench.show(id), "32/3/23/");
+    assert_eq!(bench.reassign(id, &[2]), "2/2/2/");
+    bench.reassign(id, &[1, 3, 4]);
+    bench.sync(id, &[1, 2, 3]).unwrap();
+    bench.kill(2);
+    assert!(bench.reassign(id, &[]).contains("would lose records"));
+}
+
+#[test]
+fn ten_thousand_partitions_are_spread_over_racks_and_fail_over_in_one_batch() {
+    let mut bench = ControlBench::new(&[]);
+    (1..=7).for_each(|id| bench.start_as(id, |it| it.rack = Some((id % 3).to_string())));
+    bench.beat(7, |it| it.cordoned_directories = Some(vec![Uuid::from_halves(2, 7)]));
+    assert!(bench.create("t", 1, 8).unwrap_err().contains("7 broker(s) are registered"));
+    assert!(bench.create("t", 1, 7).unwrap_err().contains("cordoned"));
+    bench.create("t", 10_000, 3).unwrap();
+    let all = bench.partitions("t");
+    assert!(
+        all.iter()
+            .all(|it| BTreeSet::from_iter(it.replicas.iter().map(|id| id.get() % 3)).len() == 3)
+    );
+    for id in (1..=6).map(NodeId::new) {
+        assert_eq!(all.iter().filter(|it| it.replicas.contains(&id)).count(), 5000);
+        assert!(all.iter().filter(|it| it.leader == id).count() >= 1666);
+    }
+    let storage = all.as_ptr();
+    bench.controller.take_batches();
+    bench.kill(1);
+    assert_eq!(Vec::from_iter(bench.controller.take_batches().iter().map(Vec::len)), [5001]);
+    let all = bench.partitions("t");
+    assert_eq!(all.as_ptr(), storage, "the head is changed in place");
+    assert!((2..=6).all(|id| all.iter().filter(|it| it.leader.get() == id).count() < 2600));
+}
+
+#[test]
+fn internal_topics_grow_to_three_replicas_unless_their_factor_is_set() {
+    let mut bench = ControlBench::with_brokers(1, &["transaction.state.log.replication.factor=1"]);
+    let topics = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "t"];
+    topics.iter().for_each(|name| bench.create(name, 2, -1).unwrap());
+    for (id, factor) in [(2, 2), (3, 3), (4, 3)] {
+        bench.start(id, false);
+        assert_eq!(topics.map(|name| bench.partitions(name)[1].replicas.len()), [factor, 1, 1]);
+    }
+    assert_eq!(bench.partitions(OFFSETS_TOPIC)[0].adding_replicas, nodes(&[2, 3]));
+    let mut bench = ControlBench::with_brokers(4, &[]);
+    bench.create(OFFSETS_TOPIC, 1, -1).unwrap();
+    assert_eq!(bench.partitions(OFFSETS_TOPIC)[0].replicas.len(), 3);
+}
+
+#[test]
+fn a_feature_level_needs_every_broker_and_voter() {
+    let mut bench = ControlBench::new(&[]);
+    assert!(bench.set_feature(METADATA_VERSION, 29).unwrap_err().contains("might delete"));
+    bench.set_feature(STREAMS_VERSION, 0).unwrap();
+    bench.start_as(1, |it| _ = it.features.remove(STREAMS_VERSION));
+    bench.controller.set_quorum(Offset::ZERO, &nodes(&[8, 9]));
+    assert!(
+        bench.set_feature(STREAMS_VERSION, 1).unwrap_err().contains("broker 1 supports 0 to 0")
+    );
+    bench.controller.unregister_broker(NodeId::new(1)).unwrap();
+    assert!(bench.set_feature(STREAMS_VERSION, 1).unwrap_err().contains("controller 8 has not"));
+    let Broker { id, endpoints, features, .. } = bench.process(8);
+    bench
+        .controller
+        .register_controller(&ControllerNode { id, endpoints, features, ..Default::default() })
+        .unwrap();
+    bench.set_feature(STREAMS_VERSION, 1).unwrap();
+    assert!(bench.controller.head().has_millstream_controller());
+}
+
+#[test]
+fn settings_of_other_brokers_are_checked_and_stored() {
+    let mut bench = ControlBench::with_brokers(1, &[]);
+    let mut set = |broker, name, value| bench.set(resource_type::BROKER, broker, name, value);
+    let rate = "leader.replication.throttled.rate";
+    set("1", rate, "1000").unwrap();
+    set("1", "cordoned.log.dirs", "/of/broker/1").unwrap();
+    assert!(set("1", rate, "fast").is_err());
+    assert!(set("2", rate, "1000").unwrap_err().contains("no node with the id 2"));
+    assert!(set("1", IN_SYNC_MIN_SETTING, "2").unwrap_err().contains("for all brokers"));
+    assert!(set("", IN_SYNC_MIN_SETTING, "").unwrap_err().contains("for all brokers"));
+}
+
+#[test]
+fn a_standalone_broker_leads_its_partitions_again_in_the_cluster_that_it_founds() {
+    use crate::controller::{Candidate, decide};
+    use crate::metadata::{LogIndex, MetadataEntry};
+    let (mut bench, mut image) = (ControlBench::new(&[]), Image::new(CLUSTER));
+    let broker = bench.process(9);
+    let log_directories =
+        vec![Candidate { id: broker.log_directories[0].id, free_bytes: 1, is_full: false }];
+    let policy = Policy { settings: &bench.settings, broker: broker.id, log_directories };
+    let topics = vec![NewTopic {
+        name: "t".into(),
+        partitions: 1,
+        replication_factor: 1,
+        ..Default::default()
+    }];
+    let create =
+        Command::CreateTopics { topics, validate_only: false, allowance: Allowance::UNLIMITED };
+    let start = Command::StartBroker { broker, unclean: false };
+    for (index, command) in (1..).zip([start, create, Command::AllocateProducerIds]) {
+        let records = decide(&image, &policy, &mut Prng::new(1), &command).records;
+        image = image.apply(&MetadataEntry { at: LogIndex { term: 1, index }, records }).unwrap();
+    }
+    bench.append(&image.founding_records());
+    bench.fail_over(&[]);
+    bench.start(9, false);
+    let (id, _) = image.partition_named("t", 0).unwrap();
+    assert_eq!((bench.show(id), bench.state(id).leader_epoch.get()), ("9/9/9/".into(), 1));
+    assert_eq!(bench.controller.head().next_producer_id, image.next_producer_id);
+}

@@ -1,0 +1,138 @@
+//! BrokerRegistration, BrokerHeartbeat, ControllerRegistration and AllocateProducerIds.
+
+use super::{InOffice, code_and_message, error_code};
+use crate::config::Endpoint;
+use crate::controller::{BrokerBeat, ControlError, PRODUCER_IDS_PER_BLOCK};
+use crate::handlers::context::{Context, Frame, Handled};
+use crate::metadata::{Broker, ControllerNode, DirectoryState};
+use crate::protocol::Message as _;
+use crate::protocol::messages::allocate_producer_ids::{
+    AllocateProducerIdsRequest, AllocateProducerIdsResponse,
+};
+use crate::protocol::messages::broker_heartbeat::{
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse,
+};
+use crate::protocol::messages::broker_registration::{
+    BrokerRegistrationRequest, BrokerRegistrationResponse,
+};
+use crate::protocol::messages::controller_registration::{
+    ControllerRegistrationRequest, ControllerRegistrationResponse,
+};
+use crate::types::{BrokerEpoch, NodeId, Offset, ProducerId};
+
+fn endpoint(name: &str, host: &str, port: u16) -> Endpoint {
+    Endpoint { name: name.to_owned(), host: host.to_owned(), port }
+}
+
+pub(super) fn register_broker(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    controller: InOffice<'_>,
+) -> Handled {
+    let Ok(request) = BrokerRegistrationRequest::decode(frame.body, frame.version) else {
+        return Handled::Close("a BrokerRegistration request that cannot be decoded");
+    };
+    let features = request.features.iter();
+    let features = features
+        .map(|it| (it.name.to_owned(), (it.min_supported_version, it.max_supported_version)));
+    let broker = Broker {
+        id: NodeId::new(request.broker_id),
+        incarnation: request.incarnation_id,
+        epoch: BrokerEpoch::new(request.previous_broker_epoch),
+        endpoints: request.listeners.iter().map(|it| endpoint(it.name, it.host, it.port)).collect(),
+        rack: request.rack.map(str::to_owned),
+        log_directories: request.log_dirs.iter().map(DirectoryState::online).collect(),
+        features: features.collect(),
+        security_protocols: request.listeners.iter().map(|it| it.security_protocol).collect(),
+        ..Broker::default()
+    };
+    let result = controller.and_then(|controller| {
+        if request.is_migrating_zk_broker {
+            return Err(ControlError::UnknownBroker);
+        }
+        controller.register_broker(ctx.now, frame.connection, request.cluster_id, broker)
+    });
+    let response = BrokerRegistrationResponse {
+        error_code: error_code(&result),
+        broker_epoch: result.map_or(-1, BrokerEpoch::get),
+        ..Default::default()
+    };
+    ctx.respond(frame, &response)
+}
+
+pub(super) fn heartbeat(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    controller: InOffice<'_>,
+) -> Handled {
+    let Ok(request) = BrokerHeartbeatRequest::decode(frame.body, frame.version) else {
+        return Handled::Close("a BrokerHeartbeat request that cannot be decoded");
+    };
+    let beat = BrokerBeat {
+        broker: NodeId::new(request.broker_id),
+        epoch: BrokerEpoch::new(request.broker_epoch),
+        last_applied: Offset::new(request.current_metadata_offset),
+        wants_fence: request.want_fence,
+        wants_shutdown: request.want_shut_down,
+        offline_directories: Vec::from_iter(request.offline_log_dirs),
+        cordoned_directories: request.cordoned_log_dirs.map(Vec::from_iter),
+    };
+    let result =
+        controller.and_then(|it| it.heartbeat(ctx.now, ctx.settings, frame.connection, &beat));
+    let response = match result {
+        Ok(standing) => BrokerHeartbeatResponse {
+            is_caught_up: standing.is_caught_up,
+            is_fenced: standing.is_fenced,
+            should_shut_down: standing.may_shut_down,
+            ..Default::default()
+        },
+        Err(_) => BrokerHeartbeatResponse { error_code: error_code(&result), ..Default::default() },
+    };
+    ctx.respond(frame, &response)
+}
+
+pub(super) fn register_controller(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    controller: InOffice<'_>,
+) -> Handled {
+    let Ok(request) = ControllerRegistrationRequest::decode(frame.body, frame.version) else {
+        return Handled::Close("a ControllerRegistration request that cannot be decoded");
+    };
+    let features = request.features.iter();
+    let features = features
+        .map(|it| (it.name.to_owned(), (it.min_supported_version, it.max_supported_version)));
+    let node = ControllerNode {
+        id: NodeId::new(request.controller_id),
+        incarnation: request.incarnation_id,
+        endpoints: request.listeners.iter().map(|it| endpoint(it.name, it.host, it.port)).collect(),
+        security_protocols: request.listeners.iter().map(|it| it.security_protocol).collect(),
+        features: features.collect(),
+    };
+    let (error_code, message) =
+        code_and_message(&controller.and_then(|it| it.register_controller(&node)));
+    let error_message = message.as_deref();
+    ctx.respond(
+        frame,
+        &ControllerRegistrationResponse { error_code, error_message, ..Default::default() },
+    )
+}
+
+pub(super) fn allocate_producer_ids(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    controller: InOffice<'_>,
+) -> Handled {
+    let Ok(request) = AllocateProducerIdsRequest::decode(frame.body, frame.version) else {
+        return Handled::Close("an AllocateProducerIds request that cannot be decoded");
+    };
+    let (broker, epoch) = (NodeId::new(request.broker_id), BrokerEpoch::new(request.broker_epoch));
+    let result = controller.and_then(|it| it.allocate_producer_ids(broker, epoch));
+    let response = AllocateProducerIdsResponse {
+        error_code: error_code(&result),
+        producer_id_len: if result.is_ok() { PRODUCER_IDS_PER_BLOCK as i32 } else { 0 },
+        producer_id_start: result.map_or(0, ProducerId::get),
+        ..Default::default()
+    };
+    ctx.respond(frame, &response)
+}

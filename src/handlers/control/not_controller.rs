@@ -1,0 +1,112 @@
+//! What a standby controller answers to requests of clients: NOT_CONTROLLER, wherever the response
+//! has a place for it. The client then looks for the active controller.
+
+use crate::controller::ControlError;
+use crate::handlers::context::{Context, Frame, Handled};
+use crate::handlers::elect_leaders;
+use crate::protocol::messages::alter_partition_reassignments::AlterPartitionReassignmentsResponse;
+use crate::protocol::messages::list_partition_reassignments::ListPartitionReassignmentsResponse;
+use crate::protocol::messages::update_features::UpdateFeaturesResponse;
+use crate::protocol::messages::{
+    alter_client_quotas as quotas, alter_configs as configs, create_partitions, create_topics,
+    delete_topics, incremental_alter_configs as incremental,
+};
+use crate::protocol::{ApiKey, Array, DecodeError, ErrorCode, Message as _};
+use crate::types::Uuid;
+
+/// A response or one of its results, with the error and the given fields.
+macro_rules! refused {
+    ($($path:ident)::+ $(, $field:ident: $value:expr)*) => {
+        $($path)::+ {
+            error_code: ErrorCode::NotController.code(),
+            $($field: $value,)*
+            ..Default::default()
+        }
+    };
+}
+
+pub(super) fn respond(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    api: ApiKey,
+) -> Result<Handled, DecodeError> {
+    let (body, version, throttle_time_ms) = (frame.body, frame.version, 0);
+    Ok(match api {
+        ApiKey::CreateTopics => {
+            let topics = create_topics::CreateTopicsRequest::decode(body, version)?.topics.iter();
+            let all = topics.map(|it| refused!(create_topics::CreatableTopicResult, name: it.name));
+            let all: Vec<_> = all.collect();
+            let topics = Array::new(&all);
+            ctx.respond(frame, &create_topics::CreateTopicsResponse { throttle_time_ms, topics })
+        }
+        ApiKey::DeleteTopics => {
+            use delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
+            let request = DeleteTopicsRequest::decode(body, version)?;
+            let named = request.topic_names.iter().map(|name| (Some(name), Uuid::ZERO));
+            let topics = named.chain(request.topics.iter().map(|it| (it.name, it.topic_id)));
+            let all = topics.map(|it| refused!(DeletableTopicResult, name: it.0, topic_id: it.1));
+            let all: Vec<_> = all.collect();
+            ctx.respond(
+                frame,
+                &DeleteTopicsResponse { throttle_time_ms, responses: Array::new(&all) },
+            )
+        }
+        ApiKey::CreatePartitions => {
+            use create_partitions::{CreatePartitionsResponse, CreatePartitionsTopicResult};
+            let topics = create_partitions::CreatePartitionsRequest::decode(body, version)?.topics;
+            let all = topics.iter().map(|it| refused!(CreatePartitionsTopicResult, name: it.name));
+            let all: Vec<_> = all.collect();
+            let results = Array::new(&all);
+            ctx.respond(frame, &CreatePartitionsResponse { throttle_time_ms, results })
+        }
+        ApiKey::ElectLeaders => {
+            elect_leaders::serve(ctx, frame, |_, _| Err(ControlError::NotController))
+        }
+        ApiKey::AlterPartitionReassignments => {
+            ctx.respond(frame, &refused!(AlterPartitionReassignmentsResponse))
+        }
+        ApiKey::ListPartitionReassignments => {
+            ctx.respond(frame, &refused!(ListPartitionReassignmentsResponse))
+        }
+        ApiKey::UpdateFeatures => ctx.respond(frame, &refused!(UpdateFeaturesResponse)),
+        _ => respond_to_alteration(ctx, frame, api)?,
+    })
+}
+
+fn respond_to_alteration(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    api: ApiKey,
+) -> Result<Handled, DecodeError> {
+    let (body, version, throttle_time_ms) = (frame.body, frame.version, 0);
+    Ok(match api {
+        ApiKey::AlterConfigs => {
+            use configs::{AlterConfigsResourceResponse as Row, AlterConfigsResponse};
+            let request = configs::AlterConfigsRequest::decode(body, version)?;
+            let all = Vec::from_iter(request.resources.iter().map(|it| {
+                refused!(Row, resource_type: it.resource_type, resource_name: it.resource_name)
+            }));
+            let responses = Array::new(&all);
+            ctx.respond(frame, &AlterConfigsResponse { throttle_time_ms, responses })
+        }
+        ApiKey::IncrementalAlterConfigs => {
+            use incremental::{
+                AlterConfigsResourceResponse as Row, IncrementalAlterConfigsResponse,
+            };
+            let request = incremental::IncrementalAlterConfigsRequest::decode(body, version)?;
+            let all = Vec::from_iter(request.resources.iter().map(|it| {
+                refused!(Row, resource_type: it.resource_type, resource_name: it.resource_name)
+            }));
+            let responses = Array::new(&all);
+            ctx.respond(frame, &IncrementalAlterConfigsResponse { throttle_time_ms, responses })
+        }
+        ApiKey::AlterClientQuotas => {
+            let entries = quotas::AlterClientQuotasRequest::decode(body, version)?.entries;
+            let all = entries.iter().map(|it| refused!(quotas::AlteredEntry, entity: it.entity));
+            let all: Vec<_> = all.collect();
+            let entries = Array::new(&all);
+            ctx.respond(frame, &quotas::AlterClientQuotasResponse { throttle_time_ms, entries })
+        }
+        other => unreachable!("{other} does not need the active controller"),
+    })
+}

@@ -1,0 +1,126 @@
+//! AlterPartition and AssignReplicasToDirs: what brokers report about their replicas.
+
+use super::{InOffice, error_code};
+use crate::controller::{ActiveController, ControlError, InSyncProposal};
+use crate::handlers::context::{Context, Frame, Handled};
+use crate::protocol::messages::alter_partition::{
+    AlterPartitionRequest, AlterPartitionResponse, PartitionData, PartitionResult, TopicResult,
+};
+use crate::protocol::messages::assign_replicas_to_dirs::{
+    self as assign, AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
+};
+use crate::protocol::{Array, Message as _};
+use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicPartition, Uuid};
+
+/// The controller, if the sender is registered with this epoch.
+fn for_sender(controller: InOffice<'_>, broker: NodeId, epoch: i64) -> InOffice<'_> {
+    let controller = controller?;
+    controller.check_epoch(broker, BrokerEpoch::new(epoch))?;
+    Ok(controller)
+}
+
+/// Splits the next `count` results off.
+fn next_results<'a, T>(rest: &mut &'a [T], count: usize) -> Array<'a, T> {
+    Array::new(rest.split_off(..count).expect("each item of the request has a result"))
+}
+
+pub(super) fn alter(ctx: &mut Context<'_>, frame: &Frame<'_>, controller: InOffice<'_>) -> Handled {
+    let Ok(request) = AlterPartitionRequest::decode(frame.body, frame.version) else {
+        return Handled::Close("an AlterPartition request that cannot be decoded");
+    };
+    let leader = NodeId::new(request.broker_id);
+    let controller = for_sender(controller, leader, request.broker_epoch);
+    let response =
+        AlterPartitionResponse { error_code: error_code(&controller), ..Default::default() };
+    let Ok(controller) = controller else { return ctx.respond(frame, &response) };
+    let mut decided = Vec::new();
+    for topic in request.topics {
+        let partitions = topic.partitions.iter();
+        decided.extend(partitions.map(|it| alter_one(controller, leader, topic.topic_id, &it)));
+    }
+    let results = decided.iter().map(|(it, isr)| PartitionResult { isr: Array::new(isr), ..*it });
+    let results: Vec<_> = results.collect();
+    let mut rest = &results[..];
+    let topics = request.topics.iter().map(|topic| TopicResult {
+        topic_id: topic.topic_id,
+        partitions: next_results(&mut rest, topic.partitions.len()),
+    });
+    let topics: Vec<_> = topics.collect();
+    ctx.respond(frame, &AlterPartitionResponse { topics: Array::new(&topics), ..response })
+}
+
+/// The result, and the in-sync replicas that belong into it.
+fn alter_one(
+    controller: &mut ActiveController,
+    leader: NodeId,
+    topic: Uuid,
+    asked: &PartitionData<'_>,
+) -> (PartitionResult<'static>, Vec<i32>) {
+    let with_epochs = asked.new_isr_with_epochs.iter().map(|it| (it.broker_id, it.broker_epoch));
+    let members = asked.new_isr.iter().map(|id| (id, -1)).chain(with_epochs);
+    let proposal = InSyncProposal {
+        leader,
+        leader_epoch: LeaderEpoch::new(asked.leader_epoch),
+        partition_epoch: asked.partition_epoch,
+        members: members.map(|(id, epoch)| (NodeId::new(id), BrokerEpoch::new(epoch))).collect(),
+        is_recovering: asked.leader_recovery_state == 1,
+    };
+    let partition_index = asked.partition_index;
+    let id = TopicPartition { topic, partition: PartitionIndex::new(partition_index) };
+    let altered = match asked.leader_recovery_state {
+        0 | 1 => controller.alter_in_sync(id, &proposal),
+        _ => Err(ControlError::InvalidRequest("there is no such recovery state")),
+    };
+    let result =
+        PartitionResult { partition_index, error_code: error_code(&altered), ..Default::default() };
+    let Ok(state) = altered else { return (result, Vec::new()) };
+    let result = PartitionResult {
+        leader_id: state.leader.get(),
+        leader_epoch: state.leader_epoch.get(),
+        leader_recovery_state: state.is_recovering.into(),
+        partition_epoch: state.partition_epoch,
+        ..result
+    };
+    (result, state.in_sync_replicas.iter().map(|replica| replica.get()).collect())
+}
+
+pub(super) fn assign_directories(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    controller: InOffice<'_>,
+) -> Handled {
+    let Ok(request) = AssignReplicasToDirsRequest::decode(frame.body, frame.version) else {
+        return Handled::Close("an AssignReplicasToDirs request that cannot be decoded");
+    };
+    let broker = NodeId::new(request.broker_id);
+    let controller = for_sender(controller, broker, request.broker_epoch);
+    let response =
+        AssignReplicasToDirsResponse { error_code: error_code(&controller), ..Default::default() };
+    let Ok(controller) = controller else { return ctx.respond(frame, &response) };
+    let mut results = Vec::new();
+    for directory in request.directories {
+        for topic in directory.topics {
+            for assign::PartitionData { partition_index } in topic.partitions {
+                let partition = PartitionIndex::new(partition_index);
+                let id = TopicPartition { topic: topic.topic_id, partition };
+                let error_code = error_code(&controller.assign_directory(id, broker, directory.id));
+                results.push(assign::PartitionResult { partition_index, error_code });
+            }
+        }
+    }
+    let mut rest = &results[..];
+    let topics = request.directories.iter().flat_map(|directory| directory.topics);
+    let topics = topics.map(|topic| assign::TopicResult {
+        topic_id: topic.topic_id,
+        partitions: next_results(&mut rest, topic.partitions.len()),
+    });
+    let topics: Vec<_> = topics.collect();
+    let mut rest = &topics[..];
+    let directories = request.directories.iter().map(|directory| assign::DirectoryResult {
+        id: directory.id,
+        topics: next_results(&mut rest, directory.topics.len()),
+    });
+    let directories: Vec<_> = directories.collect();
+    let directories = Array::new(&directories);
+    ctx.respond(frame, &AssignReplicasToDirsResponse { directories, ..response })
+}

@@ -1,0 +1,109 @@
+//! Builds the cluster image from snapshots and batches of the metadata log.
+
+use std::sync::Arc;
+
+use super::record_type;
+use super::replay::{FramedRecord, Replayed};
+use crate::metadata::{Image, KRAFT_VERSION, LogIndex};
+use crate::types::{Offset, Uuid};
+
+/// Replays record values. It copies the image and each changed topic only while others share them.
+#[derive(Clone, Debug)]
+pub struct Loader {
+    image: Arc<Image>,
+    /// The image with the records of an open metadata transaction (KIP-868).
+    transaction: Option<Arc<Image>>,
+    applied: Offset,
+}
+
+impl Loader {
+    pub fn new(cluster_id: Uuid) -> Self {
+        let mut image = Image::new(cluster_id);
+        image.is_member = true;
+        Self { image: Arc::new(image), transaction: None, applied: Offset::ZERO }
+    }
+
+    /// Its `at` names the end of the last batch that changed it.
+    pub fn image(&self) -> &Arc<Image> {
+        &self.image
+    }
+
+    /// The offset below which all records are in the image.
+    pub fn applied(&self) -> Offset {
+        self.applied
+    }
+
+    pub fn is_in_transaction(&self) -> bool {
+        self.transaction.is_some()
+    }
+
+    /// Shows the quorum's `kraft.version` among the features.
+    pub fn set_kraft_version(&mut self, level: i16) {
+        for image in [&mut self.image].into_iter().chain(&mut self.transaction) {
+            if image.feature_level(KRAFT_VERSION) != level {
+                Arc::make_mut(image).set_feature(KRAFT_VERSION, level);
+            }
+        }
+    }
+
+    /// Replaces the image.
+    ///
+    /// # Errors
+    /// A record cannot be applied. The image stays as it was.
+    pub fn load_snapshot(
+        &mut self,
+        end: Offset,
+        epoch: i32,
+        records: &[Vec<u8>],
+    ) -> Result<(), String> {
+        let mut next = Self::new(self.image.cluster_id);
+        next.set_kraft_version(self.image.feature_level(KRAFT_VERSION));
+        next.apply(end, epoch, records)?;
+        Arc::make_mut(&mut next.image).share_topics(&self.image);
+        *self = next;
+        Ok(())
+    }
+
+    /// Applies the records of batches that end at `end`.
+    ///
+    /// # Errors
+    /// A record cannot be applied. The loader must not be used afterwards.
+    pub fn apply(&mut self, end: Offset, epoch: i32, records: &[Vec<u8>]) -> Result<(), String> {
+        let at = LogIndex { term: epoch.max(0) as u64, index: end.get().max(0) as u64 };
+        for value in records {
+            let record = FramedRecord::split(value)
+                .map_err(|reason| format!("a metadata record before offset {end} {reason}"))?;
+            self.replay(at, record).map_err(|reason| {
+                let record_type = record.record_type;
+                format!("a metadata record of type {record_type} before offset {end} {reason}")
+            })?;
+        }
+        if self.transaction.is_none() {
+            self.applied = end;
+        }
+        Ok(())
+    }
+
+    fn replay(&mut self, at: LogIndex, record: FramedRecord<'_>) -> Replayed {
+        const NOT_OPEN: &str = "ends a transaction that has not begun";
+        match record.record_type {
+            record_type::NO_OP => {}
+            record_type::BEGIN_TRANSACTION => {
+                if self.transaction.replace(Arc::clone(&self.image)).is_some() {
+                    return Err("begins a transaction inside another");
+                }
+            }
+            record_type::END_TRANSACTION => {
+                self.image = self.transaction.take().ok_or(NOT_OPEN)?;
+                Arc::make_mut(&mut self.image).at = at;
+            }
+            record_type::ABORT_TRANSACTION => drop(self.transaction.take().ok_or(NOT_OPEN)?),
+            _ => {
+                let image = Arc::make_mut(self.transaction.as_mut().unwrap_or(&mut self.image));
+                image.replay(record)?;
+                image.at = at;
+            }
+        }
+        Ok(())
+    }
+}

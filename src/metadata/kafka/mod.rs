@@ -1,0 +1,63 @@
+//! The cluster's metadata log in Kafka's records (`schema/kafka/metadata_records.txt`).
+
+mod encoder;
+mod loader;
+mod replay;
+mod snapshot;
+#[cfg(test)]
+mod tests;
+
+pub use self::encoder::RecordEncoder;
+pub use self::loader::Loader;
+
+/// The first byte of every record.
+const FRAME_VERSION: u32 = 1;
+/// In a `PartitionChangeRecord`: the leader and its epoch stay.
+const SAME_LEADER: i32 = -2;
+
+/// Identifies a record that is kept as it came: its type, and up to two parts of its key.
+pub(super) type KeptKey = (u32, String, String);
+
+/// Kafka's numbers (`MetadataRecordType`).
+mod record_type {
+    pub(super) const REGISTER_BROKER: u32 = 0;
+    pub(super) const UNREGISTER_BROKER: u32 = 1;
+    pub(super) const TOPIC: u32 = 2;
+    pub(super) const PARTITION: u32 = 3;
+    pub(super) const CONFIG: u32 = 4;
+    pub(super) const PARTITION_CHANGE: u32 = 5;
+    pub(super) const FENCE_BROKER: u32 = 7;
+    pub(super) const UNFENCE_BROKER: u32 = 8;
+    pub(super) const REMOVE_TOPIC: u32 = 9;
+    pub(super) const TOKEN: u32 = 10;
+    pub(super) const SCRAM: u32 = 11;
+    pub(super) const FEATURE_LEVEL: u32 = 12;
+    pub(super) const CLIENT_QUOTA: u32 = 14;
+    pub(super) const PRODUCER_IDS: u32 = 15;
+    pub(super) const BROKER_CHANGE: u32 = 17;
+    pub(super) const ACL: u32 = 18;
+    pub(super) const REMOVE_ACL: u32 = 19;
+    pub(super) const NO_OP: u32 = 20;
+    pub(super) const ZK_MIGRATION: u32 = 21;
+    pub(super) const REMOVE_SCRAM: u32 = 22;
+    pub(super) const BEGIN_TRANSACTION: u32 = 23;
+    pub(super) const END_TRANSACTION: u32 = 24;
+    pub(super) const ABORT_TRANSACTION: u32 = 25;
+    pub(super) const REMOVE_TOKEN: u32 = 26;
+    pub(super) const REGISTER_CONTROLLER: u32 = 27;
+    pub(super) const CLEAR_ELR: u32 = 28;
+    pub(super) const UNREGISTER_CONTROLLER: u32 = 29;
+}
+
+/// The levels of `metadata.version` that introduce something (Kafka's `MetadataVersion`).
+pub mod metadata_level {
+    pub const ZK_MIGRATION: i16 = 8;
+    /// The leader epoch stays when the in-sync replicas shrink.
+    pub const SHRINK_KEEPS_EPOCH: i16 = 12;
+    pub const CONTROLLERS: i16 = 15;
+    pub const DIRECTORIES: i16 = 17;
+    pub const ELIGIBLE_LEADERS: i16 = 23;
+    pub const CORDONING: i16 = 30;
+    /// A downgrade below one of these would lose records or fields.
+    pub const WITH_NEW_RECORDS: [i16; 8] = [8, 11, 13, 14, 15, 17, 23, 30];
+}

@@ -1,0 +1,54 @@
+//! An image as the records of a snapshot of the metadata log.
+
+use super::RecordEncoder;
+use crate::metadata::{
+    FEATURES, Image, KRAFT_VERSION, METADATA_VERSION, MetadataRecord, NO_LEADER,
+};
+use crate::planted::{Bug, planted};
+
+impl Image {
+    /// The record values that make this cluster image out of an empty one.
+    pub fn kafka_records(&self) -> Vec<Vec<u8>> {
+        let mut records = self.records();
+        records.retain_mut(|record| match record {
+            MetadataRecord::Feature { name, level } => name != KRAFT_VERSION && *level > 0,
+            MetadataRecord::TopicRemoval { .. } => false,
+            MetadataRecord::Partition { state, .. }
+                if planted(Bug::ControllerSnapshotDropsEligible) =>
+            {
+                state.eligible_leaders.clear();
+                true
+            }
+            _ => true,
+        });
+        // Kafka needs `metadata.version` before any other record.
+        records.sort_by_key(|record| match record {
+            MetadataRecord::Feature { name, .. } => u8::from(name != METADATA_VERSION),
+            _ => 2,
+        });
+        let encoder = RecordEncoder::of(self);
+        let values = records.iter().filter_map(|record| encoder.record(record));
+        let controllers = self.controllers.values().map(RecordEncoder::controller);
+        values.chain(controllers).chain(self.kept.values().cloned()).collect()
+    }
+
+    /// The first snapshot of the cluster that a standalone broker with this image founds. The broker
+    /// is fenced and leads nothing until it registers.
+    pub fn founding_records(&self) -> Vec<Vec<u8>> {
+        let mut image = self.clone();
+        // A standalone broker's `metadata.version` says nothing about its records.
+        image.features.remove(METADATA_VERSION);
+        for feature in FEATURES {
+            image.features.entry(feature.name.to_owned()).or_insert(feature.level_max);
+        }
+        for broker in image.brokers.values_mut() {
+            broker.is_fenced = true;
+        }
+        for (id, _) in self.topics().flat_map(|topic| topic.states()) {
+            let state = image.partition_mut(id).expect("the copy has the same partitions");
+            state.leader = NO_LEADER;
+            state.directories = vec![state.log_directory; state.replicas.len()];
+        }
+        image.kafka_records()
+    }
+}
