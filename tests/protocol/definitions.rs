@@ -11,27 +11,13 @@ use crate::compile::tree::{Default, Field, Kind, Message, Module, Role, Struct, 
 use crate::compile::versions::Versions;
 use crate::oracle;
 
-/// APIs that Kafka's brokers and controllers only use among themselves.
-const NOT_DEFINED: [&str; 20] = [
-    "AddRaftVoter",
-    "AllocateProducerIds",
-    "AlterPartition",
-    "AssignReplicasToDirs",
-    "BeginQuorumEpoch",
-    "BrokerHeartbeat",
-    "BrokerRegistration",
-    "ControllerRegistration",
+/// APIs between Kafka's nodes for share groups, and for a later `metadata.version`.
+const NOT_DEFINED: [&str; 6] = [
     "DeleteShareGroupState",
-    "EndQuorumEpoch",
-    "Envelope",
-    "FetchSnapshot",
     "InitializeShareGroupState",
     "ReadShareGroupState",
     "ReadShareGroupStateSummary",
-    "RemoveRaftVoter",
     "UnregisterController",
-    "UpdateRaftVoter",
-    "Vote",
     "WriteShareGroupState",
 ];
 
@@ -215,7 +201,8 @@ fn their_outline(json: &Value, unstable: bool) -> String {
     let mut valid = Versions::parse(text(json, "validVersions")).unwrap();
     valid.last -= i16::from(unstable);
     writeln!(outline.text, "{valid} flexible {}", text(json, "flexibleVersions")).unwrap();
-    if let Some(key) = json.get("apiKey") {
+    // The types of metadata records are constants of `src/metadata/kafka`.
+    if let Some(key) = json.get("apiKey").filter(|_| json["type"] != "metadata") {
         writeln!(outline.text, "number {key}").unwrap();
     }
     outline.kafkas(1, &json["fields"], &json["commonStructs"], valid);

@@ -83,7 +83,11 @@ fn the_target_release_knows_no_version_that_is_not_defined() {
         MESSAGES.iter().filter(|message| known.iter().all(|(other, _)| other.name != message.name));
     let newer: Vec<_> = newer.map(|message| message.name).collect();
     let expected = ["Request", "Response"];
-    assert_eq!(newer, expected.map(|role| format!("StreamsGroupTopologyDescriptionUpdate{role}")));
+    assert_eq!(newer[0], "UnregisterControllerRecord");
+    assert_eq!(
+        newer[1..],
+        expected.map(|role| format!("StreamsGroupTopologyDescriptionUpdate{role}"))
+    );
 }
 
 #[test]
@@ -100,7 +104,7 @@ fn error_codes_are_kafkas() {
 
 #[test]
 fn each_api_has_a_request_and_a_response_of_the_same_versions() {
-    assert_eq!(ApiKey::all().len(), 71);
+    assert_eq!(ApiKey::all().len(), 85);
     for api in ApiKey::all() {
         assert_eq!(ApiKey::from_key(api.key()), Some(api));
         for role in ["Request", "Response"] {
