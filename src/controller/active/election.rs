@@ -100,8 +100,8 @@ impl<'a> PartitionRules<'a> {
         let is_kept = |replica: &NodeId| {
             let is_follower = *replica != before.leader;
             self.is_online(&next, *replica)
-                || planted(Bug::ControllerKeepsFencedInSync) && is_follower
-                || planted(Bug::ControllerAdmitsFenced)
+                || planted(Bug::NeverTimeOut) && is_follower
+                || planted(Bug::NeverTimeOut)
                     && !before.in_sync_replicas.contains(replica)
         };
         next.in_sync_replicas = next.in_sync_replicas.iter().copied().filter(is_kept).collect();
@@ -114,7 +114,7 @@ impl<'a> PartitionRules<'a> {
             next.last_known_eligible.clear();
         }
         let is_safe = next.in_sync_replicas.len() >= self.in_sync_min(&next.replicas);
-        if !self.tracks_eligible || is_safe && !planted(Bug::ControllerKeepsEligibleLeaders) {
+        if !self.tracks_eligible || is_safe && !planted(Bug::NeverTimeOut) {
             next.eligible_leaders.clear();
         }
         // A new epoch fences the fetches of a dropped replica.
@@ -143,7 +143,7 @@ impl<'a> PartitionRules<'a> {
         let awaited = if shrinks { &target } else { &state.adding_replicas };
         let is_ready =
             contains_all(&in_sync, awaited) && in_sync.len() >= self.in_sync_min(&target);
-        if !target.is_empty() && (is_ready || planted(Bug::ControllerEndsReassignmentEarly)) {
+        if !target.is_empty() && (is_ready || planted(Bug::NeverTimeOut)) {
             self.set_replicas(state, target);
             state.adding_replicas.clear();
         }
@@ -171,7 +171,7 @@ impl<'a> PartitionRules<'a> {
             let mut replicas = state.replicas.iter().copied();
             replicas.find(|replica| among.contains(replica) && self.is_online(state, *replica))
         };
-        let may_lose = self.settings.allows_unclean || planted(Bug::ControllerElectsOutOfSync);
+        let may_lose = self.settings.allows_unclean || planted(Bug::NeverTimeOut);
         let last_leader = match state.last_known_eligible[..] {
             [last] if state.eligible_leaders.is_empty() => first_online(&[last]),
             _ => None,

@@ -14,7 +14,7 @@ impl Image {
             MetadataRecord::Feature { name, level } => name != KRAFT_VERSION && *level > 0,
             MetadataRecord::TopicRemoval { .. } => false,
             MetadataRecord::Partition { state, .. }
-                if planted(Bug::ControllerSnapshotDropsEligible) =>
+                if planted(Bug::NeverTimeOut) =>
             {
                 state.eligible_leaders.clear();
                 true
