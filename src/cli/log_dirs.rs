@@ -69,6 +69,9 @@ Examples:
         partition: Partitions,
         /// The new directory, as shown by `millstream log-dirs list`
         directory: String,
+        /// Only the replicas on this broker [default: on all brokers]
+        #[arg(long, value_name = "NODE")]
+        broker: Option<i32>,
         /// Do not wait until the move is complete
         #[arg(long)]
         no_wait: bool,
@@ -82,6 +85,7 @@ Examples:
 struct Partitions {
     topic: String,
     partition: Option<i32>,
+    broker: Option<i32>,
 }
 
 impl FromStr for Partitions {
@@ -89,17 +93,17 @@ impl FromStr for Partitions {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let Some((topic, partition)) = text.split_once(':') else {
-            return Ok(Self { topic: text.to_owned(), partition: None });
+            return Ok(Self { topic: text.to_owned(), partition: None, broker: None });
         };
         let partition = partition.parse().map_err(|_| "write visits, or visits:3".to_owned())?;
-        Ok(Self { topic: topic.to_owned(), partition: Some(partition) })
+        Ok(Self { topic: topic.to_owned(), partition: Some(partition), broker: None })
     }
 }
 
 impl Partitions {
-    fn have(&self, replica: &Replica) -> bool {
+    fn have(&self, node: i32, replica: &Replica) -> bool {
         let is_one = self.partition.is_none_or(|partition| partition == replica.partition);
-        replica.topic == self.topic && is_one
+        replica.topic == self.topic && is_one && self.broker.is_none_or(|broker| broker == node)
     }
 }
 
@@ -152,7 +156,8 @@ pub fn run(args: &LogDirsArgs) -> Result<(), CliError> {
             });
             print_rows(rows.collect(), *json, "there are no such partitions")
         }
-        Action::Move { partition, directory, no_wait, bootstrap } => {
+        Action::Move { partition, directory, broker, no_wait, bootstrap } => {
+            let partition = &Partitions { broker: *broker, ..partition.clone() };
             move_partitions(&mut bootstrap.cluster()?, partition, directory, *no_wait)
         }
     }
@@ -177,7 +182,8 @@ fn move_partitions(
     let topic = wanted.topic.as_str();
     let mut by_node = BTreeMap::<i32, Vec<i32>>::new();
     for directory in describe(cluster, |_, _| ())? {
-        let replicas = directory.replicas.iter().filter(|it| wanted.have(it) && !it.is_future);
+        let replicas =
+            directory.replicas.iter().filter(|it| wanted.have(directory.node, it) && !it.is_future);
         let partitions = by_node.entry(directory.node).or_default();
         partitions.extend(replicas.map(|replica| replica.partition));
     }
@@ -210,7 +216,8 @@ fn await_moves(cluster: &mut Cluster, wanted: &Partitions, path: &str) -> Result
     loop {
         let directories = describe(cluster, |_, _| ())?;
         let replicas = directories.iter().flat_map(|it| it.replicas.iter().map(move |at| (it, at)));
-        let replicas: Vec<_> = replicas.filter(|(_, replica)| wanted.have(replica)).collect();
+        let replicas: Vec<_> =
+            replicas.filter(|(directory, replica)| wanted.have(directory.node, replica)).collect();
         let is_elsewhere = |(directory, _): &&(&LogDirectory, &Replica)| directory.path != path;
         if !replicas.iter().any(|(_, replica)| replica.is_future) {
             let Some((directory, replica)) = replicas.iter().find(is_elsewhere) else {

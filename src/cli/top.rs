@@ -1,16 +1,11 @@
 //! `millstream top`.
 
-use std::io::{self, IsTerminal as _};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
 
 use super::admin_port::AdminPort;
-use super::keys::Keys;
-use super::output::print;
-use super::screen::{HOME, Size};
-use super::signals::Signals;
+use super::refresh::Refresher;
 use super::slowlog::{own_nanos, places};
 use super::table::Table;
 use super::{CliError, timestamp, units};
@@ -51,57 +46,30 @@ fn seconds(text: &str) -> Result<f64, String> {
 /// # Errors
 /// The broker does not answer.
 pub fn run(args: &TopArgs) -> Result<(), CliError> {
-    let signals = Signals::register()?;
-    let screen = io::stdout().is_terminal();
-    let keys = if screen { Keys::listen() } else { None };
+    let (refresher, interval) = (Refresher::new()?, Duration::from_secs_f64(args.interval));
     let mut before = Some(args.admin.status()?);
     let mut left = args.count.unwrap_or(u64::MAX);
     while left > 0 {
-        if is_over(args.interval, keys.as_ref(), &signals) {
+        if refresher.is_over(interval) {
             return Ok(());
         }
         match args.admin.status() {
             Ok(now) => {
                 if let Some(before) = before.as_ref().filter(|before| is_later(before, &now)) {
-                    show(&view(before, &now, &args.admin.admin), screen)?;
+                    refresher.show(&view(before, &now, &args.admin.admin))?;
                     left -= 1;
                 }
                 before = Some(now);
             }
             // A broker that restarts comes back, and a person can end the wait.
-            Err(error) if screen => {
-                show(&format!("{error}\n\nwaiting for the broker; q quits\n"), screen)?;
+            Err(error) if refresher.is_screen => {
+                refresher.show(&format!("{error}\n\nwaiting for the broker; q quits\n"))?;
                 before = None;
             }
             Err(error) => return Err(error),
         }
     }
     Ok(())
-}
-
-/// Waits until the next refresh; whether there should be none.
-fn is_over(interval: f64, keys: Option<&Keys>, signals: &Signals) -> bool {
-    let until = Instant::now() + Duration::from_secs_f64(interval);
-    loop {
-        let left = until.saturating_duration_since(Instant::now());
-        if left.is_zero() || signals.asked_to_end() {
-            return signals.asked_to_end();
-        }
-        match keys {
-            Some(keys) if matches!(keys.wait(left), Some(b'q' | b'Q')) => return true,
-            Some(_) => {}
-            // A signal does not end this sleep.
-            None => thread::sleep(left.min(Duration::from_millis(100))),
-        }
-    }
-}
-
-/// Prints a view, on a terminal over the last one.
-fn show(view: &str, screen: bool) -> Result<(), CliError> {
-    match screen {
-        false => print(format!("{view}\n")),
-        true => print(format!("{HOME}{}", Size::of(io::stdout()).fit(view).0)),
-    }
 }
 
 /// Whether both are of the same run of the broker: its counters start anew with it.

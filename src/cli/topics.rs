@@ -7,22 +7,24 @@ use clap_complete::engine::ArgValueCompleter;
 
 use self::trim::TrimArgs;
 use super::json::Json;
-use super::names::{TopicArg, TopicsArg, complete_topic, complete_topic_setting};
+use super::names::{TopicsArg, complete_topic, complete_topic_setting};
 use super::output::{print, print_json};
 use super::produce::key_and_value;
 use super::question::Consent;
 use super::table::Table;
 use super::{Bootstrap, CliError, units};
-use crate::client::admin::{NewTopic, add_partitions, create_topic, delete_topic};
+use crate::client::admin::{NewTopic, create_topic, delete_topic};
 use crate::client::configs::{self, Resource};
 use crate::client::{ClientError, Cluster, OffsetAt, PartitionInfo, TopicInfo, offsets};
 use crate::metadata::OFFSETS_TOPIC;
 use crate::protocol::ErrorCode::{self, UnknownTopicOrPartition};
 use crate::types::Offset;
 
+mod alter;
+mod reassign;
 mod trim;
 
-/// Create, list, describe, alter, trim and delete topics
+/// Create, list, describe, alter, reassign, trim and delete topics
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -111,21 +113,8 @@ Examples:
         #[command(flatten)]
         bootstrap: Bootstrap,
     },
-    /// Add partitions to a topic
-    ///
-    /// Records with a key may go to another partition than before.
-    #[command(after_help = "\
-Example:
-  millstream topics alter visits --partitions 12")]
-    Alter {
-        #[command(flatten)]
-        topic: TopicArg,
-        /// The new number of partitions, all together
-        #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
-        partitions: i32,
-        #[command(flatten)]
-        bootstrap: Bootstrap,
-    },
+    Alter(alter::AlterArgs),
+    Reassign(reassign::ReassignArgs),
     Trim(TrimArgs),
     /// Delete topics with all their records
     #[command(after_help = "\
@@ -178,12 +167,8 @@ pub fn run(args: &TopicsArgs) -> Result<(), CliError> {
             let mut cluster = bootstrap.cluster()?;
             describe(&mut cluster, topics, *json)
         }
-        Action::Alter { topic, partitions, bootstrap } => {
-            let (mut cluster, name) = (bootstrap.cluster()?, topic.name());
-            let altered = add_partitions(&mut cluster, name, *partitions);
-            altered.map_err(|error| with_remedy(name, error))?;
-            print(format!("topic {name} has {partitions} partitions\n"))
-        }
+        Action::Alter(args) => alter::run(args),
+        Action::Reassign(args) => reassign::run(args),
         Action::Trim(args) => trim::run(args),
         Action::Delete { topics, internal, if_exists, consent, bootstrap } => {
             let mut cluster = bootstrap.cluster()?;
@@ -381,13 +366,12 @@ fn describe_one(cluster: &mut Cluster, topic: &TopicInfo, json: bool) -> Result<
 }
 
 fn row(info: &PartitionInfo, extent: &Extent) -> Vec<String> {
-    let ids = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
     let [start, end, count] = match extent.range(info.index) {
         Some((start, end)) => [start, end, end - start].map(|number| number.to_string()),
         None => ["-", "-", "-"].map(str::to_owned),
     };
     let leader = if info.leader >= 0 { info.leader.to_string() } else { "none".to_owned() };
-    let (replicas, in_sync) = (ids(&info.replicas), ids(&info.in_sync_replicas));
+    let (replicas, in_sync) = (units::ids(&info.replicas), units::ids(&info.in_sync_replicas));
     vec![info.index.to_string(), leader, replicas, in_sync, start, end, count]
 }
 

@@ -40,6 +40,11 @@ pub(super) fn count(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
+/// Node ids, comma-separated.
+pub(super) fn ids<'a>(ids: impl IntoIterator<Item = &'a i32>) -> String {
+    ids.into_iter().map(i32::to_string).collect::<Vec<_>>().join(",")
+}
+
 fn three_digits(value: f64, whole: bool) -> String {
     let digits = match value {
         _ if whole => 0,

@@ -28,7 +28,8 @@ impl Directories {
     pub(super) fn of(root: &FileName, own: Uuid, image: Option<&Image>) -> Self {
         let mut all = BTreeMap::from([(own, (root.clone(), read(root)))]);
         let brokers = image.iter().flat_map(|image| image.brokers.values());
-        for known in brokers.flat_map(|broker| &broker.log_directories) {
+        // The directories of other nodes have no path.
+        for known in brokers.flat_map(|it| &it.log_directories).filter(|it| !it.path.is_empty()) {
             let path = FileName::new(&known.path);
             all.entry(known.id).or_insert_with(|| {
                 let found = (id_of(&path) == Some(known.id)).then(|| read(&path)).flatten();

@@ -25,7 +25,7 @@ use crate::io::FileName;
 use crate::log::{FileKind, LEADER_EPOCHS_FILE, parse_file_name};
 use crate::metadata::TRANSACTIONS_TOPIC;
 use crate::record::Batch;
-use crate::types::{Offset, PartitionIndex, TopicPartition};
+use crate::types::{Offset, PartitionIndex, TopicPartition, Uuid};
 
 /// Show what a stopped broker has stored, and what its next start would do
 ///
@@ -129,6 +129,10 @@ fn partitions_of(contents: &Contents) -> BTreeMap<String, Found> {
     }
     for topic in contents.image.iter().flat_map(|image| image.topics()) {
         for (index, state) in (0..).zip(&topic.partitions) {
+            // Other nodes have the replicas of this partition.
+            if state.log_directory == Uuid::ZERO {
+                continue;
+            }
             let id = TopicPartition { topic: topic.id, partition: PartitionIndex::new(index) };
             let parent = contents.directories.get(state.log_directory);
             let parent = parent.map(|directory| directory.path.clone());

@@ -74,7 +74,8 @@ impl Plan {
                 self.fail(format!("entry {} holds no record batch", entry.lsn));
                 return;
             };
-            if meta.sequence != sequence.next() || header.base_offset != self.end_offset {
+            // A follower of a compacted partition has gaps between its offsets.
+            if meta.sequence != sequence.next() || header.base_offset < self.end_offset {
                 self.fail(format!(
                     "offset {} (change {}) is missing, {} (change {}) comes next",
                     self.end_offset,

@@ -1,6 +1,7 @@
 //! `millstream verify`.
 
 mod journal;
+mod pace;
 mod readers;
 mod transactions;
 mod writers;
@@ -8,18 +9,20 @@ mod writers;
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Instant, SystemTime};
 
 use clap::Args;
 use clap_complete::engine::ArgValueCandidates;
 
 use self::journal::Journal;
+use self::pace::{GAP_MIN, ProduceGaps, WritePace};
 use self::readers::Reader;
 use self::writers::{Progress, Shape};
 use super::json::Json;
 use super::output::{print, print_json};
 use super::produce::{codec, codecs, key_and_value};
+use super::signals::Signals;
 use super::{Bootstrap, CliError, units};
 use crate::client::admin::{NewTopic, create_topic, delete_topic};
 use crate::client::transactions::fence;
@@ -36,7 +39,8 @@ const SHOWN_MAX: usize = 20;
 ///
 /// Writes numbered records, reads them while they are written and once more afterwards, and reports each
 /// record that is lost, duplicated, changed or out of order. A consumer group reads them too while its
-/// members join and leave. You may kill and restart brokers during the run.
+/// members join and leave. You may kill and restart brokers during the run: it also reports how long
+/// producers had to wait. Ctrl-C ends the writing early.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -54,6 +58,12 @@ pub struct VerifyArgs {
     #[arg(long, short, value_name = "N", default_value_t = 6,
         value_parser = clap::value_parser!(i32).range(1..))]
     partitions: i32,
+    /// Replicas of the new topic [default: 3, or as many as there are brokers]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    replication_factor: Option<i16>,
+    /// Records per second of all producers together [default: as many as possible]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    rate: Option<u32>,
     /// A setting of the new topic, such as segment.bytes=1048576; may be given several times
     #[arg(long = "set", visible_alias = "config", value_name = "KEY=VALUE", value_parser = key_and_value)]
     settings: Vec<(String, String)>,
@@ -112,8 +122,8 @@ pub fn run(args: &VerifyArgs) -> Result<(), CliError> {
     let timeout = cluster.timeout();
     cluster.set_read_committed(args.transactions);
     let mut verdicts = Vec::new();
-    let (journal, is_ours) = match &args.again {
-        Some(path) => (Journal::read(path)?, false),
+    let (journal, gaps) = match &args.again {
+        Some(path) => (Journal::read(path)?, ProduceGaps::default()),
         None => write(args, &mut cluster, &mut verdicts)?,
     };
     let topic = cluster.await_topic(&journal.topic, false, Patience::new(timeout))?;
@@ -124,24 +134,23 @@ pub fn run(args: &VerifyArgs) -> Result<(), CliError> {
     }
     let reader = Reader { cluster: cluster.apart(), topic, run: journal.run, timeout };
     verdicts.push(reader.read_to_the_end(&journal.producers)?);
-    tell(args, &journal, &verdicts)?;
+    tell(args, &journal, &gaps, &verdicts)?;
     if verdicts.iter().any(|verdict| verdict.findings_count > 0) {
         return Err(CliError::Refuted);
     }
-    if is_ours {
+    if args.again.is_none() && args.topic.is_none() && args.journal.is_none() {
         let gone = ErrorCode::UnknownTopicOrPartition;
         remove(timeout, gone, || delete_topic(&mut cluster, &journal.topic))?;
     }
     Ok(())
 }
 
-/// Writes for as long as was asked for, while others read. Answers what was written, and whether the
-/// topic may go.
+/// Writes for as long as was asked for, while others read.
 fn write(
     args: &VerifyArgs,
     cluster: &mut Cluster,
     verdicts: &mut Vec<Verdict>,
-) -> Result<(Journal, bool), CliError> {
+) -> Result<(Journal, ProduceGaps), CliError> {
     let timeout = cluster.timeout();
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let run = since.as_nanos() as u64;
@@ -169,8 +178,13 @@ fn write(
         compression: Compression::new(args.compression),
         timeout,
     };
-    let until = Instant::now() + Duration::from_secs(args.duration);
-    let written = progress.write(cluster, shape, until, args.journal.as_deref());
+    let pace = WritePace {
+        until: Instant::now() + Duration::from_secs(args.duration),
+        signals: Signals::register()?,
+        per_record: args.rate.map(|rate| Duration::from_secs(args.producers.into()) / rate),
+        gaps: Mutex::default(),
+    };
+    let written = progress.write(cluster, shape, &pace, args.journal.as_deref());
     // They end by themselves, whatever became of the writers.
     let read = [Some(follower), members].into_iter().flatten().map(|it| it());
     let read: Vec<_> = read.collect();
@@ -178,7 +192,7 @@ fn write(
     for verdict in read {
         verdicts.push(verdict?);
     }
-    Ok((journal, args.topic.is_none() && args.journal.is_none()))
+    Ok((journal, pace.gaps.into_inner().unwrap_or_else(PoisonError::into_inner)))
 }
 
 /// Deletes something, however often the answer is lost with the connection: it may be gone already.
@@ -201,7 +215,9 @@ fn prepare(args: &VerifyArgs, cluster: &mut Cluster, run: u64) -> Result<TopicIn
     let new = NewTopic {
         name: &name,
         partitions: Some(args.partitions),
-        replication_factor: None,
+        replication_factor: args
+            .replication_factor
+            .or(Some(cluster.brokers()?.len().clamp(1, 3) as i16)),
         settings: &args.settings,
     };
     match create_topic(cluster, &new) {
@@ -213,7 +229,12 @@ fn prepare(args: &VerifyArgs, cluster: &mut Cluster, run: u64) -> Result<TopicIn
     cluster.await_topic(&name, false, patience)
 }
 
-fn tell(args: &VerifyArgs, journal: &Journal, verdicts: &[Verdict]) -> Result<(), CliError> {
+fn tell(
+    args: &VerifyArgs,
+    journal: &Journal,
+    waits: &ProduceGaps,
+    verdicts: &[Verdict],
+) -> Result<(), CliError> {
     let acknowledged = journal.acknowledged();
     if args.json {
         let verdicts = verdicts.iter().map(|verdict| {
@@ -224,13 +245,26 @@ fn tell(args: &VerifyArgs, journal: &Journal, verdicts: &[Verdict]) -> Result<()
                 ("findings", Json::List(verdict.findings.iter().map(Json::text).collect())),
             ])
         });
+        let gaps = waits.gaps.iter().map(|(at, length)| {
+            Json::object([
+                ("at_millis", at.get().into()),
+                ("seconds", Json::Real(length.as_secs_f64())),
+            ])
+        });
         return print_json(&Json::object([
             ("topic", Json::text(&journal.topic)),
             ("acknowledged", acknowledged.into()),
+            ("longest_gap_seconds", Json::Real(waits.longest.as_secs_f64())),
+            ("gaps", Json::list(gaps)),
             ("verdicts", Json::List(verdicts.collect())),
         ]));
     }
     let mut text = format!("{} acknowledged\n", units::count(acknowledged, "record"));
+    if args.again.is_none() {
+        let [longest, least] = [waits.longest, GAP_MIN].map(units::duration);
+        let count = waits.gaps.len();
+        text += &format!("produce gaps: longest {longest}, {count} of {least} or more\n");
+    }
     for Verdict { reading, records, findings, findings_count } in verdicts {
         let what = match findings_count {
             0 => "no errors".to_owned(),

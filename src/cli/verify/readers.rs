@@ -148,7 +148,13 @@ impl Reader {
                 thread.join().expect("a member does not panic")?;
             }
             let gone = ErrorCode::GroupIdNotFound;
-            remove(self.timeout, gone, || groups::delete(&mut self.cluster, &group))?;
+            match remove(self.timeout, gone, || groups::delete(&mut self.cluster, &group)) {
+                // A member whose LeaveGroup was lost stays until its session ends.
+                Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => {
+                    eprintln!("millstream: {error}")
+                }
+                removed => removed?,
+            }
             let ledger = ledger.lock().unwrap_or_else(PoisonError::into_inner).clone();
             Ok(judge("as a group", ledger, &progress.journal().producers))
         })))
@@ -177,11 +183,28 @@ impl Reader {
                 let ledger = ledger.lock().unwrap_or_else(PoisonError::into_inner);
                 if silence.is_over(progress, &ledger) {
                     drop(ledger);
-                    return member.leave();
+                    return leave(member);
                 }
             }
-            member.leave()?;
+            leave(member)?;
         }
+    }
+}
+
+/// A last commit that a failover prevents only makes the group read records again.
+fn leave(member: Member) -> Result<(), ClientError> {
+    use ErrorCode::{IllegalGeneration, RebalanceInProgress, UnknownMemberId};
+    match member.leave() {
+        Err(ClientError::TimedOut { .. }) => Ok(()),
+        Err(error)
+            if matches!(
+                error.code(),
+                Some(IllegalGeneration | RebalanceInProgress | UnknownMemberId)
+            ) =>
+        {
+            Ok(())
+        }
+        left => left,
     }
 }
 

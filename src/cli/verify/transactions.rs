@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use super::pace::WritePace;
 use super::writers::{Progress, Shape};
 use crate::client::{ClientError, Cluster, Producer, TransactionOptions};
 use crate::load::transaction_protocol::ProducerProtocol;
@@ -26,13 +27,14 @@ pub(super) fn transact(
     (cluster, topic): (&Cluster, &str),
     mut twins: [Identity; 2],
     shape: Shape,
-    until: Instant,
+    pace: &WritePace,
 ) -> Result<(), ClientError> {
     let [first, _] = twins;
     let options = options(first.run, first.producer);
     let start = || Producer::transactional(cluster.apart(), topic, shape.options(first), &options);
     let (mut producer, mut prng) = (start()?, Prng::new(first.run ^ u64::from(first.producer)));
-    while Instant::now() < until {
+    while !pace.is_over() {
+        let since = Instant::now();
         let (count, commits) = (1 + prng.below(RECORDS_MAX), prng.below(ABORTS_ONE_IN) > 0);
         match write_one(&mut producer, twins, shape, count, commits) {
             Ok(()) if commits => twins.iter_mut().for_each(|next| next.number += count),
@@ -48,6 +50,7 @@ pub(super) fn transact(
         for next in twins {
             progress.know(next.producer, |written| written.acknowledged = next.number);
         }
+        pace.acknowledged(since, 2 * count);
     }
     for next in twins {
         progress.know(next.producer, |written| written.end = next.number);

@@ -9,6 +9,7 @@ use std::thread;
 use std::time::Instant;
 
 use super::journal::Journal;
+use super::pace::WritePace;
 use super::transactions::transact;
 use crate::cli::{CliError, timestamp};
 use crate::client::{
@@ -97,7 +98,7 @@ impl Progress {
         journal.producers.entry(producer).and_modify(change);
     }
 
-    /// Writes until then, and notes in a file how far it is.
+    /// Writes until the run is over, and notes in a file how far it is.
     ///
     /// # Errors
     /// A broker takes nothing for too long, or the file cannot be written.
@@ -105,7 +106,7 @@ impl Progress {
         &self,
         cluster: &Cluster,
         shape: Shape,
-        until: Instant,
+        pace: &WritePace,
         path: Option<&Path>,
     ) -> Result<Journal, CliError> {
         let begun = self.journal();
@@ -117,9 +118,9 @@ impl Progress {
         let topic = begun.topic.as_str();
         let write = &|producer: u32| match begun.producers[&producer].twin {
             Some(twin) => {
-                transact(self, (cluster, topic), [producer, twin].map(first), shape, until)
+                transact(self, (cluster, topic), [producer, twin].map(first), shape, pace)
             }
-            None => self.produce(cluster.apart(), topic, first(producer), shape, until),
+            None => self.produce(cluster.apart(), topic, first(producer), shape, pace),
         };
         let step = if begun.transactional().next().is_some() { 2 } else { 1 };
         let result = thread::scope(|scope| {
@@ -129,7 +130,7 @@ impl Progress {
             let mut noted = Ok(());
             while noted.is_ok() && !threads.iter().all(thread::ScopedJoinHandle::is_finished) {
                 noted = note(self.journal());
-                let left = until.saturating_duration_since(Instant::now());
+                let left = pace.until.saturating_duration_since(Instant::now());
                 thread::sleep(left.clamp(JOURNAL_EVERY_MIN, JOURNAL_EVERY));
             }
             let ended = threads.into_iter().map(|it| it.join().expect("a writer does not panic"));
@@ -147,14 +148,20 @@ impl Progress {
         topic: &str,
         mut next: Identity,
         shape: Shape,
-        until: Instant,
+        pace: &WritePace,
     ) -> Result<(), ClientError> {
         let mut producer = Producer::new(cluster, topic, shape.options(next))?;
-        while Instant::now() < until {
-            shape.append(&mut producer, next)?;
-            next.number += 1;
+        while !pace.is_over() {
+            let (since, first) = (Instant::now(), next.number);
+            // A full batch is sent by itself.
+            while producer.sent().records == first && pace.burst() != Some(next.number - first) {
+                shape.append(&mut producer, next)?;
+                next.number += 1;
+            }
+            producer.flush()?;
             let acknowledged = producer.sent().records;
             self.know(next.producer, |written| written.acknowledged = acknowledged);
+            pace.acknowledged(since, next.number - first);
         }
         let acknowledged = producer.finish()?.records;
         self.know(next.producer, |written| {

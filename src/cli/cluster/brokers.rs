@@ -1,0 +1,147 @@
+//! `millstream cluster drain`, `unregister` and `elect-leaders`.
+
+use clap::Args;
+
+use crate::cli::moves::{self, MoveOptions};
+use crate::cli::names::TopicsArg;
+use crate::cli::output::print;
+use crate::cli::question::Consent;
+use crate::cli::{Bootstrap, CliError, units};
+use crate::client::nodes::{self, RegisteredBroker};
+use crate::client::reassignments::elect_leaders;
+use crate::client::{Cluster, TopicInfo, quorum};
+
+/// Move all replicas off a broker, so that it can be removed
+///
+/// The broker may be running or dead. A restart needs no drain: a stopping broker hands its leaderships
+/// over by itself.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  millstream cluster drain 4 --dry-run
+  millstream cluster drain 4 --throttle 50MiB")]
+pub(super) struct DrainArgs {
+    /// The broker's node id
+    node: i32,
+    #[command(flatten)]
+    options: MoveOptions,
+    #[command(flatten)]
+    bootstrap: Bootstrap,
+}
+
+/// Remove a drained and stopped broker from the cluster's metadata
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Example:
+  millstream cluster unregister 4")]
+pub(super) struct UnregisterArgs {
+    /// The broker's node id
+    node: i32,
+    #[command(flatten)]
+    bootstrap: Bootstrap,
+}
+
+/// Make the preferred replicas the leaders, as after a restart
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  millstream cluster elect-leaders                    all topics
+  millstream cluster elect-leaders visits --unclean")]
+pub(super) struct ElectArgs {
+    #[command(flatten)]
+    topics: TopicsArg,
+    /// Instead, give offline partitions a leader that is not in sync. The records that it lacks are lost
+    #[arg(long)]
+    unclean: bool,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    bootstrap: Bootstrap,
+}
+
+pub(super) fn drain(args: &DrainArgs) -> Result<(), CliError> {
+    let (cluster, node) = (&mut args.bootstrap.cluster()?, args.node);
+    let mut topics = cluster.topics()?;
+    if replicas_on(&topics, node) == 0 {
+        find(cluster, node)?;
+    }
+    // Topics that are created meanwhile may get replicas on it.
+    while replicas_on(&topics, node) > 0 {
+        let mut goal = moves::open_goal(cluster)?;
+        goal.targets.remove(&node);
+        goal.leaving.insert(node);
+        let planned = moves::plan(cluster, &goal, topics)?;
+        args.options.carry_out(cluster, &planned)?;
+        if !args.options.completes() {
+            return Ok(());
+        }
+        moves::follow_earlier(cluster, |it| it.from.contains(&node))?;
+        topics = cluster.through_failover(Cluster::topics)?;
+    }
+    let voter = match quorum::describe(cluster).is_ok_and(|quorum| quorum.voter(node).is_some()) {
+        true => format!("run `millstream cluster remove-voter {node}`, "),
+        false => String::new(),
+    };
+    print(format!(
+        "broker {node} has no replicas. To remove it, {voter}stop it, and run `millstream cluster \
+         unregister {node}`\n"
+    ))
+}
+
+pub(super) fn unregister(args: &UnregisterArgs) -> Result<(), CliError> {
+    let (cluster, node) = (&mut args.bootstrap.cluster()?, args.node);
+    let replicas = replicas_on(&cluster.topics()?, node);
+    if replicas > 0 {
+        let replicas = units::count(replicas as u64, "replica");
+        return Err(CliError::Message(format!(
+            "broker {node} still has {replicas}: run `millstream cluster drain {node}` first"
+        )));
+    }
+    if cluster.brokers()?.contains_key(&node) {
+        return Err(CliError::Message(format!("broker {node} is running: stop it first")));
+    }
+    nodes::unregister(cluster, node)?;
+    print(format!("unregistered broker {node}\n"))
+}
+
+pub(super) fn elect(args: &ElectArgs) -> Result<(), CliError> {
+    let cluster = &mut args.bootstrap.cluster()?;
+    let topics = match args.topics.names().next() {
+        None => cluster.topics()?,
+        Some(_) => args.topics.resolve(cluster, |cluster, name| Ok(cluster.topic(name, false)?))?,
+    };
+    let mut partitions = moves::by_name(topics);
+    partitions.retain(|_, info| match args.unclean {
+        true => info.leader < 0,
+        false => info.replicas.first() != Some(&info.leader),
+    });
+    let partitions: Vec<_> = partitions.into_keys().collect();
+    if partitions.is_empty() {
+        return print("no partition needs an election\n");
+    }
+    if args.unclean {
+        let count = units::count(partitions.len() as u64, "partition");
+        args.consent.ask(&format!("accept the loss of acknowledged records in {count}"))?;
+    }
+    let failures = elect_leaders(cluster, &partitions, args.unclean)?;
+    let elected = partitions.len().saturating_sub(failures.len());
+    print(format!("elected {}\n", units::count(elected as u64, "leader")))?;
+    let Some(first) = failures.first() else { return Ok(()) };
+    Err(CliError::Message(format!(
+        "{} failed, because replicas are down or not in sync yet (see `millstream cluster status`). \
+         The first: {first}",
+        units::count(failures.len() as u64, "election")
+    )))
+}
+
+fn replicas_on(topics: &[TopicInfo], node: i32) -> usize {
+    topics.iter().flat_map(|it| &it.partitions).filter(|it| it.replicas.contains(&node)).count()
+}
+
+fn find(cluster: &mut Cluster, node: i32) -> Result<RegisteredBroker, CliError> {
+    let mut brokers = nodes::registered(cluster)?;
+    brokers.remove(&node).ok_or_else(|| {
+        let known = units::ids(brokers.keys());
+        CliError::Message(format!("there is no broker {node}: the cluster has {known}"))
+    })
+}

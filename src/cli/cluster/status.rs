@@ -1,0 +1,229 @@
+//! `millstream cluster status`.
+
+use core::time::Duration;
+use std::thread;
+
+use clap::Args;
+
+use super::overview::{Ailment, Overview};
+use crate::cli::json::Json;
+use crate::cli::moves::{self, CopyMeter};
+use crate::cli::output::{print, print_json};
+use crate::cli::refresh::Refresher;
+use crate::cli::{Bootstrap, CliError, units};
+use crate::client::nodes::{NodeDetails, NodeStatus};
+use crate::client::quorum::{QuorumInfo, QuorumReplica};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// People are shown this many partitions or topics of a list; JSON has all.
+const SHOWN_MAX: usize = 10;
+const NO_CONTROLLER: &str = "none: a majority of the voters must be running and connected; until \
+    then the metadata below may be stale";
+
+/// Show nodes, voters, leaders, unhealthy partitions and moves
+///
+/// The exit code is 3 when a node is down, there is no controller, or a partition is offline.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  millstream cluster status
+  millstream cluster status --watch
+  millstream cluster status --bootstrap 10.0.0.7 --json")]
+pub(super) struct StatusArgs {
+    /// Refresh every second; q quits
+    #[arg(long, short)]
+    watch: bool,
+    /// Print JSON, with --watch one line for each refresh
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    bootstrap: Bootstrap,
+}
+
+pub(super) fn run(args: &StatusArgs) -> Result<(), CliError> {
+    let cluster = &mut args.bootstrap.cluster()?;
+    let mut overview = Overview::gather(cluster, CopyMeter::default())?;
+    if !args.watch {
+        if !overview.moves.is_empty() {
+            // The estimate needs two measurements.
+            thread::sleep(INTERVAL);
+            overview.measure(cluster);
+        }
+        if args.json { print_json(&as_json(&overview)) } else { print(text(&overview)) }?;
+        return if overview.is_available() { Ok(()) } else { Err(CliError::Refuted) };
+    }
+    let (refresher, mut latest) = (Refresher::new()?, Ok(overview));
+    loop {
+        match (&latest, args.json) {
+            (Ok(overview), true) => print_json(&as_json(overview))?,
+            (Ok(overview), false) => refresher.show(&text(overview))?,
+            (Err(error), true) => print_json(&Json::object([("error", Json::text(error))]))?,
+            (Err(error), false) => refresher.show(&format!("{error}\n"))?,
+        }
+        if refresher.is_over(INTERVAL) {
+            return Ok(());
+        }
+        latest = Overview::gather(cluster, latest.map(|it| it.meter).unwrap_or_default());
+    }
+}
+
+fn ids(nodes: &[i32]) -> Json {
+    Json::list(nodes.iter().copied().map(Json::from))
+}
+
+fn seconds(time: Option<Duration>) -> Json {
+    time.map_or(Json::Null, |time| Json::Real(time.as_secs_f64()))
+}
+
+fn as_json(overview: &Overview) -> Json {
+    let status = &overview.status;
+    let moves = overview.moves.iter().enumerate().map(|(at, it)| {
+        Json::object([
+            ("topic", Json::text(&it.partition.0)),
+            ("partition", it.partition.1.into()),
+            ("from", ids(&it.from)),
+            ("to", ids(&it.to)),
+            ("copied_bytes", overview.sizes.get(at).map(|size| size.0).into()),
+            ("total_bytes", overview.sizes.get(at).map(|size| size.1).into()),
+        ])
+    });
+    let partitions = Json::object([
+        ("total", overview.partitions.len().into()),
+        ("under_replicated", overview.count(Ailment::UnderReplicated).into()),
+        ("under_min_in_sync", overview.count(Ailment::BelowMinInSync).into()),
+        ("offline", overview.count(Ailment::Offline).into()),
+    ]);
+    let single = overview.single_replica_topics();
+    Json::object([
+        ("cluster_id", status.id.as_ref().map_or(Json::Null, Json::text)),
+        ("controller", status.controller.into()),
+        ("nodes", Json::list(status.nodes.iter().map(|node| node_json(overview, node)))),
+        ("quorum", status.quorum.as_ref().map_or(Json::Null, quorum_json)),
+        ("partitions", partitions),
+        ("unhealthy_partitions", Json::list(ailing(overview, ids))),
+        ("single_replica_topics", Json::list(single.iter().map(Json::text))),
+        ("reassignments", Json::list(moves)),
+        ("reassignments_left_seconds", seconds(overview.meter.time_left)),
+    ])
+}
+
+fn node_json(overview: &Overview, node: &NodeStatus) -> Json {
+    let details = node.details.as_ref().ok();
+    let text = |value: Option<&String>| value.map_or(Json::Null, Json::text);
+    let features = details.map_or(Json::Null, |details| {
+        let feature = |(name, level): (&String, &i16)| (name.clone(), (*level).into());
+        Json::Object(details.features.iter().map(feature).collect())
+    });
+    Json::object([
+        ("node", node.id.into()),
+        ("address", Json::text(&node.address)),
+        ("rack", text(node.rack.as_ref())),
+        ("controller", Json::Bool(overview.status.controller == Some(node.id))),
+        ("version", text(details.and_then(|details| details.version.as_ref()))),
+        ("listeners", text(details.and_then(|details| details.listeners.as_ref()))),
+        ("features", features),
+        ("error", text(node.details.as_ref().err())),
+        ("roles", Json::list(overview.roles(node).iter().map(Json::text))),
+        ("voter", Json::Bool(overview.voter(node.id).is_some())),
+        ("fenced", Json::Bool(node.is_fenced)),
+        ("leaders", overview.leaders(node.id).into()),
+        ("replicas", overview.replicas(node.id).into()),
+    ])
+}
+
+fn quorum_json(quorum: &QuorumInfo) -> Json {
+    let replica = |replica: &QuorumReplica| {
+        Json::object([
+            ("node", replica.node.into()),
+            ("directory_id", Json::text(replica.directory)),
+            ("lag", replica.lag.into()),
+            ("last_fetch_seconds", seconds(replica.silence)),
+        ])
+    };
+    Json::object([
+        ("epoch", quorum.epoch.into()),
+        ("high_watermark", quorum.high_watermark.into()),
+        ("voters", Json::list(quorum.voters.iter().map(replica))),
+        ("observers", Json::list(quorum.observers.iter().map(replica))),
+    ])
+}
+
+fn ailing(overview: &Overview, ids: fn(&[i32]) -> Json) -> impl Iterator<Item = Json> {
+    overview.ailing.iter().map(move |(ailment, name)| {
+        let info = &overview.partitions[name];
+        Json::object([
+            ("topic", Json::text(&name.0)),
+            ("partition", info.index.into()),
+            ("state", Json::text(ailment.name())),
+            ("leader", (info.leader >= 0).then_some(info.leader).into()),
+            ("replicas", ids(&info.replicas)),
+            ("in_sync_replicas", ids(&info.in_sync_replicas)),
+        ])
+    })
+}
+
+fn text(overview: &Overview) -> String {
+    let (status, moves) = (&overview.status, &overview.moves);
+    let controller = status.controller.map_or(NO_CONTROLLER.to_owned(), |it| format!("node {it}"));
+    let id = status.id.as_deref().unwrap_or("-");
+    let counts = [Ailment::UnderReplicated, Ailment::BelowMinInSync, Ailment::Offline]
+        .map(|ailment| format!("{} {}", overview.count(ailment), ailment.name()));
+    let mut text = format!("cluster     {id}\ncontroller  {controller}\n");
+    text += &format!("partitions  {}: {}\n\n", overview.partitions.len(), counts.join(", "));
+    let rows = status.nodes.iter().map(|node| node_row(overview, node));
+    text += &Json::list(rows).table().unwrap_or_default();
+    for node in &status.nodes {
+        if let Err(error) = &node.details {
+            text += &format!("\nnode {} is down: {error}\n", node.id);
+        }
+    }
+    let rows = ailing(overview, |nodes| Json::text(units::ids(nodes))).take(SHOWN_MAX);
+    if let Some(table) = Json::list(rows).table() {
+        text += &format!("\n{table}{}", more(overview.ailing.len()));
+    }
+    if !moves.is_empty() {
+        let table = moves::table(&moves[..moves.len().min(SHOWN_MAX)], &overview.sizes);
+        let count = units::count(moves.len() as u64, "partition");
+        text += &format!("\n{count} moving, {}\n{table}{}", overview.meter, more(moves.len()));
+    }
+    let single = overview.single_replica_topics();
+    if !single.is_empty() && status.nodes.iter().filter(|node| node.is_broker).count() > 1 {
+        let names = single.iter().copied().take(SHOWN_MAX).collect::<Vec<_>>().join(", ");
+        text += &format!("\ntopics with one replica: {names}\n{}", more(single.len()));
+        text += "`millstream topics alter TOPIC --replication-factor N` adds replicas\n";
+    }
+    text
+}
+
+fn more(count: usize) -> String {
+    if count > SHOWN_MAX { format!("and {} more\n", count - SHOWN_MAX) } else { String::new() }
+}
+
+fn node_row(overview: &Overview, node: &NodeStatus) -> Json {
+    let version = |details: &NodeDetails| {
+        details.version.as_ref().map(|version| Json::text(format!("Millstream {version}")))
+    };
+    let details = node.details.as_ref().ok();
+    let level = |details: &NodeDetails| details.features.get("metadata.version").copied();
+    let listeners = details.and_then(|details| details.listeners.as_ref());
+    let observer = overview.status.quorum.as_ref().and_then(|quorum| quorum.observer(node.id));
+    let (place, replica) = match overview.voter(node.id) {
+        voter if overview.status.controller == Some(node.id) => ("leader", voter),
+        Some(voter) => ("voter", Some(voter)),
+        None => (if observer.is_some() { "observer" } else { "-" }, observer),
+    };
+    Json::object([
+        ("node", node.id.into()),
+        ("address", Json::text(&node.address)),
+        ("state", Json::text(if details.is_some() { "up" } else { "down" })),
+        ("roles", Json::text(overview.roles(node).join(","))),
+        ("quorum", Json::text(place)),
+        ("lag", replica.and_then(|replica| replica.lag).into()),
+        ("leaders", overview.leaders(node.id).into()),
+        ("replicas", overview.replicas(node.id).into()),
+        ("rack", node.rack.as_ref().map_or(Json::Null, Json::text)),
+        ("version", details.and_then(version).unwrap_or(Json::Null)),
+        ("metadata_version", details.and_then(level).into()),
+        ("listeners", listeners.map_or(Json::Null, Json::text)),
+    ])
+}

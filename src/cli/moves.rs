@@ -1,0 +1,258 @@
+//! Carries out moves of replicas, for `topics reassign`, `topics alter` and `cluster drain`.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::thread;
+use std::time::Instant;
+
+use clap::Args;
+
+use super::output::print;
+use super::table::Table;
+use super::{CliError, units};
+use crate::client::configs::in_sync_minimums;
+use crate::client::groups::NamedPartition;
+use crate::client::placement::{PlacementGoal, TooFewBrokers};
+use crate::client::reassignments::{self, ReplicaMove};
+use crate::client::{Cluster, PartitionInfo, Patience, TopicInfo, nodes};
+use crate::load::bytes;
+
+const PAUSE: Duration = Duration::from_millis(200);
+const REPORT_EVERY: Duration = Duration::from_secs(5);
+/// How long a broker's metadata may trail the controller's.
+const METADATA_DELAY_MAX: Duration = Duration::from_secs(10);
+
+/// How moves are carried out.
+#[derive(Clone, Copy, Debug, Args)]
+pub(super) struct MoveOptions {
+    /// Show which replicas would move, and change nothing
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// Bytes per second that each broker sends and receives for the moves, such as 50MiB. It must be
+    /// above the rate at which the partitions are written
+    #[arg(long, value_name = "BYTES", value_parser = rate)]
+    pub(super) throttle: Option<u64>,
+    /// Start the moves and return; `topics reassign --wait` follows them and removes the throttle
+    #[arg(long)]
+    pub(super) no_wait: bool,
+}
+
+fn rate(text: &str) -> Result<u64, String> {
+    let rate = bytes(text.trim_end_matches("/s"))? as u64;
+    if rate == 0 { Err("expected more than 0 bytes".to_owned()) } else { Ok(rate) }
+}
+
+/// A goal that moves nothing yet, with all running brokers as its targets.
+pub(super) fn open_goal(cluster: &mut Cluster) -> Result<PlacementGoal, CliError> {
+    let mut goal = PlacementGoal::default();
+    for (node, broker) in nodes::registered(cluster)? {
+        goal.targets.extend((!broker.is_fenced).then_some(node));
+        goal.racks.extend(broker.rack.map(|rack| (node, rack)));
+    }
+    Ok(goal)
+}
+
+/// Plans from where the replicas will be when the moves in progress have ended.
+pub(super) fn plan(
+    cluster: &mut Cluster,
+    goal: &PlacementGoal,
+    mut topics: Vec<TopicInfo>,
+) -> Result<Vec<ReplicaMove>, CliError> {
+    for ReplicaMove { partition: (name, index), to, .. } in reassignments::list(cluster)? {
+        let topic = topics.iter_mut().find(|topic| topic.name == name);
+        if let Some(info) =
+            topic.and_then(|it| it.partitions.iter_mut().find(|it| it.index == index))
+        {
+            info.replicas = to;
+        }
+    }
+    goal.plan(&topics).map_err(|TooFewBrokers { topic, needed, available }| {
+        let lower = match available {
+            0 => String::new(),
+            _ => format!(
+                ", or use `millstream topics alter {topic} --replication-factor {available}`"
+            ),
+        };
+        CliError::Message(format!(
+            "topic {topic} needs {}, and has {available} to choose from: add a node with \
+             `millstream serve --join`{lower}",
+            units::count(needed as u64, "broker")
+        ))
+    })
+}
+
+impl MoveOptions {
+    /// Whether the moves are complete when [`MoveOptions::carry_out`] returns.
+    pub(super) fn completes(self) -> bool {
+        !self.dry_run && !self.no_wait
+    }
+
+    pub(super) fn carry_out(
+        self,
+        cluster: &mut Cluster,
+        moves: &[ReplicaMove],
+    ) -> Result<(), CliError> {
+        if moves.is_empty() {
+            return print("nothing to move\n");
+        }
+        check(cluster, moves)?;
+        let sizes = reassignments::copied_bytes(cluster, moves)?;
+        let count = units::count(moves.len() as u64, "partition");
+        let size = units::bytes(sizes.iter().map(|(_, needed)| needed).sum());
+        if self.dry_run {
+            let table = table(moves, &sizes);
+            return print(format!("{table}would move {count}, with {size} to copy\n"));
+        }
+        let mut throttled = BTreeSet::new();
+        if let Some(rate) = self.throttle {
+            throttled.extend(moves.iter().map(|it| it.partition.0.clone()));
+            let mut all = reassignments::list(cluster)?;
+            all.retain(|it| throttled.contains(&it.partition.0));
+            reassignments::throttle(cluster, &[&all, moves].concat(), rate)?;
+        }
+        let mut result = reassignments::begin(cluster, moves).map_err(CliError::from);
+        if result.is_ok() {
+            print(format!("moving {count}, with {size} to copy\n"))?;
+            if self.no_wait {
+                return Ok(());
+            }
+            result = follow(cluster, moves);
+        }
+        if !throttled.is_empty() {
+            result = result.and(reassignments::unthrottle(cluster, &throttled).map_err(Into::into));
+        }
+        result
+    }
+}
+
+/// Refuses moves that could not end, or would weaken what `acks=all` promises.
+fn check(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(), CliError> {
+    let topics = cluster.topics()?;
+    let minimums = in_sync_minimums(cluster, &topics)?;
+    let partitions = by_name(topics);
+    for ReplicaMove { partition, from, to } in moves {
+        let ((topic, index), replicas) = (partition, to.len());
+        if partitions.get(partition).is_some_and(|info| info.leader < 0) {
+            return Err(CliError::Message(format!(
+                "{topic}-{index} has no leader to copy from: start one of its brokers ({}), or delete \
+                 the topic",
+                units::ids(from)
+            )));
+        }
+        if let Some(min) = minimums.get(topic).filter(|min| replicas < from.len().min(**min)) {
+            return Err(CliError::Message(format!(
+                "topic {topic} has min.insync.replicas={min}: lower it first with `millstream configs \
+                 set --topic {topic} min.insync.replicas={replicas}`"
+            )));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn by_name(topics: Vec<TopicInfo>) -> BTreeMap<NamedPartition, PartitionInfo> {
+    let named = |TopicInfo { name, partitions, .. }| {
+        partitions.into_iter().map(move |info: PartitionInfo| ((name.clone(), info.index), info))
+    };
+    topics.into_iter().flat_map(named).collect()
+}
+
+/// Waits for the moves, and then lets new preferred replicas lead.
+pub(super) fn follow(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(), CliError> {
+    let (begun, mut meter) = (Instant::now(), CopyMeter::default());
+    let ours: BTreeSet<&NamedPartition> = moves.iter().map(|it| &it.partition).collect();
+    let mut report_at = begun + REPORT_EVERY / 5;
+    loop {
+        let mut left = reassignments::list(cluster)?;
+        left.retain(|it| ours.contains(&it.partition));
+        if left.is_empty() {
+            break;
+        }
+        if report_at <= Instant::now() {
+            if meter.first.is_none() {
+                eprintln!(
+                    "the moves continue if you stop this command; `millstream topics reassign --all \
+                     --wait` follows them again, and --cancel reverts them"
+                );
+            }
+            report_at = Instant::now() + REPORT_EVERY;
+            meter.measure(&reassignments::copied_bytes(cluster, &left)?);
+            eprintln!("{} of {} partitions moving, {meter}", left.len(), moves.len());
+        }
+        thread::sleep(PAUSE);
+    }
+    await_metadata(cluster, moves)?;
+    let reordered = moves.iter().filter(|it| it.from.first() != it.to.first());
+    let reordered: Vec<NamedPartition> = reordered.map(|it| it.partition.clone()).collect();
+    for failure in reassignments::elect_leaders(cluster, &reordered, false)? {
+        eprintln!("millstream: {failure}");
+    }
+    let count = units::count(moves.len() as u64, "partition");
+    print(format!("moved {count} in {}\n", units::duration(begun.elapsed())))
+}
+
+/// Follows those moves of earlier commands that are still in progress and match the filter.
+pub(super) fn follow_earlier(
+    cluster: &mut Cluster,
+    filter: impl Fn(&ReplicaMove) -> bool,
+) -> Result<(), CliError> {
+    let mut moving = reassignments::list(cluster)?;
+    moving.retain(filter);
+    if moving.is_empty() { Ok(()) } else { follow(cluster, &moving) }
+}
+
+/// A move that is no longer listed may also have been cancelled.
+fn await_metadata(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(), CliError> {
+    let patience = Patience::new(METADATA_DELAY_MAX);
+    loop {
+        let partitions = by_name(cluster.through_failover(Cluster::topics)?);
+        let differs = |it: &&ReplicaMove| {
+            partitions.get(&it.partition).is_some_and(|info| info.replicas != it.to)
+        };
+        let Some(ReplicaMove { partition: (topic, index), to, .. }) = moves.iter().find(differs)
+        else {
+            return Ok(());
+        };
+        if patience.left().is_none() {
+            let to = units::ids(to);
+            return Err(CliError::Message(format!(
+                "the move of {topic}-{index} to {to} was cancelled or replaced by another"
+            )));
+        }
+        thread::sleep(PAUSE);
+    }
+}
+
+pub(super) fn table(moves: &[ReplicaMove], sizes: &[(u64, u64)]) -> String {
+    let mut table = Table::new(&["TOPIC", "PARTITION", "FROM", "TO", "LEFT TO COPY"]);
+    for (at, ReplicaMove { partition: (topic, index), from, to }) in moves.iter().enumerate() {
+        let left = sizes.get(at).map_or("-".to_owned(), |(has, needs)| units::bytes(needs - has));
+        table.row(vec![topic.clone(), index.to_string(), units::ids(from), units::ids(to), left]);
+    }
+    table.render(0)
+}
+
+/// Estimates when moves end, from how fast the bytes left to copy shrink.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct CopyMeter {
+    /// The measurement with the most bytes left.
+    first: Option<(Instant, u64)>,
+    left_bytes: u64,
+    pub(super) time_left: Option<Duration>,
+}
+
+impl CopyMeter {
+    pub(super) fn measure(&mut self, sizes: &[(u64, u64)]) {
+        let left: u64 = sizes.iter().map(|(has, needs)| needs - has).sum();
+        self.first = self.first.filter(|(_, bytes)| *bytes >= left && left > 0);
+        let (since, bytes) = *self.first.get_or_insert((Instant::now(), left));
+        let seconds = since.elapsed().as_secs_f64() * left as f64 / (bytes - left) as f64;
+        (self.left_bytes, self.time_left) = (left, Duration::try_from_secs_f64(seconds).ok());
+    }
+}
+
+impl core::fmt::Display for CopyMeter {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        write!(f, "{} left to copy", units::bytes(self.left_bytes))?;
+        self.time_left.map_or(Ok(()), |time| write!(f, ", about {} to go", units::duration(time)))
+    }
+}

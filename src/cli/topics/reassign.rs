@@ -1,0 +1,144 @@
+//! `millstream topics reassign`.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+
+use super::with_remedy;
+use crate::cli::moves::{self, MoveOptions};
+use crate::cli::names::TopicsArg;
+use crate::cli::output::print;
+use crate::cli::{Bootstrap, CliError, units};
+use crate::client::reassignments::{self, ReplicaMove};
+use crate::client::{Cluster, TopicInfo};
+
+/// Move partitions to other brokers
+///
+/// Spreads replicas and leaders evenly over the brokers and their racks, and copies as little as it can.
+/// Without --execute it only shows the plan. Clients keep working during the moves.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  millstream topics reassign --all
+  millstream topics reassign --all --replication-factor 3 --throttle 50MiB --execute
+  millstream topics reassign visits --to 4,5,6 --execute
+  millstream topics reassign visits --partition 0 --replicas 2,3,1 --execute
+  millstream topics reassign visits --cancel")]
+pub(super) struct ReassignArgs {
+    #[command(flatten)]
+    topics: TopicsArg,
+    /// All topics, also the internal ones
+    #[arg(long, conflicts_with_all = ["names", "topic"])]
+    all: bool,
+    /// Only this partition; may be given several times
+    #[arg(long, value_name = "N", conflicts_with = "all")]
+    partition: Vec<i32>,
+    /// Use only these brokers, comma-separated [default: all that run]
+    #[arg(long, value_name = "NODES", value_delimiter = ',')]
+    to: Vec<i32>,
+    /// Also change the number of replicas
+    #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    replication_factor: Option<u16>,
+    /// Exactly these replicas, comma-separated; the first is the preferred leader
+    #[arg(long, value_name = "NODES", value_delimiter = ',', conflicts_with_all = ["to", "replication_factor"])]
+    replicas: Vec<i32>,
+    /// Start the moves, and wait until they are complete
+    #[arg(long, conflicts_with = "dry_run")]
+    execute: bool,
+    /// Follow the moves in progress, and remove their throttle at the end; --throttle changes it
+    #[arg(long, conflicts_with_all = PLANNING)]
+    wait: bool,
+    /// Cancel the moves in progress, and remove their throttle
+    #[arg(long, conflicts_with_all = PLANNING, conflicts_with_all = ["wait", "throttle"])]
+    cancel: bool,
+    #[command(flatten)]
+    options: MoveOptions,
+    #[command(flatten)]
+    bootstrap: Bootstrap,
+}
+
+/// The options that only apply to new moves.
+const PLANNING: [&str; 5] = ["to", "replication_factor", "replicas", "dry_run", "no_wait"];
+
+pub(super) fn run(args: &ReassignArgs) -> Result<(), CliError> {
+    let cluster = &mut args.bootstrap.cluster()?;
+    let topics = select(args, cluster)?;
+    if args.wait || args.cancel {
+        return attend(args, cluster, topics);
+    }
+    let mut goal = moves::open_goal(cluster)?;
+    let named = [&args.to[..], &args.replicas].concat();
+    if let Some(node) = named.iter().find(|node| !goal.targets.contains(node)) {
+        let running = units::ids(&goal.targets);
+        return Err(CliError::Message(format!(
+            "broker {node} is unknown or down: choose from {running}"
+        )));
+    }
+    if BTreeSet::from_iter(&named).len() < named.len() {
+        return Err(CliError::Message(format!("{}: name each broker once", units::ids(&named))));
+    }
+    if !args.to.is_empty() {
+        goal.targets = args.to.iter().copied().collect();
+        let used = topics.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.replicas);
+        goal.leaving = used.copied().filter(|node| !args.to.contains(node)).collect();
+    }
+    (goal.replication_factor, goal.balances) = (args.replication_factor.map(usize::from), true);
+    let planned = if args.replicas.is_empty() {
+        moves::plan(cluster, &goal, topics)?
+    } else {
+        let others = moves::by_name(topics).into_iter().filter(|it| it.1.replicas != args.replicas);
+        others
+            .map(|(partition, it)| ReplicaMove { partition, from: it.replicas, to: named.clone() })
+            .collect()
+    };
+    MoveOptions { dry_run: !args.execute, ..args.options }.carry_out(cluster, &planned)?;
+    if !args.execute && !planned.is_empty() {
+        eprintln!("nothing was changed: --execute starts the moves");
+    }
+    Ok(())
+}
+
+fn select(args: &ReassignArgs, cluster: &mut Cluster) -> Result<Vec<TopicInfo>, CliError> {
+    if args.all {
+        return Ok(cluster.topics()?);
+    }
+    let mut topics = args.topics.resolve(cluster, |cluster, name| {
+        cluster.topic(name, false).map_err(|error| with_remedy(name, error))
+    })?;
+    if topics.is_empty() {
+        return Err(CliError::Message("which topics? Name them, or add --all".to_owned()));
+    }
+    for TopicInfo { name, partitions, .. } in &mut topics {
+        let last = partitions.len() as i32 - 1;
+        if let Some(index) = args.partition.iter().find(|index| !(0..=last).contains(*index)) {
+            return Err(CliError::Message(format!(
+                "{name} has no partition {index}, only 0 to {last}"
+            )));
+        }
+        partitions.retain(|info| args.partition.is_empty() || args.partition.contains(&info.index));
+    }
+    Ok(topics)
+}
+
+/// Follows or cancels the moves in progress.
+fn attend(
+    args: &ReassignArgs,
+    cluster: &mut Cluster,
+    topics: Vec<TopicInfo>,
+) -> Result<(), CliError> {
+    let names = topics.iter().map(|topic| topic.name.clone()).collect();
+    let (selected, mut moving) = (moves::by_name(topics), reassignments::list(cluster)?);
+    moving.retain(|it| selected.contains_key(&it.partition));
+    if moving.is_empty() {
+        print("nothing is moving\n")?;
+    } else if args.cancel {
+        reassignments::cancel(cluster, &moving)?;
+        print(format!("cancelled {}\n", units::count(moving.len() as u64, "move")))?;
+    } else {
+        if let Some(rate) = args.options.throttle {
+            reassignments::throttle(cluster, &moving, rate)?;
+        }
+        moves::follow(cluster, &moving)?;
+    }
+    Ok(reassignments::unthrottle(cluster, &names)?)
+}

@@ -1,0 +1,89 @@
+//! When writers write, and how long they wait for acknowledgements.
+
+use core::time::Duration;
+use std::sync::{Mutex, PoisonError};
+use std::thread;
+use std::time::Instant;
+
+use crate::cli::signals::Signals;
+use crate::cli::timestamp;
+use crate::types::Timestamp;
+
+/// A wait for an acknowledgement counts as a gap from this length on.
+pub(super) const GAP_MIN: Duration = Duration::from_millis(200);
+/// A writer with a rate sends at most once in this time.
+const TICK: Duration = Duration::from_millis(20);
+
+/// The times in which writers got no acknowledgement.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ProduceGaps {
+    pub(super) longest: Duration,
+    /// The start and length of each gap. Of waits that overlap, the longest stands for all.
+    pub(super) gaps: Vec<(Timestamp, Duration)>,
+}
+
+impl ProduceGaps {
+    /// Call it in the order of `end`.
+    fn add(&mut self, end: Timestamp, waited: Duration) {
+        self.longest = self.longest.max(waited);
+        if waited < GAP_MIN {
+            return;
+        }
+        let start = Timestamp::new(end.get() - waited.as_millis() as i64);
+        while let Some((at, length)) = self.gaps.last()
+            && at.get() + length.as_millis() as i64 > start.get()
+        {
+            if *length >= waited {
+                return;
+            }
+            self.gaps.pop();
+        }
+        self.gaps.push((start, waited));
+    }
+}
+
+/// Shared by all writers of a run.
+pub(super) struct WritePace {
+    pub(super) until: Instant,
+    pub(super) signals: Signals,
+    /// The time that one record of one writer takes; none for as fast as possible.
+    pub(super) per_record: Option<Duration>,
+    pub(super) gaps: Mutex<ProduceGaps>,
+}
+
+impl WritePace {
+    pub(super) fn is_over(&self) -> bool {
+        Instant::now() >= self.until || self.signals.asked_to_end()
+    }
+
+    /// How many records a writer with a rate sends at once.
+    pub(super) fn burst(&self) -> Option<u64> {
+        self.per_record.map(|each| TICK.as_nanos().div_ceil(each.as_nanos().max(1)) as u64)
+    }
+
+    /// Notes that records were acknowledged which a writer began at `since`, and waits until its next
+    /// ones are due. A writer does not catch up after a gap.
+    pub(super) fn acknowledged(&self, since: Instant, records: u64) {
+        let waited = since.elapsed();
+        self.gaps.lock().unwrap_or_else(PoisonError::into_inner).add(timestamp::now(), waited);
+        let due = self.per_record.unwrap_or_default().mul_f64(records as f64);
+        while let Some(left) = due.checked_sub(since.elapsed()).filter(|_| !self.is_over()) {
+            thread::sleep(left.min(GAP_MIN));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writers_that_wait_for_the_same_failover_make_one_gap() {
+        let mut all = ProduceGaps::default();
+        for (end, waited) in [(100, 5), (1500, 500), (1600, 590), (1610, 300), (5000, 250)] {
+            all.add(Timestamp::new(end), Duration::from_millis(waited));
+        }
+        let gaps: Vec<_> = all.gaps.iter().map(|(at, gap)| (at.get(), gap.as_millis())).collect();
+        assert_eq!((gaps, all.longest.as_millis()), (vec![(1010, 590), (4750, 250)], 590));
+    }
+}
