@@ -1,68 +1,168 @@
-//! Our use of consensus. With a single voter an entry is decided once it is on this disk; a cluster
-//! of several will put raft behind the same words: propose, persisted, decided, in (term, index).
+//! The metadata quorum: Kafka's KRaft protocol (KIP-595, 630, 853, 996) as a state machine that
+//! performs no I/O. Metadata records are opaque values here. See `docs/quorum.md`.
+//!
+//! Inputs change the state and answer requests. [`Quorum::tick`] then does whatever is due in the
+//! current role, and notes the earliest time at which anything else will be.
 
+mod announcements;
+mod batches;
+mod calls;
+mod commits;
+mod describe;
+mod election;
+mod fetch_service;
+mod follower;
+mod founding;
+mod interface;
+mod joining;
+mod layout;
+mod leader;
+mod log;
+mod recovery;
+mod requests;
+mod single_voter;
+mod start;
+mod storage;
+mod voter_changes;
+mod voters;
+
+use core::time::Duration;
 use std::collections::VecDeque;
 
-use crate::types::Lsn;
+pub use interface::{InheritedImage, QuorumConfig, QuorumEvent};
+pub use layout::{METADATA_DIRECTORY, METADATA_TOPIC};
+pub use single_voter::SingleVoter;
 
-/// The metadata log of a cluster whose only voter is this broker.
+use crate::config::{ClusterSettings, Endpoint};
+use crate::io::FileName;
+use crate::prng::Prng;
+use crate::trace::Event;
+use crate::types::{Address, Instant, Now, Uuid};
+use voters::{QuorumVoter, VoterSet};
+
+/// How often a lasting problem is reported.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+
 #[derive(Debug)]
-pub struct SingleVoter<T> {
-    term: u64,
-    last_index: u64,
-    /// Entries that are not on disk yet, in order.
-    proposed: VecDeque<(Lsn, T)>,
+enum QuorumPhase {
+    Loading(Box<recovery::QuorumRecovery>),
+    /// The directory is empty, and the node asks the configured controllers for their cluster.
+    Discovering(Box<recovery::QuorumRecovery>),
+    StoringClusterId {
+        found: Box<recovery::QuorumRecovery>,
+        is_founder: bool,
+    },
+    /// The files are brought in line with the state in memory.
+    Preparing,
+    Running,
+    /// Waits for the disk, and until this time for the voters to hear of a resignation.
+    Stopping(Instant),
+    /// Stopped or failed.
+    Ended,
 }
 
-impl<T> SingleVoter<T> {
-    /// A voter that knows everything up to `last_index`, written in terms up to `last_term`. It leads
-    /// in a term of its own.
-    pub fn new(last_term: u64, last_index: u64) -> Self {
-        Self { term: last_term + 1, last_index, proposed: VecDeque::new() }
-    }
-
-    /// The term in which this voter leads.
-    pub fn term(&self) -> u64 {
-        self.term
-    }
-
-    /// The index that the next entry gets.
-    pub fn next_index(&self) -> u64 {
-        self.last_index + 1
-    }
-
-    /// Notes that an entry with the next index is in the write-ahead log under `lsn`.
-    pub fn propose(&mut self, lsn: Lsn, entry: T) {
-        self.last_index += 1;
-        self.proposed.push_back((lsn, entry));
-    }
-
-    /// The next entry that has been decided, given what is durable.
-    pub fn decided(&mut self, durable: Lsn) -> Option<T> {
-        let (_, entry) = self.proposed.pop_front_if(|(lsn, _)| *lsn <= durable)?;
-        Some(entry)
-    }
-
-    /// Whether nothing waits for the disk.
-    pub fn is_idle(&self) -> bool {
-        self.proposed.is_empty()
-    }
+#[derive(Debug)]
+enum QuorumRole {
+    /// Looks for a leader. A voter asks for pre-votes from this time on.
+    Unattached(Instant),
+    Prospective(election::Ballot),
+    Candidate(election::Ballot),
+    Follower(follower::LeaderContact),
+    Leader(Box<leader::QuorumLeadership>),
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// One node's part in the metadata quorum: observer, voter or leader.
+#[derive(Debug)]
+pub struct Quorum {
+    /// The entry that this node has, or would have, among the voters.
+    own: QuorumVoter,
+    cluster_id: Option<Uuid>,
+    root: FileName,
+    settings: ClusterSettings,
+    prng: Prng,
+    now: Now,
+    wake_at: Option<Instant>,
+    report_at: Instant,
+    phase: QuorumPhase,
+    role: QuorumRole,
+    election: layout::ElectionState,
+    log: log::MetadataLog,
+    /// `controller.quorum.voters`, for a log that names no voters (`kraft.version` 0).
+    static_voters: VoterSet,
+    storage: storage::QuorumStorage,
+    commits: commits::CommitProgress,
+    calls: calls::QuorumCalls,
+    founding: founding::FoundingState,
+    standing: joining::VoterStanding,
+    events: VecDeque<QuorumEvent>,
+    /// Calls and responses that wait until the election state is durable.
+    held: Vec<QuorumEvent>,
+}
 
-    #[test]
-    fn an_entry_is_decided_when_it_is_durable() {
-        let mut voter = SingleVoter::new(4, 10);
-        assert_eq!((voter.term(), voter.next_index()), (5, 11));
-        voter.propose(Lsn::new(7), "one");
-        voter.propose(Lsn::new(9), "two");
-        assert_eq!(voter.next_index(), 13);
-        assert_eq!(voter.decided(Lsn::new(8)), Some("one"));
-        assert_eq!(voter.decided(Lsn::new(8)), None);
-        assert_eq!(voter.decided(Lsn::new(9)), Some("two"));
-        assert!(voter.is_idle());
+impl Quorum {
+    /// The latest set in the log, committed or not.
+    fn voters(&self) -> &VoterSet {
+        self.log.voter_sets().last().map_or(&self.static_voters, |(_, voters)| voters)
+    }
+
+    /// The endpoint of the listener that this node uses between controllers, else the first one.
+    fn address_among(&self, endpoints: &[Endpoint]) -> Option<Address> {
+        let name = self.settings.controller_listener_names.first();
+        let at = endpoints.iter().find(|at| Some(&at.name) == name).or(endpoints.first())?;
+        Some(Address { host: at.host.clone(), port: at.port })
+    }
+
+    fn own_address(&self) -> Option<Address> {
+        self.address_among(&self.own.endpoints)
+    }
+
+    fn cluster_text(&self) -> String {
+        self.cluster_id.map(|id| id.to_string()).unwrap_or_default()
+    }
+
+    fn wake(&mut self, at: Instant) {
+        self.wake_at = Some(self.wake_at.map_or(at, |earlier| earlier.min(at)));
+    }
+
+    /// Makes the current tick, or the next one, look at the state again.
+    fn changed(&mut self) {
+        self.wake(self.now.instant);
+    }
+
+    /// Whether `at` has come. If not, the quorum wakes up then.
+    fn is_due(&mut self, at: Instant) -> bool {
+        if self.now.instant < at {
+            self.wake(at);
+        }
+        self.now.instant >= at
+    }
+
+    /// The time of a new timer. It is always in the future, so that each tick ends.
+    fn after(&mut self, duration: Duration) -> Instant {
+        let at = self.now.instant.after(duration.max(Duration::from_millis(1)));
+        self.wake(at);
+        at
+    }
+
+    fn is_report_due(&mut self) -> bool {
+        let is_due = self.is_due(self.report_at);
+        if is_due {
+            self.report_at = self.after(REPORT_INTERVAL);
+        }
+        is_due
+    }
+
+    fn inform(&mut self, text: String) {
+        self.events.push_back(QuorumEvent::Log(Event::Cluster(text)));
+    }
+
+    fn warn(&mut self, text: String) {
+        self.events.push_back(QuorumEvent::Log(Event::ClusterProblem(text)));
+    }
+
+    fn fail(&mut self, reason: String) {
+        self.enter(QuorumRole::Unattached(self.now.instant));
+        self.phase = QuorumPhase::Ended;
+        self.events.push_back(QuorumEvent::Failed(reason));
     }
 }

@@ -1,0 +1,125 @@
+//! DescribeQuorum, and DescribeCluster on the controller listener (KIP-919).
+
+use super::layout::METADATA_TOPIC;
+use super::leader::{OBSERVER_TIMEOUT, QuorumLeadership};
+use super::requests::{QuorumRequest, metadata_partition};
+use super::voters::{ReplicaKey, wire_endpoints};
+use super::{Quorum, QuorumPhase};
+use crate::protocol::messages::describe_cluster::{
+    DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
+};
+use crate::protocol::messages::describe_quorum::{
+    DescribeQuorumRequest, DescribeQuorumResponse, Listener, Node, PartitionQuorum, ReplicaState,
+    TopicQuorum,
+};
+use crate::protocol::{Array, ErrorCode};
+use crate::types::Instant;
+
+const BROKER_ENDPOINTS: i8 = 1;
+pub(super) const CONTROLLER_ENDPOINTS: i8 = 2;
+
+impl Quorum {
+    fn replica_state(&self, leadership: &QuorumLeadership, key: ReplicaKey) -> ReplicaState {
+        let now = self.now.instant;
+        let (end, heard_at, caught_up_at) = match leadership.replicas.get(&key) {
+            _ if key.names(self.own.key) => (Some(self.log.end()), Some(now), Some(now)),
+            Some(replica) => (replica.end, Some(replica.heard_at), replica.caught_up_at),
+            None => (None, None, None),
+        };
+        let timestamp = |at: Instant| self.now.timestamp.get() - now.since(at).as_millis() as i64;
+        ReplicaState {
+            replica_id: key.node.get(),
+            replica_directory_id: key.directory,
+            log_end_offset: end.unwrap_or(-1),
+            last_fetch_timestamp: heard_at.map_or(-1, timestamp),
+            last_caught_up_timestamp: caught_up_at.map_or(-1, timestamp),
+        }
+    }
+
+    /// The states of the voters and of the observers.
+    fn replica_states(&self, leadership: &QuorumLeadership) -> [Vec<ReplicaState>; 2] {
+        let observers = (leadership.replicas.iter())
+            .filter(|(_, replica)| self.now.instant.since(replica.heard_at) < OBSERVER_TIMEOUT)
+            .map(|(key, _)| *key)
+            .chain([self.own.key])
+            .filter(|key| !self.voters().contains(*key));
+        let state = |key| self.replica_state(leadership, key);
+        [self.voters().keys().map(state).collect(), observers.map(state).collect()]
+    }
+
+    pub(super) fn describe_quorum(
+        &mut self,
+        to: QuorumRequest,
+        request: &DescribeQuorumRequest<'_>,
+    ) {
+        let leadership = (metadata_partition!(request).ok_or(ErrorCode::UnknownTopicOrPartition))
+            .and(self.leadership().ok_or(ErrorCode::NotLeaderOrFollower));
+        let [voters, observers] =
+            leadership.map(|own| self.replica_states(own)).unwrap_or_default();
+        let partitions = [PartitionQuorum {
+            partition_index: 0,
+            error_code: leadership.err().map_or(0, ErrorCode::code),
+            error_message: leadership.err().map(ErrorCode::meaning),
+            leader_id: self.leader_id(),
+            leader_epoch: self.election.epoch,
+            high_watermark: leadership.ok().and_then(|own| own.high_watermark).unwrap_or(-1),
+            current_voters: Array::new(&voters),
+            observers: Array::new(&observers),
+        }];
+        let topics = [TopicQuorum { topic_name: METADATA_TOPIC, partitions: (&partitions).into() }];
+        let entries = self.voters().clone();
+        let listeners: Vec<_> =
+            entries.iter().map(|voter| wire_endpoints!(Listener, voter.endpoints)).collect();
+        let nodes: Vec<_> = (entries.keys().zip(&listeners))
+            .map(|(key, listeners)| Node { node_id: key.node.get(), listeners: listeners.into() })
+            .collect();
+        let (topics, nodes) = (Array::new(&topics), Array::new(&nodes));
+        self.respond(to, &DescribeQuorumResponse { topics, nodes, ..Default::default() });
+    }
+
+    /// A node without a cluster responds with an empty cluster id and with itself as the only
+    /// node. Its directory id stands in place of the rack, to tell two nodes with one id apart.
+    pub(super) fn describe_cluster(&mut self, to: QuorumRequest, request: DescribeClusterRequest) {
+        let is_blank =
+            matches!(self.phase, QuorumPhase::Discovering(_)) && self.founding.is_blank();
+        let admitted = match request.endpoint_type {
+            CONTROLLER_ENDPOINTS if is_blank => Ok(()),
+            CONTROLLER_ENDPOINTS => self.admit(None),
+            _ if to.version == 0 => Err(ErrorCode::InvalidRequest),
+            BROKER_ENDPOINTS => Err(ErrorCode::MismatchedEndpointType),
+            _ => Err(ErrorCode::UnsupportedEndpointType),
+        };
+        let empty =
+            DescribeClusterResponse { endpoint_type: CONTROLLER_ENDPOINTS, ..Default::default() };
+        if let Err(error) = admitted {
+            let (error_code, error_message) = (error.code(), Some(error.meaning()));
+            return self
+                .respond(to, &DescribeClusterResponse { error_code, error_message, ..empty });
+        }
+        let entries = self.voters().iter().filter(|_| !is_blank).chain([&self.own]);
+        let mut nodes: Vec<_> = entries
+            .filter_map(|voter| Some((voter.key.node, self.address_among(&voter.endpoints)?)))
+            .chain(self.leader())
+            .collect();
+        nodes.sort_by_key(|(node, _)| *node);
+        nodes.dedup_by_key(|(node, _)| *node);
+        let directory = is_blank.then(|| self.own.key.directory.to_string());
+        let controllers: Vec<_> = (nodes.iter())
+            .map(|(node, at)| DescribeClusterBroker {
+                broker_id: node.get(),
+                host: &at.host,
+                port: at.port.into(),
+                rack: directory.as_deref(),
+                is_fenced: false,
+            })
+            .collect();
+        let cluster_id = if is_blank { String::new() } else { self.cluster_text() };
+        let response = DescribeClusterResponse {
+            cluster_id: &cluster_id,
+            controller_id: self.leader_id(),
+            brokers: Array::new(&controllers),
+            ..empty
+        };
+        self.respond(to, &response);
+    }
+}

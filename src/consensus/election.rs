@@ -1,0 +1,312 @@
+//! Changes of role and epoch, pre-votes (KIP-996) and votes.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use super::calls::{CallPurpose, SentCall, decoded};
+use super::layout::{ElectionState, METADATA_TOPIC};
+use super::log::LogPoint;
+use super::requests::{QuorumRequest, election_response, metadata_partition, only};
+use super::voters::{ReplicaKey, address};
+use super::{Quorum, QuorumRole};
+use crate::planted::{Bug, planted};
+use crate::protocol::messages::vote::{self, VoteRequest, VoteResponse};
+use crate::protocol::{Array, Call, CallResult, ErrorCode};
+use crate::types::{Address, Instant, NodeId};
+
+/// The turns for which a voter holds back after it has granted a pre-vote.
+const DEFERENCE_TURNS: u32 = 5;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum VoteAnswer {
+    Absent,
+    Rejected,
+    Granted,
+}
+
+/// One round of pre-votes or votes.
+#[derive(Debug)]
+pub(super) struct Ballot {
+    answers: BTreeMap<NodeId, VoteAnswer>,
+    ends_at: Instant,
+}
+
+impl Ballot {
+    fn answer(&self, voter: ReplicaKey) -> Option<VoteAnswer> {
+        self.answers.get(&voter.node).copied()
+    }
+}
+
+impl Quorum {
+    pub(super) fn enter(&mut self, role: QuorumRole) {
+        self.calls.role_changed();
+        self.changed();
+        let previous = core::mem::replace(&mut self.role, role);
+        if matches!(previous, QuorumRole::Leader(_) | QuorumRole::Follower(_)) {
+            self.report_at =
+                self.report_at.max(self.now.instant.after(self.settings.fetch_timeout));
+        }
+        if let QuorumRole::Leader(leadership) = previous {
+            self.leave_office(*leadership);
+        }
+    }
+
+    pub(super) fn set_election(&mut self, state: ElectionState) {
+        assert!(state.epoch >= self.election.epoch, "the quorum's epoch never falls");
+        if state != self.election {
+            self.election = state;
+            self.storage.store_election(state);
+        }
+    }
+
+    fn random_time(&mut self, limit: Duration) -> Duration {
+        limit / 1024 * self.prng.below(1024) as u32
+    }
+
+    pub(super) fn election_deadline(&mut self) -> Instant {
+        let timeout = self.settings.election_timeout;
+        let extra = self.random_time(timeout);
+        self.after(timeout + extra)
+    }
+
+    /// This node's place among the voters that may succeed the leader.
+    pub(super) fn rank(&self) -> u32 {
+        let nodes = self.voters().keys().map(|key| key.node);
+        nodes
+            .filter(|node| *node < self.own.key.node && Some(*node) != self.election.leader)
+            .count() as u32
+    }
+
+    /// Voters that lose their leader at the same moment take turns, so that they do not split the
+    /// vote.
+    pub(super) fn turn_at(&self, turn: u32) -> Instant {
+        let delay = self.retry_step() * turn;
+        self.now.instant.after(delay.min(self.settings.election_backoff_max))
+    }
+
+    pub(super) fn lose_leader(&mut self) {
+        self.enter(QuorumRole::Unattached(self.turn_at(self.rank())));
+    }
+
+    /// Takes over the epoch and the leader that a peer names, if they are news. A leader that
+    /// this node has lost is followed again only when that leader itself responds.
+    pub(super) fn observe(&mut self, epoch: i32, leader: i32, address: Option<Address>) {
+        if epoch < self.election.epoch {
+            return;
+        }
+        if epoch > self.election.epoch {
+            // A candidate that cannot win must not keep the others from standing.
+            let election_at = match self.role {
+                QuorumRole::Unattached(at) => at.max(self.turn_at(DEFERENCE_TURNS)),
+                _ => self.election_deadline(),
+            };
+            self.set_election(ElectionState::new(epoch));
+            self.enter(QuorumRole::Unattached(election_at));
+        }
+        let leader = NodeId::new(leader);
+        if leader.get() < 0 || self.leader_id() >= 0 {
+            return;
+        }
+        let address = address.or_else(|| self.address_among(&self.voters().get(leader)?.endpoints));
+        let Some(address) = address.filter(|at| Some(at) != self.own_address().as_ref()) else {
+            return;
+        };
+        if self.election.leader.is_none() {
+            self.become_follower(leader, address, false);
+        } else {
+            self.standing.last_leader = Some(address);
+        }
+    }
+
+    /// A voter whose removal may be uncommitted still stands: its log may be the only one that can
+    /// win. An empty log does not show yet whether the quorum is a static one.
+    fn may_stand(&self) -> bool {
+        let own = self.own.key;
+        let is_voter = match self.log.voter_sets() {
+            [] => self.log.end() > 0 && self.static_voters.contains(own),
+            [.., (_, before), (end, _)] if *end > self.commits.known() && before.contains(own) => {
+                true
+            }
+            [.., (_, latest)] => latest.contains(own),
+        };
+        is_voter && self.may_vote() && self.storage.is_settled() && self.election.epoch < i32::MAX
+    }
+
+    fn new_ballot(&mut self) -> Ballot {
+        let own = self.voters().contains(self.own.key).then_some(self.own.key.node);
+        let answers = own.map(|node| (node, VoteAnswer::Granted)).into_iter().collect();
+        Ballot { answers, ends_at: self.election_deadline() }
+    }
+
+    pub(super) fn campaign(&mut self) {
+        let (ballot, is_pre_vote) = match &self.role {
+            QuorumRole::Prospective(ballot) => (ballot, true),
+            QuorumRole::Candidate(ballot) => (ballot, false),
+            &QuorumRole::Unattached(at) => {
+                if self.may_stand() && self.is_due(at) {
+                    let ballot = self.new_ballot();
+                    self.enter(QuorumRole::Prospective(ballot));
+                }
+                return;
+            }
+            _ => return,
+        };
+        let is_granted = |key| ballot.answer(key) == Some(VoteAnswer::Granted);
+        if self.voters().has_majority(is_granted) {
+            if is_pre_vote {
+                return self.become_candidate();
+            }
+            let granted = self.voters().keys().filter(|key| is_granted(*key));
+            let granted: Vec<_> = granted.map(|key| key.node).collect();
+            return self.become_leader(&granted);
+        }
+        // A pre-vote is asked again: the voter may not have noticed the loss of the leader yet.
+        let settled = if is_pre_vote { VoteAnswer::Granted } else { VoteAnswer::Rejected };
+        let open = self.other_voters(|key| ballot.answer(key) < Some(settled));
+        if self.is_due(ballot.ends_at) {
+            return self.enter(QuorumRole::Unattached(self.now.instant));
+        }
+        for (voter, address) in open {
+            if self.can_call(CallPurpose::Vote(voter.node), &address) {
+                let LogPoint { epoch, end } = self.log.last();
+                let candidacy = vote::PartitionData {
+                    replica_epoch: self.election.epoch,
+                    replica_directory_id: self.own.key.directory,
+                    last_offset_epoch: epoch,
+                    last_offset: end,
+                    pre_vote: is_pre_vote,
+                    ..Default::default()
+                };
+                self.call(CallPurpose::Vote(voter.node), address, self.vote_call(voter, candidacy));
+            }
+        }
+    }
+
+    fn become_candidate(&mut self) {
+        let state = ElectionState::new(self.election.epoch + 1);
+        self.set_election(ElectionState { voted: Some(self.own.key), ..state });
+        let ballot = self.new_ballot();
+        self.enter(QuorumRole::Candidate(ballot));
+    }
+
+    pub(super) fn vote_call(&self, voter: ReplicaKey, candidacy: vote::PartitionData) -> Call {
+        let partitions = [vote::PartitionData {
+            replica_id: self.own.key.node.get(),
+            voter_directory_id: voter.directory,
+            ..candidacy
+        }];
+        let topics =
+            [vote::TopicData { topic_name: METADATA_TOPIC, partitions: Array::new(&partitions) }];
+        let cluster_id = self.cluster_text();
+        let request = VoteRequest {
+            cluster_id: Some(&cluster_id),
+            voter_id: voter.node.get(),
+            topics: Array::new(&topics),
+        };
+        Call::new(2..=2, &request)
+    }
+
+    pub(super) fn vote_answered(&mut self, call: &SentCall, voter: NodeId, result: CallResult<'_>) {
+        let mut answer = VoteAnswer::Absent;
+        if let Ok(response) = decoded::<VoteResponse<'_>>(result)
+            && let Some(partition) = metadata_partition!(response)
+            && partition.error_code != ErrorCode::InvalidVoterKey.code()
+        {
+            let hint =
+                only(response.node_endpoints).and_then(|at| address(at.host, at.port.into()));
+            self.observe(partition.leader_epoch, partition.leader_id, hint);
+            let is_granted = partition.vote_granted && partition.error_code == 0;
+            answer = if is_granted { VoteAnswer::Granted } else { VoteAnswer::Rejected };
+        }
+        // The response does not say whether it is to a pre-vote or a vote.
+        if (call.is_current || planted(Bug::QuorumCountsPreVotes))
+            && let QuorumRole::Prospective(ballot) | QuorumRole::Candidate(ballot) = &mut self.role
+        {
+            let known = ballot.answers.entry(voter).or_insert(answer);
+            *known = answer.max(*known);
+            self.end_split_vote();
+        }
+    }
+
+    /// A vote that nobody can win is repeated soon, instead of after the election timeout.
+    fn end_split_vote(&mut self) {
+        let QuorumRole::Candidate(ballot) = &self.role else { return };
+        let can_win = |side| {
+            self.voters().has_majority(|key| ballot.answer(key).is_none_or(|got| got == side))
+        };
+        let has_rival = ballot.answers.values().any(|answer| *answer == VoteAnswer::Rejected);
+        if has_rival && !can_win(VoteAnswer::Granted) && !can_win(VoteAnswer::Rejected) {
+            let delay = self.random_time(self.settings.election_backoff_max / 4);
+            self.enter(QuorumRole::Unattached(self.now.instant.after(delay)));
+        }
+    }
+
+    election_response!(respond_to_vote, vote::VoteResponse, vote_granted);
+
+    pub(super) fn serve_vote(&mut self, to: QuorumRequest, request: &VoteRequest<'_>) {
+        let partition = (self.admit(request.cluster_id))
+            .and(metadata_partition!(request).ok_or(ErrorCode::InvalidRequest));
+        match partition.map(|partition| self.judge_candidate(request.voter_id, &partition)) {
+            Ok(Ok(is_granted)) => self.respond_to_vote(to, Ok(ErrorCode::None), is_granted),
+            Ok(Err(error)) => self.respond_to_vote(to, Ok(error), false),
+            Err(error) => self.respond_to_vote(to, Err(error), false),
+        }
+    }
+
+    fn judge_candidate(
+        &mut self,
+        voter: i32,
+        asked: &vote::PartitionData,
+    ) -> Result<bool, ErrorCode> {
+        let candidate = ReplicaKey::new(asked.replica_id, asked.replica_directory_id);
+        let last = LogPoint { epoch: asked.last_offset_epoch, end: asked.last_offset };
+        let epoch = asked.replica_epoch;
+        let is_possible = last.epoch < epoch || (asked.pre_vote && last.epoch == epoch);
+        if asked.replica_id < 0 || last.end < 0 || last.epoch < 0 || !is_possible {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        let is_probe_of_self = candidate.directory == self.standing.probe_id;
+        if is_probe_of_self || !self.is_addressed(ReplicaKey::new(voter, asked.voter_directory_id))
+        {
+            return Err(ErrorCode::InvalidVoterKey);
+        }
+        if epoch < self.election.epoch {
+            return Err(ErrorCode::FencedLeaderEpoch);
+        }
+        self.observe(epoch, -1, None);
+        if !self.may_vote() || (last < self.log.last() && !planted(Bug::QuorumVotesForStaleLog)) {
+            return Ok(false);
+        }
+        Ok(if asked.pre_vote {
+            self.grant_pre_vote(candidate, last)
+        } else {
+            self.grant(candidate)
+        })
+    }
+
+    fn grant_pre_vote(&mut self, candidate: ReplicaKey, last: LogPoint) -> bool {
+        let later = self.turn_at(DEFERENCE_TURNS);
+        let is_preferred = last > self.log.last() || candidate.node < self.own.key.node;
+        match &mut self.role {
+            QuorumRole::Leader(_) => return false,
+            QuorumRole::Follower(contact) => return !contact.has_fetched,
+            QuorumRole::Unattached(at) => *at = later.max(*at),
+            QuorumRole::Prospective(_) if is_preferred => self.enter(QuorumRole::Unattached(later)),
+            QuorumRole::Prospective(_) | QuorumRole::Candidate(_) => {}
+        }
+        true
+    }
+
+    fn grant(&mut self, candidate: ReplicaKey) -> bool {
+        if let Some(voted) = self.election.voted.filter(|_| !planted(Bug::QuorumVotesTwice)) {
+            return voted.names(candidate);
+        }
+        if self.election.leader.is_some() {
+            return false;
+        }
+        self.set_election(ElectionState { voted: Some(candidate), ..self.election });
+        let election_at = self.election_deadline();
+        self.enter(QuorumRole::Unattached(election_at));
+        true
+    }
+}

@@ -1,0 +1,314 @@
+//! Voters and observers that do not lead: finding the leader, and copying its log and snapshots.
+
+use core::time::Duration;
+
+use super::batches::SnapshotContent;
+use super::calls::{CallPurpose, SentCall, decoded, error_of, millis};
+use super::commits::SnapshotFile;
+use super::layout::{ElectionState, FILE_BYTES_MAX, METADATA_TOPIC, METADATA_TOPIC_ID};
+use super::log::LogPoint;
+use super::requests::only;
+use super::voters::address;
+use super::{Quorum, QuorumRole};
+use crate::planted::{Bug, planted};
+use crate::protocol::messages::fetch::{self, FetchRequest, FetchResponse};
+use crate::protocol::messages::fetch_snapshot::{
+    FetchSnapshotRequest, FetchSnapshotResponse, PartitionSnapshot, SnapshotId, TopicSnapshot,
+};
+use crate::protocol::{Array, Call, CallFailure, CallResult, ErrorCode};
+use crate::record::Batches;
+use crate::types::{Address, Instant, NodeId};
+
+const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
+
+#[derive(Debug)]
+pub(super) struct LeaderContact {
+    pub(super) address: Address,
+    expires_at: Instant,
+    /// Set once the leader has answered. From then on pre-votes are rejected.
+    pub(super) has_fetched: bool,
+    /// Whether the log in memory has reached the high watermark of the last response.
+    pub(super) is_caught_up: bool,
+    download: Option<SnapshotFile>,
+}
+
+fn bytes_limit(bytes: usize) -> i32 {
+    i32::try_from(bytes).unwrap_or(i32::MAX)
+}
+
+impl Quorum {
+    pub(super) fn fetch_wait(&self) -> Duration {
+        (self.settings.fetch_timeout / 4).min(FETCH_WAIT_MAX)
+    }
+
+    pub(super) fn become_follower(&mut self, leader: NodeId, address: Address, has_fetched: bool) {
+        self.set_election(ElectionState { leader: Some(leader), ..self.election });
+        self.standing.last_leader = Some(address.clone());
+        let expires_at = self.after(self.settings.fetch_timeout);
+        let contact =
+            LeaderContact { address, expires_at, has_fetched, is_caught_up: false, download: None };
+        self.enter(QuorumRole::Follower(contact));
+    }
+
+    /// The offset of a fetch acknowledges the log before it.
+    fn may_fetch(&self) -> bool {
+        (self.storage.is_settled() || planted(Bug::QuorumFetchesUnsynced))
+            && !self.standing.may_be_copy
+    }
+
+    pub(super) fn follow(&mut self) {
+        let QuorumRole::Follower(contact) = &self.role else { return };
+        let address = contact.address.clone();
+        let download = contact.download.as_ref().map(|file| (file.id, file.bytes.len()));
+        if self.is_due(contact.expires_at) {
+            return self.lose_leader();
+        }
+        if !self.may_fetch() || !self.can_call(CallPurpose::Fetch, &address) {
+            return;
+        }
+        if let Some((id, position)) = download {
+            self.call(CallPurpose::FetchSnapshot, address, self.snapshot_call(id, position));
+        } else {
+            let call = self.fetch_call(self.fetch_wait(), self.settings.fetch_bytes_max);
+            self.call(CallPurpose::Fetch, address, call);
+        }
+    }
+
+    /// Asks all known controllers at once, so that a silent one delays nothing.
+    pub(super) fn seek_leader(&mut self) {
+        if self.leader_id() >= 0 {
+            return;
+        }
+        if self.is_report_due() {
+            self.report_no_leader();
+        }
+        if !self.may_fetch() || (self.voters().is_only(self.own.key) && self.may_vote()) {
+            return;
+        }
+        let mut addresses = self.configured_peers();
+        addresses.extend(self.other_voters(|_| true).into_iter().map(|(_, address)| address));
+        addresses.extend(self.standing.last_leader.clone());
+        for address in addresses {
+            if self.can_call(CallPurpose::Seek, &address) {
+                self.call(CallPurpose::Seek, address, self.fetch_call(Duration::ZERO, 1));
+            }
+        }
+    }
+
+    fn report_no_leader(&mut self) {
+        let (voters, own) = (self.voters(), self.own.key);
+        if !voters.contains(own) && self.is_among_strangers() {
+            return self.refuse_strangers();
+        }
+        let mut parts = vec!["the metadata quorum has no leader that this node reaches".to_owned()];
+        if !voters.is_empty() {
+            parts
+                .push(format!("it needs a majority, {} of the voters {voters}", voters.majority()));
+        }
+        parts.extend(self.calls.problems.iter().map(|(at, problem)| format!("{at}: {problem}")));
+        if self.settings.is_controller && (self.standing.needs_repair || self.log.end() == 0) {
+            parts.push(
+                "this node has no complete metadata log and cannot stand in for a voter: start \
+                 the other voters, or restore its directory"
+                    .to_owned(),
+            );
+        }
+        self.warn(parts.join("; "));
+    }
+
+    fn fetch_call(&self, wait: Duration, bytes_max: usize) -> Call {
+        let (last, max_bytes) = (self.log.last(), bytes_limit(bytes_max));
+        let high_watermark = self.commits.high_watermark.filter(|_| !self.standing.needs_repair);
+        let partitions = [fetch::FetchPartition {
+            current_leader_epoch: self.election.epoch,
+            fetch_offset: last.end,
+            last_fetched_epoch: last.epoch,
+            partition_max_bytes: max_bytes,
+            replica_directory_id: self.own.key.directory,
+            high_watermark: high_watermark.unwrap_or(-1),
+            ..Default::default()
+        }];
+        let topics = [fetch::FetchTopic {
+            topic: METADATA_TOPIC,
+            topic_id: METADATA_TOPIC_ID,
+            partitions: Array::new(&partitions),
+        }];
+        let (cluster_id, replica_id) = (self.cluster_text(), self.own.key.node.get());
+        let request = FetchRequest {
+            cluster_id: Some(&cluster_id),
+            replica_state: fetch::ReplicaState { replica_id, replica_epoch: -1 },
+            max_wait_ms: millis(wait),
+            max_bytes,
+            topics: Array::new(&topics),
+            ..FetchRequest::default()
+        };
+        Call::new(17..=18, &request)
+    }
+
+    /// `is_final` says that the peer certainly does not lead: it said so, or nothing listens.
+    fn fetch_failed(&mut self, call: &SentCall, problem: String, is_final: bool) {
+        self.calls.problems.insert(call.address.clone(), problem);
+        let is_to_leader = call.is_current && call.purpose != CallPurpose::Seek;
+        if is_final && is_to_leader {
+            self.lose_leader();
+        }
+    }
+
+    fn fetch_refused(&mut self, call: &SentCall, error: ErrorCode) {
+        let problem = match error {
+            ErrorCode::InconsistentClusterId => {
+                self.met_stranger(&call.address);
+                "it belongs to another cluster"
+            }
+            ErrorCode::BrokerNotAvailable => "it is starting or stopping",
+            ErrorCode::NotLeaderOrFollower
+            | ErrorCode::FencedLeaderEpoch
+            | ErrorCode::UnknownLeaderEpoch => "it runs, but does not lead",
+            ErrorCode::UnknownTopicId | ErrorCode::ClusterAuthorizationFailed => {
+                "it does not serve the metadata log: is this a controller listener?"
+            }
+            other => other.name(),
+        };
+        self.fetch_failed(call, problem.to_owned(), true);
+    }
+
+    fn fetch_unanswered(&mut self, call: &SentCall, failure: CallFailure) {
+        self.fetch_failed(call, failure.to_string(), failure == CallFailure::Refused);
+    }
+
+    pub(super) fn fetch_answered(&mut self, call: &SentCall, result: CallResult<'_>) {
+        let response = match decoded::<FetchResponse<'_>>(result) {
+            Ok(response) => response,
+            Err(failure) => return self.fetch_unanswered(call, failure),
+        };
+        let partition = only(response.responses).and_then(|topic| only(topic.partitions));
+        let Some(partition) = partition.filter(|_| response.error_code == 0) else {
+            return self.fetch_refused(call, error_of(response.error_code));
+        };
+        let fetch::LeaderIdAndEpoch { leader_id, leader_epoch } = partition.current_leader;
+        self.founding.has_met_cluster |= leader_epoch >= 0;
+        if partition.error_code != 0 {
+            self.fetch_refused(call, error_of(partition.error_code));
+            let hint = only(response.node_endpoints).and_then(|at| address(at.host, at.port));
+            return self.observe(leader_epoch, leader_id, hint);
+        }
+        let leader = NodeId::new(leader_id);
+        if !call.is_current || leader_epoch != self.election.epoch || leader_id < 0 {
+            return;
+        }
+        if self.contradicts_history(leader, &partition) {
+            let problem = "it leads, but lacks committed records that this node has";
+            self.warn(format!("not following the controller at {}: {problem}", call.address));
+            return self.fetch_failed(call, problem.to_owned(), true);
+        }
+        self.calls.problems.clear();
+        self.report_leader(leader);
+        if call.purpose == CallPurpose::Seek {
+            self.become_follower(leader, call.address.clone(), true);
+        } else if self.copy_from_leader(&partition) {
+            self.leader_answered(call);
+        } else {
+            self.warn(format!("the leader at {} sent a corrupt metadata batch", call.address));
+        }
+    }
+
+    fn leader_answered(&mut self, call: &SentCall) {
+        self.pause(call, Duration::ZERO);
+        let expires_at = self.after(self.settings.fetch_timeout);
+        if let QuorumRole::Follower(contact) = &mut self.role {
+            (contact.expires_at, contact.has_fetched) = (expires_at, true);
+        }
+    }
+
+    /// The offset to which a response asks this node to truncate.
+    fn divergence(&self, partition: &fetch::PartitionData<'_>) -> Option<i64> {
+        let fetch::EpochEndOffset { epoch, end_offset } = partition.diverging_epoch;
+        (epoch >= 0).then(|| self.log.end_of_epoch(epoch).end.min(end_offset))
+    }
+
+    /// Only a controller that was emptied or restored, and then led alone, can respond like this.
+    fn contradicts_history(&self, leader: NodeId, partition: &fetch::PartitionData<'_>) -> bool {
+        let snapshot = Some(partition.snapshot_id.end_offset).filter(|end| *end >= 0);
+        let end = self.divergence(partition).or(snapshot);
+        end.is_some_and(|end| end < self.commits.known())
+            || self.election.leader.is_some_and(|known| known != leader)
+    }
+
+    /// Returns false if the response cannot be used.
+    fn copy_from_leader(&mut self, partition: &fetch::PartitionData<'_>) -> bool {
+        let fetch::SnapshotId { end_offset: end, epoch } = partition.snapshot_id;
+        let (mut download, mut is_caught_up) = (None, false);
+        if let Some(offset) = self.divergence(partition) {
+            let Some(position) = self.log.truncate(offset) else { return false };
+            if !planted(Bug::QuorumTruncatesInMemory) {
+                self.storage.truncate(self.log.end(), position);
+            }
+        } else if end >= 0 {
+            if end == 0 || !(0..=self.election.epoch).contains(&epoch) {
+                return false;
+            }
+            download = Some(SnapshotFile { id: LogPoint { epoch, end }, bytes: Vec::new() });
+        } else {
+            // Kafka cuts the last batch of a response off at the size limit.
+            let mut batches = Batches::new(partition.records.unwrap_or_default().bytes());
+            if !batches.all(|batch| self.append_batch(&batch)) {
+                return false;
+            }
+            if partition.high_watermark >= 0 {
+                self.commits.raise(partition.high_watermark.min(self.log.end()));
+                is_caught_up = partition.high_watermark <= self.log.end();
+            }
+        }
+        if let QuorumRole::Follower(contact) = &mut self.role {
+            (contact.download, contact.is_caught_up) = (download, is_caught_up);
+        }
+        true
+    }
+
+    fn snapshot_call(&self, id: LogPoint, position: usize) -> Call {
+        let partitions = [PartitionSnapshot {
+            partition: 0,
+            current_leader_epoch: self.election.epoch,
+            snapshot_id: SnapshotId { end_offset: id.end, epoch: id.epoch },
+            position: position as i64,
+            replica_directory_id: self.own.key.directory,
+        }];
+        let topics = [TopicSnapshot { name: METADATA_TOPIC, partitions: Array::new(&partitions) }];
+        let cluster_id = self.cluster_text();
+        let request = FetchSnapshotRequest {
+            cluster_id: Some(&cluster_id),
+            replica_id: self.own.key.node.get(),
+            max_bytes: bytes_limit(self.settings.snapshot_fetch_bytes_max),
+            topics: Array::new(&topics),
+        };
+        Call::new(0..=1, &request)
+    }
+
+    /// A refusal ends the download. The fetch that follows finds out what has changed.
+    pub(super) fn snapshot_part_answered(&mut self, call: &SentCall, result: CallResult<'_>) {
+        let response = match decoded::<FetchSnapshotResponse<'_>>(result) {
+            Ok(response) => response,
+            Err(failure) => return self.fetch_unanswered(call, failure),
+        };
+        let QuorumRole::Follower(contact) = &mut self.role else { return };
+        let Some(mut file) = contact.download.take_if(|_| call.is_current) else { return };
+        let part = only(response.topics).and_then(|topic| only(topic.partitions)).filter(|part| {
+            part.error_code == 0
+                && part.snapshot_id == SnapshotId { end_offset: file.id.end, epoch: file.id.epoch }
+                && part.position == file.bytes.len() as i64
+                && part.size <= FILE_BYTES_MAX as i64
+                && !part.unaligned_records.is_empty()
+        });
+        let Some(part) = part else { return };
+        file.bytes.extend_from_slice(part.unaligned_records.bytes());
+        if (file.bytes.len() as i64) < part.size {
+            contact.download = Some(file);
+        } else if let Some(content) = SnapshotContent::decode(&file.bytes) {
+            self.inform(format!("fetched the metadata snapshot at offset {}", file.id.end));
+            self.install_snapshot(file, content);
+        } else {
+            return self.warn(format!("the leader at {} sent a corrupt snapshot", call.address));
+        }
+        self.leader_answered(call);
+    }
+}

@@ -1,0 +1,305 @@
+//! A node with an empty directory finds its cluster, or founds it, without a format step.
+//!
+//! A node founds only if its settings name it, every other named controller says that it is empty,
+//! and none has a lower id. A majority would not do: emptied disks could found a second cluster.
+
+use std::collections::BTreeMap;
+
+use super::batches::SnapshotContent;
+use super::calls::{CallPurpose, SentCall, decoded, error_of};
+use super::commits::SnapshotFile;
+use super::describe::CONTROLLER_ENDPOINTS;
+use super::log::LogPoint;
+use super::recovery::QuorumRecovery;
+use super::requests::only;
+use super::voters::{ReplicaKey, VoterSet};
+use super::{InheritedImage, Quorum, QuorumEvent, QuorumPhase};
+use crate::planted::{Bug, planted};
+use crate::protocol::messages::describe_cluster::{
+    DescribeClusterRequest, DescribeClusterResponse,
+};
+use crate::protocol::{Call, CallResult, ErrorCode};
+use crate::types::{Address, Now, Uuid};
+
+const SETTINGS: &str = "controller.quorum.voters, controller.quorum.bootstrap.servers or --join";
+
+/// The last word of a configured controller.
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Introduction {
+    Empty(ReplicaKey),
+    Member(Uuid),
+    /// A member of another cluster, with that cluster's id if it is known.
+    Stranger(Option<Uuid>),
+    Problem(String),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct FoundingState {
+    pub(super) inherited: Option<InheritedImage>,
+    pub(super) bootstrap_records: Vec<Vec<u8>>,
+    is_forbidden: bool,
+    answers: BTreeMap<Address, Introduction>,
+    /// Set once a controller of this node's cluster has answered in this run.
+    pub(super) has_met_cluster: bool,
+}
+
+impl FoundingState {
+    pub(super) fn new(inherited: Option<InheritedImage>) -> Self {
+        Self { inherited, ..Self::default() }
+    }
+
+    /// Whether the node may tell others that it has nothing, on which they may found a cluster.
+    pub(super) fn is_blank(&self) -> bool {
+        self.inherited.is_none() && !self.is_forbidden
+    }
+}
+
+impl Quorum {
+    /// Says that the node has data of a cluster. If its metadata log is missing, it fetches the
+    /// log or fails, but never founds an empty cluster. Call this before any input.
+    pub fn forbid_founding(&mut self) {
+        self.founding.is_forbidden = true;
+    }
+
+    /// Whether an address is this node's, as far as that shows without the network.
+    fn is_own(&self, address: &Address) -> bool {
+        let is_loopback = matches!(address.host.as_str(), "localhost" | "127.0.0.1" | "::1");
+        let bound = self.settings.controller_listeners.iter().map(|listener| &listener.endpoint);
+        self.own.endpoints.iter().chain(bound).any(|at| {
+            let is_host = at.host.eq_ignore_ascii_case(&address.host);
+            at.port == address.port && (is_host || (is_loopback && at.is_wildcard()))
+        })
+    }
+
+    /// The controllers in the settings that are not known to be this node.
+    pub(super) fn configured_peers(&self) -> Vec<Address> {
+        let is_own = |node| self.settings.is_controller && node == self.own.key.node;
+        let voters = self.settings.voters.iter().filter(|(node, _)| !is_own(*node));
+        let servers = self.settings.bootstrap_servers.iter().filter(|at| !self.is_own(at));
+        voters.map(|(_, address)| address).chain(servers).cloned().collect()
+    }
+
+    fn is_named_in_settings(&self) -> bool {
+        let named = self.settings.voters.len() + self.settings.bootstrap_servers.len();
+        let own = Introduction::Empty(self.own.key);
+        named == 0
+            || self.configured_peers().len() < named
+            || self.founding.answers.values().any(|answer| *answer == own)
+    }
+
+    /// Asks the configured controllers for their cluster.
+    pub(super) fn introduce(&mut self) {
+        let request =
+            DescribeClusterRequest { endpoint_type: CONTROLLER_ENDPOINTS, ..Default::default() };
+        for address in self.configured_peers() {
+            if self.can_call(CallPurpose::Introduction, &address) {
+                self.call(CallPurpose::Introduction, address, Call::new(1..=2, &request));
+            }
+        }
+    }
+
+    fn read_introduction(
+        &self,
+        at: &Address,
+        result: CallResult<'_>,
+    ) -> Result<Introduction, String> {
+        let response: DescribeClusterResponse<'_> =
+            decoded(result).map_err(|failure| failure.to_string())?;
+        match error_of(response.error_code) {
+            ErrorCode::None => {}
+            ErrorCode::BrokerNotAvailable => return Err("it is starting or stopping".to_owned()),
+            ErrorCode::MismatchedEndpointType | ErrorCode::UnsupportedEndpointType => {
+                return Err("this is a listener for clients; name the controller listener".into());
+            }
+            other => return Err(other.name().to_owned()),
+        }
+        if !response.cluster_id.is_empty() {
+            let id = response.cluster_id.parse().map_err(|_| "its cluster id is not a UUID")?;
+            let is_own = self.cluster_id.or(self.settings.cluster_id).is_none_or(|own| own == id);
+            return Ok(if is_own {
+                Introduction::Member(id)
+            } else {
+                Introduction::Stranger(Some(id))
+            });
+        }
+        let key = only(response.brokers)
+            .and_then(|node| Some(ReplicaKey::new(node.broker_id, node.rack?.parse().ok()?)))
+            .ok_or("it names no cluster")?;
+        let listed = self.settings.voters.iter().find(|(_, address)| address == at);
+        if let Some((listed, _)) = listed.filter(|(listed, _)| *listed != key.node) {
+            return Err(format!(
+                "it is node {}, but controller.quorum.voters says {listed}",
+                key.node
+            ));
+        }
+        if key.node == self.own.key.node && key != self.own.key {
+            return Err(format!("it has node.id {} too; each node needs its own", key.node));
+        }
+        Ok(Introduction::Empty(key))
+    }
+
+    pub(super) fn introduced(&mut self, call: &SentCall, result: CallResult<'_>) {
+        let answer =
+            self.read_introduction(&call.address, result).unwrap_or_else(Introduction::Problem);
+        let is_stranger = matches!(answer, Introduction::Stranger(_));
+        self.founding.has_met_cluster |= matches!(answer, Introduction::Member(_));
+        self.founding.answers.insert(call.address.clone(), answer);
+        if !is_stranger {
+            return;
+        }
+        let is_new = matches!(self.phase, QuorumPhase::Discovering(_));
+        let is_alone = self.voters().others(self.own.key).count() == 0;
+        if is_new || (is_alone && self.is_among_strangers()) {
+            self.refuse_strangers();
+        } else {
+            let address = &call.address;
+            self.warn(format!(
+                "the controller at {address} is in another cluster: check {SETTINGS}"
+            ));
+        }
+    }
+
+    pub(super) fn met_stranger(&mut self, address: &Address) {
+        if !matches!(self.founding.answers.get(address), Some(Introduction::Stranger(_))) {
+            self.founding.answers.insert(address.clone(), Introduction::Stranger(None));
+        }
+    }
+
+    /// Whether the settings point to another cluster, rather than to one node that has gone astray.
+    pub(super) fn is_among_strangers(&self) -> bool {
+        let peers = self.configured_peers();
+        let is_stranger =
+            |at: &Address| matches!(self.founding.answers.get(at), Some(Introduction::Stranger(_)));
+        !self.founding.has_met_cluster && !peers.is_empty() && peers.iter().all(is_stranger)
+    }
+
+    pub(super) fn refuse_strangers(&mut self) {
+        let stranger = self.founding.answers.iter().find_map(|(at, answer)| match answer {
+            Introduction::Stranger(Some(id)) => Some(format!("{at} has cluster id {id}")),
+            Introduction::Stranger(None) => Some(format!("{at} has another cluster id")),
+            _ => None,
+        });
+        let own = match self.cluster_id {
+            Some(id) => format!("{} belongs to cluster {id}: use an empty directory", self.root),
+            None => {
+                format!("CLUSTER_ID is {}: unset it", self.settings.cluster_id.unwrap_or_default())
+            }
+        };
+        self.fail(format!(
+            "the controller at {}, but {own} to join that cluster, or correct {SETTINGS}",
+            stranger.unwrap_or_default()
+        ));
+    }
+
+    pub(super) fn discover(&mut self) {
+        let peers = self.configured_peers();
+        let answers: Vec<_> = peers.iter().map(|at| self.founding.answers.get(at)).collect();
+        let existing = answers.iter().find_map(|answer| match answer {
+            Some(Introduction::Member(id)) => Some(*id),
+            _ => None,
+        });
+        let (is_controller, root) = (self.settings.is_controller, &self.root);
+        if self.founding.inherited.is_some() {
+            if !is_controller || existing.is_some() {
+                return self.fail(format!(
+                    "{root} has the data of a standalone broker, which can only become the first \
+                     node of a new cluster, with process.roles=broker,controller. To join a \
+                     cluster, start with an empty directory"
+                ));
+            }
+            // One attempt guards against a wrong --join. A name that does not resolve is no reason
+            // to keep a broker down that ran with the same file before.
+            if answers.iter().all(Option::is_some) {
+                return self.settle_on(None);
+            }
+        } else if self.founding.is_forbidden && peers.is_empty() {
+            return self.fail(format!(
+                "{} is missing or empty, but {root} has data of a cluster: restore it, or name \
+                 another controller in {SETTINGS}",
+                self.storage.directory
+            ));
+        } else if let Some(id) = existing.or(self.cluster_id.filter(|_| self.founding.is_forbidden))
+        {
+            return self.settle_on(Some(id));
+        } else if is_controller && !self.founding.is_forbidden && self.is_named_in_settings() {
+            let gives_way = |answer: &Option<&Introduction>| match answer {
+                Some(Introduction::Empty(key)) => key.node >= self.own.key.node,
+                other => other.is_some() && planted(Bug::QuorumFoundsWithoutAll),
+            };
+            if answers.iter().all(gives_way) {
+                return self.settle_on(None);
+            }
+        }
+        self.introduce();
+        if self.is_report_due() {
+            self.report_waiting(&peers);
+        }
+    }
+
+    fn report_waiting(&mut self, peers: &[Address]) {
+        let describe = |at: &Address| {
+            let listed = self.settings.voters.iter().find(|(_, address)| address == at);
+            let name = listed.map_or("the controller".to_owned(), |(id, _)| format!("node {id}"));
+            match self.founding.answers.get(at) {
+                Some(Introduction::Problem(problem)) => Some(format!("{name} at {at} ({problem})")),
+                Some(_) => None,
+                None => Some(format!("{name} at {at} (no response yet)")),
+            }
+        };
+        let mut missing: Vec<_> = peers.iter().filter_map(describe).collect();
+        if missing.is_empty() {
+            let peers: Vec<_> = peers.iter().map(Address::to_string).collect();
+            missing.push(format!("one of {} to found the cluster", peers.join(", ")));
+        }
+        self.warn(format!(
+            "waiting for {}: a new node needs a controller that has a cluster, and a new cluster \
+             needs all configured controllers",
+            missing.join(" and ")
+        ));
+    }
+
+    /// Joins the cluster `existing`, or founds one. The id is stored first: a crash after that
+    /// leaves an empty node with an id, which decides again.
+    fn settle_on(&mut self, existing: Option<Uuid>) {
+        let QuorumPhase::Discovering(found) = &mut self.phase else { return };
+        let (found, is_founder) = (core::mem::take(found), existing.is_none());
+        if self.cluster_id.is_some() {
+            self.begin_log(*found, is_founder);
+            // The log may have been deleted under a directory id that is still a voter's.
+            if !is_founder && self.settings.is_controller {
+                self.begin_repair();
+            }
+            return;
+        }
+        let id = existing.or(self.settings.cluster_id);
+        let id = id.unwrap_or_else(|| Uuid::from_random(|| self.prng.next_u64()));
+        self.cluster_id = Some(id);
+        self.phase = QuorumPhase::StoringClusterId { found, is_founder };
+        self.events.push_back(QuorumEvent::ClusterId(id));
+    }
+
+    /// The id of [`QuorumEvent::ClusterId`] and the directory id are durable.
+    pub fn cluster_id_stored(&mut self, now: Now) {
+        self.begin_input(now);
+        if let QuorumPhase::StoringClusterId { found, is_founder } = &mut self.phase {
+            let (found, is_founder) = (core::mem::take(found), *is_founder);
+            self.begin_log(*found, is_founder);
+        }
+    }
+
+    /// The rename of the first snapshot founds the cluster.
+    fn begin_log(&mut self, found: QuorumRecovery, is_founder: bool) {
+        self.adopt(found);
+        let (node, cluster) = (self.own.key.node, self.cluster_text());
+        if !is_founder {
+            return self.inform(format!("node {node} joins cluster {cluster}"));
+        }
+        self.inform(format!("node {node} founds cluster {cluster}"));
+        let (id, records) = self.founding.inherited.take().map_or_else(Default::default, |image| {
+            (LogPoint { epoch: image.epoch, end: image.end.get().max(1) }, image.records)
+        });
+        let content = SnapshotContent { voters: Some(VoterSet::new([self.own.clone()])), records };
+        let bytes = content.encode(id.epoch, self.now.timestamp);
+        self.install_snapshot(SnapshotFile { id, bytes }, content);
+    }
+}

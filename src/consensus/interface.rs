@@ -1,0 +1,321 @@
+//! The inputs and outputs of the quorum, for its host.
+
+use core::time::Duration;
+use std::collections::VecDeque;
+
+use super::batches::BatchSequence;
+use super::calls::{QuorumCalls, QuorumLane};
+use super::commits::CommitProgress;
+use super::founding::FoundingState;
+use super::joining::VoterStanding;
+use super::layout::ElectionState;
+use super::log::{LogPoint, MetadataLog};
+use super::recovery::QuorumRecovery;
+use super::storage::{QuorumStorage, StorageOutcome};
+use super::voters::{KRAFT_VERSIONS, QuorumVoter, ReplicaKey, VoterSet, endpoint};
+use super::{Quorum, QuorumPhase, QuorumRole};
+use crate::config::{ClusterSettings, Endpoint};
+use crate::io::{DiskOp, DiskResult, FileName};
+use crate::planted::{Bug, planted};
+use crate::prng::Prng;
+use crate::protocol::Call;
+use crate::trace::Event;
+use crate::types::{Address, Instant, NodeId, Now, Offset, Uuid};
+
+/// How long a stopping leader waits for the voters to confirm its resignation.
+const FAREWELL_TIME: Duration = Duration::from_millis(200);
+
+/// The metadata of a standalone broker, which become the first snapshot of its cluster.
+#[derive(Clone, Debug)]
+pub struct InheritedImage {
+    pub end: Offset,
+    pub epoch: i32,
+    pub records: Vec<Vec<u8>>,
+}
+
+#[derive(Clone, Debug)]
+pub struct QuorumConfig {
+    pub node: NodeId,
+    /// The id of the log directory `root`.
+    pub directory_id: Uuid,
+    /// From `meta.properties`.
+    pub cluster_id: Option<Uuid>,
+    /// The log directory that holds `__cluster_metadata-0`.
+    pub root: FileName,
+    pub settings: ClusterSettings,
+    /// The advertised controller listeners.
+    pub endpoints: Vec<Endpoint>,
+    pub seed: u64,
+    /// Ignored if the metadata log exists.
+    pub inherited: Option<InheritedImage>,
+}
+
+#[derive(Debug)]
+pub enum QuorumEvent {
+    /// Each pair of lane and address is one connection, with at most one call in flight.
+    Call {
+        lane: u8,
+        token: u64,
+        address: Address,
+        call: Call,
+        timeout: Duration,
+    },
+    Respond {
+        request: u64,
+        frame: Vec<u8>,
+    },
+    /// The request gets no response: close its connection.
+    Malformed {
+        request: u64,
+    },
+    Disk {
+        token: u32,
+        op: DiskOp,
+    },
+    /// Store this id, then call [`Quorum::cluster_id_stored`]. Nothing is written before.
+    ClusterId(Uuid),
+    /// Replaces all records given so far.
+    Snapshot {
+        end: Offset,
+        epoch: i32,
+        records: Vec<Vec<u8>>,
+    },
+    /// One or more whole batches that are committed, and synced on this node.
+    Committed {
+        end: Offset,
+        epoch: i32,
+        records: Vec<Vec<u8>>,
+    },
+    /// This node leads, and all of its log has been given as committed.
+    Elected,
+    /// Records that were appended and not yet committed may or may not be committed later.
+    Resigned,
+    /// Asks for [`Quorum::write_snapshot`]; repeated until that is called.
+    WantsSnapshot,
+    Log(Event),
+    Failed(String),
+    Stopped,
+}
+
+impl Quorum {
+    /// Begins to read the metadata log.
+    pub fn new(now: Now, config: QuorumConfig) -> Self {
+        let QuorumConfig { node, settings, mut endpoints, root, .. } = config;
+        let listener = settings.controller_listener_names.first().map_or("", String::as_str);
+        let static_voters = VoterSet::new(settings.voters.iter().map(|(node, at)| QuorumVoter {
+            key: ReplicaKey { node: *node, directory: Uuid::ZERO },
+            endpoints: vec![endpoint(listener, &at.host, at.port)],
+            kraft_versions: (0, 0),
+        }));
+        // Files with `controller.quorum.voters` rarely advertise the controller listener: the
+        // address in that list is the one that the other voters are known to reach.
+        if let Some(listed) = static_voters.get(node).filter(|_| settings.voters.len() > 1) {
+            endpoints.retain(|at| at.name != listener);
+            endpoints.insert(0, listed.endpoints[0].clone());
+        }
+        let key = ReplicaKey { node, directory: config.directory_id };
+        let mut prng = Prng::new(config.seed);
+        let reserve_bytes = (settings.snapshot_bytes / 8).clamp(32 << 10, 1 << 20);
+        let recovery = Box::new(QuorumRecovery::new());
+        let first = recovery.request(&root).map(|op| QuorumEvent::Disk { token: 0, op });
+        Self {
+            own: QuorumVoter { key, endpoints, kraft_versions: KRAFT_VERSIONS },
+            cluster_id: config.cluster_id,
+            storage: QuorumStorage::new(root.clone(), reserve_bytes),
+            root,
+            founding: FoundingState::new(config.inherited),
+            standing: VoterStanding::new(Uuid::from_random(|| prng.next_u64())),
+            settings,
+            prng,
+            now,
+            wake_at: None,
+            report_at: now.instant.after(Duration::from_secs(1)),
+            phase: QuorumPhase::Loading(recovery),
+            role: QuorumRole::Unattached(now.instant),
+            election: ElectionState::default(),
+            log: MetadataLog::default(),
+            static_voters,
+            commits: CommitProgress::default(),
+            calls: QuorumCalls::default(),
+            events: VecDeque::from_iter(first),
+            held: Vec::new(),
+        }
+    }
+
+    pub fn next_event(&mut self) -> Option<QuorumEvent> {
+        self.events.pop_front()
+    }
+
+    /// When [`Quorum::tick`] has work to do; at once after any input.
+    pub fn deadline(&self) -> Option<Instant> {
+        self.wake_at
+    }
+
+    /// The leader that this node is or follows.
+    pub fn leader(&self) -> Option<(NodeId, Address)> {
+        match &self.role {
+            QuorumRole::Leader(_) => Some((self.own.key.node, self.own_address()?)),
+            QuorumRole::Follower(contact) => Some((self.election.leader?, contact.address.clone())),
+            _ => None,
+        }
+    }
+
+    /// True from [`QuorumEvent::Elected`] to [`QuorumEvent::Resigned`].
+    pub fn is_leader(&self) -> bool {
+        self.leadership().is_some_and(|leadership| leadership.is_announced)
+    }
+
+    /// Whether the latest set of voters has this node with its present directory.
+    pub fn is_voter(&self) -> bool {
+        (self.log.end() > 0 || self.kraft_version() > 0) && self.voters().contains(self.own.key)
+    }
+
+    pub fn epoch(&self) -> i32 {
+        self.election.epoch
+    }
+
+    pub fn cluster_id(&self) -> Option<Uuid> {
+        self.cluster_id
+    }
+
+    pub fn voter_ids(&self) -> Vec<NodeId> {
+        self.voters().keys().map(|key| key.node).collect()
+    }
+
+    /// 1 if the log names the voters, 0 in a static quorum.
+    pub fn kraft_version(&self) -> i16 {
+        i16::from(!self.log.voter_sets().is_empty())
+    }
+
+    /// Unknown until a leader has committed a record of its epoch.
+    pub fn high_watermark(&self) -> Option<Offset> {
+        self.commits.high_watermark.map(Offset::new)
+    }
+
+    pub fn log_end(&self) -> Offset {
+        Offset::new(self.log.end())
+    }
+
+    /// The first records of a cluster, if Kafka's format step has chosen them.
+    pub fn bootstrap_records(&self) -> &[Vec<u8>] {
+        &self.founding.bootstrap_records
+    }
+
+    pub(super) fn begin_input(&mut self, now: Now) {
+        self.now = now;
+        self.changed();
+    }
+
+    /// Appends one batch. Does nothing once this node has resigned.
+    pub fn append(&mut self, now: Now, records: &[Vec<u8>]) {
+        self.begin_input(now);
+        if self.is_leader() && !records.is_empty() {
+            self.append_own(&self.next_batches().data(records));
+        }
+    }
+
+    pub(super) fn next_batches(&self) -> BatchSequence {
+        let next = LogPoint { epoch: self.election.epoch, end: self.log.end() };
+        BatchSequence::new(next, self.now.timestamp)
+    }
+
+    /// The token is not needed, since one disk request is in flight at a time.
+    pub fn disk_answered(&mut self, now: Now, _token: u32, result: DiskResult) {
+        self.begin_input(now);
+        if !self.storage.is_in_flight() {
+            return self.continue_loading(result);
+        }
+        let Some(outcome) = self.storage.answered(now.instant, result) else { return };
+        let directory = self.storage.directory.clone();
+        match outcome {
+            StorageOutcome::SnapshotWritten => self.snapshot_written(),
+            StorageOutcome::SnapshotFailed(error) => self.snapshot_failed(error),
+            StorageOutcome::Delayed(error) => self.warn(format!(
+                "could not write the metadata log in {directory}: {error}; trying again"
+            )),
+            StorageOutcome::Broken(error) => {
+                self.fail(format!("could not write the metadata log in {directory}: {error}"));
+            }
+        }
+    }
+
+    /// Resigns, finishes the writes, and ends with [`QuorumEvent::Stopped`].
+    pub fn stop(&mut self, now: Now) {
+        self.begin_input(now);
+        if matches!(self.phase, QuorumPhase::Stopping(_)) {
+            return;
+        }
+        if matches!(self.phase, QuorumPhase::Ended) {
+            return self.events.push_back(QuorumEvent::Stopped);
+        }
+        let mut until = now.instant;
+        if self.leadership().is_some() {
+            self.resign("it is stopping");
+            until = self.after(FAREWELL_TIME);
+        }
+        if matches!(self.phase, QuorumPhase::Running) {
+            self.mark_committed();
+        }
+        self.phase = QuorumPhase::Stopping(until);
+    }
+
+    /// Writes and sends what the inputs since the last tick have brought, and acts on timers.
+    pub fn tick(&mut self, now: Now) {
+        while self.wake_at.is_some_and(|at| at <= now.instant) {
+            (self.now, self.wake_at) = (now, None);
+            match self.phase {
+                QuorumPhase::Discovering(_) => self.discover(),
+                QuorumPhase::Preparing if self.storage.is_settled() => self.begin_running(),
+                QuorumPhase::Running => self.run(),
+                QuorumPhase::Ended => return,
+                _ => {}
+            }
+            if self.wake_at.is_none_or(|at| at > now.instant) {
+                self.flush();
+            }
+        }
+    }
+
+    fn run(&mut self) {
+        self.update_high_watermark();
+        self.deliver();
+        self.keep_standing();
+        match self.role {
+            QuorumRole::Leader(_) => self.lead(),
+            QuorumRole::Follower(_) => self.follow(),
+            _ => {
+                self.campaign();
+                self.seek_leader();
+            }
+        }
+    }
+
+    fn flush(&mut self) {
+        if let Some(op) = self.storage.next_request(self.now.instant) {
+            self.events.push_back(QuorumEvent::Disk { token: 0, op });
+        }
+        if let Some(at) = self.storage.retry_at() {
+            self.wake(at);
+        }
+        if !self.storage.is_storing_election() {
+            self.events.extend(self.held.drain(..));
+        }
+        if let QuorumPhase::Stopping(until) = self.phase
+            && (self.is_due(until) || !self.calls.is_busy(QuorumLane::Change))
+            && !self.storage.is_in_flight()
+        {
+            self.phase = QuorumPhase::Ended;
+            self.events.push_back(QuorumEvent::Stopped);
+        }
+    }
+
+    /// No peer learns of an epoch or a vote that a power cut could take back.
+    pub(super) fn send(&mut self, message: QuorumEvent) {
+        if self.storage.is_storing_election() && !planted(Bug::QuorumVoteNotStored) {
+            self.held.push(message);
+        } else {
+            self.events.extend(self.held.drain(..));
+            self.events.push_back(message);
+        }
+    }
+}

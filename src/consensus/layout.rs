@@ -1,0 +1,116 @@
+//! The names and the small files of `__cluster_metadata-0`.
+
+use super::log::LogPoint;
+use super::voters::ReplicaKey;
+use crate::record::crc32c;
+use crate::types::{NodeId, Uuid};
+
+pub const METADATA_TOPIC: &str = "__cluster_metadata";
+/// The directory of the metadata log within a log directory.
+pub const METADATA_DIRECTORY: &str = "__cluster_metadata-0";
+pub(super) const METADATA_TOPIC_ID: Uuid = Uuid::from_halves(0, 1);
+
+/// Written by Kafka's format step, beside the directory of the metadata log.
+pub(super) const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
+pub(super) const ELECTION_FILE: &str = "quorum-state";
+/// An offset that was committed and synced here. It tells damage from a torn write.
+pub(super) const COMMITTED_FILE: &str = "committed-offset";
+/// Space that is given up when the disk is full.
+pub(super) const RESERVE_FILE: &str = "reserve";
+/// Exists while this node may lack records that it has acknowledged.
+pub(super) const REPAIR_FILE: &str = "needs-repair";
+/// Exists once this node has been a voter.
+pub(super) const VOTER_FILE: &str = "was-voter";
+pub(super) const PARTIAL_SUFFIX: &str = ".part";
+pub(super) const DAMAGED_SUFFIX: &str = ".damaged";
+
+/// Kafka addresses segments and snapshots with 32 bits.
+pub(super) const FILE_BYTES_MAX: u64 = i32::MAX as u64;
+
+pub(super) fn is_metadata_partition(topic: &str, partition: i32) -> bool {
+    topic == METADATA_TOPIC && partition == 0
+}
+
+pub(super) fn segment_name(base: i64) -> String {
+    format!("{base:020}.log")
+}
+
+pub(super) fn snapshot_name(id: LogPoint) -> String {
+    format!("{:020}-{:010}.checkpoint", id.end, id.epoch)
+}
+
+pub(super) fn parse_segment_name(name: &str) -> Option<i64> {
+    let base = name.strip_suffix(".log")?.parse().ok()?;
+    (base >= 0 && segment_name(base) == name).then_some(base)
+}
+
+pub(super) fn parse_snapshot_name(name: &str) -> Option<LogPoint> {
+    let (end, epoch) = name.strip_suffix(".checkpoint")?.split_once('-')?;
+    let id = LogPoint { epoch: epoch.parse().ok()?, end: end.parse().ok()? };
+    (id.epoch >= 0 && snapshot_name(id) == name).then_some(id)
+}
+
+/// Unfinished files, and Kafka's indexes, which our writes would outdate. Kafka rebuilds them.
+pub(super) fn is_leftover(name: &str) -> bool {
+    let endings = [PARTIAL_SUFFIX, ".deleted", "index", ".snapshot", "leader-epoch-checkpoint"];
+    endings.iter().any(|ending| name.ends_with(ending))
+}
+
+pub(super) fn encode_committed(offset: i64) -> Vec<u8> {
+    format!("{offset:020} {:08x}\n", crc32c(&offset.to_be_bytes())).into_bytes()
+}
+
+/// The file is never synced, so it may hold anything after a power cut.
+pub(super) fn decode_committed(bytes: &[u8]) -> Option<i64> {
+    let offset = str::from_utf8(bytes.get(..20)?).ok()?.parse().ok()?;
+    (encode_committed(offset) == bytes).then_some(offset)
+}
+
+/// The content of `quorum-state`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct ElectionState {
+    pub(super) epoch: i32,
+    /// The winner of the epoch, which may have resigned or died since.
+    pub(super) leader: Option<NodeId>,
+    pub(super) voted: Option<ReplicaKey>,
+}
+
+impl ElectionState {
+    pub(super) fn new(epoch: i32) -> Self {
+        Self { epoch, leader: None, voted: None }
+    }
+
+    pub(super) fn encode(self) -> Vec<u8> {
+        let voted = self.voted.unwrap_or(ReplicaKey::new(-1, Uuid::ZERO));
+        let (leader, epoch) = (self.leader.map_or(-1, NodeId::get), self.epoch);
+        let ReplicaKey { node, directory } = voted;
+        let text = format!(
+            "{{\"leaderId\":{leader},\"leaderEpoch\":{epoch},\"votedId\":{node},\
+             \"votedDirectoryId\":\"{directory}\",\"data_version\":1}}"
+        );
+        text.into_bytes()
+    }
+
+    /// Reads version 1, and version 0 of static quorums. The JSON object holds numbers and ids
+    /// only, so no value that is read here has a comma or an escape.
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let members = str::from_utf8(bytes).ok()?.trim().strip_prefix('{')?.strip_suffix('}')?;
+        let value = |name: &str| {
+            let mut members = members.split(',').filter_map(|member| member.split_once(':'));
+            let (_, value) = members.find(|(key, _)| key.trim().trim_matches('"') == name)?;
+            Some(value.trim().trim_matches('"'))
+        };
+        let number = |name: &str| value(name)?.parse::<i32>().ok();
+        let directory = match number("data_version")? {
+            0 => Uuid::ZERO,
+            1 => value("votedDirectoryId")?.parse().ok()?,
+            _ => return None,
+        };
+        let (leader, voted) = (number("leaderId")?, number("votedId")?);
+        Some(Self {
+            epoch: number("leaderEpoch").filter(|epoch| *epoch >= 0)?,
+            leader: (leader >= 0).then_some(NodeId::new(leader)),
+            voted: (voted >= 0).then_some(ReplicaKey::new(voted, directory)),
+        })
+    }
+}

@@ -1,0 +1,172 @@
+//! Requests of other nodes and of tools: dispatch, and the checks that they share.
+
+use core::cmp::Ordering;
+use core::ops::RangeInclusive;
+
+use super::voters::ReplicaKey;
+use super::{Quorum, QuorumEvent, QuorumPhase, QuorumRole};
+use crate::protocol::{ApiKey, Array, DecodeError, ErrorCode, Field, Message, Response};
+use crate::protocol::{Writer, write_response};
+use crate::types::Now;
+
+/// A request that has no response yet.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct QuorumRequest {
+    pub(super) id: u64,
+    pub(super) api: ApiKey,
+    pub(super) version: i16,
+    correlation_id: i32,
+}
+
+/// The quorum's messages have room for many topics and partitions, and hold one.
+pub(super) fn only<'a, T: Field<'a>>(array: Array<'a, T>) -> Option<T> {
+    array.iter().next().filter(|_| array.len() == 1)
+}
+
+/// Defines `$name`, which responds to Vote, BeginQuorumEpoch or EndQuorumEpoch. Their responses
+/// are distinct types of one shape. An `Err` refuses the request as a whole.
+macro_rules! election_response {
+    ($name:ident, $module:ident :: $response:ident $(, $flag:ident)?) => {
+        fn $name(
+            &mut self,
+            request: QuorumRequest,
+            result: Result<ErrorCode, ErrorCode>,
+            $($flag: bool,)?
+        ) {
+            let leader = self.leader();
+            let leader_id = self.leader_id();
+            let partitions = [$module::PartitionResult {
+                partition_index: 0,
+                error_code: result.unwrap_or(ErrorCode::None).code(),
+                leader_id,
+                leader_epoch: self.election.epoch,
+                $($flag,)?
+            }];
+            let partitions = Array::new(&partitions);
+            let topic = $module::TopicResult { topic_name: METADATA_TOPIC, partitions };
+            let topic = result.is_ok().then_some(topic);
+            let endpoint = leader.as_ref().map(|(_, at)| {
+                $module::NodeEndpoint { node_id: leader_id, host: &at.host, port: at.port }
+            });
+            let response = $module::$response {
+                error_code: result.err().map_or(0, ErrorCode::code),
+                topics: Array::new(topic.as_slice()),
+                node_endpoints: Array::new(endpoint.as_slice()),
+            };
+            self.respond(request, &response);
+        }
+    };
+}
+pub(super) use election_response;
+
+/// The partition in a request for Vote, BeginQuorumEpoch, EndQuorumEpoch or DescribeQuorum, or in
+/// its response.
+macro_rules! metadata_partition {
+    ($message:expr) => {
+        super::requests::only($message.topics).and_then(|topic| {
+            super::requests::only(topic.partitions).filter(|partition| {
+                super::layout::is_metadata_partition(topic.topic_name, partition.partition_index)
+            })
+        })
+    };
+}
+pub(super) use metadata_partition;
+
+impl Quorum {
+    /// What [`Quorum::request`] serves.
+    pub const APIS: &'static [(ApiKey, RangeInclusive<i16>)] = &[
+        (ApiKey::Fetch, 13..=18),
+        (ApiKey::Vote, 0..=2),
+        (ApiKey::BeginQuorumEpoch, 0..=1),
+        (ApiKey::EndQuorumEpoch, 0..=1),
+        (ApiKey::DescribeQuorum, 0..=2),
+        (ApiKey::FetchSnapshot, 0..=1),
+        (ApiKey::DescribeCluster, 0..=2),
+        (ApiKey::AddRaftVoter, 0..=1),
+        (ApiKey::RemoveRaftVoter, 0..=0),
+        (ApiKey::UpdateRaftVoter, 0..=0),
+    ];
+
+    /// Takes a request. It ends with one `Respond` or `Malformed`, unless it is abandoned.
+    pub fn request(
+        &mut self,
+        now: Now,
+        request: u64,
+        api: ApiKey,
+        version: i16,
+        correlation_id: i32,
+        body: &[u8],
+    ) {
+        self.begin_input(now);
+        if self.serve(QuorumRequest { id: request, api, version, correlation_id }, body).is_err() {
+            self.events.push_back(QuorumEvent::Malformed { request });
+        }
+    }
+
+    fn serve(&mut self, to: QuorumRequest, body: &[u8]) -> Result<(), DecodeError> {
+        let version = to.version;
+        match to.api {
+            ApiKey::Fetch => self.serve_fetch(to, &Message::decode(body, version)?),
+            ApiKey::FetchSnapshot => self.serve_snapshot(to, &Message::decode(body, version)?),
+            ApiKey::Vote => self.serve_vote(to, &Message::decode(body, version)?),
+            ApiKey::BeginQuorumEpoch => self.serve_begin(to, &Message::decode(body, version)?),
+            ApiKey::EndQuorumEpoch => self.serve_end(to, &Message::decode(body, version)?),
+            ApiKey::DescribeQuorum => self.describe_quorum(to, &Message::decode(body, version)?),
+            ApiKey::DescribeCluster => self.describe_cluster(to, Message::decode(body, version)?),
+            ApiKey::AddRaftVoter => self.serve_add(to, &Message::decode(body, version)?),
+            ApiKey::RemoveRaftVoter => self.serve_remove(to, &Message::decode(body, version)?),
+            ApiKey::UpdateRaftVoter => self.serve_update(to, &Message::decode(body, version)?),
+            _ => return Err(DecodeError::UnsupportedVersion),
+        }
+        Ok(())
+    }
+
+    /// The connection of a request has closed.
+    pub fn abandon(&mut self, request: u64) {
+        self.held.retain(
+            |event| !matches!(event, QuorumEvent::Respond { request: id, .. } if *id == request),
+        );
+        if let QuorumRole::Leader(leadership) = &mut self.role {
+            leadership.parked.retain(|fetch| fetch.request.id != request);
+            leadership.changes.retain(|change| change.request.id != request);
+            self.changed();
+        }
+    }
+
+    pub(super) fn respond<'a>(&mut self, to: QuorumRequest, response: &impl Response<'a>) {
+        let mut writer = Writer::new();
+        self.send(match write_response(&mut writer, to.correlation_id, to.version, response) {
+            Ok(()) => QuorumEvent::Respond { request: to.id, frame: writer.into_bytes() },
+            Err(_) => QuorumEvent::Malformed { request: to.id },
+        });
+    }
+
+    /// The leader to name in a response, or -1.
+    pub(super) fn leader_id(&self) -> i32 {
+        let is_known = matches!(self.role, QuorumRole::Leader(_) | QuorumRole::Follower(_));
+        self.election.leader.filter(|_| is_known).map_or(-1, |leader| leader.get())
+    }
+
+    pub(super) fn admit(&self, cluster_id: Option<&str>) -> Result<(), ErrorCode> {
+        if !matches!(self.phase, QuorumPhase::Running) {
+            return Err(ErrorCode::BrokerNotAvailable);
+        }
+        if cluster_id.is_some_and(|id| id.parse().ok() != self.cluster_id) {
+            return Err(ErrorCode::InconsistentClusterId);
+        }
+        Ok(())
+    }
+
+    /// Whether a request for `voter` has reached that voter. Old versions name none.
+    pub(super) fn is_addressed(&self, voter: ReplicaKey) -> bool {
+        voter.node.get() < 0 || voter.names(self.own.key)
+    }
+
+    pub(super) fn check_leads(&self, epoch: i32) -> Result<(), ErrorCode> {
+        match epoch.cmp(&self.election.epoch) {
+            Ordering::Less => Err(ErrorCode::FencedLeaderEpoch),
+            Ordering::Greater => Err(ErrorCode::UnknownLeaderEpoch),
+            Ordering::Equal => self.leadership().map(drop).ok_or(ErrorCode::NotLeaderOrFollower),
+        }
+    }
+}
