@@ -15,6 +15,7 @@ use super::{
     Asked, Origin, alter_partition_reassignments, api_versions, describe_configs, elect_leaders,
     list_partition_reassignments, table, unregister_broker,
 };
+use crate::consensus::Quorum;
 use crate::controller::{ActiveController, ControlError};
 use crate::protocol::ApiKey;
 use crate::types::ClientFault;
@@ -73,6 +74,7 @@ fn served() -> impl Iterator<Item = (ApiKey, RangeInclusive<i16>)> {
     let of_nodes = NODE_APIS.into_iter().map(|api| (api, api.versions()));
     of_nodes
         .chain(of_clients.map(|(api, it)| (api, it.clone())))
+        .chain(Quorum::APIS.iter().cloned())
 }
 
 /// Handles a request at once. `ctx.image` is the controller's head, or without a controller the
