@@ -2,6 +2,7 @@
 
 pub mod consensus;
 pub mod controller;
+pub mod membership;
 pub mod metadata;
 
 use millstream_base::*;

@@ -20,7 +20,6 @@ mod leader;
 mod log;
 mod recovery;
 mod requests;
-mod single_voter;
 mod start;
 mod storage;
 mod voter_changes;
@@ -31,7 +30,6 @@ use std::collections::VecDeque;
 
 pub use interface::{InheritedImage, QuorumConfig, QuorumEvent};
 pub use layout::{METADATA_DIRECTORY, METADATA_TOPIC};
-pub use single_voter::SingleVoter;
 
 use crate::config::{ClusterSettings, Endpoint};
 use crate::io::FileName;

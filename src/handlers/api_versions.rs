@@ -31,12 +31,7 @@ pub struct Software {
 
 /// Handles a request on a broker's listener.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    // A broker of a cluster also forwards changes of the voters.
-    let is_member = ctx.settings.cluster.is_some();
-    let forwarded =
-        [ApiKey::AddRaftVoter, ApiKey::RemoveRaftVoter].into_iter().filter(|_| is_member);
-    let own = table::served().map(|(api, versions)| (api, versions.clone()));
-    list(ctx, frame, own.chain(forwarded.map(|api| (api, api.versions()))))
+    list(ctx, frame, table::served().map(|(api, versions)| (api, versions.clone())))
 }
 
 /// Handles a request of any version on a listener that serves `apis`.

@@ -36,11 +36,16 @@ impl CoordinatorKind {
         Some(TopicPartition { topic: topic.id, partition })
     }
 
-    /// All partitions of the topic.
-    pub(super) fn partitions(self, topics: &Topics) -> impl Iterator<Item = TopicPartition> {
-        topics.by_name(self.topic_name()).into_iter().flat_map(|entry| {
-            let indexes = (0..entry.topic.partitions.len() as i32).map(PartitionIndex::new);
-            indexes.map(|partition| TopicPartition { topic: entry.topic.id, partition })
+    /// The partitions of the topic that this broker leads.
+    pub(super) fn partitions<'a>(
+        self,
+        ctx: &Context<'a>,
+    ) -> impl Iterator<Item = TopicPartition> + use<'a> {
+        let node = ctx.identity.node;
+        ctx.topics.by_name(self.topic_name()).into_iter().flat_map(move |entry| {
+            let all = (0..).map(PartitionIndex::new).zip(&entry.topic.partitions);
+            let led = all.filter(move |(_, state)| state.leader == node);
+            led.map(|(partition, _)| TopicPartition { topic: entry.topic.id, partition })
         })
     }
 
@@ -54,6 +59,8 @@ impl CoordinatorKind {
                 (states.partitions, states.replication_factor, states.segment_bytes_max)
             }
         };
+        // Our controller chooses the factor itself, and raises it as brokers join.
+        let grows = replicas.is_none() && image.has_millstream_controller();
         let replicas = replicas.unwrap_or(image.brokers.len().min(REPLICAS_MAX) as i16);
         let setting = |name: &str, value: &str| (name.to_owned(), Some(value.to_owned()));
         let compression = if self == Self::Groups { "producer" } else { "uncompressed" };
@@ -63,15 +70,18 @@ impl CoordinatorKind {
             setting("segment.bytes", &segment_bytes.to_string()),
         ];
         if self == Self::Transactions {
-            let in_sync =
-                states.in_sync_replicas_min.unwrap_or(replicas.min(IN_SYNC_REPLICAS_MAX).into());
+            let default = replicas.min(IN_SYNC_REPLICAS_MAX);
+            let in_sync = states.in_sync_replicas_min.unwrap_or(default.into());
             settings.push(setting("min.insync.replicas", &in_sync.to_string()));
+            if image.is_member {
+                settings.push(setting("unclean.leader.election.enable", "false"));
+            }
         }
         let name = self.topic_name().to_owned();
         NewTopic {
             name,
             partitions,
-            replication_factor: replicas,
+            replication_factor: if grows { -1 } else { replicas },
             assignments: Vec::new(),
             settings,
         }

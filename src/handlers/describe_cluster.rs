@@ -25,19 +25,22 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         return ctx.respond(frame, &response);
     }
     let brokers: Vec<DescribeClusterBroker<'_>> = image
-        .brokers_at(frame.listener)
+        .brokers
+        .values()
+        .filter(|broker| !broker.is_fenced || request.include_fenced_brokers)
+        .filter_map(|broker| Some((broker, broker.endpoint(frame.listener)?)))
         .map(|(broker, endpoint)| DescribeClusterBroker {
             broker_id: broker.id.get(),
             host: &endpoint.host,
             port: i32::from(endpoint.port),
             rack: broker.rack.as_deref(),
-            is_fenced: false,
+            is_fenced: broker.is_fenced,
         })
         .collect();
     let response = DescribeClusterResponse {
         endpoint_type: BROKERS,
         cluster_id: &cluster_id,
-        controller_id: ctx.identity.node.get(),
+        controller_id: super::metadata::controller_id(ctx),
         brokers: Array::new(&brokers),
         cluster_authorized_operations: super::metadata::cluster_operations(
             request.include_cluster_authorized_operations,

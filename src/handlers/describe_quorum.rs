@@ -1,5 +1,5 @@
-//! DescribeQuorum: who votes on the metadata log, and how far everyone is (KIP-595, KIP-836). This
-//! broker is the only voter.
+//! DescribeQuorum: who votes on the metadata log, and how far everyone is (KIP-595, KIP-836). A
+//! standalone broker is its only voter; a cluster's broker comes here only if it cannot forward.
 
 use super::context::{Context, Frame, Handled};
 use crate::controller::METADATA_LOG;
@@ -18,6 +18,14 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeQuorumRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeQuorum request that cannot be decoded");
     };
+    if ctx.cluster.is_member {
+        let (error_code, error_message) =
+            (ErrorCode::RequestTimedOut.code(), Some(super::controller_calls::NO_CONTROLLER));
+        return ctx.respond(
+            frame,
+            &DescribeQuorumResponse { error_code, error_message, ..Default::default() },
+        );
+    }
     let (node, at, now) = (ctx.identity.node.get(), ctx.image.at, ctx.now.timestamp.get());
     // Offsets count from 0, entries from 1.
     let end = at.index as i64;

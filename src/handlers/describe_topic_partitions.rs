@@ -112,8 +112,8 @@ fn partitions_of<'a>(
             leader_epoch: state.leader_epoch.get(),
             replica_nodes: Array::new(&replicas.all),
             isr_nodes: Array::new(&replicas.in_sync),
-            eligible_leader_replicas: Some(Array::new(&replicas.offline)),
-            last_known_elr: Some(Array::new(&replicas.offline)),
+            eligible_leader_replicas: Some(Array::new(&replicas.eligible)),
+            last_known_elr: Some(Array::new(&replicas.last_known_eligible)),
             offline_replicas: Array::new(&replicas.offline),
         })
         .collect()

@@ -7,10 +7,12 @@ use super::context::{Context, Frame, Handled};
 use super::coordinator_topics::CoordinatorKind;
 use super::operation::Kind;
 use crate::controller::Answer;
+use crate::metadata::{Image, PartitionState};
 use crate::protocol::messages::find_coordinator::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::types::NodeId;
 
 /// The first version that asks for many keys.
 const BATCHED_FROM: i16 = 4;
@@ -19,6 +21,7 @@ const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 const NO_SHARE_GROUPS: &str = "this broker does not serve share groups yet";
 const NOT_ADVERTISED: &str = "advertised.listeners does not name this listener";
+const NO_LEADER: &str = "the partition of the coordinator has no leader";
 const OFFLINE: &str = "the log directory of the coordinator is missing or has failed";
 
 /// A request that waits for the topic.
@@ -68,7 +71,7 @@ impl FindCoordinator {
     }
 }
 
-/// All keys are coordinated here, or none is for the reason in `result`.
+/// With an error in `result`, no key has a coordinator.
 fn respond(
     ctx: &mut Context<'_>,
     correlation_id: i32,
@@ -77,15 +80,7 @@ fn respond(
     keys: &[&str],
     result: &Result<CoordinatorKind, (ErrorCode, String)>,
 ) {
-    let node = ctx.identity.node;
-    let endpoint = ctx.image.endpoint(node, listener);
-    let found = endpoint.map(|endpoint| Coordinator {
-        node_id: node.get(),
-        host: &endpoint.host,
-        port: i32::from(endpoint.port),
-        error_code: ErrorCode::None.code(),
-        ..Default::default()
-    });
+    let (image, topics, own) = (ctx.image, ctx.topics, ctx.identity.node);
     let none = |error: ErrorCode, message| Coordinator {
         node_id: -1,
         port: -1,
@@ -94,10 +89,11 @@ fn respond(
         ..Default::default()
     };
     let coordinator_of = |key: &str| match result {
-        Ok(kind) if is_offline(ctx, *kind, key) => {
-            none(ErrorCode::CoordinatorNotAvailable, OFFLINE)
+        Ok(kind) => {
+            let state = kind.partition_of(topics, key).and_then(|id| image.partition(id));
+            leader_of(image, state, own, listener)
+                .unwrap_or_else(|why| none(ErrorCode::CoordinatorNotAvailable, why))
         }
-        Ok(_) => found.unwrap_or(none(ErrorCode::CoordinatorNotAvailable, NOT_ADVERTISED)),
         Err((error, message)) => none(*error, message),
     };
     if version < BATCHED_FROM {
@@ -120,8 +116,17 @@ fn respond(
     ctx.responder.respond(correlation_id, version, &response, []);
 }
 
-/// Whether the partition that holds a key cannot be served.
-fn is_offline(ctx: &Context<'_>, kind: CoordinatorKind, key: &str) -> bool {
-    let state = kind.partition_of(ctx.topics, key).and_then(|id| ctx.image.partition(id));
-    state.is_some_and(|state| ctx.image.is_offline(state))
+fn leader_of<'a>(
+    image: &'a Image,
+    state: Option<&PartitionState>,
+    own: NodeId,
+    listener: &str,
+) -> Result<Coordinator<'a>, &'static str> {
+    let state = state.filter(|state| state.leader.get() >= 0).ok_or(NO_LEADER)?;
+    if state.leader == own && image.is_offline(state) {
+        return Err(OFFLINE);
+    }
+    let endpoint = image.endpoint(state.leader, listener).ok_or(NOT_ADVERTISED)?;
+    let (node_id, port) = (state.leader.get(), i32::from(endpoint.port));
+    Ok(Coordinator { node_id, host: &endpoint.host, port, ..Default::default() })
 }

@@ -22,7 +22,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         states: request.states_filter.iter().map(str::to_owned).collect(),
         types: request.types_filter.iter().map(str::to_owned).collect(),
     };
-    let ids = CoordinatorKind::Groups.partitions(ctx.topics);
+    let ids = CoordinatorKind::Groups.partitions(ctx);
     let questions = ids.map(|id| (Some(id), Request::List(list.clone()))).collect();
     ctx.ask_groups(frame, questions, ListGroups)
 }

@@ -46,7 +46,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         started_before: (request.duration_filter >= 0).then_some(Timestamp::new(started_before)),
         pattern,
     });
-    let questions = CoordinatorKind::Transactions.partitions(ctx.topics).map(|id| {
+    let questions = CoordinatorKind::Transactions.partitions(ctx).map(|id| {
         let list = TransactionRequest::List(Arc::clone(&filter));
         (Some(id), CoordinatorRequest::Transactions(Box::new(list)))
     });

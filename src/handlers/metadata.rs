@@ -36,6 +36,13 @@ pub(super) fn cluster_operations(asked: bool) -> i32 {
     if asked { CLUSTER_OPERATIONS } else { NO_OPERATIONS }
 }
 
+/// The broker that clients are to send their changes to. Every broker forwards them; this one also
+/// shows them at once.
+pub(super) fn controller_id(ctx: &Context<'_>) -> i32 {
+    let mut nodes = std::iter::once(&ctx.identity.node).chain(ctx.image.brokers.keys());
+    nodes.find(|node| ctx.image.is_active(**node)).unwrap_or(&ctx.identity.node).get()
+}
+
 /// A request that waits for topics to be created.
 #[derive(Debug)]
 pub struct Metadata {
@@ -136,6 +143,13 @@ impl Metadata {
                 CreateTopicError::ReplicationFactor { .. } => {
                     (ErrorCode::InvalidReplicationFactor, "; lower default.replication.factor")
                 }
+                CreateTopicError::Remote { code, .. } => match ErrorCode::from_code(code) {
+                    Some(
+                        code @ (ErrorCode::InvalidTopicException
+                        | ErrorCode::InvalidReplicationFactor),
+                    ) => (code, ""),
+                    _ => (ErrorCode::UnknownTopicOrPartition, ""),
+                },
                 _ => (ErrorCode::UnknownTopicOrPartition, ""),
             };
             if self.refused.len() < REPORTED_MAX {
@@ -187,7 +201,7 @@ impl Metadata {
         let response = MetadataResponse {
             brokers: Array::new(&brokers),
             cluster_id: Some(&cluster_id),
-            controller_id: ctx.identity.node.get(),
+            controller_id: controller_id(ctx),
             topics: Array::new(&topics),
             cluster_authorized_operations: cluster_operations(self.operations.0),
             ..Default::default()

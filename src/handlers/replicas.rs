@@ -15,9 +15,11 @@ pub(super) struct Replicas {
     pub(super) leader: i32,
     pub(super) all: Vec<i32>,
     pub(super) in_sync: Vec<i32>,
-    /// Those whose log directory is offline, which alone can lead again (KIP-966), or that clients
-    /// cannot reach.
+    /// Those that are fenced, in an offline log directory, or without the client's listener.
     pub(super) offline: Vec<i32>,
+    /// Those that may lead although they are not in sync (KIP-966).
+    pub(super) eligible: Vec<i32>,
+    pub(super) last_known_eligible: Vec<i32>,
 }
 
 impl Replicas {
@@ -37,20 +39,39 @@ impl Replicas {
 
     fn of_one(image: &Image, listener: &str, state: &PartitionState) -> Self {
         let numbers = |nodes: &[NodeId]| nodes.iter().map(|node| node.get()).collect::<Vec<i32>>();
-        let (all, in_sync) = (numbers(&state.replicas), numbers(&state.in_sync_replicas));
-        let leader = state.leader.get();
-        if image.is_offline(state) {
-            let (in_sync, offline) = in_sync.into_iter().partition(|node| *node != leader);
-            let error = ErrorCode::LeaderNotAvailable;
-            return Self { error, leader: NO_LEADER, all, in_sync, offline };
+        let is_away = |node: &&NodeId| {
+            image.brokers.get(node).is_none_or(|broker| {
+                broker.is_fenced
+                    || broker.endpoint(listener).is_none()
+                    || !broker.has_online_directory(state.directory_of(broker.id))
+            })
+        };
+        let error = match image.endpoint(state.leader, listener) {
+            Some(_) => ErrorCode::None,
+            None if state.leader.get() < 0 => ErrorCode::LeaderNotAvailable,
+            None => ErrorCode::ListenerNotFound,
+        };
+        let replicas = Self {
+            error,
+            leader: if error == ErrorCode::None { state.leader.get() } else { NO_LEADER },
+            all: numbers(&state.replicas),
+            in_sync: numbers(&state.in_sync_replicas),
+            offline: state.replicas.iter().filter(is_away).map(|node| node.get()).collect(),
+            eligible: numbers(&state.eligible_leaders),
+            last_known_eligible: numbers(&state.last_known_eligible),
+        };
+        if image.is_member || !image.is_offline(state) {
+            return replicas;
         }
-        if leader >= 0 && image.endpoint(state.leader, listener).is_none() {
-            let is_away = |node: &i32| image.endpoint(NodeId::new(*node), listener).is_none();
-            let offline = all.iter().copied().filter(is_away).collect();
-            let error = ErrorCode::ListenerNotFound;
-            return Self { error, leader: NO_LEADER, all, in_sync, offline };
+        // A standalone broker holds no election: this is what a controller would have decided.
+        Self {
+            error: ErrorCode::LeaderNotAvailable,
+            leader: NO_LEADER,
+            in_sync: Vec::new(),
+            offline: replicas.all.clone(),
+            eligible: replicas.all.clone(),
+            last_known_eligible: replicas.all.clone(),
+            all: replicas.all,
         }
-        let error = if leader < 0 { ErrorCode::LeaderNotAvailable } else { ErrorCode::None };
-        Self { error, leader, all, in_sync, offline: Vec::new() }
     }
 }

@@ -16,8 +16,9 @@ use super::{
     elect_leaders, end_txn, fetch, find_coordinator, heartbeat, init_producer_id, join_group,
     leave_group, list_config_resources, list_groups, list_offsets, list_partition_reassignments,
     list_transactions, metadata, offset_commit, offset_delete, offset_fetch,
-    offset_for_leader_epoch, produce, streams_group_describe, streams_group_heartbeat, sync_group,
-    telemetry, txn_offset_commit, unregister_broker, update_features, write_txn_markers,
+    offset_for_leader_epoch, produce, raft_voters, streams_group_describe, streams_group_heartbeat,
+    sync_group, telemetry, txn_offset_commit, unregister_broker, update_features,
+    write_txn_markers,
 };
 use crate::protocol::ApiKey;
 
@@ -35,7 +36,7 @@ const fn row(api: ApiKey, versions: RangeInclusive<i16>, handler: Handler, acces
     Row { api, versions, handler, access }
 }
 
-static TABLE: [Row; 60] = [
+static TABLE: [Row; 62] = [
     row(ApiKey::Produce, 3..=13, produce::handle, Writes(Records)),
     row(ApiKey::Fetch, 4..=18, fetch::handle, Reads(Records)),
     row(ApiKey::ListOffsets, 1..=11, list_offsets::handle, Reads(Records)),
@@ -99,6 +100,8 @@ static TABLE: [Row; 60] = [
     row(ApiKey::PushTelemetry, 0..=0, telemetry::push, Neither),
     row(ApiKey::ListConfigResources, 0..=1, list_config_resources::handle, Neither),
     row(ApiKey::DescribeTopicPartitions, 0..=0, describe_topic_partitions::handle, Neither),
+    row(ApiKey::AddRaftVoter, 0..=1, raft_voters::add, Changes),
+    row(ApiKey::RemoveRaftVoter, 0..=0, raft_voters::remove, Changes),
     row(ApiKey::StreamsGroupHeartbeat, 0..=0, streams_group_heartbeat::handle, Writes(Groups)),
     row(ApiKey::StreamsGroupDescribe, 0..=0, streams_group_describe::handle, Reads(Groups)),
 ];

@@ -1,8 +1,10 @@
 //! Limits on connections: where there are any, the first shard decides for all, and a connection is
 //! not read from until it has.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
+use super::connections::Party;
 use super::{Message, Shard};
 use crate::config::NetworkSettings;
 use crate::quota::{ConnectionLimits, Verdict};
@@ -31,8 +33,30 @@ impl Shard {
         self.connections.unadmitted < WAITING_MAX
     }
 
+    pub(super) fn opened(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        peer: SocketAddr,
+        listener: Arc<str>,
+    ) {
+        let mut names =
+            self.parts.settings.cluster.iter().flat_map(|it| &it.controller_listener_names);
+        let party = if names.any(|name| **name == *listener) {
+            Party::ControllerClient
+        } else {
+            Party::Client
+        };
+        self.metrics.connections_opened += 1;
+        self.connections.open(connection, peer, listener, party, now.instant);
+        if party == Party::Client {
+            self.await_admission(connection, peer.ip());
+            self.comes_from(now, connection, peer.ip());
+        }
+    }
+
     /// A client has connected. Has it wait for the first shard, if connections are limited.
-    pub(super) fn await_admission(&mut self, connection: ConnectionId, address: IpAddr) {
+    fn await_admission(&mut self, connection: ConnectionId, address: IpAddr) {
         if limits_of(&self.parts.settings.network).is_empty() {
             return;
         }

@@ -1,5 +1,6 @@
 //! Answers find the requests that wait for them, on this shard or on another.
 
+use super::cluster::QUORUM_DISK;
 use super::coordinators::is_for_host;
 use super::timestamps::is_for_lookup;
 use super::{Effect, Message, Shard, directories};
@@ -235,7 +236,9 @@ impl Shard {
             Message::Recover { image, sources, fences, directories } => {
                 self.recover(now, image, *sources, &fences, &directories);
             }
-            Message::Recovered => self.shard_recovered(now),
+            Message::Recovered { has_lost_records } => self.shard_recovered(now, has_lost_records),
+            Message::Cluster(view) => self.take_view(*view),
+            Message::Stop => self.stop(now),
             Message::Serve => self.serve(now),
             Message::Used { usage } => {
                 self.throttle.quotas.used_elsewhere(&usage, now.instant);
@@ -260,6 +263,7 @@ impl Shard {
             Owner::Recovery(key) => self.recovery_answered(now, key, token, result),
             Owner::Outside(0) => self.boot_answered(now, token, result),
             Owner::Outside(directories::OUTSIDE) => self.directory_answered(token, result),
+            Owner::Outside(QUORUM_DISK) => self.quorum_disk_answered(now, token, result),
             Owner::Outside(_) => self.loading_part_read(now, token, result),
             _ => {
                 if let Err(fault) = self.parts.store.completed(owner, token, result, now) {

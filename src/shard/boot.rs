@@ -8,6 +8,7 @@ use super::directories::{FoundDirectory, Others};
 use super::meta_properties::{META_BYTES_MAX, META_PROPERTIES, MetaProperties};
 use super::strays::Strays;
 use super::{Effect, Exit, Message, Shard};
+use crate::consensus::METADATA_DIRECTORY;
 use crate::io::{
     DirectoryEntry, DiskDone, DiskError, DiskOp, DiskQueue, DiskResult, EntryKind, FileName,
 };
@@ -20,6 +21,8 @@ use crate::wal::UNFINISHED_SUFFIX;
 /// There after a clean stop only.
 pub(super) const CLEAN_MARKER: &str = "clean-shutdown";
 pub(super) const WAL: &str = "wal";
+/// Kafka's `storage format` leaves it.
+const KAFKA_BOOTSTRAP: &str = "bootstrap.checkpoint";
 const METADATA: &str = "metadata";
 const SNAPSHOT_SUFFIX: &str = ".snapshot";
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 31;
@@ -97,6 +100,10 @@ pub(super) struct Boot {
     pub(super) directory_id: Uuid,
     /// The last life ended as it should.
     pub(super) clean: bool,
+    /// Recovery may have missed acknowledged records.
+    pub(super) has_lost_records: bool,
+    /// The paths in `log.dirs` beside the first.
+    configured: Vec<FileName>,
     pub(super) wals: Vec<(u64, FileName)>,
     /// Write-ahead logs that are on their way out.
     doomed: Vec<FileName>,
@@ -145,7 +152,27 @@ pub(super) fn partition_named(name: &str) -> Option<(&str, u32)> {
 impl Boot {
     /// For a broker that has these log directories beside the first.
     pub(super) fn new(others: Vec<FileName>) -> Self {
-        Self { others: Others::new(others.into_iter()), ..Self::default() }
+        Self {
+            configured: others.clone(),
+            others: Others::new(others.into_iter()),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn directory_states(&self) -> Vec<DirectoryState> {
+        let found =
+            self.directories.iter().map(|FoundDirectory { directory, .. }| DirectoryState {
+                id: directory.id,
+                path: directory.path.to_string(),
+                is_online: !self.failed.contains(&directory.id),
+            });
+        found.chain(self.offline.iter().cloned()).collect()
+    }
+
+    /// The offline directories that `log.dirs` no longer names.
+    pub(super) fn abandoned(&self) -> Vec<Uuid> {
+        let is_named = |it: &DirectoryState| self.configured.iter().any(|path| **path == *it.path);
+        self.offline.iter().filter(|it| !is_named(it)).map(|it| it.id).collect()
     }
 
     fn has(&self, name: &str) -> bool {
@@ -200,7 +227,7 @@ impl Shard {
             (_, Err(error)) => return self.boot_failed(asked, error),
         };
         match (asked, done) {
-            (Asked::ListRoot, DiskDone::Listed(entries)) => self.root_listed(entries),
+            (Asked::ListRoot, DiskDone::Listed(entries)) => self.root_listed(now, entries),
             (Asked::ReadMeta, DiskDone::Bytes(bytes)) => self.take_meta(&bytes),
             (Asked::WriteMeta, _) => {
                 let root = self.root();
@@ -253,9 +280,25 @@ impl Shard {
         self.fail(format_args!("the data directory {root} cannot be used ({asked:?}): {error}"));
     }
 
-    fn root_listed(&mut self, entries: Vec<DirectoryEntry>) {
+    pub(super) fn refuse_member_directory(&mut self) {
+        let root = self.root();
+        self.fail(format_args!(
+            "{root} belongs to a node of a cluster: start it with its settings for the cluster (a \
+             CONTROLLER listener, controller.quorum.voters or --join), or with an empty directory"
+        ));
+    }
+
+    fn root_listed(&mut self, now: Now, entries: Vec<DirectoryEntry>) {
         let root = self.root();
         self.boot().entries = entries;
+        let is_member = self.parts.cluster.is_member;
+        let boot = self.boot();
+        let is_formatted = is_member && (boot.has(KAFKA_BOOTSTRAP) || boot.has(METADATA_DIRECTORY));
+        if is_member {
+            boot.entries.retain(|entry| entry.name != METADATA_DIRECTORY);
+        } else if boot.has(METADATA_DIRECTORY) && boot.has(WAL) {
+            return self.refuse_member_directory();
+        }
         if let Some(name) = self.boot().partition_of_others() {
             return self.fail(format_args!(
                 "{root} has the directory {name} of a partition, but no write-ahead log: these are \
@@ -264,6 +307,7 @@ impl Shard {
             ));
         }
         if !self.boot().has(WAL)
+            && !is_formatted
             && let Some(owned) = self.boot().others.owned().cloned()
         {
             return self.fail(format_args!(
@@ -284,9 +328,15 @@ impl Shard {
         let prng = &mut self.parts.prng;
         let (cluster_id, directory_id) =
             (Uuid::from_random(|| prng.next_u64()), Uuid::from_random(|| prng.next_u64()));
-        let node = Some(self.parts.identity.node);
-        self.boot().cluster_id = cluster_id;
         self.boot().directory_id = directory_id;
+        if is_member { self.start_quorum(now, None) } else { self.write_meta(cluster_id) }
+    }
+
+    /// Goes on with a new directory, whose cluster is known now.
+    pub(super) fn write_meta(&mut self, cluster_id: Uuid) {
+        let (root, node, directory_id) =
+            (self.root(), Some(self.parts.identity.node), self.boot().directory_id);
+        self.boot().cluster_id = cluster_id;
         let bytes = MetaProperties { cluster_id, node, directory_id }.encode();
         let path = root.join(&temporary(META_PROPERTIES));
         self.ask_outside(Asked::WriteMeta, DiskOp::WriteFile { path, bytes });

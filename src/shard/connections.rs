@@ -43,6 +43,16 @@ pub(super) struct Paused {
     pub(super) order: bool,
 }
 
+/// The other end of a connection. Quotas apply to clients only.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Party {
+    Client,
+    /// It has sent a broker's request on the inter-broker listener.
+    Broker,
+    /// A node or a tool on the controller listener.
+    ControllerClient,
+}
+
 /// A connection.
 #[derive(Debug)]
 pub(super) struct Connection {
@@ -50,6 +60,7 @@ pub(super) struct Connection {
     pub(super) peer: SocketAddr,
     /// The name of the listener that it came through.
     pub(super) listener: Arc<str>,
+    pub(super) party: Party,
     pub(super) inbox: Inbox,
     pub(super) outbox: Outbox,
     pub(super) pipeline: Pipeline,
@@ -155,11 +166,13 @@ impl Connections {
         id: ConnectionId,
         peer: SocketAddr,
         listener: Arc<str>,
+        party: Party,
         now: Instant,
     ) {
         let connection = Connection {
             peer,
             listener,
+            party,
             inbox: Inbox::default(),
             outbox: Outbox::default(),
             pipeline: Pipeline::default(),
@@ -195,6 +208,10 @@ impl Connections {
         self.connections.get(&id)
     }
 
+    pub(super) fn of_client(&self, id: ConnectionId) -> Option<&Connection> {
+        self.get(id).filter(|open| open.party == Party::Client)
+    }
+
     pub(super) fn get_mut(&mut self, id: ConnectionId) -> Option<&mut Connection> {
         self.connections.get_mut(&id)
     }
@@ -212,7 +229,10 @@ impl Connections {
 
     /// Those that the first shard does not know of, which it is told now, by id.
     pub(super) fn take_uncounted(&mut self) -> Vec<(ConnectionId, IpAddr)> {
-        let uncounted = self.connections.iter_mut().filter(|(_, open)| !open.is_counted);
+        let uncounted = self
+            .connections
+            .iter_mut()
+            .filter(|(_, open)| !open.is_counted && open.party != Party::ControllerClient);
         let mut uncounted: Vec<_> = uncounted
             .map(|(id, open)| {
                 open.is_counted = true;

@@ -18,7 +18,7 @@ use crate::metadata::Topic;
 use crate::planted::{Bug, planted};
 use crate::record::{BatchBuilder, BatchHeader, BatchOptions, HEADER_BYTES, NewRecord};
 use crate::store::{AppendAnswer, AppendError, Batch, Marker, Outcome, Reply, Store};
-use crate::types::{Instant, Now, TopicPartition};
+use crate::types::{Instant, LeaderEpoch, Now, TopicPartition};
 
 /// The item of replies that are for the host: no request has as many items.
 const ITEM: u32 = u32::MAX;
@@ -56,6 +56,8 @@ pub(super) enum HostedMachine {
 #[derive(Debug)]
 pub(super) struct Coordinator {
     pub(super) machine: HostedMachine,
+    /// Another broker may have led in between, however briefly, if the partition has a later one.
+    leader_epoch: Option<LeaderEpoch>,
     /// How far the partition has been read; none once it has been.
     pub(super) loading: Option<Loading>,
     /// When something is to be done, as [`Coordinators::due`] has it.
@@ -173,7 +175,7 @@ impl Coordinators {
 }
 
 impl Shard {
-    /// Coordinates every partition of the internal topics that this shard has.
+    /// Coordinates every partition of the internal topics that this shard leads.
     pub(super) fn coordinate_all(&mut self) {
         for kind in [CoordinatorKind::Groups, CoordinatorKind::Transactions] {
             let Some(entry) = self.parts.topics.by_name(kind.topic_name()) else { continue };
@@ -184,13 +186,19 @@ impl Shard {
         }
     }
 
+    /// The slot of a partition that this shard leads.
+    pub(super) fn led_slot(&self, id: TopicPartition) -> Option<u32> {
+        self.parts.store.slot(id).filter(|slot| self.parts.store.leads(*slot))
+    }
+
+    fn leader_epoch(&self, id: TopicPartition) -> Option<LeaderEpoch> {
+        self.parts.image.partition(id).map(|state| state.leader_epoch)
+    }
+
     /// Takes over one of a topic's `partitions`, which is loaded first.
     fn coordinate(&mut self, id: TopicPartition, kind: CoordinatorKind, partitions: usize) {
-        let Some(slot) = self.parts.store.slot(id) else { return };
-        if self.stopping
-            || self.parts.store.is_truncating(slot)
-            || self.coordinators.by_partition.contains_key(&id)
-        {
+        let Some(slot) = self.led_slot(id) else { return };
+        if self.stopping || self.coordinators.by_partition.contains_key(&id) {
             return;
         }
         let partition = self.parts.store.partition(slot);
@@ -206,7 +214,10 @@ impl Shard {
                 HostedMachine::Transactions(self.new_transactions(partitions))
             }
         };
-        self.coordinators.by_partition.insert(id, Coordinator { machine, loading, due: None });
+        self.coordinators.by_partition.insert(
+            id,
+            Coordinator { machine, leader_epoch: self.leader_epoch(id), loading, due: None },
+        );
         self.coordinators.to_load.push_back(id);
     }
 
@@ -266,7 +277,7 @@ impl Shard {
             }
             (Wait::Load(id), Answer::Read(result)) => self.loading_piece_found(now, id, result),
             (Wait::SentMarker(id, marker), Answer::Appended(answer)) => {
-                self.marker_answered(now, id, marker, answer);
+                self.marker_answered(now, id, marker, answer.into());
             }
             (Wait::ReceivedMarker(id, marker, reply), Answer::Appended(answer)) => {
                 if answer.is_ok() {
@@ -362,12 +373,16 @@ impl Shard {
         }
     }
 
-    /// Ends the coordinators of partitions that have left the store or are being truncated.
+    /// Ends the coordinators of partitions that this shard no longer leads in the same epoch.
     pub(super) fn uncoordinate_lost(&mut self, now: Now) {
-        let store = &self.parts.store;
-        let ids = self.coordinators.by_partition.keys().copied();
-        let gone: Vec<TopicPartition> =
-            ids.filter(|id| store.slot(*id).is_none_or(|slot| store.is_truncating(slot))).collect();
+        if planted(Bug::CoordinateAsFollower) {
+            return;
+        }
+        let all = self.coordinators.by_partition.iter();
+        let gone = all.filter(|(id, it)| {
+            self.led_slot(**id).is_none() || it.leader_epoch != self.leader_epoch(**id)
+        });
+        let gone: Vec<TopicPartition> = gone.map(|(id, _)| *id).collect();
         for id in gone {
             self.uncoordinate(now, id);
         }

@@ -1,24 +1,22 @@
-//! The first shard's other duties: it runs the controller, keeps the metadata log, tells everyone
-//! what was decided, and leads the start and the stop of the broker.
+//! The first shard's other duties: it keeps the journal of the broker's image, publishes each image to
+//! all shards, and leads the start and the stop. A standalone broker decides the journal's entries
+//! here; in a cluster they are projected from the metadata log (`cluster/membership.rs`).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::boot::{Asked, Boot, CLEAN_MARKER, WAL};
 use super::{Effect, Exit, FoundDirectory, Message, Shard};
-use crate::consensus::SingleVoter;
-use crate::controller::{self, Answer, Candidate, Command, Decision, Policy};
+use crate::controller::{self, Answer, Command, Decision};
 use crate::formats::VERSION;
 use crate::handlers::{Identity, owner};
 use crate::io::{DiskOp, FileName};
-use crate::metadata::{
-    Broker, DirectoryState, Image, LogIndex, MetadataEntry, MetadataRecord, resource_type,
-};
+use crate::metadata::{Broker, Image, LogIndex, MetadataEntry, MetadataRecord, resource_type};
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
 use crate::store::{Reply, Sources};
 use crate::trace::Event;
-use crate::types::{BrokerEpoch, NodeId, Now, ShardId, Uuid};
+use crate::types::{BrokerEpoch, Lsn, NodeId, Now, ShardId, Uuid};
 use crate::wal::{Replayed, ReplayedEntry};
 
 /// Entries after which a snapshot is written.
@@ -61,9 +59,14 @@ pub(super) struct Director {
     shards: u16,
     identity: Identity,
     prng: Prng,
-    voter: SingleVoter<Proposal>,
+    /// The term of this run's entries.
+    term: u64,
+    /// Entries that are not durable yet, in order.
+    proposed: VecDeque<(Lsn, Proposal)>,
+    /// The last entry that all shards have applied.
+    pub(super) applied_index: u64,
     /// The image with everything that was proposed.
-    head: Arc<Image>,
+    pub(super) head: Arc<Image>,
     /// The image with everything that was decided.
     decided: Arc<Image>,
     /// Commands that found no room in the write-ahead log.
@@ -98,7 +101,9 @@ impl Director {
             shards,
             identity,
             prng,
-            voter: SingleVoter::new(0, 0),
+            term: 1,
+            proposed: VecDeque::new(),
+            applied_index: 0,
             head: Arc::clone(&empty),
             decided: empty,
             waiting: Vec::new(),
@@ -145,12 +150,17 @@ impl Director {
 }
 
 impl Shard {
-    fn director(&mut self) -> &mut Director {
+    pub(super) fn director(&mut self) -> &mut Director {
         self.director.as_mut().expect("only the first shard directs")
     }
 
     /// Hands a command to the controller, wherever it is.
     pub(super) fn route_command(&mut self, now: Now, reply: Option<Reply>, command: Command) {
+        let local = match self.parts.cluster.is_member {
+            true => self.forward_command(now, reply, command),
+            false => Some(command),
+        };
+        let Some(command) = local else { return };
         if self.director.is_none() {
             return self.send(ShardId::FIRST, Message::Command { reply, command });
         }
@@ -169,13 +179,24 @@ impl Shard {
             }
             return;
         }
+        if !self.write_journal(records, reply.map(|reply| (reply, answer))) {
+            // Decided anew when there is room: until then nothing of it counts.
+            self.director().waiting.push((reply, command.clone()));
+        }
+    }
+
+    /// Logs an entry; false if there is no room. The answer is given once all shards have applied it.
+    pub(super) fn write_journal(
+        &mut self,
+        records: Vec<MetadataRecord>,
+        answer: Option<(Reply, Answer)>,
+    ) -> bool {
         let director = self.director();
-        let (term, index) = (director.voter.term(), director.voter.next_index());
+        let (term, index) = (director.term, director.head.at.index + 1);
         let entry = MetadataEntry { at: LogIndex { term, index }, records };
         let bytes = entry.encode();
         if !self.parts.store.has_metadata_room(bytes.len()) {
-            // Decided anew when there is room: until then nothing of it counts.
-            return self.director().waiting.push((reply, command.clone()));
+            return false;
         }
         let director = self.director();
         let image =
@@ -191,27 +212,19 @@ impl Shard {
             image,
             changed: changed.into(),
             removes: entry.records.iter().any(removes),
-            answer: reply.map(|reply| (reply, answer)),
+            answer,
         };
         let logged = self.parts.store.log_metadata(&bytes);
         let director = self.director();
-        director.voter.propose(logged.lsn, proposal);
+        director.proposed.push_back((logged.lsn, proposal));
         director.snapshot.logged.push_back((index, logged.generation));
         self.metadata_needs();
+        true
     }
 
     fn decide(&mut self, command: &Command) -> Decision {
-        let settings = &self.parts.settings;
-        let open = self.parts.store.directories();
-        let open = open.filter(|it| !settings.is_cordoned(&it.directory.path));
-        let log_directories = open.map(|it| Candidate {
-            id: it.directory.id,
-            free_bytes: it.space.map_or(0, |space| space.free_bytes),
-            is_full: it.is_full,
-        });
-        let log_directories = log_directories.collect();
         let director = self.director.as_mut().expect("only the first shard directs");
-        let policy = Policy { settings, broker: director.identity.node, log_directories };
+        let policy = self.parts.policy();
         controller::decide(&director.head, &policy, &mut director.prng, command)
     }
 
@@ -246,7 +259,7 @@ impl Shard {
         let early = planted(Bug::DecideBeforeCommit);
         let durable = if early { wal.last_lsn() } else { wal.durable_lsn() };
         let director = self.director();
-        while let Some(proposal) = director.voter.decided(durable) {
+        while let Some((_, proposal)) = director.proposed.pop_front_if(|(lsn, _)| *lsn <= durable) {
             director.decided = Arc::clone(&proposal.image);
             director.unpublished.push_back(proposal);
         }
@@ -282,7 +295,8 @@ impl Shard {
             if let Some((reply, answer)) = done.answer {
                 self.deliver_command(now, reply, answer);
             }
-            if !self.director().registered {
+            self.director().applied_index = done.index;
+            if !self.director().registered && !self.parts.cluster.is_member {
                 self.director().registered = true;
                 self.send_to_all(|| Message::Serve);
             }
@@ -313,17 +327,17 @@ impl Shard {
                 let problem = "damaged; the write-ahead logs have all that was in it".to_owned();
                 let event = Event::LogDamaged { directory: damaged.path.to_string(), problem };
                 self.effects.push(Effect::Log(event));
-                self.accept_image(image, sources);
+                self.accept_image(now, image, sources);
             }
             (_, Some(damaged)) => self.fail(damaged),
-            (Ok(image), None) => self.accept_image(image, sources),
+            (Ok(image), None) => self.accept_image(now, image, sources),
             (Err(reason), None) => self.fail(reason),
         }
     }
 
     /// Goes on with the directories, whose names may change, if the metadata know every topic that has
     /// records.
-    fn accept_image(&mut self, image: Arc<Image>, sources: Sources) {
+    fn accept_image(&mut self, now: Now, image: Arc<Image>, sources: Sources) {
         let lost = sources
             .partitions
             .keys()
@@ -335,6 +349,10 @@ impl Shard {
                 id.topic
             ));
         }
+        if image.is_member && !self.parts.cluster.is_member {
+            return self.refuse_member_directory();
+        }
+        self.start_quorum(now, Some(&image));
         self.settle_directories(image, sources);
     }
 
@@ -366,7 +384,7 @@ impl Shard {
             }
         }
         let image = Arc::new(image);
-        director.voter = SingleVoter::new(image.at.term, image.at.index);
+        (director.term, director.applied_index) = (image.at.term + 1, image.at.index);
         director.head = Arc::clone(&image);
         director.decided = Arc::clone(&image);
         Ok(image)
@@ -414,20 +432,15 @@ impl Shard {
     }
 
     /// A shard has its partitions back.
-    pub(super) fn shard_recovered(&mut self, now: Now) {
+    pub(super) fn shard_recovered(&mut self, now: Now, has_lost_records: bool) {
         let director = self.director();
+        director.boot.has_lost_records |= has_lost_records;
         director.recoveries_missing -= 1;
         if director.recoveries_missing > 0 {
             return;
         }
         let Identity { node, endpoints, rack, .. } = director.identity.clone();
-        let found = director.boot.directories.iter().map(|found| &found.directory);
-        let found = found.map(|directory| DirectoryState {
-            id: directory.id,
-            path: directory.path.to_string(),
-            is_online: !director.boot.failed.contains(&directory.id),
-        });
-        let log_directories = found.chain(director.boot.offline.iter().cloned()).collect();
+        let log_directories = director.boot.directory_states();
         let prng = &mut director.prng;
         let broker = Broker {
             id: node,
@@ -439,6 +452,9 @@ impl Shard {
             ..Broker::default()
         };
         let unclean = !director.boot.clean;
+        if self.parts.cluster.is_member {
+            return self.begin_membership(broker);
+        }
         self.propose(now, None, &Command::StartBroker { broker, unclean });
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::directories::FoundDirectory;
 use crate::controller;
-use crate::handlers::{Answer, Ask, CoordinatorQuestion, FollowerWake};
+use crate::handlers::{Answer, Ask, ClusterView, CoordinatorQuestion, FollowerWake};
 use crate::io::FileName;
 use crate::metadata::Image;
 use crate::quota::{Usage, Verdict};
@@ -33,7 +33,9 @@ pub enum Message {
         answer: Answer,
     },
     /// A partition that a fetch of the receiver watches has more to show.
-    Readable { fetch: u64 },
+    Readable {
+        fetch: u64,
+    },
     /// A partition has changed that a follower's session at the receiver waits for.
     Followed(FollowerWake),
     /// For the controller, which is with the first shard.
@@ -80,7 +82,12 @@ pub enum Message {
         directories: Arc<[FoundDirectory]>,
     },
     /// The sender has its partitions back, and its write-ahead log is open.
-    Recovered,
+    Recovered {
+        has_lost_records: bool,
+    },
+    Cluster(Box<ClusterView>),
+    /// The node has left its cluster: finish and end.
+    Stop,
     /// Accept connections.
     Serve,
     /// The sender needs nothing of earlier lives any more.
@@ -104,7 +111,10 @@ pub enum Message {
         is_served: bool,
     },
     /// What becomes of a connection of the receiver.
-    Admitted { connection: ConnectionId, verdict: Verdict },
+    Admitted {
+        connection: ConnectionId,
+        verdict: Verdict,
+    },
     /// A connection has ended of which the receiver was told.
     Disconnected {
         connection: ConnectionId,

@@ -36,6 +36,7 @@ use std::sync::Arc;
 
 use self::admission::limits_of;
 use self::boot::Boot;
+use self::cluster::{ClusterNode, Errands, RemoteTransactions};
 use self::connections::Connections;
 use self::coordinators::Coordinators;
 use self::director::Director;
@@ -46,7 +47,7 @@ use self::timestamps::Lookups;
 use self::timing::Timing;
 use crate::config::BrokerSettings;
 use crate::connection::Outbox;
-use crate::controller::Allowance;
+use crate::controller::{Allowance, Candidate, Policy};
 use crate::handlers::{
     AppendOrder, ClusterView, Context, Identity, Leading, Mutations, OperationId, Operations,
     Outbound, ProducerIds, Responder, Sessions, Subscriptions, Topics,
@@ -126,6 +127,21 @@ struct Parts {
 }
 
 impl Parts {
+    fn policy(&self) -> Policy<'_> {
+        let open =
+            self.store.directories().filter(|it| !self.settings.is_cordoned(&it.directory.path));
+        let candidates = open.map(|it| Candidate {
+            id: it.directory.id,
+            free_bytes: it.space.map_or(0, |space| space.free_bytes),
+            is_full: it.is_full,
+        });
+        Policy {
+            settings: &self.settings,
+            broker: self.identity.node,
+            log_directories: candidates.collect(),
+        }
+    }
+
     fn context(&mut self, now: Now, operation: OperationId) -> Context<'_> {
         Context {
             now,
@@ -161,6 +177,10 @@ pub struct Shard {
     parts: Parts,
     connections: Connections,
     peers: Peers,
+    errands: Errands,
+    remote_transactions: RemoteTransactions,
+    /// Only with the first shard of a cluster's node.
+    node: Option<Box<ClusterNode>>,
     operations: Operations,
     coordinators: Coordinators,
     lookups: Lookups,
@@ -235,6 +255,9 @@ impl Shard {
             },
             connections: Connections::new(config.request_memory_bytes - lent_bytes_max, idle_max),
             peers: Peers::default(),
+            errands: Errands::default(),
+            remote_transactions: RemoteTransactions::default(),
+            node: None,
             operations: Operations::default(),
             coordinators: Coordinators::default(),
             lookups: Lookups::default(),
@@ -266,10 +289,7 @@ impl Shard {
         match input {
             Input::Start => self.begin(now),
             Input::Opened { connection, peer, listener } => {
-                self.metrics.connections_opened += 1;
-                self.connections.open(connection, peer, listener, now.instant);
-                self.await_admission(connection, peer.ip());
-                self.comes_from(now, connection, peer.ip());
+                self.opened(now, connection, peer, listener)
             }
             Input::Connected(connection) => self.peer_connected(now, connection),
             Input::NotConnected { connection, is_refused } => {
@@ -289,6 +309,7 @@ impl Shard {
             Input::Replication(id, input) => self.replication(now, id, input),
             Input::LookUp(records) => self.look_up(records),
             Input::TurnEnded => self.turn_ended(now),
+            Input::Stop if self.parts.cluster.is_member => self.leave_cluster(now),
             Input::Stop => self.stop(now),
         }
         self.settle(now);

@@ -1,6 +1,6 @@
 //! Bytes of clients become requests, requests become responses.
 
-use super::connections::Connection;
+use super::connections::{Connection, Party};
 use super::{Effect, Message, Shard};
 use crate::connection::{LENGTH_BYTES, Received, Response, Turn, next_frame, write_out};
 use crate::handlers::{
@@ -18,6 +18,15 @@ enum Flow {
     Again,
     /// The connection is gone.
     Gone,
+}
+
+/// A request whose response is written by a controller or by the quorum.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Deferred {
+    pub(super) connection: ConnectionId,
+    pub(super) api: ApiKey,
+    turn: Turn,
+    memory_bytes: usize,
 }
 
 /// A command is so many times as large as its request: few bytes name a thing with many fields.
@@ -112,8 +121,13 @@ impl Shard {
                 return Flow::Gone;
             }
         };
+        if self.parts.cluster.is_member
+            && let Some(flow) = self.divert(now, connection, &asked, (frame, body))
+        {
+            return flow;
+        }
         let operation = self.operations.next_id();
-        let fetch_bytes_max = self.fetch_bytes_max(&asked);
+        let fetch_bytes_max = self.fetch_bytes_max(connection, &asked);
         let allowance = self.allowance(now, &asked);
         let Some(open) = self.connections.get_mut(connection) else { return Flow::Gone };
         if open.must_wait(handlers::access(asked.api)) {
@@ -164,6 +178,54 @@ impl Shard {
             }
         }
         Flow::Next
+    }
+
+    /// Hands a request to the controller; none if it is for this broker's handlers.
+    fn divert(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        asked: &Asked<'_>,
+        bytes: (&[u8], &[u8]),
+    ) -> Option<Flow> {
+        if self.connections.get_mut(connection)?.must_wait(handlers::access(asked.api)) {
+            return Some(Flow::Again);
+        }
+        match self.cluster_request(now, connection, asked, bytes) {
+            Ok(is_taken) => is_taken.then_some(Flow::Next),
+            Err(reason) => {
+                self.refuse_request(now, connection, reason, bytes.0);
+                Some(Flow::Gone)
+            }
+        }
+    }
+
+    /// Reserves the place of a response that comes by [`Shard::respond_deferred`].
+    pub(super) fn defer(
+        &mut self,
+        connection: ConnectionId,
+        api: ApiKey,
+        memory_bytes: usize,
+    ) -> Deferred {
+        let open = self.connections.get_mut(connection).expect("it has sent the request");
+        open.waiting_bytes += memory_bytes;
+        open.pending_writes.begin(handlers::access(api));
+        Deferred { connection, api, turn: open.pipeline.begin(), memory_bytes }
+    }
+
+    /// Must not be called while a request is being handled: it goes on with the connection's next one.
+    pub(super) fn respond_deferred(&mut self, now: Now, deferred: Deferred, bytes: Vec<u8>) {
+        let Deferred { connection, api, turn, memory_bytes } = deferred;
+        let Some(open) = self.connections.get_mut(connection) else { return };
+        open.waiting_bytes -= memory_bytes;
+        open.written(handlers::access(api));
+        // The quorum's fetches are kept out of the figures of consumers.
+        let api = if open.party == Party::ControllerClient { ApiKey::Envelope } else { api };
+        let mark = Mark { api: api.key(), ready: now.instant };
+        let response = Response { mark, bytes, inserted: Default::default() };
+        open.pipeline.respond(turn, Some(response), &mut open.outbox);
+        self.flush(connection);
+        self.resume(now, connection);
     }
 
     fn wait(
@@ -340,6 +402,9 @@ impl Shard {
             return self.peer_failed(now, connection, CallFailure::Closed);
         };
         self.forget_muted(connection, closed.muted_until);
+        if closed.party == Party::ControllerClient {
+            self.controller_connection_closed(now, connection);
+        }
         if closed.is_counted {
             let message = Message::Disconnected { connection, address: closed.peer.ip() };
             self.send(ShardId::FIRST, message);

@@ -130,7 +130,8 @@ impl Shard {
             self.parts.store.recovered(&fences);
             let partitions = self.parts.store.partitions().count();
             self.effects.push(Effect::Log(Event::Recovered { partitions }));
-            self.send(ShardId::FIRST, Message::Recovered);
+            let has_lost_records = !self.parts.store.has_recovered_all();
+            self.send(ShardId::FIRST, Message::Recovered { has_lost_records });
         }
     }
 

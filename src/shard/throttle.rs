@@ -97,9 +97,26 @@ impl Shard {
         }
     }
 
+    /// Counts what the active controller has changed for a client, and names the wait in the response.
+    pub(super) fn throttle_mutations(&mut self, now: Now, asked: &Asked<'_>) {
+        let mutations = std::mem::take(&mut self.parts.mutations);
+        if !MUTATING.contains(&asked.api) || self.throttle.quotas.is_empty() {
+            return;
+        }
+        let client = quota::distinct(asked.client_id.unwrap_or_default());
+        self.throttle.quotas.mutated(USER, client, mutations.partitions, now.instant);
+        if mutations.waits {
+            let wait = self.throttle.quotas.mutation_wait(USER, client, now.instant);
+            self.parts.responder.set_throttle_time(wait);
+        }
+    }
+
     /// The bytes that a fetch may bring.
-    pub(super) fn fetch_bytes_max(&self, asked: &Asked<'_>) -> u64 {
-        if asked.api != ApiKey::Fetch || self.throttle.quotas.is_empty() {
+    pub(super) fn fetch_bytes_max(&self, connection: ConnectionId, asked: &Asked<'_>) -> u64 {
+        if asked.api != ApiKey::Fetch
+            || self.throttle.quotas.is_empty()
+            || self.connections.of_client(connection).is_none()
+        {
             return u64::MAX;
         }
         let client = quota::distinct(asked.client_id.unwrap_or_default());
@@ -148,7 +165,7 @@ impl Shard {
         api: ApiKey,
         bytes: usize,
     ) -> Duration {
-        let Some(open) = self.connections.get(connection) else { return Duration::ZERO };
+        let Some(open) = self.connections.of_client(connection) else { return Duration::ZERO };
         let (quotas, client, now) = (&mut self.throttle.quotas, &open.client, now.instant);
         let bandwidth = match api {
             ApiKey::Produce => quotas.throttle(Kind::Produce, USER, client, now),

@@ -9,6 +9,7 @@ use crate::controller::{self, Command};
 use crate::coordinator::transaction::{
     MarkerId, TransactionEffect, TransactionNotice, Transactions,
 };
+use crate::handlers::broker_calls::RemoteSubject;
 use crate::handlers::{Answer, CoordinatorRequest};
 use crate::record::BatchOptions;
 use crate::store::{AppendAnswer, AppendError, Marker};
@@ -19,6 +20,25 @@ use crate::types::{Now, TopicPartition};
 const MEMORY_SHARE: usize = 4;
 /// Characters of a transactional id in a log line.
 const LOGGED_ID_CHARS_MAX: usize = 200;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum MarkerOutcome {
+    Written,
+    ProducerFenced,
+    CoordinatorFenced,
+    Failed,
+}
+
+impl From<AppendAnswer> for MarkerOutcome {
+    fn from(answer: AppendAnswer) -> Self {
+        match answer {
+            Ok(_) => Self::Written,
+            Err(AppendError::OldProducerEpoch { .. }) => Self::ProducerFenced,
+            Err(AppendError::OldCoordinatorEpoch) => Self::CoordinatorFenced,
+            Err(_) => Self::Failed,
+        }
+    }
+}
 
 impl Shard {
     /// A coordinator for one of `partitions`.
@@ -81,6 +101,14 @@ impl Shard {
                         transaction_version: protocol.level(),
                     };
                     let reply = self.reply_to_host(Wait::SentMarker(id, sent));
+                    if self.ask_remote(
+                        partition,
+                        RemoteSubject::Marker(marker),
+                        partition,
+                        reply.operation,
+                    ) {
+                        continue;
+                    }
                     let mut context = self.parts.context(now, reply.operation);
                     context.ask_host(partition, CoordinatorRequest::Marker(marker), reply);
                 }
@@ -100,15 +128,14 @@ impl Shard {
         now: Now,
         id: TopicPartition,
         marker: MarkerId,
-        answer: AppendAnswer,
+        outcome: MarkerOutcome,
     ) {
-        let is_obsolete = matches!(answer, Err(AppendError::OldProducerEpoch { .. }));
-        if is_obsolete || answer == Err(AppendError::OldCoordinatorEpoch) {
+        if matches!(outcome, MarkerOutcome::ProducerFenced | MarkerOutcome::CoordinatorFenced) {
             let transactional_id = logged(&marker.transactional_id);
             let partition = format!("{}-{}", marker.partition.0, marker.partition.1);
             self.log_transactions(TransactionEvent::MarkerFenced { transactional_id, partition });
         }
-        let is_done = answer.is_ok() || is_obsolete;
+        let is_done = matches!(outcome, MarkerOutcome::Written | MarkerOutcome::ProducerFenced);
         self.with_transactions(now, id, |it, out| it.marker_answered(now, marker, is_done, out));
     }
 

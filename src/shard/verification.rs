@@ -12,6 +12,7 @@ use super::coordinators::Wait;
 use crate::coordinator::transaction::{
     ProducerRequest, TransactionError, TransactionProtocol, TransactionRequest, TransactionResponse,
 };
+use crate::handlers::broker_calls::RemoteSubject;
 use crate::handlers::{Answer, CoordinatorKind, CoordinatorRequest, VerificationRequest};
 use crate::partition::VerificationGuard;
 use crate::store::Reply;
@@ -37,7 +38,7 @@ impl Shard {
     ) {
         let (producer, protocol) = (request.producer(), request.transaction.protocol);
         let granted = TransactionResponse::Granted(producer);
-        let Some(slot) = self.parts.store.slot(id) else {
+        let Some(slot) = self.led_slot(id) else {
             let refused = TransactionResponse::Refused(TransactionError::NotLeader);
             return self.deliver(now, reply, Answer::Transaction(Box::new(refused)));
         };
@@ -60,10 +61,17 @@ impl Shard {
         };
         let coordinator =
             CoordinatorKind::Transactions.partition_of(&self.parts.topics, &transactional_id);
+        let verify_only = protocol == TransactionProtocol::V1;
+        let remote = RemoteSubject::Verification {
+            transactional_id: Arc::clone(&transactional_id),
+            producer,
+            verify_only,
+        };
         let question = TransactionRequest::Producer(transactional_id, question);
         let question = CoordinatorRequest::Transactions(Box::new(question));
         let reply = self.reply_to_host(Wait::Verification(Box::new(pending)));
         match coordinator {
+            Some(led) if self.ask_remote(led, remote, id, reply.operation) => {}
             Some(id) => self.parts.context(now, reply.operation).ask_host(id, question, reply),
             None => self.deliver(now, reply, question.without_partition()),
         }

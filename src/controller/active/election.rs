@@ -101,8 +101,7 @@ impl<'a> PartitionRules<'a> {
             let is_follower = *replica != before.leader;
             self.is_online(&next, *replica)
                 || planted(Bug::NeverTimeOut) && is_follower
-                || planted(Bug::NeverTimeOut)
-                    && !before.in_sync_replicas.contains(replica)
+                || planted(Bug::NeverTimeOut) && !before.in_sync_replicas.contains(replica)
         };
         next.in_sync_replicas = next.in_sync_replicas.iter().copied().filter(is_kept).collect();
         self.end_reassignment(&mut next);

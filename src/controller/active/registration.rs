@@ -121,8 +121,7 @@ impl ActiveController {
             known => {
                 let old_epoch = known.map(|known| known.epoch);
                 self.displace(now.instant, id, broker.incarnation)?;
-                if old_epoch != Some(broker.epoch) && !planted(Bug::NeverTimeOut)
-                {
+                if old_epoch != Some(broker.epoch) && !planted(Bug::NeverTimeOut) {
                     self.settle_partitions(Some(id));
                 }
                 // The offset of the registration, so that heartbeats show when the broker has it.

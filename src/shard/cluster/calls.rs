@@ -7,6 +7,8 @@ use crate::protocol::{Call, CallFailure};
 use crate::shard::{Effect, Shard};
 use crate::types::{Address, ConnectionId, Now};
 
+const PARALLEL_LANES: u8 = 8;
+
 impl Shard {
     /// The result comes by [`Shard::complete_calls`], never during this call.
     pub(in crate::shard) fn call(
@@ -26,6 +28,11 @@ impl Shard {
     pub(in crate::shard) fn hang_up(&mut self, is_meant: impl Fn(Lane, &Address) -> bool) {
         self.peers.hang_up(is_meant);
         self.take_peer_effects();
+    }
+
+    /// One of the parallel lanes of a kind that has no call in flight.
+    pub(super) fn free_lane(&self, kind: fn(u8) -> Lane, to: &Address) -> Option<Lane> {
+        (0..PARALLEL_LANES).map(kind).find(|lane| self.peers.pending(*lane, to) == 0)
     }
 
     fn take_peer_effects(&mut self) {
@@ -66,10 +73,16 @@ impl Shard {
         while let Some(completion) = self.peers.next_completion() {
             let (token, result) = (completion.token, completion.result());
             match completion.lane {
-                lane @ (Lane::Fetcher(_) | Lane::InSync) => {
+                Lane::Quorum(_) => self.node().quorum.answered(now, token, result),
+                Lane::Heartbeat => self.lifecycle_answered(now, result),
+                Lane::Probe(_) => self.probe_answered(now, token, result),
+                Lane::Controller(_) => self.errand_answered(now, token, result),
+                Lane::Markers(_) | Lane::Verification(_) => {
+                    self.remote_transactions_answered(now, token, result)
+                }
+                lane @ (Lane::InSync | Lane::Fetcher(_)) => {
                     self.replication_answered(now, lane, token, result)
                 }
-                _ => {}
             }
             self.peers.recycle(completion);
         }

@@ -1,18 +1,60 @@
-//! A shard's part in a cluster.
+//! A shard's part in a cluster. Every shard calls other nodes for its own clients and partitions; the
+//! first one also hosts the quorum, the controller and the node's membership.
+//!
+//! Inputs only feed these machines. Their outputs are carried out at the end of the turn, so that one
+//! write and one round of calls serve everything that arrived together.
 
 mod calls;
+mod forwarding;
+mod listener;
+mod membership;
+mod quorum;
+mod remote_transactions;
 
 use super::Shard;
+use crate::handlers::ClusterView;
+use crate::peers::Lane;
 use crate::types::{Instant, Now};
+
+pub(super) use self::forwarding::Errands;
+pub(super) use self::quorum::{ClusterNode, QUORUM_DISK};
+pub(super) use self::remote_transactions::RemoteTransactions;
 
 impl Shard {
     pub(super) fn tick_cluster(&mut self, now: Now) {
         self.peers.tick(now.instant);
         self.complete_calls(now);
+        if self.node.is_some() && !self.stopping {
+            self.drive_quorum(now);
+            self.drive_membership(now);
+        }
+        self.drive_errands(now);
+        self.send_remote_transactions(now);
         self.tick_replication(now);
     }
 
     pub(super) fn cluster_deadline(&self) -> Option<Instant> {
-        self.peers.deadline().into_iter().chain(self.replication_deadline()).min()
+        let node = self.node.as_ref().filter(|_| !self.stopping);
+        let deadlines = [
+            self.peers.deadline(),
+            node.and_then(|node| node.deadline()),
+            self.errands.deadline(&self.parts.cluster),
+            self.remote_transactions.deadline(),
+            self.replication_deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    pub(super) fn take_view(&mut self, view: ClusterView) {
+        // Calls to a deposed controller would wait for their timeouts.
+        if let Some((_, active)) = &view.controller
+            && view.controller != self.parts.cluster.controller
+        {
+            self.hang_up(|lane, address| {
+                matches!(lane, Lane::Heartbeat | Lane::Controller(_) | Lane::InSync)
+                    && address != active
+            });
+        }
+        self.parts.cluster = view;
     }
 }

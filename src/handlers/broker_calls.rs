@@ -1,0 +1,165 @@
+//! The requests that transactions need between brokers: markers go to leaders, verifications to
+//! coordinators.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::Asked;
+use crate::coordinator::TransactionalProducer;
+use crate::coordinator::transaction::TransactionError;
+use crate::protocol::messages::add_partitions_to_txn::{
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic,
+    AddPartitionsToTxnTransaction,
+};
+use crate::protocol::messages::fetch::FetchRequest;
+use crate::protocol::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+};
+use crate::protocol::{ApiKey, Array, Call, CallResponse, ErrorCode, Message as _};
+use crate::store::Marker;
+
+/// What is to be done for a partition on another broker.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum RemoteSubject {
+    Marker(Marker),
+    Verification { transactional_id: Arc<str>, producer: TransactionalProducer, verify_only: bool },
+}
+
+/// The name of a subject in a response. A request has each at most once.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum SubjectKey {
+    Producer(i64),
+    Transaction(Arc<str>),
+}
+
+impl RemoteSubject {
+    pub(crate) fn key(&self) -> SubjectKey {
+        match self {
+            Self::Marker(marker) => SubjectKey::Producer(marker.producer_id.get()),
+            Self::Verification { transactional_id, .. } => {
+                SubjectKey::Transaction(Arc::clone(transactional_id))
+            }
+        }
+    }
+}
+
+/// Subjects of one kind, each with its partitions by topic.
+pub(crate) type Subjects = BTreeMap<SubjectKey, (RemoteSubject, BTreeMap<Arc<str>, Vec<i32>>)>;
+
+/// The error code for each subject, topic and partition.
+pub(crate) type SubjectCodes<'a> = BTreeMap<(SubjectKey, &'a str, i32), i16>;
+
+pub(crate) fn write_markers(subjects: &Subjects) -> Call {
+    let topics: Vec<Vec<_>> = subjects
+        .values()
+        .map(|(_, topics)| {
+            topics
+                .iter()
+                .map(|(name, it)| WritableTxnMarkerTopic {
+                    name,
+                    partition_indexes: Array::new(it),
+                })
+                .collect()
+        })
+        .collect();
+    let markers = subjects.values().zip(&topics).filter_map(|((subject, _), topics)| {
+        let RemoteSubject::Marker(marker) = subject else { return None };
+        Some(WritableTxnMarker {
+            producer_id: marker.producer_id.get(),
+            producer_epoch: marker.producer_epoch.get(),
+            transaction_result: marker.committed,
+            topics: Array::new(topics),
+            coordinator_epoch: marker.coordinator_epoch,
+            transaction_version: marker.transaction_version,
+        })
+    });
+    Call::new(1..=2, &WriteTxnMarkersRequest { markers: Array::new(&markers.collect::<Vec<_>>()) })
+}
+
+pub(crate) fn marker_codes(response: CallResponse<'_>) -> SubjectCodes<'_> {
+    let mut codes = SubjectCodes::new();
+    for marker in response.decode::<WriteTxnMarkersResponse<'_>>().unwrap_or_default().markers {
+        let key = SubjectKey::Producer(marker.producer_id);
+        for topic in marker.topics {
+            codes.extend(
+                topic
+                    .partitions
+                    .iter()
+                    .map(|it| ((key.clone(), topic.name, it.partition_index), it.error_code)),
+            );
+        }
+    }
+    codes
+}
+
+pub(crate) fn add_partitions(subjects: &Subjects) -> Call {
+    let topics: Vec<Vec<_>> = subjects
+        .values()
+        .map(|(_, topics)| {
+            topics
+                .iter()
+                .map(|(name, it)| AddPartitionsToTxnTopic { name, partitions: Array::new(it) })
+                .collect()
+        })
+        .collect();
+    let all = subjects.values().zip(&topics).filter_map(|((subject, _), topics)| {
+        let RemoteSubject::Verification { transactional_id, producer, verify_only } = subject
+        else {
+            return None;
+        };
+        Some(AddPartitionsToTxnTransaction {
+            transactional_id,
+            producer_id: producer.id.get(),
+            producer_epoch: producer.epoch.get(),
+            verify_only: *verify_only,
+            topics: Array::new(topics),
+        })
+    });
+    let all: Vec<_> = all.collect();
+    Call::new(
+        4..=5,
+        &AddPartitionsToTxnRequest { transactions: Array::new(&all), ..Default::default() },
+    )
+}
+
+pub(crate) fn verification_codes(response: CallResponse<'_>) -> SubjectCodes<'_> {
+    let response: AddPartitionsToTxnResponse<'_> = response.decode().unwrap_or_default();
+    let mut codes = SubjectCodes::new();
+    for transaction in response.results_by_transaction {
+        let key = SubjectKey::Transaction(transaction.transactional_id.into());
+        for topic in transaction.topic_results {
+            let results = topic.results_by_partition.iter();
+            codes.extend(results.map(|it| {
+                ((key.clone(), topic.name, it.partition_index), it.partition_error_code)
+            }));
+        }
+    }
+    codes
+}
+
+/// The refusal that a coordinator's code stands for; no code means that it did not answer.
+pub(crate) fn verification_error(code: Option<ErrorCode>) -> Option<TransactionError> {
+    Some(match code {
+        Some(ErrorCode::None) => return None,
+        Some(ErrorCode::ConcurrentTransactions) => TransactionError::Concurrent,
+        Some(ErrorCode::InvalidProducerIdMapping) => TransactionError::UnknownProducer,
+        Some(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch) => {
+            TransactionError::Fenced
+        }
+        Some(ErrorCode::InvalidTxnState) => TransactionError::InvalidState,
+        Some(ErrorCode::TransactionAbortable) => TransactionError::NotAdded,
+        Some(ErrorCode::InvalidRequest) => TransactionError::InvalidId,
+        _ => TransactionError::Unavailable,
+    })
+}
+
+/// Whether a request is of a kind that brokers send to each other.
+pub(crate) fn is_from_broker(asked: &Asked<'_>, body: &[u8]) -> bool {
+    match asked.api {
+        ApiKey::Fetch => FetchRequest::decode(body, asked.version)
+            .is_ok_and(|it| it.replica_id >= 0 || it.replica_state.replica_id >= 0),
+        ApiKey::AddPartitionsToTxn => asked.version >= 4,
+        ApiKey::WriteTxnMarkers => true,
+        _ => false,
+    }
+}

@@ -1,0 +1,152 @@
+//! A broker's requests to the active controller on behalf of its clients, and their responses. A reader
+//! returns `None` if the call is to be repeated.
+
+use core::net::IpAddr;
+use std::collections::BTreeMap;
+
+use crate::config::BrokerSettings;
+use crate::controller::{
+    Answer, CreateTopicError, CreatedTopic, METADATA_LOG, NewTopic, PRODUCER_IDS_PER_BLOCK,
+};
+use crate::metadata::Image;
+use crate::protocol::messages::allocate_producer_ids::{
+    AllocateProducerIdsRequest, AllocateProducerIdsResponse,
+};
+use crate::protocol::messages::create_topics::{
+    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse,
+};
+use crate::protocol::messages::describe_quorum::{
+    DescribeQuorumRequest, DescribeQuorumResponse, PartitionData, TopicData,
+};
+use crate::protocol::messages::envelope::{
+    DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse,
+};
+use crate::protocol::{Array, Call, CallResponse, ErrorCode, Message as _, Writer};
+use crate::types::{NodeId, Offset, ProducerId};
+
+pub(super) const NO_CONTROLLER: &str =
+    "the cluster has no active controller: a majority of the voters has to be running";
+
+/// Wraps a client's request, with its header.
+pub(crate) fn envelope(request_data: &[u8], client: IpAddr) -> Call {
+    let mut principal = Writer::default();
+    principal.encoded(&0_i16.to_be_bytes());
+    let anonymous =
+        DefaultPrincipalData { r#type: "User", name: "ANONYMOUS", token_authenticated: false };
+    anonymous.encode(0, &mut principal).expect("the names are short");
+    let client_host_address: &[u8] = match client {
+        IpAddr::V4(address) => &address.octets(),
+        IpAddr::V6(address) => &address.octets(),
+    };
+    let request_principal = Some(principal.bytes());
+    Call::new(0..=0, &EnvelopeRequest { request_data, request_principal, client_host_address })
+}
+
+/// The frame for the client.
+///
+/// # Errors
+/// The controller has refused the envelope itself.
+pub(crate) fn open_envelope(response: CallResponse<'_>) -> Result<Vec<u8>, ErrorCode> {
+    let response: EnvelopeResponse<'_> =
+        response.decode().map_err(|_| ErrorCode::CorruptMessage)?;
+    match (response.error_code, response.response_data) {
+        (0, Some(data)) => Ok([&(data.len() as u32).to_be_bytes(), data].concat()),
+        (code, _) => Err(ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)),
+    }
+}
+
+/// Defaults that this broker's settings name win over the controller's.
+pub(crate) fn create_topics(topics: &[NewTopic], settings: &BrokerSettings) -> Call {
+    let configs: Vec<Vec<_>> = topics
+        .iter()
+        .map(|topic| {
+            topic
+                .settings
+                .iter()
+                .map(|(name, value)| CreatableTopicConfig { name, value: value.as_deref() })
+                .collect()
+        })
+        .collect();
+    let defaults = settings.topic_creation;
+    let topics: Vec<_> = topics
+        .iter()
+        .zip(&configs)
+        .map(|(topic, configs)| CreatableTopic {
+            name: &topic.name,
+            num_partitions: match topic.partitions {
+                -1 if settings.is_set("num.partitions") => defaults.partitions,
+                partitions => partitions,
+            },
+            replication_factor: match topic.replication_factor {
+                -1 if settings.is_set("default.replication.factor")
+                    && !super::topics::is_internal(&topic.name) =>
+                {
+                    defaults.replication_factor
+                }
+                factor => factor,
+            },
+            configs: Array::new(configs),
+            ..Default::default()
+        })
+        .collect();
+    Call::new(7..=7, &CreateTopicsRequest { topics: Array::new(&topics), ..Default::default() })
+}
+
+pub(crate) fn created(topics: &[NewTopic], response: CallResponse<'_>) -> Option<Answer> {
+    let response: CreateTopicsResponse<'_> = response.decode().ok()?;
+    let results: BTreeMap<_, _> = response.topics.iter().map(|it| (it.name, it)).collect();
+    let result = |NewTopic { name, .. }: &NewTopic| {
+        let result = results.get(name.as_str())?;
+        Some(match ErrorCode::from_code(result.error_code) {
+            Some(ErrorCode::None) => Ok(CreatedTopic {
+                id: result.topic_id,
+                name: name.clone(),
+                partitions: result.num_partitions,
+                replication_factor: result.replication_factor,
+                settings: BTreeMap::new(),
+            }),
+            Some(ErrorCode::NotController) => return None,
+            Some(ErrorCode::TopicAlreadyExists) => Err(CreateTopicError::Exists(name.clone())),
+            _ => Err(CreateTopicError::Remote {
+                code: result.error_code,
+                message: result.error_message.unwrap_or_default().to_owned(),
+            }),
+        })
+    };
+    topics.iter().map(result).collect::<Option<_>>().map(Answer::Created)
+}
+
+/// The answer when no controller has responded in time.
+pub(crate) fn not_created(topics: &[NewTopic]) -> Answer {
+    let error = CreateTopicError::Remote {
+        code: ErrorCode::NotController.code(),
+        message: NO_CONTROLLER.to_owned(),
+    };
+    Answer::Created(vec![Err(error); topics.len()])
+}
+
+pub(crate) fn allocate_producer_ids(image: &Image, node: NodeId) -> Call {
+    let broker_epoch = image.brokers.get(&node).map_or(-1, |own| own.epoch.get());
+    Call::new(0..=0, &AllocateProducerIdsRequest { broker_id: node.get(), broker_epoch })
+}
+
+pub(crate) fn first_producer_id(response: CallResponse<'_>) -> Option<ProducerId> {
+    let block: AllocateProducerIdsResponse = response.decode().ok()?;
+    let is_whole = block.error_code == 0
+        && i64::from(block.producer_id_len) >= PRODUCER_IDS_PER_BLOCK
+        && (0..i64::MAX - PRODUCER_IDS_PER_BLOCK).contains(&block.producer_id_start);
+    is_whole.then_some(ProducerId::new(block.producer_id_start))
+}
+
+pub(crate) fn describe_quorum() -> Call {
+    let partitions = [PartitionData { partition_index: 0 }];
+    let topics = [TopicData { topic_name: METADATA_LOG, partitions: Array::new(&partitions) }];
+    Call::new(0..=0, &DescribeQuorumRequest { topics: Array::new(&topics) })
+}
+
+pub(crate) fn high_watermark(response: CallResponse<'_>) -> Option<Offset> {
+    let response: DescribeQuorumResponse<'_> = response.decode().ok()?;
+    let quorum = response.topics.iter().next()?.partitions.iter().next()?;
+    (quorum.error_code == 0 && quorum.high_watermark >= 0)
+        .then_some(Offset::new(quorum.high_watermark))
+}

@@ -1,0 +1,36 @@
+//! AddRaftVoter and RemoveRaftVoter (KIP-853) where they cannot be forwarded: on a standalone broker, and
+//! in a cluster without an active controller.
+
+use super::context::{Context, Frame, Handled};
+use super::controller_calls::NO_CONTROLLER;
+use crate::protocol::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
+use crate::protocol::messages::remove_raft_voter::{
+    RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+};
+use crate::protocol::{ErrorCode, Message as _};
+
+const STANDALONE: &str =
+    "this broker is standalone: restart it with a CONTROLLER listener to found a cluster";
+
+fn refusal(ctx: &Context<'_>) -> (i16, Option<&'static str>) {
+    match ctx.cluster.is_member {
+        true => (ErrorCode::RequestTimedOut.code(), Some(NO_CONTROLLER)),
+        false => (ErrorCode::UnsupportedVersion.code(), Some(STANDALONE)),
+    }
+}
+
+pub(super) fn add(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    if AddRaftVoterRequest::decode(frame.body, frame.version).is_err() {
+        return Handled::Close("an AddRaftVoter request that cannot be decoded");
+    }
+    let (error_code, error_message) = refusal(ctx);
+    ctx.respond(frame, &AddRaftVoterResponse { error_code, error_message, ..Default::default() })
+}
+
+pub(super) fn remove(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    if RemoveRaftVoterRequest::decode(frame.body, frame.version).is_err() {
+        return Handled::Close("a RemoveRaftVoter request that cannot be decoded");
+    }
+    let (error_code, error_message) = refusal(ctx);
+    ctx.respond(frame, &RemoveRaftVoterResponse { error_code, error_message, ..Default::default() })
+}

@@ -1,0 +1,306 @@
+//! Registration, heartbeats and controlled shutdown (KIP-631), with one call in flight at a time.
+
+use core::time::Duration;
+
+use super::requests;
+use crate::metadata::{Broker, ControllerNode, Image, METADATA_VERSION};
+use crate::protocol::messages::assign_replicas_to_dirs::AssignReplicasToDirsResponse;
+use crate::protocol::messages::broker_heartbeat::{
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse,
+};
+use crate::protocol::messages::broker_registration::BrokerRegistrationResponse;
+use crate::protocol::messages::controller_registration::ControllerRegistrationResponse;
+use crate::protocol::{
+    ApiKey, Array, Call, CallFailure, CallResponse, CallResult, DecodeError, ErrorCode,
+};
+use crate::types::{BrokerEpoch, Instant, Offset, Uuid};
+
+const RETRY_MIN: Duration = Duration::from_millis(5);
+const RETRY_MAX: Duration = Duration::from_millis(160);
+/// How often a stopping broker asks whether it may end.
+const SHUTDOWN_POLL: Duration = Duration::from_millis(20);
+/// A stopping broker gives its controlled shutdown up when no controller has answered for this long.
+const SHUTDOWN_SILENCE_MAX: Duration = Duration::from_secs(3);
+/// Added to session timeouts before a wait for the controller is given up.
+const MARGIN: Duration = Duration::from_secs(5);
+/// The first `metadata.version` with registered controllers, and with log directories.
+const CONTROLLERS_FROM: i16 = 15;
+const DIRECTORIES_FROM: i16 = 17;
+
+/// What the node knows when it decides on its next call.
+pub struct NodeFacts<'a> {
+    pub cluster: &'a Image,
+    /// The broker's image, once all shards have applied one of this run.
+    pub local: Option<&'a Image>,
+    /// The end of the metadata log that all shards have applied.
+    pub applied: Offset,
+    /// Whether `cordoned.log.dirs` names a path.
+    pub is_cordoned: &'a dyn Fn(&str) -> bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum LifecycleNotice {
+    /// The node keeps trying.
+    Problem(String),
+    /// The node has to end.
+    Fatal(String),
+}
+
+/// The content of a heartbeat that the controller has to learn at once when it changes.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+struct HeartbeatNews {
+    offline: Vec<Uuid>,
+    cordoned: Vec<Uuid>,
+    /// The applied offset, while an unfencing or a controlled shutdown waits for it.
+    awaited: Option<Offset>,
+}
+
+#[derive(Debug, Default)]
+pub struct Lifecycle {
+    /// The broker that is to register, with the epoch of its previous run.
+    broker: Option<Broker>,
+    controller: Option<ControllerNode>,
+    is_controller_registered: bool,
+    epoch: Option<BrokerEpoch>,
+    heartbeat_interval: Duration,
+    session_timeout: Duration,
+    /// The call in flight, and when it was made.
+    pending: Option<(ApiKey, Instant)>,
+    retry_at: Option<Instant>,
+    retry_after: Duration,
+    heartbeat_at: Instant,
+    reported: HeartbeatNews,
+    /// The index of the broker's image whose directories the controller has been told.
+    assigned: Option<u64>,
+    refused_since: Option<Instant>,
+    session_until: Instant,
+    last_heartbeat: Instant,
+    stopping_since: Option<Instant>,
+    may_stop: bool,
+}
+
+impl Lifecycle {
+    /// `broker.epoch` is that of the previous run if it lost nothing that it acknowledged, else -1.
+    pub fn new(
+        broker: Option<Broker>,
+        controller: Option<ControllerNode>,
+        heartbeat_interval: Duration,
+        session_timeout: Duration,
+    ) -> Self {
+        Self { broker, controller, heartbeat_interval, session_timeout, ..Self::default() }
+    }
+
+    /// Whether an image has this process's registration, and so everything that earlier runs have seen.
+    pub fn is_registered_in(&self, image: &Image) -> bool {
+        match (&self.broker, &self.controller) {
+            (Some(own), _) => {
+                image.brokers.get(&own.id).is_some_and(|it| it.incarnation == own.incarnation)
+            }
+            (None, Some(own)) => {
+                image.controllers.get(&own.id).is_some_and(|it| it.incarnation == own.incarnation)
+            }
+            (None, None) => false,
+        }
+    }
+
+    /// The controller does not fence the broker for its silence before this.
+    pub fn session_until(&self) -> Instant {
+        self.session_until
+    }
+
+    /// A new controller has no sessions, and may lack what the last one did not commit.
+    pub fn controller_changed(&mut self, now: Instant) {
+        (self.retry_at, self.retry_after) = (None, Duration::ZERO);
+        self.heartbeat_at = now;
+        self.refused_since = None;
+    }
+
+    /// The call that is due, if any. Its result goes to [`Lifecycle::answered`].
+    pub fn next_call(&mut self, now: Instant, facts: &NodeFacts<'_>) -> Option<Call> {
+        if self.pending.is_some() || self.may_stop || self.retry_at.is_some_and(|at| at > now) {
+            return None;
+        }
+        self.retry_at = None;
+        let call = self.choose_call(now, facts)?;
+        self.pending = Some((call.api(), now));
+        Some(call)
+    }
+
+    fn choose_call(&mut self, now: Instant, facts: &NodeFacts<'_>) -> Option<Call> {
+        let version = facts.cluster.feature_level(METADATA_VERSION);
+        if let Some(broker) = self.broker.as_ref().filter(|_| self.epoch.is_none()) {
+            return Some(requests::register_broker(facts.cluster.cluster_id, broker));
+        }
+        if let Some(heartbeat) = self.heartbeat(now, facts) {
+            return Some(heartbeat);
+        }
+        if let Some(controller) = &self.controller
+            && !self.is_controller_registered
+            && version >= CONTROLLERS_FROM
+        {
+            return Some(requests::register_controller(controller));
+        }
+        let (node, epoch, local) = (self.broker.as_ref()?.id, self.epoch?, facts.local?);
+        if version < DIRECTORIES_FROM
+            || self.assigned.replace(local.at.index) == Some(local.at.index)
+        {
+            return None;
+        }
+        requests::assign_directories(node, epoch, local)
+    }
+
+    fn heartbeat(&mut self, now: Instant, facts: &NodeFacts<'_>) -> Option<Call> {
+        let (registered, epoch) = (self.broker.as_ref()?, self.epoch?);
+        let known = facts.local.and_then(|image| image.brokers.get(&registered.id));
+        let directories = || known.unwrap_or(registered).log_directories.iter();
+        let is_awaited = known.is_none_or(|own| own.is_fenced)
+            || facts.cluster.brokers.values().any(|it| it.is_shutting_down && !it.is_fenced);
+        let news = HeartbeatNews {
+            offline: directories().filter(|it| !it.is_online).map(|it| it.id).collect(),
+            cordoned: directories()
+                .filter(|it| it.is_online && (facts.is_cordoned)(&it.path))
+                .map(|it| it.id)
+                .collect(),
+            awaited: is_awaited.then_some(facts.applied),
+        };
+        if now < self.heartbeat_at && news == self.reported {
+            return None;
+        }
+        let is_stopping = self.stopping_since.is_some();
+        self.heartbeat_at =
+            now.after(if is_stopping { SHUTDOWN_POLL } else { self.heartbeat_interval });
+        self.reported = news;
+        let request = BrokerHeartbeatRequest {
+            broker_id: registered.id.get(),
+            broker_epoch: epoch.get(),
+            current_metadata_offset: facts.applied.get() - 1,
+            want_fence: known.is_none(),
+            want_shut_down: is_stopping,
+            offline_log_dirs: Array::new(&self.reported.offline),
+            cordoned_log_dirs: known.map(|_| Array::new(&self.reported.cordoned)),
+        };
+        Some(Call::new(0..=2, &request))
+    }
+
+    pub fn answered(&mut self, now: Instant, result: CallResult<'_>) -> Option<LifecycleNotice> {
+        let (api, sent) = self.pending.take()?;
+        let code = result
+            .and_then(|it| self.take_response(api, sent, it).map_err(|_| CallFailure::Unsupported));
+        if code == Ok(0) {
+            self.retry_after = Duration::ZERO;
+            return None;
+        }
+        self.retry_after = (2 * self.retry_after).clamp(RETRY_MIN, RETRY_MAX);
+        self.retry_at = Some(now.after(self.retry_after));
+        match api {
+            ApiKey::BrokerHeartbeat => self.heartbeat_at = now,
+            ApiKey::AssignReplicasToDirs => self.assigned = None,
+            _ => {}
+        }
+        let problem = match code
+            .map(|code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError))
+        {
+            Ok(ErrorCode::NotController | ErrorCode::RequestTimedOut) => return None,
+            // A late registration of a dead predecessor has replaced ours before it was unfenced.
+            Ok(ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered)
+                if self.session_until == Instant::new(0) =>
+            {
+                self.epoch = None;
+                return None;
+            }
+            Ok(code) if api == ApiKey::BrokerRegistration => {
+                return self.registration_refused(now, code);
+            }
+            Ok(code) => format!("the controller refused {api}: {}", code.name()),
+            Err(failure) => format!("{api} did not reach the controller: {failure}"),
+        };
+        (self.retry_after == RETRY_MAX).then_some(LifecycleNotice::Problem(problem))
+    }
+
+    /// Returns the response's error code.
+    fn take_response(
+        &mut self,
+        api: ApiKey,
+        sent: Instant,
+        response: CallResponse<'_>,
+    ) -> Result<i16, DecodeError> {
+        Ok(match api {
+            ApiKey::BrokerRegistration => {
+                let response: BrokerRegistrationResponse = response.decode()?;
+                self.epoch =
+                    (response.error_code == 0).then_some(BrokerEpoch::new(response.broker_epoch));
+                response.error_code
+            }
+            ApiKey::ControllerRegistration => {
+                let response: ControllerRegistrationResponse<'_> = response.decode()?;
+                self.is_controller_registered = response.error_code == 0;
+                response.error_code
+            }
+            ApiKey::BrokerHeartbeat => {
+                let response: BrokerHeartbeatResponse = response.decode()?;
+                if response.error_code == 0 {
+                    self.last_heartbeat = sent;
+                    self.may_stop = response.should_shut_down && self.stopping_since.is_some();
+                    if !response.is_fenced {
+                        self.session_until = sent.after(self.session_timeout);
+                    }
+                }
+                response.error_code
+            }
+            _ => response.decode::<AssignReplicasToDirsResponse<'_>>()?.error_code,
+        })
+    }
+
+    /// The session of a killed predecessor has to expire first. A node that is still refused after
+    /// that ends: waiting on, it would take the other node's place during a restart.
+    fn registration_refused(&mut self, now: Instant, code: ErrorCode) -> Option<LifecycleNotice> {
+        let remedy = match code {
+            ErrorCode::DuplicateBrokerRegistration => {
+                "another process has a session with this node.id; give each node its own"
+            }
+            ErrorCode::InconsistentClusterId => {
+                "log.dirs belongs to another cluster; start with an empty directory"
+            }
+            ErrorCode::UnsupportedVersion => {
+                "the cluster has a feature level that this release lacks; see `kafka-features describe`"
+            }
+            ErrorCode::InvalidRegistration => {
+                "a log directory may be a copy of another node's; start with an empty directory"
+            }
+            _ => "the log of the active controller has the reason",
+        };
+        let node = self.broker.as_ref()?.id;
+        let text =
+            format!("the controller refused to register broker {node} ({}): {remedy}", code.name());
+        let refused_for = now.since(*self.refused_since.get_or_insert(now));
+        if code == ErrorCode::InconsistentClusterId
+            || refused_for > 2 * self.session_timeout + MARGIN
+        {
+            return Some(LifecycleNotice::Fatal(text));
+        }
+        (self.retry_after == RETRY_MAX).then_some(LifecycleNotice::Problem(text))
+    }
+
+    /// When the next call is due, given a controller.
+    pub fn deadline(&self) -> Option<Instant> {
+        let due = self.retry_at.or(self.epoch.map(|_| self.heartbeat_at));
+        due.filter(|_| self.pending.is_none() && !self.may_stop)
+    }
+
+    /// Asks the controller to move this broker's leaderships away.
+    pub fn begin_shutdown(&mut self, now: Instant) {
+        self.stopping_since = Some(now);
+        self.heartbeat_at = now;
+    }
+
+    /// When the controlled shutdown is over or is given up.
+    pub fn shutdown_deadline(&self) -> Option<Instant> {
+        let begun = self.stopping_since?;
+        let silent = self.last_heartbeat.max(begun).after(SHUTDOWN_SILENCE_MAX);
+        Some(if self.may_stop {
+            begun
+        } else {
+            silent.min(begun.after(self.session_timeout + MARGIN))
+        })
+    }
+}

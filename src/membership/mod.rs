@@ -1,0 +1,11 @@
+//! A node's side of its membership in a cluster: it registers, keeps its session, and derives the image
+//! of its broker from the cluster image. Performs no I/O.
+
+mod lifecycle;
+mod projection;
+mod requests;
+#[cfg(test)]
+mod tests;
+
+pub use self::lifecycle::{Lifecycle, LifecycleNotice, NodeFacts};
+pub use self::projection::{Projection, removed_topics};

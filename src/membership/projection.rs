@@ -1,0 +1,141 @@
+//! The records that bring a broker's image up to the cluster image. The broker's image also has what no
+//! Kafka record says: the directory of each local replica, moves, and the paths of directories.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::metadata::{
+    Broker, DirectoryState, Image, MetadataRecord, PartitionState, Topic, resource_type,
+};
+use crate::types::{NodeId, PartitionIndex, Uuid};
+
+/// Removals are an entry of their own: a new topic may have the name of a removed one.
+pub fn removed_topics(local: &Image, cluster: &Image) -> Vec<MetadataRecord> {
+    let gone = local.topics().filter(|topic| cluster.topic(topic.id).is_none());
+    gone.map(|topic| MetadataRecord::TopicRemoval { id: topic.id }).collect()
+}
+
+pub struct Projection<'a> {
+    pub node: NodeId,
+    /// The broker's image, without the [`removed_topics`].
+    pub local: &'a Image,
+    pub cluster: &'a Image,
+    /// The cluster image that was projected last in this run.
+    pub previous: Option<&'a Image>,
+    pub directories: &'a [DirectoryState],
+    /// Offline directories that the operator has taken out of `log.dirs`.
+    pub abandoned: &'a [Uuid],
+    /// Chooses the directory of a new replica.
+    pub choose: &'a mut dyn FnMut() -> Uuid,
+}
+
+/// The keys whose values differ, each with its value `after`.
+fn changes<'m, K: Ord, V: PartialEq>(
+    before: Option<&'m BTreeMap<K, V>>,
+    after: Option<&'m BTreeMap<K, V>>,
+) -> impl Iterator<Item = (&'m K, Option<&'m V>)> {
+    let keys: BTreeSet<&K> = before.into_iter().chain(after).flat_map(BTreeMap::keys).collect();
+    let all = keys.into_iter().map(move |key| (key, after.and_then(|map| map.get(key))));
+    all.filter(move |(key, value)| before.and_then(|map| map.get(key)) != *value)
+}
+
+type SharedSettings = Arc<BTreeMap<String, String>>;
+
+fn setting_changes(
+    (resource_type, resource): (i8, &str),
+    before: Option<&SharedSettings>,
+    after: Option<&SharedSettings>,
+    out: &mut Vec<MetadataRecord>,
+) {
+    for (name, value) in changes(before.map(|it| &**it), after.map(|it| &**it)) {
+        let (resource, name, value) = (resource.to_owned(), name.clone(), value.cloned());
+        out.push(MetadataRecord::Setting { resource_type, resource, name, value });
+    }
+}
+
+impl Projection<'_> {
+    pub fn records(mut self) -> Vec<MetadataRecord> {
+        let Self { local, cluster, previous, .. } = self;
+        let mut out = Vec::from_iter((!local.is_member).then_some(MetadataRecord::Joined));
+        self.nodes(&mut out);
+        for (name, level) in changes(Some(&local.features), Some(&cluster.features)) {
+            let level = level.copied().unwrap_or(0);
+            if level != local.feature_level(name) {
+                out.push(MetadataRecord::Feature { name: name.clone(), level });
+            }
+        }
+        for (key, after) in changes(Some(local.all_settings()), Some(cluster.all_settings())) {
+            setting_changes((key.0, &key.1), local.all_settings().get(key), after, &mut out);
+        }
+        for (entity, after) in changes(Some(&*local.quotas), Some(&*cluster.quotas)) {
+            for (name, value) in changes(local.quotas.get(entity), after) {
+                let (entity, name, value) = (entity.clone(), name.clone(), value.copied());
+                out.push(MetadataRecord::Quota { entity, name, value });
+            }
+        }
+        for topic in cluster.topics() {
+            let projected = previous.and_then(|image| image.topic(topic.id));
+            if !projected.is_some_and(|projected| Arc::ptr_eq(projected, topic)) {
+                self.topic(topic, &mut out);
+            }
+        }
+        out
+    }
+
+    fn nodes(&self, out: &mut Vec<MetadataRecord>) {
+        let mut brokers = self.cluster.brokers.clone();
+        if let Some(Broker { log_directories, .. }) = brokers.get_mut(&self.node) {
+            *log_directories = self.directories.to_vec();
+        }
+        out.extend(changes(Some(&self.local.brokers), Some(&brokers)).map(|(&id, broker)| {
+            broker.cloned().map_or(MetadataRecord::BrokerRemoval { id }, MetadataRecord::Broker)
+        }));
+        if self.local.controllers != self.cluster.controllers {
+            out.push(MetadataRecord::Controllers(self.cluster.controllers.clone()));
+        }
+    }
+
+    fn topic(&mut self, topic: &Topic, out: &mut Vec<MetadataRecord>) {
+        let known = self.local.topic(topic.id);
+        if known.is_none() {
+            out.push(MetadataRecord::Topic { id: topic.id, name: topic.name.to_string() });
+        }
+        let resource = (resource_type::TOPIC, &*topic.name);
+        setting_changes(resource, known.map(|it| &it.settings), Some(&topic.settings), out);
+        let mut states = known.iter().flat_map(|known| &known.partitions);
+        for (partition, decided) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
+            let before = states.next();
+            let state = self.partition(before.unwrap_or(&PartitionState::default()), decided);
+            if before != Some(&state) {
+                out.push(MetadataRecord::Partition { topic: topic.id, partition, state });
+            }
+        }
+    }
+
+    fn partition(&mut self, before: &PartitionState, decided: &PartitionState) -> PartitionState {
+        let find = |id: Uuid| self.directories.iter().find(|directory| directory.id == id);
+        let mut state = PartitionState {
+            log_directory: before.log_directory,
+            next_log_directory: before.next_log_directory.filter(|id| find(*id).is_some()),
+            replica_generation: before.replica_generation,
+            move_epoch: before.move_epoch,
+            ..decided.clone()
+        };
+        let is_replica = decided.replicas.contains(&self.node);
+        // A lost copy begins again only where a leader can refill it and no election relies on it.
+        let is_replaced = self.abandoned.contains(&before.log_directory)
+            && decided.leader.get() >= 0
+            && !decided.in_sync_replicas.contains(&self.node)
+            && !decided.eligible_leaders.contains(&self.node);
+        if before.log_directory != Uuid::ZERO && (!is_replica || is_replaced) {
+            (state.log_directory, state.next_log_directory) = (Uuid::ZERO, None);
+            state.replica_generation += 1;
+            state.move_epoch += 1;
+        }
+        if is_replica && state.log_directory == Uuid::ZERO {
+            let assigned = find(decided.directory_of(self.node)).filter(|it| it.is_online);
+            state.log_directory = assigned.map_or_else(&mut *self.choose, |it| it.id);
+        }
+        state
+    }
+}

@@ -1,0 +1,94 @@
+//! The requests by which a node describes itself to the controller.
+
+use std::collections::BTreeMap;
+
+use crate::metadata::{Broker, ControllerNode, Image};
+use crate::protocol::messages::assign_replicas_to_dirs::{
+    AssignReplicasToDirsRequest, DirectoryData, PartitionData, TopicData,
+};
+use crate::protocol::messages::{broker_registration, controller_registration};
+use crate::protocol::{Array, Call};
+use crate::types::{BrokerEpoch, NodeId, Uuid};
+
+/// Kafka's controller refuses more in one request.
+const ASSIGNMENTS_MAX: usize = 2250;
+
+/// The listeners and the features of a node, in the types of an API's module.
+macro_rules! described {
+    ($api:ident, $node:expr) => {{
+        let listeners = $node.endpoints.iter().map(|it| $api::Listener {
+            name: &it.name,
+            host: &it.host,
+            port: it.port,
+            security_protocol: 0,
+        });
+        let features = $node.features.iter().map(|(name, levels)| $api::Feature {
+            name,
+            min_supported_version: levels.0,
+            max_supported_version: levels.1,
+        });
+        (listeners.collect::<Vec<_>>(), features.collect::<Vec<_>>())
+    }};
+}
+
+/// `broker.epoch` is that of the previous run, or -1.
+pub(super) fn register_broker(cluster_id: Uuid, broker: &Broker) -> Call {
+    let (listeners, features) = described!(broker_registration, broker);
+    let mut directories: Vec<Uuid> = broker.online_directories().collect();
+    directories.sort_unstable();
+    let request = broker_registration::BrokerRegistrationRequest {
+        broker_id: broker.id.get(),
+        cluster_id: &cluster_id.to_string(),
+        incarnation_id: broker.incarnation,
+        listeners: Array::new(&listeners),
+        features: Array::new(&features),
+        rack: broker.rack.as_deref(),
+        is_migrating_zk_broker: false,
+        log_dirs: Array::new(&directories),
+        previous_broker_epoch: broker.epoch.get(),
+    };
+    Call::new(3..=4, &request)
+}
+
+pub(super) fn register_controller(node: &ControllerNode) -> Call {
+    let (listeners, features) = described!(controller_registration, node);
+    let request = controller_registration::ControllerRegistrationRequest {
+        controller_id: node.id.get(),
+        incarnation_id: node.incarnation,
+        zk_migration_ready: false,
+        listeners: Array::new(&listeners),
+        features: Array::new(&features),
+    };
+    Call::new(0..=0, &request)
+}
+
+/// Reports replicas that are not in the directory that the controller knows; none if there are none.
+pub(super) fn assign_directories(node: NodeId, epoch: BrokerEpoch, local: &Image) -> Option<Call> {
+    let all =
+        local.topics().flat_map(|topic| (0..).zip(&topic.partitions).map(|it| (topic.id, it)));
+    let wrong = all.filter(|(_, (_, state))| {
+        state.log_directory != Uuid::ZERO && state.log_directory != state.directory_of(node)
+    });
+    let mut sorted = BTreeMap::<(Uuid, Uuid), Vec<PartitionData>>::new();
+    for (topic, (partition_index, state)) in wrong.take(ASSIGNMENTS_MAX) {
+        sorted
+            .entry((state.log_directory, topic))
+            .or_default()
+            .push(PartitionData { partition_index });
+    }
+    let mut topics = BTreeMap::<Uuid, Vec<TopicData<'_>>>::new();
+    for (&(directory, topic_id), partitions) in &sorted {
+        topics
+            .entry(directory)
+            .or_default()
+            .push(TopicData { topic_id, partitions: Array::new(partitions) });
+    }
+    let directories: Vec<_> =
+        topics.iter().map(|(&id, it)| DirectoryData { id, topics: Array::new(it) }).collect();
+    let request = AssignReplicasToDirsRequest {
+        broker_id: node.get(),
+        broker_epoch: epoch.get(),
+        directories: Array::new(&directories),
+    };
+    (!directories.is_empty()).then(|| Call::new(0..=0, &request))
+}

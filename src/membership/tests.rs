@@ -1,0 +1,176 @@
+use core::time::Duration;
+
+use super::*;
+use crate::metadata::{
+    Broker, DirectoryState, Image, LogIndex, MetadataEntry, MetadataRecord, PartitionState,
+    resource_type,
+};
+use crate::protocol::messages::broker_heartbeat::{
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse,
+};
+use crate::protocol::messages::broker_registration::BrokerRegistrationResponse;
+use crate::protocol::{ApiKey, Call, CallResponse, ErrorCode, Message, Writer};
+use crate::types::{Instant, NodeId, Offset, PartitionIndex, Uuid};
+
+const OWN: NodeId = NodeId::new(1);
+const TOPIC: Uuid = Uuid::from_halves(7, 7);
+const DISKS: [Uuid; 2] = [Uuid::from_halves(5, 1), Uuid::from_halves(5, 2)];
+
+fn with(image: &Image, records: Vec<MetadataRecord>) -> Image {
+    let at = LogIndex { term: 1, index: image.at.index + 1 };
+    image.apply(&MetadataEntry { at, records }).unwrap()
+}
+
+/// A cluster with one partition; the first in-sync replica leads.
+fn cluster(topic: Uuid, replicas: &[i32], in_sync: &[i32]) -> Image {
+    let nodes = |ids: &[i32]| ids.iter().copied().map(NodeId::new).collect();
+    let state = PartitionState {
+        replicas: nodes(replicas),
+        in_sync_replicas: nodes(in_sync),
+        leader: NodeId::new(*in_sync.first().unwrap_or(&-1)),
+        ..PartitionState::default()
+    };
+    let records = vec![
+        MetadataRecord::Broker(Broker { id: OWN, ..Broker::default() }),
+        MetadataRecord::Topic { id: topic, name: "t".to_owned() },
+        MetadataRecord::Partition { topic, partition: PartitionIndex::new(0), state },
+    ];
+    with(&Image::new(Uuid::ZERO), records)
+}
+
+fn records(
+    local: &Image,
+    cluster: &Image,
+    chosen: Uuid,
+    abandoned: &[Uuid],
+) -> Vec<MetadataRecord> {
+    let directories = &DISKS.map(DirectoryState::online);
+    Projection {
+        node: OWN,
+        local,
+        cluster,
+        previous: None,
+        directories,
+        abandoned,
+        choose: &mut || chosen,
+    }
+    .records()
+}
+
+/// Projects, and returns the directory and the generation of the local replica.
+fn project(local: &mut Image, cluster: &Image, chosen: Uuid, abandoned: &[Uuid]) -> (Uuid, u32) {
+    *local = with(local, removed_topics(local, cluster));
+    *local = with(local, records(local, cluster, chosen, abandoned));
+    assert_eq!(records(local, cluster, chosen, abandoned), [], "nothing is left to project");
+    let state = &local.topic_named("t").unwrap().partitions[0];
+    (state.log_directory, state.replica_generation)
+}
+
+#[test]
+fn a_replica_keeps_its_directory_and_returns_in_a_new_generation() {
+    let mut local = Image::new(Uuid::ZERO);
+    let mut step = |replicas: &[i32], chosen| {
+        project(&mut local, &cluster(TOPIC, replicas, &[2]), chosen, &[])
+    };
+    assert_eq!(step(&[2], DISKS[0]), (Uuid::ZERO, 0));
+    assert_eq!(step(&[2, 1], DISKS[0]), (DISKS[0], 0));
+    assert_eq!(step(&[2, 1, 3], DISKS[1]), (DISKS[0], 0));
+    assert_eq!(step(&[2, 3], DISKS[1]), (Uuid::ZERO, 1));
+    assert_eq!(step(&[2, 1], DISKS[1]), (DISKS[1], 1));
+}
+
+#[test]
+fn a_lost_directory_is_replaced_only_where_a_leader_can_refill_it() {
+    let mut local = Image::new(Uuid::ZERO);
+    project(&mut local, &cluster(TOPIC, &[1, 2], &[1]), DISKS[1], &[]);
+    let mut step = |in_sync: &[i32]| {
+        project(&mut local, &cluster(TOPIC, &[1, 2], in_sync), DISKS[0], &DISKS[1..])
+    };
+    assert_eq!(step(&[]), (DISKS[1], 0));
+    assert_eq!(step(&[2, 1]), (DISKS[1], 0));
+    assert_eq!(step(&[2]), (DISKS[0], 1));
+}
+
+#[test]
+fn settings_and_a_recreated_topic_follow_the_cluster() {
+    let setting = |resource_type, resource: &str| MetadataRecord::Setting {
+        resource_type,
+        resource: resource.to_owned(),
+        name: "min.insync.replicas".to_owned(),
+        value: Some("2".to_owned()),
+    };
+    let plain = cluster(TOPIC, &[1], &[1]);
+    let set =
+        with(&plain, vec![setting(resource_type::TOPIC, "t"), setting(resource_type::BROKER, "")]);
+    let mut local = Image::new(Uuid::ZERO);
+    for cluster in [&set, &plain, &set, &cluster(Uuid::from_halves(8, 8), &[1], &[1])] {
+        project(&mut local, cluster, DISKS[0], &[]);
+        let (is, wanted) = (local.topic_named("t").unwrap(), cluster.topic_named("t").unwrap());
+        assert_eq!((is.id, &is.settings), (wanted.id, &wanted.settings));
+        assert_eq!(local.all_settings(), cluster.all_settings());
+    }
+    assert!(local.is_member && local.removed.contains(&TOPIC));
+}
+
+fn second(seconds: u64) -> Instant {
+    Instant::new(0).after(Duration::from_secs(seconds))
+}
+
+fn lifecycle() -> Lifecycle {
+    let broker = Broker { id: OWN, ..Broker::default() };
+    Lifecycle::new(Some(broker), None, Duration::from_secs(2), Duration::from_secs(9))
+}
+
+fn next_call(lifecycle: &mut Lifecycle, seconds: u64, applied: i64) -> Option<Call> {
+    let cluster = &cluster(TOPIC, &[2], &[2]);
+    let (local, applied) = ((applied > 0).then_some(cluster), Offset::new(applied));
+    lifecycle
+        .next_call(second(seconds), &NodeFacts { cluster, local, applied, is_cordoned: &|_| false })
+}
+
+fn answer<'a>(
+    lifecycle: &mut Lifecycle,
+    seconds: u64,
+    response: &impl Message<'a>,
+) -> Option<LifecycleNotice> {
+    let mut writer = Writer::default();
+    response.encode(0, &mut writer).unwrap();
+    lifecycle.answered(second(seconds), Ok(CallResponse { version: 0, body: writer.bytes() }))
+}
+
+#[test]
+fn a_broker_stays_fenced_until_it_has_applied_its_registration() {
+    let heartbeat = |call: Option<Call>| {
+        let call = call.unwrap();
+        let request = BrokerHeartbeatRequest::decode(call.newest().1, call.newest().0).unwrap();
+        (request.broker_epoch, request.want_fence, request.want_shut_down)
+    };
+    let it = &mut lifecycle();
+    assert_eq!(next_call(it, 0, 0).unwrap().api(), ApiKey::BrokerRegistration);
+    assert_eq!(next_call(it, 0, 0), None);
+    answer(it, 0, &BrokerRegistrationResponse { broker_epoch: 40, ..Default::default() });
+    assert_eq!(heartbeat(next_call(it, 0, 0)), (40, true, false));
+    answer(it, 0, &BrokerHeartbeatResponse::default());
+    assert_eq!((next_call(it, 1, 0), it.session_until()), (None, second(0)));
+    assert_eq!(heartbeat(next_call(it, 1, 41)), (40, false, false));
+    answer(it, 2, &BrokerHeartbeatResponse { is_fenced: false, ..Default::default() });
+    assert_eq!(it.session_until(), second(10), "counted from the request");
+    it.begin_shutdown(second(2));
+    assert_eq!(heartbeat(next_call(it, 2, 41)), (40, false, true));
+    assert_eq!(it.shutdown_deadline(), Some(second(5)));
+    answer(it, 2, &BrokerHeartbeatResponse { should_shut_down: true, ..Default::default() });
+    assert_eq!(it.shutdown_deadline(), Some(second(2)));
+}
+
+#[test]
+fn a_doubled_node_id_ends_the_newcomer_after_the_old_session_would_have_expired() {
+    let it = &mut lifecycle();
+    let error_code = ErrorCode::DuplicateBrokerRegistration.code();
+    let ended = (0..60).find(|seconds| {
+        next_call(it, *seconds, 0).unwrap();
+        let notice =
+            answer(it, *seconds, &BrokerRegistrationResponse { error_code, ..Default::default() });
+        matches!(notice, Some(LifecycleNotice::Fatal(text)) if text.contains("node.id"))
+    });
+    assert_eq!(ended, Some(24));
+}

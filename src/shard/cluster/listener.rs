@@ -1,0 +1,218 @@
+//! Requests on the controller listener. The controller decides and writes its response at once; the
+//! response is held until the metadata log is committed up to that decision.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use crate::connection::LENGTH_BYTES;
+use crate::consensus::Quorum;
+use crate::handlers::{self, Asked, Handled, Origin};
+use crate::planted::{Bug, planted};
+use crate::protocol::messages::envelope::{EnvelopeRequest, EnvelopeResponse};
+use crate::protocol::{ApiKey, ErrorCode, Message as _, Writer, write_response};
+use crate::shard::Shard;
+use crate::shard::requests::Deferred;
+use crate::types::{ClientFault, ConnectionId, Now, Offset};
+
+pub(super) type Refusal = (ClientFault, &'static str);
+
+#[derive(Debug)]
+struct NodeRequest {
+    deferred: Deferred,
+    /// The correlation id of the Envelope that the request came in.
+    envelope: Option<i32>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ControllerRequests {
+    for_quorum: BTreeMap<u64, NodeRequest>,
+    next: u64,
+    /// Responses, each with the offset that has to be committed first, in its order.
+    held: VecDeque<(Offset, NodeRequest, Vec<u8>)>,
+}
+
+impl ControllerRequests {
+    pub(super) fn has_due(&self, committed: Offset) -> bool {
+        self.held.front().is_some_and(|(end, ..)| *end <= committed)
+    }
+
+    fn hold(&mut self, end: Option<Offset>, request: NodeRequest, frame: Vec<u8>) {
+        match end {
+            Some(end) => self.held.push_back((end, request, frame)),
+            None => self.held.push_front((Offset::new(0), request, frame)),
+        }
+    }
+}
+
+fn envelope_response(correlation_id: i32, content: Result<&[u8], ErrorCode>) -> Vec<u8> {
+    let response = EnvelopeResponse {
+        response_data: content.ok().map(|frame| &frame[LENGTH_BYTES..]),
+        error_code: content.err().map_or(0, ErrorCode::code),
+    };
+    let mut writer = Writer::default();
+    write_response(&mut writer, correlation_id, 0, &response).expect("its content fitted a frame");
+    writer.into_bytes()
+}
+
+pub(super) fn is_for_quorum(asked: &Asked<'_>) -> bool {
+    Quorum::APIS
+        .iter()
+        .any(|(api, versions)| *api == asked.api && versions.contains(&asked.version))
+}
+
+impl Shard {
+    pub(super) fn controller_request(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        asked: &Asked<'_>,
+        body: &[u8],
+    ) -> Result<(), Refusal> {
+        if asked.api != ApiKey::Envelope {
+            return self.serve_node(now, connection, asked, body, None);
+        }
+        let envelope = EnvelopeRequest::decode(body, asked.version)
+            .map_err(|_| (ClientFault::Malformed, "an Envelope request that cannot be decoded"))?;
+        let id = Some(asked.correlation_id);
+        let error = match Asked::split(envelope.request_data) {
+            _ if self.node().controller().is_none() => ErrorCode::NotController,
+            Ok((inner, body)) if handlers::control::is_forwarded(inner.api) => {
+                match self.serve_node(now, connection, &inner, body, id) {
+                    Ok(()) => return Ok(()),
+                    Err((ClientFault::Unsupported, _)) => ErrorCode::UnsupportedVersion,
+                    Err(_) => ErrorCode::InvalidRequest,
+                }
+            }
+            Ok(_) | Err((ClientFault::Unsupported, _)) => ErrorCode::UnsupportedVersion,
+            Err(_) => ErrorCode::InvalidRequest,
+        };
+        let request =
+            NodeRequest { deferred: self.defer(connection, asked.api, 0), envelope: None };
+        self.node().requests.hold(
+            None,
+            request,
+            envelope_response(asked.correlation_id, Err(error)),
+        );
+        Ok(())
+    }
+
+    fn serve_node(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        asked: &Asked<'_>,
+        body: &[u8],
+        envelope: Option<i32>,
+    ) -> Result<(), Refusal> {
+        if is_for_quorum(asked) {
+            let request =
+                NodeRequest { deferred: self.defer(connection, asked.api, body.len()), envelope };
+            let node = self.node();
+            node.requests.next += 1;
+            node.requests.for_quorum.insert(node.requests.next, request);
+            node.quorum.request(
+                now,
+                node.requests.next,
+                asked.api,
+                asked.version,
+                asked.correlation_id,
+                body,
+            );
+            return Ok(());
+        }
+        let handled = self.ask_controller(now, connection, asked, body);
+        self.carry_out_decisions(now);
+        match handled {
+            Handled::Responded => {}
+            Handled::Close(problem) => return Err((ClientFault::Malformed, problem)),
+            Handled::Refuse(fault, problem) => return Err((fault, problem)),
+            other => unreachable!("the controller answers at once, not by {other:?}"),
+        }
+        self.throttle_mutations(now, asked);
+        let frame = self.parts.responder.bytes().to_vec();
+        let request =
+            NodeRequest { deferred: self.defer(connection, asked.api, frame.len()), envelope };
+        let node = self.node();
+        // A voter needs ApiVersions before it can fetch, and so before anything is committed.
+        let waits = node.controller().is_some()
+            && asked.api != ApiKey::ApiVersions
+            && !planted(Bug::AnswerBeforeMetadataCommit);
+        node.requests.hold(waits.then(|| node.quorum.log_end()), request, frame);
+        Ok(())
+    }
+
+    fn ask_controller(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        asked: &Asked<'_>,
+        body: &[u8],
+    ) -> Handled {
+        let allowance = self.allowance(now, asked);
+        let open = self.connections.get(connection).expect("it has sent the request");
+        let origin =
+            Origin { connection, peer: open.peer, listener: &open.listener, software: None };
+        let node = self.node.as_mut().expect("it listens");
+        let committed = Arc::clone(node.loader.image());
+        let controller = node.controller();
+        let image = controller.as_ref().map_or(committed, |it| Arc::clone(it.head()));
+        let mut context = self.parts.context(now, 0);
+        (context.image, context.allowance) = (&image, allowance);
+        handlers::control::serve(&mut context, controller, asked, body, origin)
+    }
+
+    fn respond_to_node(&mut self, now: Now, request: NodeRequest, frame: Vec<u8>) {
+        let wrapped = request.envelope.map(|id| envelope_response(id, Ok(&frame)));
+        self.respond_deferred(now, request.deferred, wrapped.unwrap_or(frame));
+    }
+
+    /// No frame means that the request was malformed.
+    pub(super) fn quorum_responded(&mut self, now: Now, key: u64, frame: Option<Vec<u8>>) {
+        let Some(request) = self.node().requests.for_quorum.remove(&key) else { return };
+        match (frame, request.envelope) {
+            (Some(frame), _) => self.respond_to_node(now, request, frame),
+            (None, Some(id)) => {
+                self.respond_deferred(
+                    now,
+                    request.deferred,
+                    envelope_response(id, Err(ErrorCode::InvalidRequest)),
+                );
+            }
+            (None, None) => self.close(now, request.deferred.connection),
+        }
+    }
+
+    pub(super) fn release_responses(&mut self, now: Now) {
+        let committed = self.node().loader.applied();
+        while let Some((_, request, frame)) =
+            self.node().requests.held.pop_front_if(|it| it.0 <= committed)
+        {
+            self.respond_to_node(now, request, frame);
+        }
+    }
+
+    /// Whether these decisions survive is up to the next leader. Their senders ask that one again.
+    pub(super) fn drop_uncommitted_responses(&mut self, now: Now) {
+        self.release_responses(now);
+        for (_, request, _) in std::mem::take(&mut self.node().requests.held) {
+            self.close(now, request.deferred.connection);
+        }
+    }
+
+    pub(in crate::shard) fn controller_connection_closed(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+    ) {
+        let node = self.node();
+        for (key, _) in
+            node.requests.for_quorum.extract_if(.., |_, it| it.deferred.connection == connection)
+        {
+            node.quorum.abandon(key);
+        }
+        if let Some(controller) = node.controller() {
+            controller.connection_closed(now, connection);
+            self.carry_out_decisions(now);
+        }
+    }
+}

@@ -1,0 +1,291 @@
+//! The first shard as the host of the node's membership: it registers, projects the cluster image into
+//! the journal, lets the shards serve once the broker is unfenced, and leads the controlled shutdown.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use crate::config::Durability;
+use crate::controller::{DirectoryChooser, supported_features};
+use crate::handlers::ClusterView;
+use crate::membership::{Lifecycle, LifecycleNotice, NodeFacts, Projection, removed_topics};
+use crate::metadata::{Broker, ControllerNode, FeatureRanges, Image};
+use crate::peers::Lane;
+use crate::planted::{Bug, planted};
+use crate::protocol::CallResult;
+use crate::shard::{Effect, Message, Shard};
+use crate::trace::Event;
+use crate::types::{BrokerEpoch, Instant, Now, Offset, ShardId, Uuid};
+
+/// The pause after a projection has found no room in the write-ahead log.
+const ROOM_RETRY: Duration = Duration::from_millis(50);
+const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum MemberStage {
+    Starting,
+    Serving,
+    HandingOver,
+    /// The quorum resigns; then all shards stop.
+    Leaving,
+}
+
+#[derive(Debug)]
+pub(super) struct Membership {
+    lifecycle: Lifecycle,
+    stage: MemberStage,
+    has_controller: bool,
+    was_registered: bool,
+    /// The cluster image that the journal has.
+    projected: Option<Arc<Image>>,
+    /// The journal entry that the shards have yet to apply, and the metadata offset that it stands for.
+    publishing: Option<(u64, Offset)>,
+    applied: Offset,
+    retry_at: Option<Instant>,
+}
+
+impl Membership {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let call = self.lifecycle.deadline().filter(|_| self.has_controller);
+        let deadlines = [call, self.lifecycle.shutdown_deadline(), self.retry_at];
+        deadlines.into_iter().flatten().min().filter(|_| self.stage != MemberStage::Leaving)
+    }
+}
+
+impl Shard {
+    fn membership(&mut self) -> &mut Membership {
+        self.node().membership.as_mut().expect("the partitions are recovered")
+    }
+
+    /// All partitions are recovered: the node registers as `broker`, or as a controller alone.
+    pub(in crate::shard) fn begin_membership(&mut self, broker: Broker) {
+        let (id, incarnation, epoch) = (broker.id, self.node().incarnation, self.previous_epoch());
+        let settings = self.parts.settings.cluster.as_ref().expect("it is a member");
+        let features = supported_features().into_iter();
+        let features: FeatureRanges =
+            features.map(|it| (it.name.to_owned(), (it.level_min, it.level_max))).collect();
+        let controller = settings.is_controller.then(|| ControllerNode {
+            id,
+            incarnation,
+            endpoints: self.parts.identity.controller_endpoints.clone(),
+            features: features.clone(),
+            ..ControllerNode::default()
+        });
+        let broker =
+            settings.is_broker.then_some(Broker { incarnation, epoch, features, ..broker });
+        let lifecycle = Lifecycle::new(
+            broker,
+            controller,
+            settings.heartbeat_interval,
+            settings.session_timeout,
+        );
+        self.node().membership = Some(Membership {
+            lifecycle,
+            stage: MemberStage::Starting,
+            has_controller: false,
+            was_registered: false,
+            projected: None,
+            publishing: None,
+            applied: Offset::new(0),
+            retry_at: None,
+        });
+    }
+
+    /// Naming the previous epoch keeps a broker eligible to lead (KIP-966). That is true after a kill
+    /// too, if everything that it acknowledged was on disk and has been found again.
+    fn previous_epoch(&mut self) -> BrokerEpoch {
+        let boot = self.boot();
+        let (is_clean, is_whole) = (boot.clean, !boot.has_lost_records && boot.offline.is_empty());
+        let (image, topics) = (&self.parts.image, &self.parts.topics);
+        let mut entries = image.topics().filter_map(|topic| topics.by_id(topic.id));
+        let uses_memory = entries.any(|entry| {
+            entry.settings.durability == Durability::Memory
+                && entry.topic.partitions.iter().any(|it| it.log_directory != Uuid::ZERO)
+        });
+        let own = image.brokers.get(&self.parts.identity.node);
+        own.filter(|_| is_whole && (is_clean || !uses_memory))
+            .map_or(BrokerEpoch::new(-1), |own| own.epoch)
+    }
+
+    pub(super) fn drive_membership(&mut self, now: Now) {
+        let stage = self.node().membership.as_ref().map(|it| it.stage);
+        if self.stopping || stage.is_none_or(|stage| stage == MemberStage::Leaving) {
+            return;
+        }
+        self.follow_cluster_image(now);
+        self.publish_view(now);
+        self.call_controller(now);
+        if self.membership().lifecycle.shutdown_deadline().is_some_and(|at| at <= now.instant) {
+            self.leave_quorum(now);
+        }
+    }
+
+    /// Projects one image at a time: changes that arrive meanwhile share the next entry.
+    fn follow_cluster_image(&mut self, now: Now) {
+        let (published, id) = (self.director().applied_index, self.parts.identity.node);
+        let is_broker = self.parts.settings.cluster.as_ref().is_some_and(|it| it.is_broker);
+        let node = self.node();
+        let (cluster, end) = (node.loader.image(), node.loader.applied());
+        let Some(member) = &mut node.membership else { return };
+        if let Some((_, offset)) = member.publishing.take_if(|(index, _)| *index <= published) {
+            member.applied = offset;
+        }
+        member.retry_at.take_if(|at| *at <= now.instant);
+        // An image without this run's registration may be older than the journal.
+        if member.lifecycle.is_registered_in(cluster) {
+            member.was_registered = true;
+        } else if member.was_registered && !is_broker {
+            // A registration of a controller only describes it: the quorum knows voters by their directories.
+        } else if member.stage != MemberStage::Starting {
+            return self.fail(format_args!(
+                "node {id} was unregistered, or another process has registered with its node.id: \
+                 start it again only if it is the one node with this id"
+            ));
+        } else if !planted(Bug::ProjectBeforeRegistration) {
+            return;
+        }
+        if member.publishing.is_some() || member.retry_at.is_some() {
+            return;
+        }
+        if member.projected.as_ref().is_some_and(|projected| Arc::ptr_eq(projected, cluster)) {
+            member.applied = end;
+            return;
+        }
+        let cluster = Arc::clone(cluster);
+        if !self.project(&cluster) {
+            self.membership().retry_at = Some(now.instant.after(ROOM_RETRY));
+            return;
+        }
+        let index = self.director().head.at.index;
+        let member = self.membership();
+        (member.projected, member.publishing) = (Some(cluster), Some((index, end)));
+        if index <= published {
+            (member.applied, member.publishing) = (end, None);
+        }
+    }
+
+    /// Writes the difference to the journal; false if there is no room for it.
+    fn project(&mut self, cluster: &Image) -> bool {
+        let removals = removed_topics(&self.director().head, cluster);
+        if !removals.is_empty() && !self.write_journal(removals, None) {
+            return false;
+        }
+        let local = Arc::clone(&self.director().head);
+        let previous = self.membership().projected.clone();
+        let boot = self.boot();
+        let (directories, abandoned, first) =
+            (boot.directory_states(), boot.abandoned(), boot.directory_id);
+        let policy = self.parts.policy();
+        let mut chooser = None;
+        let mut choose = || match policy.log_directories.is_empty() {
+            // The controller has placed a replica here although all directories are cordoned.
+            true => first,
+            false => chooser.get_or_insert_with(|| DirectoryChooser::of(&local, &policy)).choose(),
+        };
+        let projection = Projection {
+            node: self.parts.identity.node,
+            local: &local,
+            cluster,
+            previous: previous.as_deref(),
+            directories: &directories,
+            abandoned: &abandoned,
+            choose: &mut choose,
+        };
+        let records = projection.records();
+        records.is_empty() || self.write_journal(records, None)
+    }
+
+    fn publish_view(&mut self, now: Now) {
+        let Some(node) = self.node.as_deref_mut() else { return };
+        let Some(member) = &mut node.membership else { return };
+        let identity = &self.parts.identity;
+        let controller = node.quorum.leader().map(|(id, address)| {
+            let own = identity.own_controller.as_ref().filter(|_| id == identity.node);
+            (id, own.cloned().unwrap_or(address))
+        });
+        if controller != self.parts.cluster.controller {
+            member.has_controller = controller.is_some();
+            member.lifecycle.controller_changed(now.instant);
+        }
+        let session_until = member.lifecycle.session_until();
+        let is_ready = || match self.parts.settings.cluster.as_ref().is_some_and(|it| it.is_broker)
+        {
+            true => self.parts.image.is_active(identity.node) && session_until > now.instant,
+            false => true,
+        };
+        let begins =
+            member.stage == MemberStage::Starting && member.applied > Offset::new(0) && is_ready();
+        let view = ClusterView {
+            is_member: true,
+            controller,
+            session_until: Some(session_until),
+            applied: member.applied,
+        };
+        if view != self.parts.cluster {
+            for shard in (1..self.parts.shards).map(ShardId::new) {
+                self.send(shard, Message::Cluster(Box::new(view.clone())));
+            }
+            self.take_view(view);
+        }
+        if begins {
+            self.membership().stage = MemberStage::Serving;
+            self.send_to_all(|| Message::Serve);
+        }
+    }
+
+    fn call_controller(&mut self, now: Now) {
+        let (Some(node), Some((_, address))) =
+            (self.node.as_deref_mut(), &self.parts.cluster.controller)
+        else {
+            return;
+        };
+        let (Some(member), Some(settings)) = (&mut node.membership, &self.parts.settings.cluster)
+        else {
+            return;
+        };
+        let facts = NodeFacts {
+            cluster: node.loader.image(),
+            local: (member.applied > Offset::new(0)).then_some(&*self.parts.image),
+            applied: member.applied,
+            is_cordoned: &|path| self.parts.settings.is_cordoned(path),
+        };
+        if let Some(call) = member.lifecycle.next_call(now.instant, &facts) {
+            let timeout = CALL_TIMEOUT_MIN.max(settings.session_timeout / 2);
+            self.call(now, Lane::Heartbeat, &address.clone(), call, timeout, 0);
+        }
+    }
+
+    pub(super) fn lifecycle_answered(&mut self, now: Now, result: CallResult<'_>) {
+        match self.membership().lifecycle.answered(now.instant, result) {
+            Some(LifecycleNotice::Problem(text)) => {
+                self.effects.push(Effect::Log(Event::ClusterProblem(text)))
+            }
+            Some(LifecycleNotice::Fatal(reason)) => self.fail(reason),
+            None => {}
+        }
+    }
+
+    /// The process is asked to stop. The other shards serve on until the first sends [`Message::Stop`].
+    pub(in crate::shard) fn leave_cluster(&mut self, now: Now) {
+        if self.director.is_none() {
+            return;
+        }
+        let settings = self.parts.settings.cluster.as_ref();
+        let hands_over = settings.is_some_and(|it| it.is_broker && it.controlled_shutdown);
+        let Some(member) = self.node.as_mut().and_then(|node| node.membership.as_mut()) else {
+            return self.send_to_all(|| Message::Stop);
+        };
+        match member.stage {
+            MemberStage::Serving if hands_over => {
+                member.stage = MemberStage::HandingOver;
+                member.lifecycle.begin_shutdown(now.instant);
+            }
+            MemberStage::Starting | MemberStage::Serving => self.leave_quorum(now),
+            MemberStage::HandingOver | MemberStage::Leaving => {}
+        }
+    }
+
+    fn leave_quorum(&mut self, now: Now) {
+        self.membership().stage = MemberStage::Leaving;
+        self.node().quorum.stop(now);
+    }
+}

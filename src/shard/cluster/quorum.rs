@@ -1,0 +1,227 @@
+//! The first shard as the host of the metadata quorum and, while it leads that, of the controller.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use super::listener::ControllerRequests;
+use super::membership::Membership;
+use crate::consensus::{InheritedImage, Quorum, QuorumConfig, QuorumEvent};
+use crate::controller::{ActiveController, ProbeResult};
+use crate::io::{DiskQueue, DiskResult};
+use crate::metadata::{Image, Loader};
+use crate::peers::Lane;
+use crate::protocol::messages::api_versions::ApiVersionsRequest;
+use crate::protocol::{Call, CallFailure, CallResult};
+use crate::shard::{Effect, Message, Shard};
+use crate::store::Owner;
+use crate::types::{Instant, Now, Offset, Uuid};
+
+/// The part of [`Owner::Outside`] for the metadata log.
+pub(in crate::shard) const QUORUM_DISK: u32 = 3;
+/// A broker that has bound its port and does not answer within this time is not serving.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+
+#[derive(Debug)]
+pub(in crate::shard) struct ClusterNode {
+    pub(super) quorum: Quorum,
+    pub(super) loader: Loader,
+    /// The epoch of the last batch that the loader has applied.
+    applied_epoch: i32,
+    pub(super) active: Option<ActiveController>,
+    pub(super) incarnation: Uuid,
+    pub(super) requests: ControllerRequests,
+    /// Begins when the partitions are recovered.
+    pub(super) membership: Option<Membership>,
+}
+
+impl ClusterNode {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let deadlines = [
+            self.quorum.deadline(),
+            self.active.as_ref().and_then(ActiveController::deadline),
+            self.membership.as_ref().and_then(Membership::deadline),
+            self.requests.has_due(self.loader.applied()).then_some(Instant::new(0)),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// The controller, ready for a decision. [`Shard::carry_out_decisions`] has to follow.
+    pub(super) fn controller(&mut self) -> Option<&mut ActiveController> {
+        let active = self.active.as_mut().filter(|_| self.quorum.is_leader())?;
+        active.set_quorum(self.quorum.log_end(), &self.quorum.voter_ids());
+        Some(active)
+    }
+}
+
+impl Shard {
+    /// What the quorum has committed; on the first shard of a cluster's node only.
+    pub fn cluster_image(&self) -> Option<&Arc<Image>> {
+        self.node.as_ref().map(|node| node.loader.image())
+    }
+
+    pub fn quorum(&self) -> Option<&Quorum> {
+        self.node.as_ref().map(|node| &node.quorum)
+    }
+
+    pub(super) fn node(&mut self) -> &mut ClusterNode {
+        self.node.as_mut().expect("the first shard has started the quorum")
+    }
+
+    /// `stored` is the broker's image of the previous run; none while the cluster id is unknown.
+    pub(in crate::shard) fn start_quorum(&mut self, now: Now, stored: Option<&Image>) {
+        let Some(settings) = self.parts.settings.cluster.clone() else { return };
+        if let Some(node) = &mut self.node {
+            return node.quorum.cluster_id_stored(now);
+        }
+        if settings.is_controller {
+            self.effects.push(Effect::ListenForNodes);
+        }
+        let standalone = stored.filter(|image| !image.is_member && image.at.index > 0);
+        let inherited = standalone.map(|image| InheritedImage {
+            // Broker epochs are offsets from now on, and have to keep rising.
+            end: Offset::new(image.at.index as i64 + 1),
+            epoch: i32::try_from(image.at.term + 1).expect("one term for each start"),
+            records: image.founding_records(),
+        });
+        let cluster_id = stored.map(|image| image.cluster_id);
+        let config = QuorumConfig {
+            node: self.parts.identity.node,
+            directory_id: self.boot().directory_id,
+            cluster_id,
+            root: self.root(),
+            settings,
+            endpoints: self.parts.identity.controller_endpoints.clone(),
+            seed: self.parts.prng.next_u64(),
+            inherited,
+        };
+        let mut quorum = Quorum::new(now, config);
+        if stored.is_some_and(|image| image.is_member) {
+            quorum.forbid_founding();
+        }
+        self.node = Some(Box::new(ClusterNode {
+            quorum,
+            loader: Loader::new(cluster_id.unwrap_or_default()),
+            applied_epoch: 0,
+            active: None,
+            incarnation: Uuid::from_random(|| self.parts.prng.next_u64()),
+            requests: ControllerRequests::default(),
+            membership: None,
+        }));
+    }
+
+    pub(in crate::shard) fn quorum_disk_answered(
+        &mut self,
+        now: Now,
+        token: u32,
+        result: DiskResult,
+    ) {
+        self.node().quorum.disk_answered(now, token, result);
+    }
+
+    pub(super) fn drive_quorum(&mut self, now: Now) {
+        self.take_quorum_events(now);
+        let Some(node) = &mut self.node else { return };
+        let due = node.active.as_ref().and_then(ActiveController::deadline);
+        if due.is_some_and(|due| due <= now.instant)
+            && let Some(controller) = node.controller()
+        {
+            controller.tick(now, &self.parts.settings);
+            self.carry_out_decisions(now);
+        }
+        self.node().quorum.tick(now);
+        self.take_quorum_events(now);
+    }
+
+    fn take_quorum_events(&mut self, now: Now) {
+        while let Some(event) = self.node().quorum.next_event() {
+            if let Err(reason) = self.take_quorum_event(now, event) {
+                // Nothing of a half-applied batch may be projected.
+                self.stopping = true;
+                return self.fail(reason);
+            }
+        }
+        self.release_responses(now);
+    }
+
+    fn take_quorum_event(&mut self, now: Now, event: QuorumEvent) -> Result<(), String> {
+        let node = self.node.as_mut().expect("it has the quorum");
+        match event {
+            QuorumEvent::Call { lane, token, address, call, timeout } => {
+                self.call(now, Lane::Quorum(lane), &address, call, timeout, token);
+            }
+            QuorumEvent::Respond { request, frame } => {
+                self.quorum_responded(now, request, Some(frame))
+            }
+            QuorumEvent::Malformed { request } => self.quorum_responded(now, request, None),
+            QuorumEvent::Disk { token, op } => {
+                DiskQueue::new(Owner::Outside(QUORUM_DISK).encode(), &mut self.disk_requests)
+                    .push(token, op);
+            }
+            QuorumEvent::ClusterId(id) => {
+                node.loader = Loader::new(id);
+                self.write_meta(id);
+            }
+            QuorumEvent::Snapshot { end, epoch, records } => {
+                node.loader.load_snapshot(end, epoch, &records)?;
+                node.loader.set_kraft_version(node.quorum.kraft_version());
+                node.applied_epoch = epoch;
+            }
+            QuorumEvent::Committed { end, epoch, records } => {
+                node.loader.apply(end, epoch, &records)?;
+                node.loader.set_kraft_version(node.quorum.kraft_version());
+                node.applied_epoch = epoch;
+            }
+            QuorumEvent::Elected => {
+                let (end, bootstrap) = (node.quorum.log_end(), node.quorum.bootstrap_records());
+                let (settings, prng) = (&self.parts.settings, self.parts.prng.fork());
+                let mut active =
+                    ActiveController::new(now, &node.loader, end, bootstrap, settings, prng);
+                active.set_own_incarnation(node.incarnation);
+                node.active = Some(active);
+                self.carry_out_decisions(now);
+            }
+            QuorumEvent::Resigned => {
+                node.active = None;
+                self.hang_up(|lane, _| matches!(lane, Lane::Probe(_)));
+                self.drop_uncommitted_responses(now);
+            }
+            QuorumEvent::WantsSnapshot if node.loader.is_in_transaction() => {}
+            QuorumEvent::WantsSnapshot => {
+                let records = node.loader.image().kafka_records();
+                node.quorum.write_snapshot(now, node.loader.applied(), node.applied_epoch, records);
+            }
+            QuorumEvent::Log(event) => self.effects.push(Effect::Log(event)),
+            QuorumEvent::Failed(reason) => return Err(reason),
+            QuorumEvent::Stopped => self.send_to_all(|| Message::Stop),
+        }
+        Ok(())
+    }
+
+    pub(super) fn carry_out_decisions(&mut self, now: Now) {
+        let Some(ClusterNode { quorum, active: Some(active), .. }) = self.node.as_deref_mut()
+        else {
+            return;
+        };
+        for batch in active.take_batches() {
+            quorum.append(now, &batch);
+        }
+        self.effects.extend(active.take_events().into_iter().map(Effect::Log));
+        for (probe, address) in active.take_probes() {
+            let call = Call::new(0..=0, &ApiVersionsRequest::default());
+            self.call(now, Lane::Probe(probe), &address, call, PROBE_TIMEOUT, probe);
+        }
+    }
+
+    pub(super) fn probe_answered(&mut self, now: Now, probe: u64, result: CallResult<'_>) {
+        self.hang_up(|lane, _| lane == Lane::Probe(probe));
+        let result = match result {
+            Ok(_) => ProbeResult::Answered,
+            Err(CallFailure::Refused) => ProbeResult::Refused,
+            Err(_) => ProbeResult::Silent,
+        };
+        if let Some(controller) = self.node.as_mut().and_then(|node| node.controller()) {
+            controller.probed(now, &self.parts.settings, probe, result);
+            self.carry_out_decisions(now);
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! Markers for partitions that other brokers lead, and verifications by their coordinators. All that a
+//! turn has for one broker travels in one request.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::coordinator::transaction::TransactionResponse;
+use crate::handlers::Answer;
+use crate::handlers::broker_calls::{self, RemoteSubject, Subjects};
+use crate::peers::Lane;
+use crate::planted::{Bug, planted};
+use crate::protocol::{CallResult, ErrorCode};
+use crate::shard::Shard;
+use crate::shard::coordinators::Wait;
+use crate::shard::transactions::MarkerOutcome;
+use crate::types::{Address, Instant, NodeId, Now, TopicPartition};
+
+/// A marker waits for the high watermark, which a dead follower holds for `replica.lag.time.max.ms`.
+const MARKER_TIMEOUT: Duration = Duration::from_secs(30);
+const VERIFICATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// With the longest transactional ids, a request stays below 8 MiB.
+const SUBJECTS_MAX: usize = 100;
+const PARTITIONS_MAX: usize = 10_000;
+
+#[derive(Debug)]
+struct RemoteItem {
+    subject: RemoteSubject,
+    topic: Arc<str>,
+    partition: i32,
+    /// The key of the host's [`Wait`].
+    wait: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Destination {
+    broker: NodeId,
+    is_marker: bool,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::shard) struct RemoteTransactions {
+    queued: BTreeMap<Destination, Vec<RemoteItem>>,
+    sent: BTreeMap<u64, (Destination, Address, Vec<RemoteItem>)>,
+    next: u64,
+    /// Items were queued since the last attempt to send.
+    has_news: bool,
+}
+
+impl RemoteTransactions {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.has_news.then_some(Instant::new(0))
+    }
+}
+
+/// Takes the items for one request out of `queued`.
+fn take_request(queued: &mut Vec<RemoteItem>) -> (Subjects, Vec<RemoteItem>) {
+    let mut subjects = Subjects::new();
+    let taken = queued.extract_if(.., |item| {
+        let key = item.subject.key();
+        if subjects.len() == SUBJECTS_MAX && !subjects.contains_key(&key) {
+            return false;
+        }
+        let (subject, topics) =
+            subjects.entry(key).or_insert_with(|| (item.subject.clone(), BTreeMap::new()));
+        if *subject != item.subject {
+            return false;
+        }
+        let partitions = topics.entry(Arc::clone(&item.topic)).or_default();
+        if let Err(place) = partitions.binary_search(&item.partition) {
+            partitions.insert(place, item.partition);
+        }
+        true
+    });
+    let taken = taken.take(PARTITIONS_MAX).collect();
+    (subjects, taken)
+}
+
+impl Shard {
+    /// Queues `subject` about the partition `about` if another broker leads `led`; false if none does.
+    pub(in crate::shard) fn ask_remote(
+        &mut self,
+        led: TopicPartition,
+        subject: RemoteSubject,
+        about: TopicPartition,
+        wait: u64,
+    ) -> bool {
+        let image = &self.parts.image;
+        let leader = image.partition(led).map(|state| state.leader);
+        let other =
+            leader.filter(|it| self.parts.cluster.is_member && *it != self.parts.identity.node);
+        let (Some(broker), Some(topic)) = (other, image.topic(about.topic)) else { return false };
+        let destination =
+            Destination { broker, is_marker: matches!(subject, RemoteSubject::Marker(_)) };
+        let item = RemoteItem {
+            subject,
+            topic: Arc::clone(&topic.name),
+            partition: about.partition.get(),
+            wait,
+        };
+        self.remote_transactions.queued.entry(destination).or_default().push(item);
+        self.remote_transactions.has_news = true;
+        true
+    }
+
+    fn unfenced_address(&self, broker: NodeId) -> Option<Address> {
+        let listener = &self.parts.settings.cluster.as_ref()?.inter_broker_listener;
+        let endpoint =
+            self.parts.image.brokers.get(&broker).filter(|it| !it.is_fenced)?.endpoint(listener)?;
+        Some(Address { host: endpoint.host.clone(), port: endpoint.port })
+    }
+
+    pub(super) fn send_remote_transactions(&mut self, now: Now) {
+        self.remote_transactions.has_news = false;
+        self.give_up_fenced_brokers();
+        for (to, mut items) in std::mem::take(&mut self.remote_transactions.queued) {
+            let Some(address) = self.unfenced_address(to.broker) else {
+                items.into_iter().for_each(|item| self.remote_item_answered(now, &item, None));
+                continue;
+            };
+            let kind = if to.is_marker { Lane::Markers } else { Lane::Verification };
+            while !items.is_empty()
+                && let Some(lane) = self.free_lane(kind, &address)
+            {
+                let (subjects, taken) = take_request(&mut items);
+                let (call, timeout) = match to.is_marker {
+                    true => (broker_calls::write_markers(&subjects), MARKER_TIMEOUT),
+                    false => (broker_calls::add_partitions(&subjects), VERIFICATION_TIMEOUT),
+                };
+                self.remote_transactions.next += 1;
+                let token = self.remote_transactions.next;
+                self.remote_transactions.sent.insert(token, (to, address.clone(), taken));
+                self.call(now, lane, &address, call, timeout, token);
+            }
+            if !items.is_empty() {
+                self.remote_transactions.queued.entry(to).or_default().extend(items);
+            }
+        }
+    }
+
+    /// A fenced broker leads nothing: its calls fail now, and go to the new leaders.
+    fn give_up_fenced_brokers(&mut self) {
+        let brokers = &self.parts.image.brokers;
+        let sent = self.remote_transactions.sent.values();
+        let lost = sent.filter(|(to, ..)| brokers.get(&to.broker).is_none_or(|it| it.is_fenced));
+        let lost: Vec<Address> = lost.map(|(_, address, _)| address.clone()).collect();
+        if !lost.is_empty() {
+            self.hang_up(|lane, to| {
+                matches!(lane, Lane::Markers(_) | Lane::Verification(_)) && lost.contains(to)
+            });
+        }
+    }
+
+    pub(super) fn remote_transactions_answered(
+        &mut self,
+        now: Now,
+        token: u64,
+        result: CallResult<'_>,
+    ) {
+        let (to, _, items) =
+            self.remote_transactions.sent.remove(&token).expect("each call is answered once");
+        let read = if to.is_marker {
+            broker_calls::marker_codes
+        } else {
+            broker_calls::verification_codes
+        };
+        let codes = result.map(read).unwrap_or_default();
+        for item in &items {
+            let code = codes.get(&(item.subject.key(), &item.topic, item.partition));
+            self.remote_item_answered(now, item, code.and_then(|code| ErrorCode::from_code(*code)));
+        }
+    }
+
+    fn remote_item_answered(&mut self, now: Now, item: &RemoteItem, code: Option<ErrorCode>) {
+        if let RemoteSubject::Verification { producer, .. } = item.subject {
+            let error = broker_calls::verification_error(code);
+            let response =
+                error.map_or(TransactionResponse::Granted(producer), TransactionResponse::Refused);
+            return self.host_answered(now, item.wait, Answer::Transaction(Box::new(response)));
+        }
+        let Some(Wait::SentMarker(id, marker)) = self.coordinators.take_wait(item.wait) else {
+            return;
+        };
+        let outcome = match code {
+            Some(ErrorCode::None) => MarkerOutcome::Written,
+            Some(ErrorCode::InvalidProducerEpoch) => MarkerOutcome::ProducerFenced,
+            Some(ErrorCode::TransactionCoordinatorFenced) => MarkerOutcome::CoordinatorFenced,
+            _ if planted(Bug::ForgetRemoteMarker) => MarkerOutcome::Written,
+            _ => MarkerOutcome::Failed,
+        };
+        self.marker_answered(now, id, marker, outcome);
+    }
+}
