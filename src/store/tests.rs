@@ -1,8 +1,10 @@
 //! What a store does on a device that is full, and while it drains earlier write-ahead logs.
 
 mod bypass;
+mod following;
 mod moves;
 mod restarts;
+mod roles;
 mod transactions;
 
 use super::*;

@@ -1,0 +1,155 @@
+//! The fetcher's requests, and what responses mean for a log.
+
+use super::*;
+use crate::config::{BrokerSettings, Machine, Sources};
+use crate::log::LeaderEpochs;
+use crate::protocol::messages::fetch::FetchRequest;
+use crate::record::{BatchBuilder, BatchOptions, NewRecord};
+use crate::types::Timestamp;
+
+/// The session epoch, the numbers of named and of forgotten partitions, and the wait of the next fetch.
+fn next_fetch(fetcher: &mut ReplicaFetcher, millis: u64) -> Option<(i32, usize, usize, i32)> {
+    let machine = Machine { memory_bytes: 1 << 30, cores: 1 };
+    let sources = Sources { file: None, overrides: &[], machine, strict: true };
+    let settings = &BrokerSettings::resolve(&sources).unwrap().settings.replication;
+    let context = FetcherContext {
+        now: at(millis),
+        own: broker(2),
+        image: &image(),
+        settings,
+        memory_bytes: 1 << 20,
+    };
+    let call = fetcher.next_call(&context, 1)?;
+    let request = FetchRequest::decode(call.newest().1, call.newest().0).unwrap();
+    let named = request.topics.iter().map(|it| it.partitions.len()).sum();
+    let forgotten = request.forgotten_topics_data.iter().map(|it| it.partitions.len()).sum();
+    Some((request.session_epoch, named, forgotten, request.max_wait_ms))
+}
+
+fn settle(fetcher: &mut ReplicaFetcher, millis: u64, offset: i64) {
+    while let Some((id, _)) = fetcher.next_unsettled(at(millis)) {
+        fetcher.set_step(id, FollowerStep::Fetch(position(offset)));
+    }
+}
+
+fn respond(fetcher: &mut ReplicaFetcher, session_id: i32) {
+    assert_eq!(fetcher.answered(1), Some(FetcherCall::Fetch));
+    fetcher.fetched(15, session_id);
+}
+
+/// 1,000 partitions in a fetch that is parked at the time 1,000.
+fn parked() -> ReplicaFetcher {
+    let mut fetcher = ReplicaFetcher::default();
+    (0..1000).for_each(|index| fetcher.follow(at(0), partition(index), LeaderEpoch::new(0)));
+    settle(&mut fetcher, 0, 0);
+    assert_eq!(next_fetch(&mut fetcher, 1000), Some((0, 1000, 0, 500)));
+    fetcher
+}
+
+#[test]
+fn the_next_fetch_waits_for_the_commit_and_names_only_what_has_changed() {
+    let mut fetcher = parked();
+    respond(&mut fetcher, 7);
+    fetcher.progressed(partition(3));
+    assert_eq!((next_fetch(&mut fetcher, 1001), fetcher.deadline()), (None, None));
+    settle(&mut fetcher, 1001, 5);
+    assert_eq!(next_fetch(&mut fetcher, 1001), Some((1, 1, 0, 500)));
+    respond(&mut fetcher, 0);
+    assert_eq!(
+        next_fetch(&mut fetcher, 1001),
+        Some((0, 1000, 0, 500)),
+        "the leader keeps no session"
+    );
+}
+
+#[test]
+fn a_refused_partition_is_retried_within_milliseconds() {
+    let mut fetcher = parked();
+    respond(&mut fetcher, 7);
+    fetcher.back_off(at(1000), partition(3), Duration::from_secs(1));
+    assert_eq!(next_fetch(&mut fetcher, 1000), Some((1, 0, 1, 1)));
+    respond(&mut fetcher, 7);
+    settle(&mut fetcher, 1001, 0);
+    assert_eq!(next_fetch(&mut fetcher, 1001), Some((2, 1, 0, 500)));
+}
+
+#[test]
+fn a_new_epoch_ends_a_parked_fetch_and_voids_its_response() {
+    let mut fetcher = parked();
+    fetcher.follow(at(1100), partition(3), LeaderEpoch::new(1));
+    assert!(!fetcher.expects_records(partition(3)) && fetcher.expects_records(partition(4)));
+    assert_eq!(fetcher.deadline(), Some(at(1103)));
+    assert!(fetcher.interrupt(at(1103)));
+    assert_eq!(fetcher.answered(1), None);
+    settle(&mut fetcher, 1103, 0);
+    assert_eq!(next_fetch(&mut fetcher, 1103), Some((0, 1000, 0, 10)));
+    fetcher.follow(at(1104), partition(1000), LeaderEpoch::new(0));
+    assert!(!fetcher.interrupt(at(1200)), "a short fetch keeps its session");
+}
+
+fn log(start: i64, end: i64, epochs: &LeaderEpochs) -> FollowerLog<'_> {
+    FollowerLog {
+        leader_epoch: LeaderEpoch::new(9),
+        start: Offset::new(start),
+        end: Offset::new(end),
+        epochs,
+    }
+}
+
+#[test]
+fn a_log_is_cut_where_either_side_ends_the_common_epoch() {
+    let epochs = [(1, 10), (3, 20), (5, 30)].map(|it| (LeaderEpoch::new(it.0), Offset::new(it.1)));
+    let epochs = epochs.into_iter().collect();
+    let log = log(10, 40, &epochs);
+    let diverged = |epoch, end| log.diverged(LeaderEpoch::new(epoch), Offset::new(end));
+    for (epoch, end, cut) in [(5, 35, 35), (3, 38, 30), (3, 25, 25), (2, 28, 20), (0, 15, 10)] {
+        assert_eq!(diverged(epoch, end), Some(LogRepair::Truncate(Offset::new(cut))));
+    }
+    assert_eq!(diverged(0, 4), Some(LogRepair::BeginAnew(Offset::new(4))));
+    assert_eq!([diverged(5, 40), diverged(5, -1)], [None; 2]);
+    let ahead = Offset::new(41);
+    assert_eq!(log.out_of_range(OffsetLookup::LogStart, ahead), Some(LogRepair::BeginAnew(ahead)));
+    assert_eq!(log.out_of_range(OffsetLookup::LogEnd, ahead), None);
+}
+
+/// A batch of three records.
+fn batch(base: i64, epoch: i32) -> Vec<u8> {
+    let (base_offset, leader_epoch) = (Offset::new(base), LeaderEpoch::new(epoch));
+    let mut builder =
+        BatchBuilder::new(BatchOptions { base_offset, leader_epoch, ..Default::default() });
+    let record = NewRecord { timestamp: Timestamp::new(0), key: None, value: None, headers: &[] };
+    for _ in 0..3 {
+        builder.append(&record).unwrap();
+    }
+    let mut bytes = Vec::new();
+    builder.finish(&mut bytes).unwrap();
+    bytes
+}
+
+#[test]
+fn only_whole_ascending_batches_of_known_epochs_are_appended() {
+    let epochs = LeaderEpochs::default();
+    let valid = [batch(10, 1), batch(20, 9)].concat();
+    let mut damaged = batch(30, 9);
+    damaged[70] ^= 1;
+    let mut overflowing = batch(30, 9);
+    overflowing[..8].copy_from_slice(&i64::MAX.to_be_bytes());
+    for (next, result) in [
+        (batch(30, 9)[..70].to_vec(), Ok(&[][..])),
+        (batch(30, 10), Err(UnfitBatch::LaterEpoch)),
+        (batch(22, 9), Err(UnfitBatch::Overlaps)),
+        (damaged, Err(UnfitBatch::Damaged)),
+        (overflowing, Err(UnfitBatch::Damaged)),
+    ] {
+        assert_eq!(log(0, 10, &epochs).appendable(&[&valid[..], &next].concat()), Ok(&valid[..]));
+        assert_eq!(log(0, 23, &epochs).appendable(&next), result);
+    }
+}
+
+#[test]
+fn a_log_start_within_a_batch_is_fetched_by_the_leaders_offset() {
+    let (epochs, batch) = (LeaderEpochs::default(), batch(10, 1));
+    assert_eq!(log(11, 11, &epochs).appendable(&batch), Err(UnfitBatch::BeginsAt(Offset::new(10))));
+    assert_eq!(log(10, 10, &epochs).position(Offset::new(11)).offset, Offset::new(11));
+    assert_eq!(log(10, 10, &epochs).appendable(&batch), Ok(&batch[..]));
+}

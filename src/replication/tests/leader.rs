@@ -1,0 +1,170 @@
+//! The high watermark and the in-sync replicas.
+
+use super::*;
+use crate::metadata::PartitionState;
+use crate::protocol::messages::alter_partition::{
+    AlterPartitionRequest, AlterPartitionResponse, PartitionResult, TopicResult,
+};
+use crate::protocol::{Array, CallFailure, CallResponse, ErrorCode, Writer};
+
+/// Node 1, elected at offset 10, with a lag time of one second.
+struct Led {
+    leaderships: Leaderships,
+    image: Image,
+    millis: u64,
+    log_end: i64,
+    high_watermark: i64,
+}
+
+fn state(partition_epoch: i32, in_sync: &[i32]) -> PartitionState {
+    PartitionState {
+        replicas: (1..=3).map(NodeId::new).collect(),
+        in_sync_replicas: in_sync.iter().copied().map(NodeId::new).collect(),
+        leader: NodeId::new(1),
+        partition_epoch,
+        ..PartitionState::default()
+    }
+}
+
+impl Led {
+    fn new(in_sync: &[i32]) -> Self {
+        let mut leaderships = Leaderships::default();
+        let leadership = Leadership::new(at(0), &state(0, in_sync), Offset::new(10));
+        leaderships.by_partition.insert(partition(0), leadership);
+        Self { leaderships, image: image(), millis: 0, log_end: 10, high_watermark: 0 }
+    }
+
+    /// Returns the high watermark after an input.
+    fn with(&mut self, input: impl FnOnce(&mut Leadership, &LeaderFacts<'_>)) -> i64 {
+        let facts = LeaderFacts {
+            now: at(self.millis),
+            image: &self.image,
+            lag_max: Duration::from_secs(1),
+            log_end: Offset::new(self.log_end),
+            high_watermark: Offset::new(self.high_watermark),
+        };
+        let leadership = self.leaderships.by_partition.get_mut(&partition(0)).unwrap();
+        input(leadership, &facts);
+        self.high_watermark =
+            leadership.replicated(&facts).get().clamp(self.high_watermark, self.log_end);
+        self.leaderships.collect_proposal(partition(0));
+        self.high_watermark
+    }
+
+    fn fetch(&mut self, node: i32, offset: i64) -> i64 {
+        self.with(|it, facts| it.fetched(facts, broker(node), &position(offset)))
+    }
+
+    fn check_at(&mut self, millis: u64) -> i64 {
+        self.millis = millis;
+        self.with(|it, facts| it.check_lag(facts, at(millis + 250)))
+    }
+
+    /// The members of the next request.
+    fn proposed(&mut self) -> Option<Vec<i32>> {
+        let call = self.leaderships.next_call(at(self.millis), broker(1))?;
+        let request = AlterPartitionRequest::decode(call.newest().1, 3).unwrap();
+        let members = request.topics.iter().next()?.partitions.iter().next()?.new_isr_with_epochs;
+        assert!(
+            members.iter().all(|it| it.broker_epoch == broker(it.broker_id).broker_epoch.get())
+        );
+        Some(members.iter().map(|it| it.broker_id).collect())
+    }
+
+    fn answer(&mut self, code: ErrorCode, in_sync: &[i32]) -> i64 {
+        let (error_code, isr) = (code.code(), Array::new(in_sync));
+        let results =
+            [PartitionResult { error_code, isr, partition_epoch: 1, ..Default::default() }];
+        let topics =
+            [TopicResult { topic_id: partition(0).topic, partitions: Array::new(&results) }];
+        let mut writer = Writer::new();
+        let response = AlterPartitionResponse { topics: Array::new(&topics), ..Default::default() };
+        response.encode(3, &mut writer).unwrap();
+        self.leaderships
+            .answered(at(self.millis), Ok(CallResponse { version: 3, body: writer.bytes() }));
+        self.with(|_, _| ())
+    }
+}
+
+#[test]
+fn the_high_watermark_waits_for_every_in_sync_follower() {
+    let mut led = Led::new(&[1, 2, 3]);
+    assert_eq!([led.fetch(2, 10), led.fetch(3, 7)], [0, 7]);
+    assert_eq!([led.fetch(2, 8), led.fetch(3, 10)], [7, 10], "a late request takes nothing back");
+}
+
+#[test]
+fn a_lagging_follower_counts_until_the_controller_has_removed_it() {
+    let mut led = Led::new(&[1, 2, 3]);
+    led.fetch(2, 10);
+    assert_eq!((led.check_at(1000), led.proposed()), (0, None));
+    assert_eq!((led.check_at(1250), led.proposed()), (0, Some(vec![1, 2])));
+    led.leaderships.answered(at(1250), Err(CallFailure::Closed));
+    assert_eq!((led.check_at(1251), led.proposed()), (0, Some(vec![1, 2])));
+    assert_eq!(led.answer(ErrorCode::None, &[1, 2]), 10);
+    assert!(!led.leaderships.update(at(1251), partition(0), &state(0, &[1, 2, 3])));
+    assert_eq!(led.leaderships.by_partition[&partition(0)].in_sync_count(), 2);
+}
+
+#[test]
+fn a_follower_stays_in_sync_while_idle_and_while_one_fetch_behind() {
+    let mut led = Led::new(&[1, 2]);
+    led.fetch(2, 10);
+    led.check_at(60_000);
+    for millis in (60_250..70_000).step_by(250) {
+        led.log_end += 1;
+        led.check_at(millis);
+        led.fetch(2, led.log_end - 1);
+        assert_eq!(led.proposed(), None);
+    }
+}
+
+#[test]
+fn a_joiner_needs_the_epoch_start_and_counts_until_it_is_refused() {
+    for (code, high_watermark) in
+        [(ErrorCode::IneligibleReplica, 20), (ErrorCode::InvalidUpdateVersion, 10)]
+    {
+        let mut led = Led::new(&[1, 2]);
+        led.log_end = 20;
+        assert_eq!((led.fetch(3, 9), led.proposed()), (0, None));
+        assert_eq!((led.fetch(3, 10), led.proposed()), (0, Some(vec![1, 2, 3])));
+        led.leaderships.update(at(0), partition(0), &state(0, &[1, 2]));
+        assert_eq!(led.fetch(2, 20), 10);
+        assert_eq!(led.answer(code, &[]), high_watermark);
+    }
+}
+
+#[test]
+fn a_fenced_or_restarted_broker_does_not_join() {
+    let changes: [fn(&mut Broker); 3] = [
+        |it| it.is_fenced = true,
+        |it| it.is_shutting_down = true,
+        |it| it.epoch = BrokerEpoch::new(99),
+    ];
+    for change in changes {
+        let mut led = Led::new(&[1]);
+        change(led.image.brokers.get_mut(&NodeId::new(3)).unwrap());
+        assert_eq!((led.fetch(3, 10), led.proposed()), (10, None));
+    }
+}
+
+#[test]
+fn the_high_watermark_stands_below_the_effective_minimum() {
+    let mut led = Led::new(&[1, 2]);
+    led.with(|it, _| it.policy.in_sync_min = 5);
+    assert_eq!([led.fetch(2, 10), led.fetch(3, 10)], [0, 0]);
+    led.proposed();
+    assert_eq!(led.answer(ErrorCode::None, &[1, 2, 3]), 10);
+}
+
+#[test]
+fn a_consumer_is_sent_only_to_an_in_sync_follower_that_has_its_offset() {
+    let mut led = Led::new(&[1, 2]);
+    led.fetch(2, 8);
+    led.fetch(3, 8);
+    led.with(|it, facts| {
+        let near = |rack, offset| it.follower_in_rack(facts.image, rack, Offset::new(offset));
+        assert_eq!(near("2", 8), Some(NodeId::new(2)));
+        assert_eq!([near("2", 9), near("3", 0), near("1", 0)], [None; 3]);
+    });
+}

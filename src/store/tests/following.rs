@@ -1,0 +1,291 @@
+//! A follower's log on a disk that loses power: fetched batches, truncation at any offset, a log that begins
+//! anew, and a replica that is removed and assigned again.
+
+use super::*;
+use crate::io::simulated::SimDisk;
+use crate::log::{Part, ReadEnd};
+use crate::planted::plant;
+use crate::prng::Prng;
+use crate::record::Batches;
+use crate::wal::{Replay, Replayed, directory_name};
+
+const ID: TopicPartition =
+    TopicPartition { topic: Uuid::from_halves(0, 1), partition: PartitionIndex::new(0) };
+
+/// The log end offset, and each batch's offset and checksum.
+type Content = (i64, Vec<(i64, u32)>);
+
+struct Follower {
+    store: Store,
+    recovery: Recovery,
+    disk: SimDisk,
+    in_flight: Vec<(u64, u32, u32)>,
+    wals: Vec<u64>,
+    generation: u32,
+    prng: Prng,
+    now: Now,
+}
+
+fn small_segments() -> PartitionSettings {
+    let mut settings = settings();
+    settings.log.segment_bytes = 20_000;
+    settings
+}
+
+impl Follower {
+    fn new(seed: u64) -> Self {
+        let World { store, now, .. } = World::new_store();
+        let disk = SimDisk::new(0, "data", 1 << 30, Prng::new(seed));
+        let (recovery, in_flight, wals) = Default::default();
+        let prng = Prng::new(seed);
+        let mut follower =
+            Self { store, recovery, disk, in_flight, wals, generation: 0, prng, now };
+        follower.perform(DiskOp::CreateDirectory { path: FileName::new("data/wal") }).unwrap();
+        follower.perform(DiskOp::SyncDirectory { path: FileName::new("data") }).unwrap();
+        follower.restart();
+        follower
+    }
+
+    fn perform(&mut self, op: DiskOp) -> DiskResult {
+        let (number, _) = self.disk.submit(op);
+        self.disk.complete(number)
+    }
+
+    fn replay(&mut self, wal_id: u64) -> Replayed {
+        let mut replay = Replay::new(FileName::new("data/wal").join(&directory_name(wal_id)));
+        let mut requests = Vec::new();
+        replay.start(&mut DiskQueue::new(0, &mut requests));
+        loop {
+            let DiskRequest { token, op, .. } = requests.remove(0);
+            let mut queue = DiskQueue::new(0, &mut requests);
+            if let Some(replayed) = replay.completed(token, self.perform(op), &mut queue).unwrap() {
+                return replayed;
+            }
+        }
+    }
+
+    /// Cuts the power and starts again. The last two write-ahead logs are read, though one is drained.
+    fn restart(&mut self) {
+        self.disk.cut();
+        self.in_flight.clear();
+        let wals = self.wals.clone().into_iter().rev().take(2);
+        let mut sources =
+            Sources::of(wals.map(|it| (it, self.replay(it))).collect(), self.now).unwrap();
+        let mut source = sources.partitions.remove(&ID).unwrap_or_default();
+        source.keep_generation(ID, self.generation);
+        let wal_id = 1 + self.wals.len() as u64;
+        self.wals.push(wal_id);
+        let config = self.store.config.clone();
+        self.store = Store::new(StoreConfig {
+            wal_id,
+            checkpoint_bytes: 40_000,
+            reserve_bytes: 256 << 10,
+            ..config
+        });
+        self.store.join_cluster();
+        self.store.open(self.now, vec![LogDirectory::only("data")]);
+        let returning = Returning {
+            id: ID,
+            log_directory: Uuid::ZERO,
+            name: "t-0".to_owned(),
+            settings: small_segments(),
+            leader_epoch: LeaderEpoch::new(0),
+            source,
+            has_directory: self.perform(DiskOp::List { path: FileName::new("data/t-0") }).is_ok(),
+        };
+        self.recovery = Recovery::new(vec![returning], 0);
+        self.store.recover(&mut self.recovery).unwrap();
+        while self.step() {}
+        self.store.recovered(&sources.fences);
+        while self.step() {}
+    }
+
+    /// One turn and one answer of the disk, in any order; `false` if nothing was asked.
+    fn step(&mut self) -> bool {
+        self.store.tick(self.now);
+        self.store.end_turn(self.now);
+        let mut requests = Vec::new();
+        self.store.take_requests(&mut requests);
+        self.in_flight
+            .extend(requests.into_iter().map(|it| (self.disk.submit(it.op).0, it.owner, it.token)));
+        if self.in_flight.is_empty() {
+            return false;
+        }
+        let next = self.prng.below(self.in_flight.len() as u64) as usize;
+        let (number, owner, token) = self.in_flight.remove(next);
+        let (result, now) = (self.disk.complete(number), self.now);
+        match Owner::decode(owner) {
+            Owner::Recovery(key) => {
+                self.store.recovery_completed(&mut self.recovery, key, token, result, now).unwrap();
+            }
+            owner => self.store.completed(owner, token, result, now).unwrap(),
+        }
+        true
+    }
+
+    fn is_done(&self) -> bool {
+        let is_done = |slot| self.store.is_settled(slot) && !self.store.is_truncating(slot);
+        self.store.slot(ID).map_or(!self.store.is_removing(), is_done)
+    }
+
+    fn read(&mut self, slot: u32, limits: ReadLimits) -> Vec<u8> {
+        let reply = Reply { shard: ShardId::FIRST, operation: 0, item: 0 };
+        if let ReadOutcome::Done(answer) = self.store.read(slot, limits, reply) {
+            self.store.events().push(StoreEvent::Read(reply, ID, answer));
+        }
+        let parts = loop {
+            match self.store.events().pop() {
+                Some(StoreEvent::Read(_, _, Ok(ReadDone::Parts(parts)))) => break parts,
+                Some(StoreEvent::Read(_, _, other)) => panic!("{other:?}"),
+                Some(_) => {}
+                None => assert!(self.step()),
+            }
+        };
+        let bytes = parts.iter().map(|part| match part {
+            Part::Memory(range) => range.to_vec(),
+            Part::File { file, position, len } => self.disk.peek(file, *position, *len),
+        });
+        bytes.collect::<Vec<_>>().concat()
+    }
+
+    fn content(&mut self) -> Content {
+        let slot = self.store.slot(ID).unwrap();
+        let partition = self.store.partition(slot);
+        let (mut offset, mut batches) = (partition.log.start_offset(), Vec::new());
+        let end = ReadEnd { offset: partition.end().offset, place: None };
+        assert!((offset..=end.offset).contains(&partition.high_watermark().offset));
+        while offset < end.offset {
+            let bytes =
+                self.read(slot, ReadLimits { offset, end, bytes_max: 1 << 20, first_whole: true });
+            assert!(Batches::new(&bytes).next().is_some());
+            for batch in Batches::new(&bytes) {
+                assert!(batch.checksum_holds());
+                batches.push((batch.header().base_offset.get(), batch.header().crc));
+                offset = batch.header().next_offset();
+            }
+        }
+        (end.offset.get(), batches)
+    }
+
+    /// Appends the batches of one response. Returns the content after each.
+    fn fetch(&mut self, slot: u32, mut content: Content) -> Vec<Content> {
+        let (mut bytes, mut contents) = (Vec::new(), vec![content.clone()]);
+        let size_max = [100, 6000][self.prng.below(2) as usize];
+        for _ in 0..=self.prng.below(20) {
+            let base_offset = Offset::new(content.0 + self.prng.below(3) as i64);
+            let mut builder = BatchBuilder::new(BatchOptions { base_offset, ..Default::default() });
+            let value = vec![self.prng.next_u64() as u8; self.prng.below(size_max) as usize];
+            let (timestamp, value) = (self.now.timestamp, Some(&value[..]));
+            builder.append(&NewRecord { timestamp, key: None, value, headers: &[] }).unwrap();
+            let mut batch = Vec::new();
+            let header = builder.finish(&mut batch).unwrap();
+            bytes.append(&mut batch);
+            content.0 = header.next_offset().get();
+            content.1.push((base_offset.get(), header.crc));
+            contents.push(content.clone());
+        }
+        self.store.set_replicated(slot, Some(Offset::new(content.0)));
+        let response_bytes = if self.prng.percent(50) { bytes.len() } else { 0 };
+        self.store.append_fetched(slot, &bytes, response_bytes, self.now).unwrap();
+        contents
+    }
+
+    /// Begins a change. Returns what a power cut may leave, the complete change last.
+    fn change(&mut self, before: Content) -> Vec<Content> {
+        let slot = self.store.slot(ID).unwrap();
+        let (kept, rest) = before.1.split_at(self.prng.below(1 + before.1.len() as u64) as usize);
+        let start = self.store.partition(slot).log.start_offset().get();
+        let cut = kept.last().map_or(start, |batch| batch.0 + 1);
+        let after = match self.prng.below(10) {
+            0 => {
+                self.generation += 1;
+                self.store.remove(ID, self.now);
+                return vec![Content::default()];
+            }
+            1 | 2 => {
+                let start = self.prng.below(100) as i64;
+                self.store.begin_anew(slot, Offset::new(start), self.now);
+                (start, Vec::new())
+            }
+            3 => {
+                self.store.truncate(slot, Offset::new(cut), self.now);
+                (cut, kept.to_vec())
+            }
+            4 => {
+                self.store.set_replicated(slot, Some(Offset::new(before.0)));
+                assert!(self.store.follow_log_start(slot, Offset::new(cut)));
+                (before.0, rest.to_vec())
+            }
+            _ => return self.fetch(slot, before),
+        };
+        vec![before, after]
+    }
+}
+
+fn run(seed: u64) {
+    let (mut follower, mut content) = (Follower::new(seed), Content::default());
+    for change in 0..30 {
+        let mut possible = follower.change(content);
+        let loses_power = follower.prng.percent(35);
+        let steps_max = [4, 40][follower.prng.below(2) as usize];
+        for _ in 0..if loses_power { follower.prng.below(steps_max) } else { 10_000 } {
+            if !follower.is_done() {
+                follower.step();
+            }
+        }
+        if follower.is_done() || !loses_power {
+            possible.drain(..possible.len() - 1);
+        }
+        if loses_power {
+            follower.restart();
+        } else if follower.store.slot(ID).is_none() {
+            let log = follower.store.new_log(Uuid::ZERO, ID, "t-0");
+            let partition = Partition::new(ID, log, LeaderEpoch::new(0), small_segments());
+            follower.store.add(partition.of_generation(follower.generation));
+        }
+        content = follower.content();
+        assert!(
+            possible.contains(&content),
+            "seed {seed}, change {change}: {content:?}, not {possible:?}"
+        );
+    }
+}
+
+#[test]
+fn a_power_cut_leaves_the_log_before_or_after_a_change() {
+    (0..40).for_each(run);
+}
+
+#[test]
+fn the_entries_of_a_removed_replica_would_be_noticed() {
+    plant(Some(Bug::ReviveRemovedReplica));
+    let result = std::panic::catch_unwind(|| (0..40).for_each(run));
+    plant(None);
+    assert!(result.is_err());
+}
+
+#[test]
+fn a_restart_keeps_the_high_watermark_below_the_log_end() {
+    let mut follower = Follower::new(1);
+    let first = follower.fetch(0, Content::default()).pop().unwrap();
+    while follower.step() {}
+    let high_watermark = Offset::new(first.0);
+    let second = follower.fetch(0, first).pop().unwrap();
+    follower.store.set_replicated(0, Some(high_watermark));
+    while follower.step() {}
+    follower.store.checkpointer.hurry();
+    while follower.step() {}
+    follower.restart();
+    assert_eq!(follower.content(), second);
+    assert_eq!(follower.store.partition(0).high_watermark().offset, high_watermark);
+    assert!(follower.store.has_recovered_all());
+    follower.wals = vec![];
+    follower
+        .perform(DiskOp::RemoveDirectory {
+            path: FileName::new("data/wal").join(&directory_name(1)),
+        })
+        .unwrap();
+    follower.perform(DiskOp::SyncDirectory { path: FileName::new("data/wal") }).unwrap();
+    follower.restart();
+    assert!(!follower.store.has_recovered_all(), "the write-ahead logs are gone");
+}

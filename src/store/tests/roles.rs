@@ -1,0 +1,81 @@
+//! Which appends a role accepts, and when they are answered.
+
+use super::*;
+use crate::partition::LeaderTerms;
+
+const ACKS_ALL: u32 = 0;
+const ACKS_ONE: u32 = Reply::leader_only_item(0);
+
+fn leader(terms: LeaderTerms) -> World {
+    let mut world = World::new();
+    world.store.join_cluster();
+    world.store.set_session(Instant::new(u64::MAX));
+    let slot = world.add_partition();
+    world.store.lead(slot, terms, Offset::ZERO);
+    world
+}
+
+impl World {
+    /// Appends and commits a batch. Returns the answers that have come.
+    fn produce(&mut self, item: u32, sequence: i32) -> Vec<Result<i64, AppendError>> {
+        let (header, body) = self.batch_of(9, sequence, b"value");
+        let batch = Batch { header: &header, body: &body, log_append_time: None };
+        let reply = Reply { shard: ShardId::FIRST, operation: 0, item };
+        if let Outcome::Answered(answer) = self.store.append(0, &batch, Some(reply), self.now) {
+            return vec![Err(answer.unwrap_err())];
+        }
+        self.acknowledgements()
+    }
+
+    fn acknowledgements(&mut self) -> Vec<Result<i64, AppendError>> {
+        self.settle();
+        let answers = self.store.events().drain(..).filter_map(|event| match event {
+            StoreEvent::Appended(_, answer) => Some(answer.map(|it| it.base_offset.get())),
+            _ => None,
+        });
+        answers.collect()
+    }
+}
+
+#[test]
+fn only_acks_all_waits_for_followers_and_only_while_the_partition_is_led() {
+    let mut world = leader(LeaderTerms::default());
+    assert_eq!(world.produce(ACKS_ONE, 0), [Ok(0)]);
+    assert_eq!(world.produce(ACKS_ALL, 1), []);
+    assert_eq!(world.produce(ACKS_ALL, 2), []);
+    world.store.lead(0, LeaderTerms::default(), Offset::new(2));
+    assert_eq!(world.acknowledgements(), [Ok(1)]);
+    world.store.resign(0, world.now);
+    assert_eq!(world.acknowledgements(), [Err(AppendError::NotHere)]);
+    assert_eq!(world.produce(ACKS_ONE, 3), [Err(AppendError::NotHere)]);
+}
+
+#[test]
+fn too_few_in_sync_replicas_refuse_only_acks_all() {
+    let mut world = leader(LeaderTerms { lacks_in_sync: true, ..LeaderTerms::default() });
+    assert_eq!(world.produce(ACKS_ALL, 0), [Err(AppendError::NotEnoughReplicas)]);
+    assert_eq!(world.produce(ACKS_ONE, 0), [Ok(0)]);
+}
+
+#[test]
+fn without_a_session_a_leader_accepts_only_what_followers_confirm() {
+    for needs_session in [false, true] {
+        let mut world = leader(LeaderTerms { needs_session, ..LeaderTerms::default() });
+        world.store.set_session(world.now.instant);
+        assert_eq!(world.produce(ACKS_ONE, 0), [Err(AppendError::NotHere)]);
+        assert_eq!(
+            world.produce(ACKS_ALL, 0).pop(),
+            needs_session.then_some(Err(AppendError::NotHere))
+        );
+    }
+}
+
+#[test]
+fn a_new_leader_waits_a_while_for_a_producers_first_batch() {
+    for (seconds, next_sequence) in [(0, 0), (5, 1)] {
+        let mut world = leader(LeaderTerms::default());
+        assert_eq!(world.produce(ACKS_ONE, 1), [Err(AppendError::AwaitsFirstBatch)]);
+        world.now.instant = world.now.instant.after(Duration::from_secs(seconds));
+        assert_eq!(world.produce(ACKS_ONE, next_sequence), [Ok(0)]);
+    }
+}
