@@ -290,6 +290,34 @@ bugs! {
     ForgetRemoteMarker,
     /// Hands a block of producer ids out twice.
     ReuseProducerIdBlock,
+    /// Elects a replica that is not in sync although unclean elections are off.
+    ControllerElectsOutOfSync,
+    /// Leaves a fenced broker among the in-sync replicas.
+    ControllerKeepsFencedInSync,
+    /// Accepts in-sync replicas that were proposed for an older partition epoch.
+    ControllerIgnoresPartitionEpoch,
+    /// Takes a replica for in sync although its broker has restarted since (KIP-903).
+    ControllerIgnoresReplicaEpoch,
+    /// Lets a fenced broker join the in-sync replicas.
+    ControllerAdmitsFenced,
+    /// Keeps a broker eligible to lead after a restart that lost records.
+    ControllerTrustsUncleanRestart,
+    /// Keeps eligible leaders although enough replicas are in sync again.
+    ControllerKeepsEligibleLeaders,
+    /// Hands out a block of producer ids without a record of it.
+    ControllerReusesProducerIds,
+    /// Gives a new incarnation of a broker the epoch of the old one.
+    ControllerKeepsBrokerEpoch,
+    /// Ends a reassignment before the new replicas are in sync.
+    ControllerEndsReassignmentEarly,
+    /// Never fences a broker that died during a controller failover (KAFKA-18138).
+    ControllerForgetsSessions,
+    /// Leaves eligible leaders out of snapshots.
+    ControllerSnapshotDropsEligible,
+    /// Registers a second process under the id of a running broker.
+    ControllerReplacesLiveBroker,
+    /// Writes no features if an earlier controller was deposed before it wrote them (KAFKA-20839).
+    ControllerSkipsBootstrap,
 }
 
 #[cfg(feature = "simulation")]
