@@ -6,7 +6,7 @@ use super::peer::AskError;
 use super::session::SessionError;
 use crate::controller::{
     AlterSettingsError, CreatePartitionsError, CreateTopicError, DeleteTopicError,
-    FeatureUpdateError, MovePartitionError,
+    FeatureUpdateError, InvalidAssignment, MovePartitionError,
 };
 use crate::coordinator::group::GroupError;
 use crate::coordinator::transaction::TransactionError;
@@ -275,9 +275,9 @@ pub(super) fn create_topic_error_code(error: &CreateTopicError) -> ErrorCode {
         | CreateTopicError::Duplicate(_)
         | CreateTopicError::Request(_) => ErrorCode::InvalidRequest,
         CreateTopicError::Partitions(_) => ErrorCode::InvalidPartitions,
-        CreateTopicError::ReplicationFactor { .. } | CreateTopicError::AllCordoned => {
-            ErrorCode::InvalidReplicationFactor
-        }
+        CreateTopicError::ReplicationFactor { .. }
+        | CreateTopicError::Assignment(InvalidAssignment::TooFewBrokers { .. })
+        | CreateTopicError::AllCordoned => ErrorCode::InvalidReplicationFactor,
         CreateTopicError::Assignment(_) | CreateTopicError::Numbering => {
             ErrorCode::InvalidReplicaAssignment
         }
@@ -315,10 +315,11 @@ pub(super) fn create_partitions_error_code(error: &CreatePartitionsError) -> Err
         CreatePartitionsError::Duplicate => ErrorCode::InvalidRequest,
         CreatePartitionsError::UnknownTopic => ErrorCode::UnknownTopicOrPartition,
         CreatePartitionsError::NoGrowth { .. } => ErrorCode::InvalidPartitions,
+        CreatePartitionsError::Assignment(InvalidAssignment::TooFewBrokers { .. })
+        | CreatePartitionsError::AllCordoned => ErrorCode::InvalidReplicationFactor,
         CreatePartitionsError::Assignments { .. } | CreatePartitionsError::Assignment(_) => {
             ErrorCode::InvalidReplicaAssignment
         }
-        CreatePartitionsError::AllCordoned => ErrorCode::InvalidReplicationFactor,
         CreatePartitionsError::Groups
         | CreatePartitionsError::Transactions
         | CreatePartitionsError::TooMany => ErrorCode::PolicyViolation,

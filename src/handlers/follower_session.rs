@@ -106,10 +106,6 @@ pub struct FollowerSessions {
 }
 
 impl FollowerSessions {
-    pub(super) fn has(&self, connection: ConnectionId) -> bool {
-        self.sessions.contains_key(&connection)
-    }
-
     pub(super) fn is_fetching(&self, connection: ConnectionId) -> bool {
         self.sessions.get(&connection).is_some_and(|session| session.pending.is_some())
     }

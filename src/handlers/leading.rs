@@ -14,7 +14,7 @@ use crate::replication::{
     FollowerId, FollowerWatcher, LeaderFacts, Leadership, Leaderships, ReplicationThrottle,
 };
 use crate::store::{ReadAnswer, ReadDone, ReadOutcome, Reply};
-use crate::types::{ConnectionId, Instant, Offset, TopicPartition};
+use crate::types::{Instant, Offset, TopicPartition};
 
 /// The first `metadata.version` whose followers send their broker epoch: 3.5-IV1.
 const BROKER_EPOCHS_FROM: i16 = 10;
@@ -52,11 +52,6 @@ pub struct Leading {
 }
 
 impl Leading {
-    /// Whether a follower fetches over this connection.
-    pub fn is_follower(&self, connection: ConnectionId) -> bool {
-        self.sessions.has(connection)
-    }
-
     pub fn wake_followers(&mut self, id: TopicPartition) {
         let Some(leadership) = self.leaderships.by_partition.get_mut(&id) else { return };
         let wake = |watcher| FollowerWake { watcher, id, is_urgent: true };
