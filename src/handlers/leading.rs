@@ -46,6 +46,8 @@ pub struct Leading {
     pub wakes: Vec<FollowerWake>,
     pub answers: Vec<(Reply, Answer)>,
     pub bytes_out: u64,
+    /// When lagging followers are looked for.
+    pub next_check: Instant,
     deletions: BTreeMap<TopicPartition, Vec<PendingDeletion>>,
     /// Reads that count against the throttle, and whether their follower is in sync.
     throttled_reads: Vec<(Reply, bool)>,

@@ -40,7 +40,7 @@ use self::cluster::{ClusterNode, Errands, RemoteTransactions};
 use self::connections::Connections;
 use self::coordinators::Coordinators;
 use self::director::Director;
-use self::replication::{Following, InSyncDuties};
+use self::replication::Following;
 use self::start::Start;
 use self::throttle::Throttle;
 use self::timestamps::Lookups;
@@ -185,7 +185,6 @@ pub struct Shard {
     coordinators: Coordinators,
     lookups: Lookups,
     following: Following,
-    in_sync: InSyncDuties,
     /// Topics with a new replica that waits until the directory of a removed one is gone.
     deferred_topics: BTreeSet<Uuid>,
     shared: Vec<u8>,
@@ -262,7 +261,6 @@ impl Shard {
             coordinators: Coordinators::default(),
             lookups: Lookups::default(),
             following: Following::default(),
-            in_sync: InSyncDuties::default(),
             deferred_topics: BTreeSet::new(),
             shared: vec![0; SHARED_BUFFER_BYTES],
             start: Start::default(),

@@ -5,7 +5,6 @@ mod leading;
 mod roles;
 
 pub(super) use self::following::Following;
-pub(super) use self::leading::InSyncDuties;
 use super::Shard;
 use crate::peers::Lane;
 use crate::protocol::CallResult;

@@ -5,41 +5,29 @@ use core::time::Duration;
 use crate::peers::Lane;
 use crate::protocol::CallResult;
 use crate::shard::{Message, Shard};
-use crate::types::{Address, Instant, Now, TopicPartition};
+use crate::types::{Instant, Now, TopicPartition};
 
 /// A follower leaves the in-sync replicas at most two checks after `replica.lag.time.max.ms`.
 const CHECKS_PER_LAG_TIME: u32 = 4;
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(10);
 const ALTER_PARTITION_TIMEOUT: Duration = Duration::from_secs(10);
 
-#[derive(Debug, Default)]
-pub(in crate::shard) struct InSyncDuties {
-    next_check: Instant,
-    /// The controller that has the AlterPartition request in flight.
-    asked: Option<Address>,
-}
-
 impl Shard {
     pub(super) fn tick_leading(&mut self, now: Now) {
-        if self.in_sync.next_check <= now.instant {
+        if self.parts.leading.next_check <= now.instant {
             self.check_followers(now);
         }
         while self.has_news_for_followers() {
             self.serve_followers(now);
         }
-        let controller = self.parts.cluster.controller.as_ref().map(|(_, address)| address);
-        if self.in_sync.asked.take_if(|asked| controller.is_some_and(|it| it != asked)).is_some() {
-            return self.hang_up(|lane, _| lane == Lane::InSync);
-        }
         if self.parts.leading.leaderships.deadline().is_none() {
             return;
         }
         let own = self.own_follower_id();
-        if let Some(address) = controller.cloned()
+        if let Some((_, address)) = self.parts.cluster.controller.clone()
             && let Some(call) = self.parts.leading.leaderships.next_call(now.instant, own)
         {
             self.call(now, Lane::InSync, &address, call, ALTER_PARTITION_TIMEOUT, 0);
-            self.in_sync.asked = Some(address);
         }
     }
 
@@ -49,7 +37,7 @@ impl Shard {
         }
         let call = self.parts.leading.leaderships.deadline();
         let call = call.filter(|_| self.parts.cluster.controller.is_some());
-        call.into_iter().fold(self.in_sync.next_check, Instant::min)
+        call.into_iter().fold(self.parts.leading.next_check, Instant::min)
     }
 
     fn has_news_for_followers(&self) -> bool {
@@ -82,7 +70,7 @@ impl Shard {
     pub(in crate::shard) fn check_followers(&mut self, now: Now) {
         let interval = self.parts.settings.replication.lag_time_max / CHECKS_PER_LAG_TIME;
         let next_check = now.instant.after(interval.max(CHECK_INTERVAL_MIN));
-        self.in_sync.next_check = next_check;
+        self.parts.leading.next_check = next_check;
         let led: Vec<TopicPartition> =
             self.parts.leading.leaderships.by_partition.keys().copied().collect();
         let mut context = self.parts.context(now, 0);
@@ -94,7 +82,6 @@ impl Shard {
     }
 
     pub(super) fn in_sync_answered(&mut self, now: Now, result: CallResult<'_>) {
-        self.in_sync.asked = None;
         for id in self.parts.leading.leaderships.answered(now.instant, result) {
             self.parts.context(now, 0).with_leadership(id, |_, _| ());
             // The next follower may be ready to join.

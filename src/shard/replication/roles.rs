@@ -47,8 +47,10 @@ impl Shard {
         let leaderships = &mut self.parts.leading.leaderships;
         if leaderships.by_partition.get(&id).is_none_or(|it| it.epoch != state.leader_epoch) {
             self.drop_role(id);
-            // A leader that stays has an unchanged log, so its producers go on waiting.
-            if !self.parts.store.leads(slot) {
+            // A leader that stays has an unchanged log, so its producers go on waiting. A coordinator is
+            // loaded again, and would miss the appends of its predecessor that still wait for room.
+            let is_internal = self.parts.topics.by_id(id.topic).is_some_and(|it| it.is_internal());
+            if is_internal || !self.parts.store.leads(slot) {
                 self.parts.store.resign(slot, now);
             }
             let log_end = self.parts.store.partition(slot).end().offset;
