@@ -1,11 +1,13 @@
-# A broker with a volume of its own: kubectl apply -f packaging/kubernetes.yaml
-# Clients inside of the cluster connect to millstream-0.millstream:9092.
+# A cluster of three nodes, each with a volume: kubectl apply -f packaging/kubernetes.yaml
+# Clients inside of the cluster connect to millstream:9092. It needs Kubernetes 1.28 or later.
 apiVersion: v1
 kind: Service
 metadata:
   name: millstream
 spec:
   clusterIP: None
+  # Nodes have to find each other before they are ready.
+  publishNotReadyAddresses: true
   selector:
     app: millstream
   ports:
@@ -14,13 +16,27 @@ spec:
     - name: admin
       port: 9644
 ---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: millstream
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app: millstream
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: millstream
 spec:
   serviceName: millstream
-  replicas: 1
+  replicas: 3
+  # A node is ready only with a majority, so they start together.
+  podManagementPolicy: Parallel
+  # Time for a restarted node to catch up before an update stops the next one.
+  minReadySeconds: 30
   selector:
     matchLabels:
       app: millstream
@@ -35,6 +51,13 @@ spec:
       # A clean stop brings all records to their segments.
       terminationGracePeriodSeconds: 120
       enableServiceLinks: false
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app: millstream
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000
@@ -51,7 +74,22 @@ spec:
                 fieldRef:
                   fieldPath: metadata.name
             - name: KAFKA_ADVERTISED_LISTENERS
-              value: PLAINTEXT://$(POD_NAME).millstream:9092
+              value: "PLAINTEXT://$(POD_NAME).millstream:9092,\
+                CONTROLLER://$(POD_NAME).millstream:9093,INTERNAL://$(POD_NAME).millstream:9094"
+            - name: KAFKA_NODE_ID
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
+            - name: KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS
+              value: millstream-0.millstream:9093,millstream-1.millstream:9093,millstream-2.millstream:9093
+            - name: KAFKA_LISTENER_SECURITY_PROTOCOL_MAP
+              value: PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,INTERNAL:PLAINTEXT
+            - name: KAFKA_INTER_BROKER_LISTENER_NAME
+              value: INTERNAL
+            - name: KAFKA_DEFAULT_REPLICATION_FACTOR
+              value: "3"
+            - name: KAFKA_MIN_INSYNC_REPLICAS
+              value: "2"
           ports:
             - name: kafka
               containerPort: 9092

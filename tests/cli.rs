@@ -7,6 +7,8 @@ mod administration;
 mod bench;
 #[path = "cli/broker.rs"]
 mod broker;
+#[path = "cli/cluster.rs"]
+mod cluster;
 #[path = "cli/compaction.rs"]
 mod compaction;
 #[path = "cli/groups.rs"]

@@ -3,6 +3,8 @@
 
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
+#[path = "config/cluster.rs"]
+mod cluster;
 #[path = "config/described.rs"]
 mod described;
 #[path = "config/effects.rs"]

@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use millstream::config::{Effect, Properties, broker_setting};
+use millstream::config::{BrokerSettings, Effect, Machine, Properties, Sources, broker_setting};
 use serde_json::Value;
 
 const MILLSTREAM: &str = env!("CARGO_BIN_EXE_millstream");
@@ -172,6 +172,21 @@ fn a_pod_is_probed_where_the_broker_answers_and_keeps_its_data() {
     assert_eq!(volume["mountPath"], "/var/lib/millstream");
     assert_eq!(volume["name"], set["spec"]["volumeClaimTemplates"][0]["metadata"]["name"]);
     assert_eq!(pod["securityContext"]["seccompProfile"]["type"], "Unconfined");
+    assert_eq!(set["spec"]["replicas"], 3);
+    let settings = container["env"].as_array().unwrap().iter().filter_map(|variable| {
+        let name =
+            variable["name"].as_str()?.strip_prefix("KAFKA_")?.to_lowercase().replace('_', ".");
+        let value =
+            variable["value"].as_str().unwrap_or("0").replace("$(POD_NAME)", "millstream-0");
+        Some(format!("{}={value}", name.trim_start_matches("advertised.")))
+    });
+    let settings: Vec<String> = settings.collect();
+    let overrides: Vec<&str> = settings.iter().map(String::as_str).collect();
+    let machine = Machine { memory_bytes: 4 << 30, cores: 1 };
+    let sources = Sources { file: None, overrides: &overrides, machine, strict: true };
+    let resolved = BrokerSettings::resolve(&sources).unwrap();
+    assert_eq!(resolved.notices, []);
+    assert_eq!(resolved.settings.cluster.unwrap().bootstrap_servers.len(), 3);
 }
 
 /// `cargo install --git` reads every manifest of a repository, and wants exactly one with binaries.

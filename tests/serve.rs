@@ -162,9 +162,8 @@ fn the_file_that_kafka_ships_starts() {
     let (hours, source) = setting(broker.address(), BROKER, "1", "log.retention.hours");
     assert_eq!((hours.as_str(), source), ("168", 4));
     let errors = broker.stop_cleanly();
-    for name in ["process.roles", "num.io.threads"] {
-        let told = errors.matches(&format!(": {name}: accepted, no effect: ")).count();
-        assert_eq!(told, 1, "{name}: {errors}");
+    for words in ["this broker runs standalone", ": num.io.threads: accepted, no effect: "] {
+        assert_eq!(errors.matches(words).count(), 1, "{words}: {errors}");
     }
     assert!(errors.contains("server.properties:2: process.roles"), "{errors}");
     assert!(!errors.contains("log.retention.hours"), "{errors}");

@@ -31,6 +31,14 @@ pub(super) struct AdminPort {
 }
 
 impl AdminPort {
+    /// One for each of the comma-separated addresses.
+    pub(super) fn each(&self) -> Vec<Self> {
+        self.admin
+            .split(',')
+            .map(|admin| Self { admin: admin.trim().to_owned(), ..*self })
+            .collect()
+    }
+
     /// How the broker is doing.
     pub(super) fn status(&self) -> Result<Status, CliError> {
         let admin = &self.admin;

@@ -1,5 +1,7 @@
 //! `millstream top`.
 
+mod nodes;
+
 use std::time::Duration;
 
 use clap::Args;
@@ -10,7 +12,7 @@ use super::slowlog::{own_nanos, places};
 use super::table::Table;
 use super::{CliError, timestamp, units};
 use crate::metrics::Histogram;
-use crate::runtime::{ApiStatus, CoreStatus, Status};
+use crate::runtime::{ApiStatus, CoreStatus, MemberStatus, Status};
 use crate::types::Timestamp;
 
 /// The number of slowest requests shown.
@@ -19,11 +21,12 @@ const SLOW: usize = 5;
 /// Show live how busy a broker is, and how fast it answers
 ///
 /// Each refresh covers the time since the last one; q quits. When piped, refreshes are printed one after
-/// another.
+/// another. With several admin ports, comma-separated, it shows a row for each node.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   millstream top
+  millstream top --admin node1:9644,node2:9644,node3:9644
   millstream top --interval 5 --count 1 | mail -s busy ops@example.com")]
 pub struct TopArgs {
     /// Seconds between refreshes
@@ -47,8 +50,11 @@ fn seconds(text: &str) -> Result<f64, String> {
 /// The broker does not answer.
 pub fn run(args: &TopArgs) -> Result<(), CliError> {
     let (refresher, interval) = (Refresher::new()?, Duration::from_secs_f64(args.interval));
+    let (ports, mut left) = (args.admin.each(), args.count.unwrap_or(u64::MAX));
+    if ports.len() > 1 {
+        return nodes::run(&ports, &refresher, interval, left);
+    }
     let mut before = Some(args.admin.status()?);
-    let mut left = args.count.unwrap_or(u64::MAX);
     while left > 0 {
         if refresher.is_over(interval) {
             return Ok(());
@@ -85,8 +91,14 @@ fn view(before: &Status, now: &Status, admin: &str) -> String {
     let partitions: usize = now.cores.iter().map(|core| core.partitions).sum();
     let version = &now.version;
     let mut view = format!(
-        "Millstream {version} at {admin}, connections: {connections}, partitions: {partitions}\n\n"
+        "Millstream {version} at {admin}, connections: {connections}, partitions: {partitions}\n"
     );
+    if let Some(MemberStatus { node, leaders, followers, under_replicated, .. }) = now.cluster {
+        view += &format!(
+            "node {node} leads {leaders} ({under_replicated} under-replicated), follows {followers}\n"
+        );
+    }
+    view += "\n";
     view += &cores(&before.cores, &now.cores, seconds);
     view += "\n";
     view += &apis(before, now, seconds);

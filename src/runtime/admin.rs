@@ -15,7 +15,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::lag::{Lag, unread};
+use super::lag::{AskLeaders, Lag, RemoteLogs, unread};
 use super::observer::Observer;
 use super::status::Status;
 use super::{clock, exposition};
@@ -70,11 +70,11 @@ impl Admin {
     ///
     /// # Errors
     /// There is no thread to be had.
-    pub fn serve(self, observer: Observer) -> io::Result<()> {
+    pub fn serve(self, observer: Observer, leaders: AskLeaders) -> io::Result<()> {
         self.0.set_nonblocking(true)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let serve = move || {
-            let ended = runtime.block_on(accept(self.0, Arc::new(observer)));
+            let ended = runtime.block_on(accept(self.0, Arc::new(observer), leaders));
             tracing::error!(error = %ended, "admin port closed");
         };
         std::thread::Builder::new().name("admin".to_owned()).spawn(serve).map(drop)
@@ -82,7 +82,7 @@ impl Admin {
 }
 
 /// Accepts connections; the failure that ends it.
-async fn accept(listener: TcpListener, observer: Arc<Observer>) -> io::Error {
+async fn accept(listener: TcpListener, observer: Arc<Observer>, leaders: AskLeaders) -> io::Error {
     let listener = match tokio::net::TcpListener::from_std(listener) {
         Ok(listener) => listener,
         Err(error) => return error,
@@ -99,7 +99,7 @@ async fn accept(listener: TcpListener, observer: Arc<Observer>) -> io::Error {
         }
         let (observer, place) = (Arc::clone(&observer), Arc::clone(&places));
         tokio::spawn(async move {
-            converse(stream, observer, CONNECTION_MAX).await;
+            converse(stream, observer, leaders, CONNECTION_MAX).await;
             drop(place);
         });
     }
@@ -109,9 +109,10 @@ async fn accept(listener: TcpListener, observer: Arc<Observer>) -> io::Error {
 async fn converse(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     observer: Arc<Observer>,
+    leaders: AskLeaders,
     time: Duration,
 ) {
-    let answer = service_fn(|request| answer(request, Arc::clone(&observer)));
+    let answer = service_fn(|request| answer(request, Arc::clone(&observer), leaders));
     let mut http = hyper::server::conn::http1::Builder::new();
     // Who comes again connects again: no place is held for somebody who is silent.
     let http = http.keep_alive(false).serve_connection(TokioIo::new(stream), answer);
@@ -122,6 +123,7 @@ async fn converse(
 async fn answer(
     request: Request<Incoming>,
     observer: Arc<Observer>,
+    leaders: AskLeaders,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return Ok(words(StatusCode::METHOD_NOT_ALLOWED, "only GET is answered here"));
@@ -130,7 +132,7 @@ async fn answer(
         "/metrics" => {
             let query = request.uri().query().unwrap_or_default();
             let has_kafka_names = query.split('&').all(|part| part != WITHOUT_KAFKA_NAMES);
-            ask(move || metrics(&observer, has_kafka_names)).await
+            ask(move || metrics(&observer, leaders, has_kafka_names)).await
         }
         "/status" => {
             let status = move || Some(Status::of(&observer.report(PATIENCE)?).to_json());
@@ -162,10 +164,16 @@ async fn ask<T: Send + 'static>(
 }
 
 /// The page for Prometheus; none when a core does not answer.
-fn metrics(observer: &Observer, has_kafka_names: bool) -> Option<Response<Full<Bytes>>> {
+fn metrics(
+    observer: &Observer,
+    leaders: AskLeaders,
+    has_kafka_names: bool,
+) -> Option<Response<Full<Bytes>>> {
     let reports = observer.report(PATIENCE)?;
-    let lags = Lag::all(&reports);
-    let timestamps = observer.timestamps(&unread(&lags), LOOKUP_PATIENCE);
+    let remote = RemoteLogs::gather(&reports, leaders, LOOKUP_PATIENCE);
+    let lags = Lag::all(&reports, &remote);
+    let mut timestamps = observer.timestamps(&unread(&lags), LOOKUP_PATIENCE);
+    timestamps.extend(remote.timestamps);
     let mut text = exposition::text(&reports, &lags, &timestamps, clock::now().timestamp);
     if has_kafka_names {
         text += &exposition::kafka_names(&reports, &lags);
@@ -202,7 +210,12 @@ mod tests {
                 let (mut client, server) = tokio::io::duplex(64);
                 client.write_all(request.as_bytes()).await.unwrap();
                 let observer = Arc::new(Observer::new(&[], ClientMetrics::default()).0);
-                let talk = converse(server, observer, Duration::from_millis(50));
+                let talk = converse(
+                    server,
+                    observer,
+                    |_, _, _| RemoteLogs::default(),
+                    Duration::from_millis(50),
+                );
                 tokio::time::timeout(Duration::from_secs(60), talk).await
             };
             assert!(runtime.block_on(ended).is_ok(), "{request}");

@@ -1,6 +1,7 @@
 //! The metrics as text, in the format that Prometheus reads (text/plain, version 0.0.4).
 
 mod cleanup;
+mod cluster;
 mod groups;
 mod kafka;
 mod process;
@@ -40,6 +41,7 @@ pub(super) fn text(
     page.storage(reports);
     page.cores(reports);
     page.topics(reports);
+    page.cluster(reports);
     page.cleanup(reports);
     page.groups(reports);
     page.transactions(reports, &sum);

@@ -1,14 +1,53 @@
 //! How far groups are behind: what they have committed, against the ends of the logs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::observer::{CoreReport, Timestamps};
-use crate::shard::PartitionReport;
-use crate::types::{Offset, PartitionIndex, Timestamp, TopicPartition};
+use crate::types::{Address, Offset, PartitionIndex, Timestamp, TopicPartition, Uuid};
 
 /// Records whose age is asked for at a time: those of the partitions with most to read.
 const RECORDS_MAX: usize = 10_000;
+
+/// The topic id, log start offset and high watermark of a partition.
+type LogExtent = (Uuid, Offset, Offset);
+/// The committed offsets in partitions that other nodes lead, by topic.
+pub type RemoteQuestion<'a> = BTreeMap<&'a str, BTreeSet<(PartitionIndex, Offset)>>;
+/// Asks the leaders in the cluster of the broker at this address, for about this long at most.
+pub type AskLeaders = fn(&Address, &RemoteQuestion<'_>, Duration) -> RemoteLogs;
+
+/// What other nodes have told of the partitions that they lead.
+#[derive(Debug, Default)]
+pub struct RemoteLogs {
+    pub extents: BTreeMap<(String, PartitionIndex), LogExtent>,
+    pub timestamps: Timestamps,
+}
+
+impl RemoteLogs {
+    /// A follower on this node would not do: its high watermark may be far behind.
+    pub(super) fn gather(reports: &[Arc<CoreReport>], ask: AskLeaders, patience: Duration) -> Self {
+        let own = reports.first().and_then(|it| it.shard.cluster.as_ref()?.own_address.as_ref());
+        let Some(own) = own else { return Self::default() };
+        let (here, mut question) = (led_here(reports), RemoteQuestion::new());
+        let groups = reports.iter().flat_map(|report| &report.shard.groups);
+        for (topic, committed) in groups.flat_map(|group| &group.committed) {
+            for (index, offset) in committed.iter().filter(|it| !here.contains_key(&(topic, it.0)))
+            {
+                question.entry(topic).or_default().insert((*index, *offset));
+            }
+        }
+        ask(own, &question, patience)
+    }
+}
+
+fn led_here(reports: &[Arc<CoreReport>]) -> BTreeMap<(&str, PartitionIndex), LogExtent> {
+    let led = reports.iter().flat_map(|report| &report.shard.partitions).filter(|it| it.is_leader);
+    led.map(|it| {
+        ((&*it.topic.name, it.partition), (it.topic.id, it.log_start_offset, it.high_watermark))
+    })
+    .collect()
+}
 
 /// How far a group is behind in a partition. Their order is that of group, topic and partition.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -26,23 +65,23 @@ pub(super) struct Lag<'a> {
 
 impl<'a> Lag<'a> {
     /// Of all groups in all partitions for which they have committed an offset.
-    pub(super) fn all(reports: &'a [Arc<CoreReport>]) -> Vec<Self> {
-        let partitions = reports.iter().flat_map(|report| &report.shard.partitions);
-        let partitions: BTreeMap<(&str, PartitionIndex), &PartitionReport> =
-            partitions.map(|report| ((&*report.topic.name, report.partition), report)).collect();
+    pub(super) fn all(reports: &'a [Arc<CoreReport>], remote: &RemoteLogs) -> Vec<Self> {
+        let mut partitions = led_here(reports);
+        let elsewhere = remote.extents.iter();
+        partitions.extend(elsewhere.map(|((topic, index), log)| ((topic.as_str(), *index), *log)));
         let mut lags = Vec::new();
         for group in reports.iter().flat_map(|report| &report.shard.groups) {
             for (topic, committed) in &group.committed {
                 lags.extend(committed.iter().filter_map(|(partition, offset)| {
-                    let log = partitions.get(&(topic, *partition))?;
-                    let id = TopicPartition { topic: log.topic.id, partition: *partition };
+                    let (topic_id, start, end) = *partitions.get(&(topic, *partition))?;
+                    let id = TopicPartition { topic: topic_id, partition: *partition };
                     Some(Self {
                         group: &group.id,
                         topic,
                         partition: *partition,
-                        records: offset.lag(log.log_start_offset, log.high_watermark),
+                        records: offset.lag(start, end),
                         next: (id, *offset),
-                        end: log.high_watermark,
+                        end,
                     })
                 }));
             }

@@ -25,6 +25,43 @@ pub struct Status {
     pub wal_commits: Durations,
     /// The slowest requests of the last minutes, by API, the slowest first.
     pub slow: Vec<SlowStatus>,
+    /// None for a standalone broker.
+    #[serde(default)]
+    pub cluster: Option<MemberStatus>,
+}
+
+/// A node's part in its cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct MemberStatus {
+    pub node: i32,
+    pub controller: Option<i32>,
+    pub quorum_epoch: i32,
+    /// Partitions that it leads.
+    pub leaders: u64,
+    pub followers: u64,
+    /// Of those that it leads.
+    pub under_replicated: u64,
+    pub under_min_in_sync: u64,
+    /// In the whole cluster.
+    pub offline_partitions: usize,
+}
+
+impl MemberStatus {
+    fn of(reports: &[Arc<CoreReport>]) -> Option<Self> {
+        let first = &reports.first()?.shard;
+        let cluster = first.cluster.as_ref()?;
+        let shards = || reports.iter().map(|report| &report.shard.replication);
+        Some(Self {
+            node: first.node.get(),
+            controller: cluster.controller.map(|node| node.get()),
+            quorum_epoch: cluster.epoch,
+            leaders: shards().map(|it| it.leaders).sum(),
+            followers: shards().map(|it| it.followers).sum(),
+            under_replicated: shards().map(|it| it.under_replicated).sum(),
+            under_min_in_sync: shards().map(|it| it.under_min_in_sync).sum(),
+            offline_partitions: cluster.offline_partitions,
+        })
+    }
 }
 
 /// A core.
@@ -116,6 +153,7 @@ impl Status {
         }
         Self {
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            cluster: MemberStatus::of(reports),
             at_nanos: clock::instant().get(),
             cores: reports.iter().map(|report| CoreStatus::of(report)).collect(),
             apis: sum

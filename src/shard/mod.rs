@@ -72,8 +72,8 @@ pub use self::input::Input;
 pub use self::message::Message;
 pub use self::replication::ReplicationInput;
 pub use self::report::{
-    CleanupReport, DeviceReport, MemoryReport, NamedPartition, PartitionReport, Report, Stage,
-    UnstablePartition,
+    CleanupReport, ClusterReport, DeviceReport, MemoryReport, NamedPartition, PartitionReport,
+    Report, Stage, UnstablePartition,
 };
 
 /// One part in so many of the memory for requests is for batches on their way to other cores.
@@ -207,6 +207,8 @@ pub struct Shard {
     full_directories: BTreeSet<Uuid>,
     /// When each last stable offset below a high watermark was first reported.
     unstable_since: BTreeMap<(TopicPartition, Offset), Instant>,
+    /// For reports: the bytes appended to each partition, and the part of them appended as its leader.
+    led_bytes: BTreeMap<TopicPartition, (u64, u64)>,
     clock: TrustedClock,
     serving: bool,
     stopping: bool,
@@ -276,6 +278,7 @@ impl Shard {
             admission,
             full_directories: BTreeSet::new(),
             unstable_since: BTreeMap::new(),
+            led_bytes: BTreeMap::new(),
             clock: TrustedClock::new(config.last_run),
             serving: false,
             stopping: false,

@@ -11,8 +11,12 @@ use crate::io::FileName;
 use crate::log::Removed;
 use crate::metadata::Topic;
 use crate::metrics::{Histogram, Metrics, SlowRequest};
+use crate::partition::Partition;
+use crate::replication::ReplicationFigures;
 use crate::store::Skip;
-use crate::types::{NodeId, Now, Offset, PartitionIndex, ShardId, Timestamp, TopicPartition};
+use crate::types::{
+    Address, NodeId, Now, Offset, PartitionIndex, ShardId, Timestamp, TopicPartition,
+};
 
 /// Committed offsets that a report has at most: groups behind them are told without theirs.
 const OFFSETS_MAX: usize = 50_000;
@@ -75,6 +79,28 @@ pub struct Report {
     pub unstable: Vec<UnstablePartition>,
     /// The brokers of the cluster, and where clients of their first listener reach them.
     pub brokers: Vec<(NodeId, String)>,
+    pub node: NodeId,
+    pub replication: ReplicationFigures,
+    /// Only from the first shard of a cluster node.
+    pub cluster: Option<ClusterReport>,
+}
+
+/// The cluster as this node sees it.
+#[derive(Clone, Debug, Default)]
+pub struct ClusterReport {
+    /// The leader of the quorum.
+    pub controller: Option<NodeId>,
+    pub epoch: i32,
+    pub voters: usize,
+    /// The end of the metadata that this node knows to be committed.
+    pub high_watermark: Offset,
+    pub brokers: usize,
+    pub fenced_brokers: usize,
+    pub offline_partitions: usize,
+    /// Partitions that another replica than the preferred one leads.
+    pub displaced_leaders: usize,
+    /// The inter-broker address of this node.
+    pub own_address: Option<Address>,
 }
 
 pub type NamedPartition = (Arc<Topic>, PartitionIndex);
@@ -137,6 +163,7 @@ pub struct MemoryReport {
 pub struct PartitionReport {
     pub topic: Arc<Topic>,
     pub partition: PartitionIndex,
+    pub is_leader: bool,
     /// The first offset that can be read.
     pub log_start_offset: Offset,
     /// The end of what consumers see.
@@ -144,7 +171,7 @@ pub struct PartitionReport {
     /// The bytes of its segments.
     pub size_bytes: u64,
     pub segments: usize,
-    /// Bytes appended since the process started.
+    /// Bytes appended since the process started, while this node led.
     pub appended_bytes: u64,
     /// What was removed since then.
     pub removed: Removed,
@@ -166,6 +193,7 @@ impl Shard {
     pub fn report(&mut self, now: Now) -> Report {
         let lent = self.parts.outbound.lent_bytes();
         let unstable = self.unstable_partitions(now);
+        let partitions = self.partition_reports(now);
         let store = &self.parts.store;
         let (wal_commits, wal_written_bytes) = store.wal().written();
         let (waiting_appends, queued) = store.waiting_appends();
@@ -207,24 +235,50 @@ impl Shard {
             checkpoint_time: store.figures().checkpoint_time.clone(),
             cleanup: self.cleanup_report(),
             devices: devices.chain(offline).collect(),
-            partitions: self.partition_reports(now),
+            partitions,
             groups: self.group_reports(),
             transactions: self.transaction_census(),
             unstable,
-            brokers: self
-                .parts
-                .image
-                .brokers
-                .values()
-                .map(|broker| {
-                    let first = broker.endpoints.first();
-                    (
-                        broker.id,
-                        first.map_or_else(String::new, |it| format!("{}:{}", it.host, it.port)),
-                    )
-                })
-                .collect(),
+            node: self.parts.settings.node_id,
+            replication: self.replication_figures(),
+            cluster: self.cluster_report(),
+            brokers: self.broker_addresses(),
         }
+    }
+
+    fn broker_addresses(&self) -> Vec<(NodeId, String)> {
+        let running = self.parts.image.brokers.values().filter(|broker| !broker.is_fenced);
+        let addresses = running.map(|broker| {
+            let first = broker.endpoints.first();
+            (broker.id, first.map_or_else(String::new, |it| format!("{}:{}", it.host, it.port)))
+        });
+        addresses.collect()
+    }
+
+    fn cluster_report(&self) -> Option<ClusterReport> {
+        let (quorum, settings) = (self.quorum()?, &self.parts.settings);
+        let mut report = ClusterReport {
+            controller: quorum.leader().map(|(node, _)| node),
+            epoch: quorum.epoch(),
+            voters: quorum.voter_ids().len(),
+            high_watermark: quorum.high_watermark().unwrap_or_default(),
+            ..ClusterReport::default()
+        };
+        let Some(image) = self.cluster_image() else { return Some(report) };
+        report.fenced_brokers = image.brokers.values().filter(|broker| broker.is_fenced).count();
+        report.brokers = image.brokers.len() - report.fenced_brokers;
+        for state in image.topics().flat_map(|topic| &topic.partitions) {
+            let is_led = state.leader.get() >= 0;
+            report.offline_partitions += usize::from(!is_led);
+            report.displaced_leaders +=
+                usize::from(is_led && state.replicas.first() != Some(&state.leader));
+        }
+        let name = &settings.cluster.as_ref()?.inter_broker_listener;
+        let mut own = image.brokers.get(&settings.node_id).into_iter().flat_map(|it| &it.endpoints);
+        report.own_address = own
+            .find(|it| it.name == *name)
+            .map(|it| Address { host: it.host.clone(), port: it.port });
+        Some(report)
     }
 
     fn group_reports(&self) -> Vec<GroupReport> {
@@ -256,7 +310,12 @@ impl Shard {
         let before = std::mem::take(&mut self.unstable_since);
         let timeout_ms_max = self.parts.settings.transactions.timeout_ms_max.unsigned_abs();
         let late = Duration::from_millis(timeout_ms_max.into()) + LATE_AFTER;
-        let unstable = self.parts.store.partitions().filter_map(|partition| {
+        let led = self
+            .parts
+            .store
+            .partitions()
+            .filter(|it| self.parts.settings.cluster.is_none() || it.is_leader());
+        let unstable = led.filter_map(|partition| {
             let (id, stable) = (partition.id, partition.last_stable().offset);
             let lag = Some(partition.high_watermark().offset.get() - stable.get());
             let lag = lag.filter(|lag| *lag > 0)?;
@@ -286,7 +345,17 @@ impl Shard {
         }
     }
 
-    fn partition_reports(&self, now: Now) -> Vec<PartitionReport> {
+    fn partition_reports(&mut self, now: Now) -> Vec<PartitionReport> {
+        let (before, is_alone) =
+            (std::mem::take(&mut self.led_bytes), self.parts.settings.cluster.is_none());
+        // The role at the time of a report counts for all bytes since the previous one.
+        let mut appended_bytes = |partition: &Partition| {
+            let (seen, led) = before.get(&partition.id).copied().unwrap_or_default();
+            let all = partition.end().bytes;
+            let led = led + if partition.is_leader() { all.saturating_sub(seen) } else { 0 };
+            self.led_bytes.insert(partition.id, (all, led));
+            led
+        };
         let image = &self.parts.image;
         let known = self.parts.store.partitions().filter_map(|partition| {
             // One that is being deleted has no name any more.
@@ -298,7 +367,12 @@ impl Shard {
                 high_watermark: partition.high_watermark().offset,
                 size_bytes: partition.log.size_bytes(),
                 segments: partition.log.segments(),
-                appended_bytes: partition.end().bytes,
+                appended_bytes: if is_alone {
+                    partition.end().bytes
+                } else {
+                    appended_bytes(partition)
+                },
+                is_leader: is_alone || partition.is_leader(),
                 removed: partition.log.removed(),
                 dirty_ratio: partition.dirty_ratio(now.trusted),
             })

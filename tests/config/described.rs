@@ -74,7 +74,8 @@ fn everything_is_described_as_by_kafka() {
         };
         let columns = columns(&found);
         let compared = if OWN_DEFAULTS.contains(&row[1]) { 5 } else { 6 };
-        let expected = if row[1] == "log.dir" { &row[2..2] } else { &row[2..2 + compared] };
+        let has_own_value = ["log.dir", "controller.quorum.auto.join.enable"].contains(&row[1]);
+        let expected = if has_own_value { &row[2..2] } else { &row[2..2 + compared] };
         if columns[..expected.len()] != *expected {
             wrong.push(format!("{key:?}:\n  {columns:?}\n  {expected:?}"));
         }

@@ -46,7 +46,22 @@ const SAMPLES: &[(&str, &str, &[&str])] = &[
     ("wal.commit.bytes.max", "4096", &[]),
     ("internal.segment.bytes", "100", &[]),
     ("cordoned.log.dirs", "/b", &["log.dirs=/a,/b"]),
+    ("controller.quorum.voters", "1@h:1", &[]),
+    ("controller.quorum.bootstrap.servers", "h:1", &[]),
+    (
+        "inter.broker.listener.name",
+        "B",
+        &[
+            "listeners=PLAINTEXT://:1,B://:2,CONTROLLER://:3",
+            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,B:PLAINTEXT",
+        ],
+    ),
+    ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector", &[]),
+    ("leader.replication.throttled.replicas", "0:1", &[]),
+    ("follower.replication.throttled.replicas", "*", &[]),
 ];
+/// Some settings take effect only on a cluster node.
+const NODE: &str = "listeners=PLAINTEXT://:9092,CONTROLLER://:9093";
 
 /// Another value than the default.
 fn sample(definition: &Definition) -> String {
@@ -87,7 +102,8 @@ fn effective_broker_settings_change_brokers() {
     for definition in broker_settings().filter(|row| row.effect == Effect::Effective) {
         let (value, beside) = sampled(definition);
         let setting = format!("{}={value}", definition.name);
-        let mut overrides = beside.to_vec();
+        let beside = &[&[NODE], beside].concat();
+        let mut overrides = beside.clone();
         overrides.push(&setting);
         assert_ne!(amount(&overrides), amount(beside), "{setting}");
         let refused = given(&overrides).is_err();

@@ -51,17 +51,9 @@ fn the_file_that_kafka_ships_is_accepted() {
         Endpoint { name: "PLAINTEXT".to_owned(), host: "localhost".to_owned(), port: 9092 };
     assert_eq!(listener.advertised, Some(advertised));
     let notices: Vec<String> = resolved.notices.iter().map(ToString::to_string).collect();
-    assert_eq!(
-        notices[..3],
-        [
-            "server.properties:2: process.roles: accepted, no effect: \
-             a node is broker and controller at once",
-            "server.properties:4: controller.quorum.bootstrap.servers: accepted, no effect: \
-             there is no quorum of controllers yet: this broker is a cluster of its own",
-            "server.properties:6: listener CONTROLLER://:9093: accepted, no effect: \
-             clients are not served there, and controllers need no address yet",
-        ]
-    );
+    assert!(settings.cluster.is_some() && !settings.needs_other_nodes);
+    let (last, notices) = notices.split_last().unwrap();
+    assert!(last.contains("clients share the inter-broker listener"), "{last}");
     assert!(notices.iter().all(|notice| notice.contains("accepted, no effect")), "{notices:?}");
 }
 
@@ -102,7 +94,7 @@ fn contradictions_are_named_with_both_sides() {
         (
             "process.roles=controller",
             "1: process.roles=controller: \
-             expected broker among the roles: no node is a controller alone",
+             the controller role needs CONTROLLER://HOST:PORT in listeners",
         ),
         ("node.id=1\nbroker.id=2", "2: broker.id=2: expected the same as node.id, which is 1"),
         (

@@ -31,6 +31,7 @@ const OWN: &[&str] = &[
 /// Where our default is another: a broker starts without a file.
 const OWN_DEFAULTS: &[(&str, &str)] = &[
     ("controller.listener.names", "CONTROLLER"),
+    ("controller.quorum.auto.join.enable", "true"),
     ("log.dir", "millstream-data"),
     ("node.id", "1"),
     ("process.roles", "broker,controller"),

@@ -18,6 +18,8 @@ const BROKER: &[(&str, &str)] = &[
     ("node.id", "1"),
 ];
 
+const STANDALONE: &str = "a single node runs standalone, with a notice";
+
 /// Where we judge otherwise, and why.
 const OTHERWISE: &[(&str, &str)] = &[
     // Stricter: what Kafka accepts cannot work, or does not work here.
@@ -42,13 +44,13 @@ const OTHERWISE: &[(&str, &str)] = &[
     (
         "listeners=INTERNAL://:9092,CONTROLLER://:9093\t\
          listener.security.protocol.map=INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT",
-        "brokers need no listener among themselves",
+        "the only listener is also the one among brokers",
     ),
-    ("inter.broker.listener.name=NOPE", "brokers need no listener among themselves"),
-    ("process.roles=broker", "every broker is a controller"),
-    ("controller.quorum.voters=1@localhost", "no effect"),
+    ("inter.broker.listener.name=NOPE", STANDALONE),
+    ("process.roles=broker", STANDALONE),
+    ("controller.quorum.voters=1@localhost", STANDALONE),
     ("queued.max.request.bytes=5", "no effect"),
-    ("replica.fetch.wait.max.ms=40000", "no effect"),
+    ("replica.fetch.wait.max.ms=40000", STANDALONE),
     ("log.cleaner.dedupe.buffer.size=100", "no effect"),
     ("min.cleanable.dirty.ratio=NaN", "no comparison with NaN ever holds"),
     ("min.cleanable.dirty.ratio=0x1p-1", "nobody writes hexadecimal fractions"),

@@ -22,7 +22,8 @@ use crate::wire::{ask, connect, create_topic, decode, metadata, receive, send};
 
 /// As in most files for Compose and Kubernetes, with a listener of which clients are not told.
 const FILE: &str = "\
-listeners=INTERNAL://127.0.0.1:0,EXTERNAL://127.0.0.1:0,HIDDEN://127.0.0.1:0,CONTROLLER://:9093
+listeners=INTERNAL://127.0.0.1:0,EXTERNAL://127.0.0.1:0,HIDDEN://127.0.0.1:0,\\
+  CONTROLLER://127.0.0.1:9093
 advertised.listeners=INTERNAL://broker:1234,EXTERNAL://localhost:0
 listener.security.protocol.map=CONTROLLER:PLAINTEXT,INTERNAL:PLAINTEXT,EXTERNAL:PLAINTEXT,\\
   HIDDEN:PLAINTEXT
@@ -67,7 +68,10 @@ fn told(address: SocketAddr) -> Vec<(String, i32)> {
 #[test]
 fn each_client_is_told_the_address_of_its_own_listener() {
     let folder = Folder::new("listeners");
-    folder.write("server.properties", FILE);
+    // Earlier releases did not open the controller's port, so a single node must start without it.
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port_taken = taken.local_addr().unwrap().port().to_string();
+    folder.write("server.properties", &FILE.replace("9093", &port_taken));
     let broker = serve(&folder, &FROM_FILE).unwrap();
     let [internal, external, hidden] = ["INTERNAL", "EXTERNAL", "HIDDEN"]
         .map(|name| SocketAddr::from(([127, 0, 0, 1], port(&broker.greeting, name))));
@@ -99,7 +103,8 @@ fn each_client_is_told_the_address_of_its_own_listener() {
         let topic = response.topics.iter().next().unwrap();
         assert_eq!(topic.partitions.iter().next().unwrap().leader_id, leader);
     }
-    broker.stop_cleanly();
+    let errors = broker.stop_cleanly();
+    assert!(errors.contains("runs standalone, without its controller listener"), "{errors}");
 }
 
 #[test]

@@ -131,6 +131,15 @@ impl Contents {
             Err(error) => self.warnings.push(format!("a start would fail: {error}")),
         }
         if let Some(image) = &self.image {
+            // A start ignores the entries of replicas that this node has given up.
+            for (id, source) in &mut self.sources.partitions {
+                let topic = image.topic(id.topic);
+                if let Some(state) =
+                    topic.and_then(|it| it.partitions.get(id.partition.get() as usize))
+                {
+                    source.keep_generation(*id, state.replica_generation);
+                }
+            }
             let unknown =
                 self.sources.partitions.keys().filter(|id| {
                     image.topic(id.topic).is_none() && !image.removed.contains(&id.topic)

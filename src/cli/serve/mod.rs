@@ -2,6 +2,7 @@
 
 mod failure;
 mod greeting;
+mod leaders;
 mod listeners;
 mod logs;
 mod machine;
@@ -157,7 +158,7 @@ fn admin(settings: &OperationSettings, observer: Observer, voice: Voice) -> Opti
     let wanted = settings.admin_address?;
     let served = Admin::bind(wanted, !settings.admin_is_chosen).and_then(|admin| {
         let address = admin.address()?;
-        admin.serve(observer)?;
+        admin.serve(observer, leaders::ask)?;
         Ok(address)
     });
     let failed = |error| {

@@ -54,7 +54,6 @@ pub struct ClusterSettings {
     pub controlled_shutdown: bool,
     /// How often leadership returns to the preferred replicas; none for never.
     pub leader_rebalance: Option<Duration>,
-    pub unclean_election_interval: Duration,
 }
 
 pub(super) fn has_role(reader: &Reader<'_>, role: &str) -> Result<bool, SettingError> {
@@ -153,7 +152,6 @@ fn member(
         session_timeout: positive(reader, SESSION)?,
         controlled_shutdown: reader.boolean("controlled.shutdown.enable")?,
         leader_rebalance: rebalances.then_some(rebalance.min(NEVER)),
-        unclean_election_interval: interval("unclean.leader.election.interval.ms")?,
     };
     check_roles(reader, node, &settings)?;
     check_listeners(reader, listeners, &settings)?;

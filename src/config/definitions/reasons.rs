@@ -96,3 +96,4 @@ pub(super) const SYSTEM_BUFFERS: Effect =
     NoEffect("the kernel sizes the buffers of outgoing connections");
 pub(super) const WAITS_FOR_QUORUM: Effect =
     NoEffect("a broker keeps trying until a controller answers");
+pub(super) const ELECTS_AT_ONCE: Effect = NoEffect("an election is held as soon as it is allowed");

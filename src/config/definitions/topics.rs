@@ -1,6 +1,6 @@
 //! Defaults and safety of topics; sizes, codecs and timestamps of messages.
 
-use super::reasons::POLICY;
+use super::reasons::{ELECTS_AT_ONCE, POLICY};
 use crate::config::definition::{
     Allowed::Any,
     CODECS, Definition,
@@ -27,7 +27,8 @@ pub(super) static ROWS: &[Definition] = &[
         "Whether topics can be deleted."),
     row("unclean.leader.election.enable", Boolean, Some("false"), Any, ClusterWide, Effective,
         "Whether a replica that lacks records may lead when no other is left."),
-    row("unclean.leader.election.interval.ms", Long, Some("300000"), from(1), ReadOnly, Effective,
+    row("unclean.leader.election.interval.ms", Long, Some("300000"), from(1), ReadOnly,
+        ELECTS_AT_ONCE,
         "How often partitions without a leader are looked for.").internal(),
     row("create.topic.policy.class.name", Class, None, Any, ReadOnly, POLICY,
         "A class that may refuse new topics."),

@@ -8,6 +8,7 @@ use crate::metadata::PartitionState;
 use crate::runtime::lag::Lag;
 use crate::runtime::observer::CoreReport;
 use crate::shard::PartitionReport;
+use crate::types::NodeId;
 
 /// Labels with the committed offset and the distance from there to the end.
 type Sample = (String, [i64; 2]);
@@ -51,12 +52,17 @@ impl Page {
 
     fn kafka_topics(&mut self, reports: &[Arc<CoreReport>]) {
         let partitions = reports.iter().flat_map(|report| &report.shard.partitions);
-        let mut partitions: Vec<&PartitionReport> = partitions.collect();
+        let mut partitions: Vec<&PartitionReport> = partitions.filter(|it| it.is_leader).collect();
         partitions.sort_unstable_by_key(|report| (&report.topic.name, report.partition));
         let name = "kafka_topic_partitions";
         self.head(name, "gauge", "Partitions of a topic.");
         for of_topic in partitions.chunk_by(|one, other| one.topic.name == other.topic.name) {
-            let topic = &of_topic[0].topic;
+            let (topic, first) = (&of_topic[0].topic, of_topic[0].partition.get() as usize);
+            // One node speaks for a topic: the leader of its first partition that has a leader.
+            let is_other = |leader: NodeId| leader.get() >= 0 && leader != reports[0].shard.node;
+            if topic.partitions.iter().take(first).any(|state| is_other(state.leader)) {
+                continue;
+            }
             let labels = format!("{{topic=\"{}\"}}", topic.name);
             self.sample(name, &labels, topic.partitions.len());
         }

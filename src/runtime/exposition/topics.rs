@@ -25,11 +25,13 @@ struct Topic {
 impl Topic {
     fn of(partition: &PartitionReport) -> Self {
         let removed = &partition.removed;
+        // Sums over all nodes count records once, and disk space for each replica.
+        let led = i64::from(partition.is_leader);
         Self {
-            partitions: 1,
+            partitions: led,
             segments: partition.segments as i64,
-            starts: partition.log_start_offset.get(),
-            ends: partition.high_watermark.get(),
+            starts: led * partition.log_start_offset.get(),
+            ends: led * partition.high_watermark.get(),
             size_bytes: partition.size_bytes as i64,
             appended_bytes: partition.appended_bytes as i64,
             removed_segments: removed.segments as i64,
@@ -81,7 +83,8 @@ impl Page {
         let topics = partitions().map(|report| (&*report.topic.name, Topic::of(report)));
         let topics = bounded(topics, Topic::add);
         let help = "Partitions that are led here.";
-        self.single("millstream_partitions", "gauge", help, partitions().count());
+        let led = partitions().filter(|report| report.is_leader).count();
+        self.single("millstream_partitions", "gauge", help, led);
         let segments: i64 = topics.values().map(|topic| topic.segments).sum();
         self.single("millstream_segments", "gauge", "Segments of all partitions.", segments);
         for (name, kind, help, value) in COLUMNS {

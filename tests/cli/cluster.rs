@@ -1,0 +1,229 @@
+//! The commands that operate a cluster, on one cluster that grows from a single broker and shrinks again.
+
+use std::io::{BufRead as _, BufReader};
+use std::net::{TcpListener, TcpStream};
+use std::process::{Command, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use crate::broker::{Broker, PATIENCE, Scratch, failure, finish, millstream, wait};
+
+const SMALL: &str = "--set offsets.topic.num.partitions=3 --set group.initial.rebalance.delay.ms=0";
+
+fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
+}
+
+fn run(node: &Broker, line: &str) -> String {
+    String::from_utf8(node.run(&words(line))).unwrap()
+}
+
+#[track_caller]
+fn has(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in:\n{text}");
+}
+
+/// Nodes learn of a change one after the other, so every look at them is repeated.
+#[track_caller]
+fn until<T: std::fmt::Debug>(mut look: impl FnMut() -> T, holds: impl Fn(&T) -> bool) -> T {
+    let begun = Instant::now();
+    loop {
+        let seen = look();
+        if holds(&seen) {
+            return seen;
+        }
+        assert!(begun.elapsed() < PATIENCE, "{seen:?}");
+        thread::sleep(Duration::from_millis(50));
+    }
+}
+
+#[track_caller]
+fn status(node: &Broker, holds: impl Fn(&Value) -> bool) -> Value {
+    let output = || finish(node.command(&words("cluster status --json")), b"").stdout;
+    until(|| serde_json::from_slice(&output()).unwrap_or_default(), holds)
+}
+
+fn column(status: &Value, field: &str) -> Value {
+    status["nodes"].as_array().into_iter().flatten().map(|node| node[field].clone()).collect()
+}
+
+#[track_caller]
+fn await_sum(nodes: &[Broker], metric: &str, expected: u32) {
+    let sum = || nodes.iter().filter_map(|node| node.metrics().remove(metric)).sum::<f64>();
+    until(sum, |sum| *sum == f64::from(expected));
+}
+
+/// The first of 300 free ports, from `from` on: below those that the kernel hands out by itself.
+fn free_ports(from: u16) -> u16 {
+    let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
+    let first = from + (std::process::id() % 10) as u16 * 300;
+    (first..30_000).step_by(300).find(|base| (*base..base + 300).all(is_free)).unwrap()
+}
+
+#[test]
+fn a_broker_grows_into_a_cluster_that_is_operated_and_shrunk() {
+    let mut first = Broker::start_with(&words(SMALL));
+    run(&first, "topics create t --partitions 6");
+    let records: String = (0..600).map(|number| format!("{number},{number:0999}\n")).collect();
+    first.produce(&words("t --key-separator ,"), records.as_bytes());
+    run(&first, "groups reset-offsets g --topic t --to beginning --execute");
+    has(&first.refuse(&words("topics alter t -r 3")), "needs 3 brokers, and has 1");
+    first.stop();
+    let base = free_ports(12_000);
+    let listen = |node: u16| format!("{SMALL} --controller-listen 127.0.0.1:{}", base + node - 1);
+    first.restart_with(&words(&format!("--cluster {}", listen(1))));
+    let join = |node| format!("--node-id {node} --join 127.0.0.1:{base} {}", listen(node));
+    let [second, third] = [2, 3].map(|node| Broker::start_with(&words(&join(node))));
+    let mut nodes = [first, second, third];
+    replicate(&nodes);
+    watch(&nodes);
+    throttle_and_cancel(&nodes[0]);
+    fail_over(&mut nodes);
+    shrink(&mut nodes);
+    assert_eq!(run(&nodes[1], "consume t").lines().count(), 600);
+}
+
+fn replicate(nodes: &[Broker; 3]) {
+    let node = &nodes[0];
+    // The internal topic grows by itself.
+    let before = status(node, |it| {
+        column(it, "voter") == json!([true, true, true])
+            && column(it, "replicas") == json!([9, 3, 3])
+            && it["reassignments"] == json!([])
+    });
+    assert_eq!(before["single_replica_topics"], json!(["t"]));
+    has(&run(node, "cluster status"), "topics with one replica: t");
+    has(&run(node, "topics alter t -r 3 --dry-run"), "would move 6 partitions");
+    has(&run(node, "topics alter t --replication-factor 3"), "moved 6 partitions");
+    status(node, |it| column(it, "replicas") == json!([9, 9, 9]));
+    has(&run(node, "topics reassign t"), "would move 4 partitions, with 0 B to copy");
+    run(node, "topics reassign --all --execute");
+    run(node, "cluster elect-leaders");
+    status(node, |it| column(it, "leaders") == json!([3, 3, 3]));
+    has(&node.refuse(&words("topics reassign t --to 1,9")), "broker 9 is unknown or down");
+    has(&node.refuse(&words("cluster drain 3")), "--replication-factor 2");
+}
+
+/// Summed over the nodes, figures count each partition once.
+fn watch(nodes: &[Broker; 3]) {
+    for (metric, expected) in [
+        ("millstream_partitions", 9),
+        ("millstream_follower_partitions", 18),
+        ("millstream_active_controller", 1),
+        ("millstream_under_replicated_partitions", 0),
+        ("millstream_topic_high_watermarks{topic=\"t\"}", 600),
+        ("millstream_group_lag_records{group=\"g\",topic=\"t\"}", 600),
+        ("kafka_topic_partitions{topic=\"t\"}", 6),
+    ] {
+        await_sum(nodes, metric, expected);
+    }
+    let is_age = |name: &String| name.starts_with("millstream_group_partition_lag_seconds");
+    until(
+        || nodes.iter().flat_map(|it| it.metrics().into_keys()).filter(is_age).count(),
+        |n| *n == 6,
+    );
+    let admins = nodes.each_ref().map(Broker::admin_address).join(",");
+    let top = finish(millstream(&words(&format!("top -n 1 -i 0.1 --admin {admins}"))), b"");
+    let top = String::from_utf8(top.stdout).unwrap();
+    assert_eq!(top.matches(" %").count(), 3, "{top}");
+    assert_eq!(run(&nodes[2], "log-dirs describe --topic t").lines().count(), 1 + 18);
+}
+
+fn throttle_and_cancel(node: &Broker) {
+    run(node, "topics create big --partitions 1");
+    run(node, "topics reassign big --replicas 1 --execute");
+    node.produce(&["big"], format!("{:0999}\n", 0).repeat(8000).as_bytes());
+    let begin = "topics reassign big --replicas 2 --throttle 1KiB --execute --no-wait";
+    run(node, begin);
+    let moving = status(node, |it| it["reassignments"][0]["to"] == json!([2]));
+    assert_eq!(moving["partitions"]["under_replicated"], 0, "{moving}");
+    has(&run(node, "topics reassign big --cancel"), "cancelled 1 move");
+    status(node, |it| column(it, "replicas") == json!([10, 9, 9]));
+    run(node, begin);
+    has(&run(node, "topics reassign big --wait --throttle 1GiB"), "moved 1 partition");
+    for resource in ["--topic big", "--broker 2"] {
+        until(
+            || run(node, &format!("configs describe {resource}")),
+            |it| !it.contains("throttled"),
+        );
+    }
+    run(node, "topics delete big");
+}
+
+/// The node that dies is the controller, and the only one that the commands were told of.
+fn fail_over(nodes: &mut [Broker; 3]) {
+    let mut verify = nodes[0].command(&words("verify -t v -p 3 --rate 300 --duration 80 --json"));
+    let mut verify = verify.stdout(Stdio::piped()).spawn().unwrap();
+    let written =
+        |node: &Broker| node.metrics().remove("millstream_topic_high_watermarks{topic=\"v\"}");
+    until(|| written(&nodes[1]), |records| *records > Some(20.0));
+    nodes[0].kill();
+    let down = status(&nodes[1], |it| {
+        it["partitions"]["under_replicated"] == 12 && it["nodes"][0]["fenced"] == true
+    });
+    assert_eq!(down["partitions"]["offline"], 0, "{down}");
+    let shown = finish(nodes[1].command(&words("cluster status")), b"");
+    assert_eq!(shown.status.code(), Some(3));
+    has(&String::from_utf8_lossy(&shown.stdout), "node 1 is down");
+    await_sum(&nodes[1..], "millstream_under_replicated_partitions", 12);
+    has(&run(&nodes[1], "groups list --lag"), "600");
+    Command::new("kill").arg(verify.id().to_string()).status().unwrap();
+    wait(&mut verify);
+    let output = verify.wait_with_output().unwrap();
+    let result: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert!(output.status.success() && result["longest_gap_seconds"].is_number(), "{result}");
+    status(&nodes[1], |it| {
+        it["quorum"]["voters"][0]["last_fetch_seconds"].as_f64().is_none_or(|it| it > 3.0)
+    });
+    has(&nodes[1].refuse(&words("cluster remove-voter 2")), "would lose its majority");
+    nodes[0].restart();
+    status(&nodes[0], |it| it["partitions"]["under_replicated"] == 0);
+    has(&run(&nodes[0], "cluster elect-leaders t"), "elected 2 leaders");
+}
+
+fn shrink([node, _, third]: &mut [Broker; 3]) {
+    has(&run(node, "cluster remove-voter 3"), "the quorum has 2 voters");
+    status(node, |it| it["quorum"]["observers"][0]["node"] == 3);
+    has(&run(node, "cluster add-voter 3"), "of which 1 may fail");
+    has(&node.refuse(&words("cluster add-voter 7")), "start it first");
+    has(&node.refuse(&words("cluster unregister 3")), "cluster drain 3");
+    run(node, "cluster remove-voter 3");
+    run(node, "topics alter t --replication-factor 2");
+    third.stop();
+    let inspected = finish(millstream(&["inspect", third.data().to_str().unwrap(), "--json"]), b"");
+    let inspected: Value = serde_json::from_slice(&inspected.stdout).unwrap();
+    assert_eq!(inspected["warnings"], json!([]));
+    let is_sound =
+        |it: &Value| it["log_directory"].is_string() && it["recovery"]["fault"].is_null();
+    assert!(inspected["partitions"].as_array().unwrap().iter().all(is_sound), "{inspected}");
+    status(node, |it| it["nodes"][2]["fenced"] == true);
+    run(node, "topics reassign v __consumer_offsets -r 2 --execute");
+    has(&run(node, "cluster drain 3"), "broker 3 has no replicas");
+    run(node, "cluster unregister 3");
+    status(node, |it| column(it, "replicas") == json!([12, 12]));
+}
+
+#[test]
+fn a_development_cluster_starts_and_ends_with_one_signal() {
+    let (scratch, port) = (Scratch::new(), free_ports(16_000));
+    let line = format!("cluster dev --nodes 3 --port {port} --data {}", scratch.0.display());
+    // `timeout` passes signals on, and ends the cluster if this test fails.
+    let mut dev = Command::new("timeout");
+    dev.args(["--foreground", "90", env!("CARGO_BIN_EXE_millstream")]).args(words(&line));
+    let mut dev = dev.stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(dev.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert!(lines.any(|line| line.starts_with("Ctrl-C")));
+    let ask =
+        |line: &str| finish(millstream(&words(&format!("{line} -b 127.0.0.1:{port}"))), b"x\n");
+    assert!(ask("produce t").status.success());
+    let status: Value = serde_json::from_slice(&ask("cluster status --json").stdout).unwrap();
+    assert_eq!(column(&status, "replicas"), json!([1, 1, 1]));
+    has(&failure(millstream(&words(&line))), "choose other ports with --port");
+    Command::new("kill").arg(dev.id().to_string()).status().unwrap();
+    assert!(dev.wait().unwrap().success());
+    for node in 0..3 {
+        until(|| TcpStream::connect(("127.0.0.1", port + 100 * node)).ok(), Option::is_none);
+    }
+}
