@@ -16,6 +16,8 @@ from judge import Traffic, compare_replicas
 from nodes import CONTROLLER_PORT, INTERNAL_PORT
 from sandbox import host, shell
 
+DOUBLED = "duplicate|already|another (broker|node|process)"
+
 
 def expect_complaint(cluster, node, pattern):
     """The node says what is wrong, and does not become a part of the cluster."""
@@ -45,14 +47,14 @@ def wrong_nodes(cluster):
 
     double = cluster.add(6)
     double.settings["node.id"] = second.id
-    expect_complaint(cluster, double, "duplicate|already|another (broker|node|process)")
+    expect_complaint(cluster, double, DOUBLED)
 
     copy = cluster.add(7)
     with faults.stopped(cluster, third):
         shell("cp", "-a", "--sparse=always", third.data, copy.data)
     expect_complaint(cluster, copy, "node.id")
     copy.settings["node.id"] = third.id
-    expect_complaint(cluster, copy, "duplicate|already|another (broker|node|process)")
+    expect_complaint(cluster, copy, DOUBLED)
     shutil.rmtree(copy.data)
 
     unreachable = cluster.add(8, "controller")
@@ -61,6 +63,19 @@ def wrong_nodes(cluster):
     with faults.killed(cluster, cluster.controller()):
         traffic.flows()
     return traffic.finish()
+
+
+@case("chaos")
+def doubled_controller(cluster):
+    """A controller without the broker role is started with the node id of another."""
+    cluster.start(*(cluster.add(number, "controller") for number in (1, 2, 3)), cluster.add(4, "broker"))
+    for number, original in ((5, cluster.controller()), (6, cluster.others(cluster.controller())[0])):
+        double = cluster.add(number, "controller")
+        double.settings["node.id"] = original.id
+        expect_complaint(cluster, double, DOUBLED)
+    admin.create(cluster, "events", [[4]])
+    admin.write(cluster, "events", "after")
+    return compare_replicas(cluster)
 
 
 def expect_error(what, response, code):
