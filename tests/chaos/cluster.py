@@ -207,4 +207,6 @@ class Cluster(contextlib.ExitStack):
                 print(f"-- {topic}-{index}: leader {it.leader_id} of {it.replica_nodes}, in sync {it.isr_nodes}")
         for node in self.nodes.values():
             lines = node.log.read_text(errors="replace").splitlines()
+            # Without greetings and Java's stack traces.
+            lines = [line for line in lines if line[:1].strip() and not line.startswith(("Try next", "Ctrl-C"))]
             print(f"-- the end of {node.log}", *(line[:300] for line in lines[-40:]), sep="\n")

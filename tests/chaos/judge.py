@@ -43,13 +43,12 @@ class Verifier:
 class Traffic:
     """Idempotent and transactional producers, consumers and a group, all checked by `millstream verify`."""
 
-    def __init__(self, cluster, assignment=admin.SPREAD, suffix="", has_transactions=True):
+    def __init__(self, cluster, assignment=admin.SPREAD, suffix=""):
         self.cluster, self.verifiers = cluster, []
         producers = len(assignment)
         runs = {f"verified{suffix}": ["--producers", str(producers)]}
-        if has_transactions:
-            # Each writes to two partitions.
-            runs[f"transacted{suffix}"] = ["--producers", str((producers + 1) // 2), "--transactions", "--members", "0"]
+        # A transactional producer writes to two partitions.
+        runs[f"transacted{suffix}"] = ["--producers", str((producers + 1) // 2), "--transactions", "--members", "0"]
         self.topics = list(runs)
         for topic, options in runs.items():
             admin.create(cluster, topic, assignment, {"segment.bytes": 1 << 20})

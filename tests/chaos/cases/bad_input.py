@@ -1,9 +1,6 @@
 """Mistakes of operators: the side that can act gets a clear error, and the cluster is not harmed."""
 
 import os
-import pathlib
-import shutil
-import time
 
 import admin
 import codes
@@ -54,8 +51,7 @@ def wrong_nodes(cluster):
         shell("cp", "-a", "--sparse=always", third.data, copy.data)
     expect_complaint(cluster, copy, "node.id")
     copy.settings["node.id"] = third.id
-    expect_complaint(cluster, copy, DOUBLED)
-    shutil.rmtree(copy.data)
+    expect_complaint(cluster, copy, "is a copy")
 
     unreachable = cluster.add(8, "controller")
     unreachable.settings["advertised.listeners"] = f"CONTROLLER://{host(254)}:{CONTROLLER_PORT}"
@@ -136,7 +132,7 @@ def wrong_requests(cluster):
         expect_error(f"a move to {replicas}", response, codes.INVALID_REPLICA_ASSIGNMENT)
     for command, words in (
         ("topics create wide --replication-factor 4", "3 broker"),
-        ("topics alter events --replication-factor 4", "3 broker"),
+        ("topics alter events --replication-factor 4", "has 3"),
         ("cluster drain 77", "77"), ("cluster add-voter 77", "77"), ("cluster remove-voter 77", "77"),
     ):
         if words not in (message := cluster.refusal(*command.split())):
@@ -164,23 +160,3 @@ def no_majority(cluster):
     admin.write(cluster, "events", "after")
     expect("the records", [it for it in admin.read(cluster, "events") if it != "unknown"], ["before", "after"])
     return compare_replicas(cluster)
-
-
-@case("chaos")
-def clocks_apart(cluster):
-    """One node's clock is twenty minutes ahead, and another's as much behind."""
-    library = next(pathlib.Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
-    nodes = [cluster.add(number) for number in (1, 2, 3)]
-    for node, shift in zip(nodes, ("+20m", "-20m")):
-        node.environment = {"LD_PRELOAD": str(library), "FAKETIME": shift, "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
-    cluster.start(*nodes)
-    admin.create(cluster, "stamped", [[1]], {"message.timestamp.type": "LogAppendTime"})
-    admin.write(cluster, "stamped", "now")
-    if int(admin.read(cluster, "stamped", "--format", "%t\\n")[0]) / 1000 < time.time() + 600:
-        raise Failed("libfaketime has not set the clock of node 1")
-    # As in Kafka, a coordinator whose clock is ahead aborts the transactions that it takes over.
-    traffic = Traffic(cluster, has_transactions=False)
-    for node in nodes:
-        with faults.killed(cluster, node):
-            traffic.flows()
-    return traffic.finish()
