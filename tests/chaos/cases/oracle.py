@@ -23,6 +23,9 @@ ORDERED = ("replicas", "directories")
 UNORDERED = ("isr", "adding_replicas", "removing_replicas", "eligible_leader_replicas", "last_known_elr")
 NUMBERS = ("leader", "leader_epoch", "partition_epoch", "leader_recovery_state")
 NO_LEADER_CHANGE = -2
+# Kafka bounds min.insync.replicas by the replicas of partition 0, brokers and Millstream by each partition's own.
+# So topics that are reassigned keep two replicas or more, and need at most two in sync.
+NEVER_REASSIGNED = "c"
 
 
 class Image(dict):
@@ -125,29 +128,54 @@ class Controller:
         return self.as_broker("AlterPartition", 3, state["leader"], {"topics": topics})
 
 
+def drops_too_many(in_sync, dropped):
+    """Kafka would make replicas eligible to lead that it drops. Millstream waits, or drops them for good."""
+    left = set(in_sync) - set(dropped)
+    return bool(dropped) and len(left) < 2
+
+
+def target(state, replicas):
+    """What to ask of a partition instead of `replicas`, so that both controllers have to agree."""
+    if not (state["adding_replicas"] or state["removing_replicas"]):
+        return replicas
+    # Kafka keeps stale lists when a reassignment gets another target: cancel it, or ask for an unknown broker.
+    is_refused = state["isr"] and set(state["isr"]) <= set(state["adding_replicas"])
+    return None if is_refused or state["isr"] and not drops_too_many(state["isr"], state["adding_replicas"]) else [99]
+
+
 def administration(choices, image):
     """A request of an administrator, valid or not."""
-    topic, factor = choices.choice(TOPICS), choices.choice((1, 2, 3, 3))
+    topic = choices.choice(TOPICS)
+    is_fixed = topic == NEVER_REASSIGNED
+    factor = choices.choice((1 if is_fixed else 2, 2, 3, 3))
     assignment = [choices.sample(BROKERS, factor) for _ in range(2)]
-    name, value = choices.choice([
-        ("min.insync.replicas", choices.choice((1, 2, 3, None))), ("retention.ms", choices.choice((1000, "x", None))),
-    ])
+    states = [state for key, state in image.items() if key[:2] == ("partition", topic)]
+    wanted = [None, None] if is_fixed or choices.random() < 0.2 else assignment
+    targets = [target(state, replicas) for state, replicas in zip(states, wanted)] or wanted
+    # Kafka forgets all eligible replicas when min.insync.replicas changes; Millstream keeps the valid ones.
+    waiting = {
+        key[1] for key, state in image.items()
+        if key[0] == "partition" and (state["eligible_leader_replicas"] or state["last_known_elr"])
+    }
+    name, value = "min.insync.replicas", choices.choice((1, 2, 3 if is_fixed else 2, None))
+    if topic in waiting or choices.random() < 0.3:
+        name, value = "retention.ms", choices.choice((1000, "x", None))
+    default = {"log.retention.ms" if waiting else "min.insync.replicas": choices.choice((1, 2))}
     quota = {"key": "producer_byte_rate", "value": 1000.0 * factor, "remove": factor == 1}
     entity = [{"entity_type": "client-id", "entity_name": choices.choice(("slow", None))}]
     election = {"election_type": choices.randrange(2), "topic_partitions": [{"topic": topic, "partitions": [0, 1]}]}
     more = {"name": topic, "count": 3, "assignments": [{"broker_ids": assignment[0]}]}
     # Kafka 4.3.1 leaves the eligible replicas of a deleted partition without in-sync replicas in an index, and
     # its controller fails on them later.
-    is_deletable = all(state["isr"] for key, state in image.items() if key[:2] == ("partition", topic))
+    is_deletable = all(state["isr"] for state in states)
     return choices.choice([
         *[("CreateTopics", 7, {"topics": [admin.new_topic(topic, assignment, {"min.insync.replicas": 2})]})] * 3,
-        *[("AlterPartitionReassignments", 0, admin.reassignment(topic, assignment))] * 3,
+        *[("AlterPartitionReassignments", 0, admin.reassignment(topic, targets))] * 4,
         *[("ElectLeaders", 2, election)] * 2,
-        ("AlterPartitionReassignments", 0, admin.reassignment(topic, [None, None])),
         ("CreatePartitions", 3, {"topics": [more], "timeout_ms": 60_000}),
         ("DeleteTopics", 5, {"topic_names": [topic if is_deletable else "unknown"], "timeout_ms": 60_000}),
         ("IncrementalAlterConfigs", 1, admin.setting_changes(admin.TOPIC, topic, {name: value})),
-        ("IncrementalAlterConfigs", 1, admin.setting_changes(admin.BROKER, "", {"min.insync.replicas": factor})),
+        ("IncrementalAlterConfigs", 1, admin.setting_changes(admin.BROKER, "", default)),
         ("AlterClientQuotas", 1, {"entries": [{"entity": entity, "ops": [quota]}]}),
     ])
 
@@ -169,6 +197,8 @@ def steps(choices, image, count):
         elif kind < 0.6 and led:
             state = image[key := choices.choice(led)]
             ids = [it for it in state["replicas"] if it == state["leader"] or choices.random() < 0.7]
+            if set(state["adding_replicas"]) <= set(ids) and drops_too_many(ids, state["removing_replicas"]):
+                continue
             yield "change_in_sync", *key[1:], ids, int(choices.random() < 0.1)
         else:
             yield "call", *administration(choices, image)
