@@ -4,6 +4,9 @@ use core::fmt;
 
 use crate::controller::InvalidAssignment;
 
+pub const NOT_CONTROLLER: &str = "the request has not reached an active controller: if this lasts, \
+                                  check that a majority of the controllers is running";
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ControlError {
     /// This node is not the active controller, or the sender has seen a newer one's records.
@@ -37,7 +40,7 @@ pub enum ControlError {
 impl fmt::Display for ControlError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NotController => "this node is not the active controller",
+            Self::NotController => NOT_CONTROLLER,
             Self::OtherCluster(id) => {
                 return write!(f, "its log directories belong to another cluster, {id:.40}");
             }

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use self::election::ElectionSettings;
-pub use self::error::ControlError;
+pub use self::error::{ControlError, NOT_CONTROLLER};
 pub use self::partitions::{ElectionKind, InSyncProposal};
 pub use self::reassignment::check_reassignment;
 use self::sessions::BrokerSession;

@@ -220,11 +220,12 @@ impl ActiveController {
         if broker.is_fenced || !broker.is_shutting_down && !leads() {
             return true;
         }
+        let has_begun = broker.is_shutting_down;
         self.change_broker(id, |broker| broker.is_shutting_down = true);
         let session = self.sessions.get_mut(&id).expect("the heartbeat has renewed it");
         let last = *session.handed_over.get_or_insert(Offset::new(self.next_offset.get() - 1));
         let mut active = self.sessions.iter().filter(|(id, _)| self.head().is_active(**id));
-        active.all(|(_, session)| session.last_applied >= last)
+        has_begun && active.all(|(_, session)| session.last_applied >= last)
     }
 
     /// A connection to the controller listener has closed.

@@ -1,7 +1,10 @@
 //! What a standby controller answers to requests of clients: NOT_CONTROLLER, wherever the response
 //! has a place for it. The client then looks for the active controller.
 
-use crate::controller::ControlError;
+// `refused!` names all fields of some results.
+#![allow(clippy::needless_update)]
+
+use crate::controller::{ControlError, NOT_CONTROLLER};
 use crate::handlers::context::{Context, Frame, Handled};
 use crate::handlers::elect_leaders;
 use crate::protocol::messages::alter_partition_reassignments::AlterPartitionReassignmentsResponse;
@@ -19,6 +22,7 @@ macro_rules! refused {
     ($($path:ident)::+ $(, $field:ident: $value:expr)*) => {
         $($path)::+ {
             error_code: ErrorCode::NotController.code(),
+            error_message: Some(NOT_CONTROLLER),
             $($field: $value,)*
             ..Default::default()
         }

@@ -9,7 +9,7 @@ import batches
 import wire
 from cases import case
 from clients import Failed
-from cluster import METADATA_TOPIC, say
+from cluster import METADATA_TOPIC, PATIENT, expect, say
 from nodes import CLUSTER_ID, CONTROLLER_PORT, KafkaNode
 from sandbox import host
 
@@ -23,6 +23,7 @@ ORDERED = ("replicas", "directories")
 UNORDERED = ("isr", "adding_replicas", "removing_replicas", "eligible_leader_replicas", "last_known_elr")
 NUMBERS = ("leader", "leader_epoch", "partition_epoch", "leader_recovery_state")
 NO_LEADER_CHANGE = -2
+NOT_CONTROLLER = 41
 # Kafka bounds min.insync.replicas by the replicas of partition 0, brokers and Millstream by each partition's own.
 # So topics that are reassigned keep two replicas or more, and need at most two in sync.
 NEVER_REASSIGNED = "c"
@@ -236,3 +237,32 @@ def same_image(cluster, count=400):
 def same_image_for_long(cluster):
     """Ten times as many requests to both controllers."""
     return same_image(cluster, 4000)
+
+
+@case("chaos")
+def standby_controller(cluster):
+    """A standby lists the same APIs as the active controller, and answers NOT_CONTROLLER to all that change."""
+    cluster.found(PATIENT)
+    admin.create(cluster, "a", [[1, 2, 3]])
+    cluster.wait("all nodes to know the topic", lambda: all(map(cluster.partitions, cluster.live())))
+    active = cluster.controller()
+    standby = cluster.others(active)[0]
+    listed = [node.call("ApiVersions", 0, CONTROLLER_PORT).api_keys for node in (standby, active)]
+    expect("the APIs of a standby", *listed)
+    resources = {"resources": [{"resource_type": admin.TOPIC, "resource_name": "a"}]}
+    requests = [
+        ("CreateTopics", 7, {"topics": [{"name": "a"}]}), ("CreatePartitions", 3, {"topics": [{"name": "a"}]}),
+        ("DeleteTopics", 5, {"topic_names": ["b"]}), ("DeleteTopics", 6, {"topics": [{"name": "b"}]}),
+        ("AlterConfigs", 2, resources), ("IncrementalAlterConfigs", 1, resources),
+        ("AlterClientQuotas", 1, {"entries": [{}]}), ("UpdateFeatures", 2, {}), ("UnregisterBroker", 0, {}),
+        ("ElectLeaders", 2, {"topic_partitions": [{"topic": "a", "partitions": [0]}]}),
+        ("AlterPartitionReassignments", 0, {}), ("ListPartitionReassignments", 0, {}),
+        ("BrokerRegistration", 4, {}), ("BrokerHeartbeat", 2, {}), ("ControllerRegistration", 0, {}),
+        ("AlterPartition", 3, {}), ("AllocateProducerIds", 0, {}), ("AssignReplicasToDirs", 0, {}),
+    ]
+    for node in (standby, active):
+        wire.checked(node.call("DescribeConfigs", 4, CONTROLLER_PORT, **resources))
+        for api, version, fields in requests:
+            found = [code for code, _ in wire.errors(node.call(api, version, CONTROLLER_PORT, **fields))]
+            expect(f"whether {node} refers {api} on, with {found}", found == [NOT_CONTROLLER], node is standby)
+    return f"{len(requests)} requests"
