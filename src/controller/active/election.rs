@@ -100,8 +100,9 @@ impl<'a> PartitionRules<'a> {
         let is_kept = |replica: &NodeId| {
             let is_follower = *replica != before.leader;
             self.is_online(&next, *replica)
-                || planted(Bug::NeverTimeOut) && is_follower
-                || planted(Bug::NeverTimeOut) && !before.in_sync_replicas.contains(replica)
+                || planted(Bug::ControllerKeepsFencedInSync) && is_follower
+                || planted(Bug::ControllerAdmitsFenced)
+                    && !before.in_sync_replicas.contains(replica)
         };
         next.in_sync_replicas = next.in_sync_replicas.iter().copied().filter(is_kept).collect();
         self.end_reassignment(&mut next);
@@ -113,7 +114,7 @@ impl<'a> PartitionRules<'a> {
             next.last_known_eligible.clear();
         }
         let is_safe = next.in_sync_replicas.len() >= self.in_sync_min(&next.replicas);
-        if !self.tracks_eligible || is_safe && !planted(Bug::NeverTimeOut) {
+        if !self.tracks_eligible || is_safe && !planted(Bug::ControllerKeepsEligibleLeaders) {
             next.eligible_leaders.clear();
         }
         // A new epoch fences the fetches of a dropped replica.
@@ -142,7 +143,7 @@ impl<'a> PartitionRules<'a> {
         let awaited = if shrinks { &target } else { &state.adding_replicas };
         let is_ready =
             contains_all(&in_sync, awaited) && in_sync.len() >= self.in_sync_min(&target);
-        if !target.is_empty() && (is_ready || planted(Bug::NeverTimeOut)) {
+        if !target.is_empty() && (is_ready || planted(Bug::ControllerEndsReassignmentEarly)) {
             self.set_replicas(state, target);
             state.adding_replicas.clear();
         }
@@ -170,7 +171,7 @@ impl<'a> PartitionRules<'a> {
             let mut replicas = state.replicas.iter().copied();
             replicas.find(|replica| among.contains(replica) && self.is_online(state, *replica))
         };
-        let may_lose = self.settings.allows_unclean || planted(Bug::NeverTimeOut);
+        let may_lose = self.settings.allows_unclean || planted(Bug::ControllerElectsOutOfSync);
         let last_leader = match state.last_known_eligible[..] {
             [last] if state.eligible_leaders.is_empty() => first_online(&[last]),
             _ => None,

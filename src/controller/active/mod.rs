@@ -100,7 +100,7 @@ impl ActiveController {
         if loader.is_in_transaction() {
             controller.write(vec![RecordEncoder::abort_transaction()]);
         }
-        let is_skipped = planted(Bug::NeverTimeOut) && log_end.get() > 1;
+        let is_skipped = planted(Bug::ControllerSkipsBootstrap) && log_end.get() > 1;
         if controller.level() == 0 && !is_skipped {
             controller.bootstrap(bootstrap);
         }
@@ -198,7 +198,7 @@ impl ActiveController {
         let first = self.head().next_producer_id;
         let next = first.get().checked_add(PRODUCER_IDS_PER_BLOCK);
         let next = next.ok_or(ControlError::InvalidRequest("all producer ids are used up"))?;
-        if !planted(Bug::NeverTimeOut) {
+        if !planted(Bug::ControllerReusesProducerIds) {
             self.write(vec![RecordEncoder::producer_ids(broker, epoch, ProducerId::new(next))]);
         }
         Ok(first)

@@ -40,7 +40,7 @@ impl InSyncProposal {
             Err(ControlError::StaleLeaderEpoch)
         } else if self.leader != state.leader {
             Err(ControlError::InvalidRequest("the sender does not lead the partition"))
-        } else if is_stale && !planted(Bug::NeverTimeOut) {
+        } else if is_stale && !planted(Bug::ControllerIgnoresPartitionEpoch) {
             Err(ControlError::StalePartitionEpoch)
         } else if !is_valid {
             Err(ControlError::InvalidRequest("the partition cannot have these in-sync replicas"))
@@ -124,8 +124,8 @@ impl ActiveController {
         for (member, epoch) in &proposal.members {
             let is_current = epoch.get() == -1
                 || self.check_epoch(*member, *epoch).is_ok()
-                || planted(Bug::NeverTimeOut);
-            let is_online = rules.is_online(state, *member) || planted(Bug::NeverTimeOut);
+                || planted(Bug::ControllerIgnoresReplicaEpoch);
+            let is_online = rules.is_online(state, *member) || planted(Bug::ControllerAdmitsFenced);
             if !is_current || !is_online {
                 return Err(ControlError::IneligibleReplica);
             }

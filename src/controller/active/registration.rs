@@ -121,11 +121,12 @@ impl ActiveController {
             known => {
                 let old_epoch = known.map(|known| known.epoch);
                 self.displace(now.instant, id, broker.incarnation)?;
-                if old_epoch != Some(broker.epoch) && !planted(Bug::NeverTimeOut) {
+                if old_epoch != Some(broker.epoch) && !planted(Bug::ControllerTrustsUncleanRestart)
+                {
                     self.settle_partitions(Some(id));
                 }
                 // The offset of the registration, so that heartbeats show when the broker has it.
-                let kept = old_epoch.filter(|_| planted(Bug::NeverTimeOut));
+                let kept = old_epoch.filter(|_| planted(Bug::ControllerKeepsBrokerEpoch));
                 broker.epoch = kept.unwrap_or(BrokerEpoch::new(self.next_offset.get()));
                 broker.is_fenced = true;
                 let text = format!("registered broker {id} with epoch {}", broker.epoch);

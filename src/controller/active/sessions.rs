@@ -80,7 +80,7 @@ impl BrokerSession {
 impl ActiveController {
     /// Gives every unfenced broker a full session, and probes it.
     pub(super) fn inherit_sessions(&mut self, now: Instant) {
-        if planted(Bug::NeverTimeOut) {
+        if planted(Bug::ControllerForgetsSessions) {
             return;
         }
         let expires = now.after(self.settings.session_timeout);
@@ -135,7 +135,7 @@ impl ActiveController {
         incarnation: Uuid,
     ) -> Result<(), ControlError> {
         let is_own = id == self.node && self.own_incarnation == Some(incarnation);
-        let is_proven = is_own || planted(Bug::NeverTimeOut);
+        let is_proven = is_own || planted(Bug::ControllerReplacesLiveBroker);
         let Some(session) = self.sessions.get_mut(&id).filter(|_| !is_proven) else {
             self.end_session(id, "it has restarted");
             return Ok(());

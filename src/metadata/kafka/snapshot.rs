@@ -13,7 +13,9 @@ impl Image {
         records.retain_mut(|record| match record {
             MetadataRecord::Feature { name, level } => name != KRAFT_VERSION && *level > 0,
             MetadataRecord::TopicRemoval { .. } => false,
-            MetadataRecord::Partition { state, .. } if planted(Bug::NeverTimeOut) => {
+            MetadataRecord::Partition { state, .. }
+                if planted(Bug::ControllerSnapshotDropsEligible) =>
+            {
                 state.eligible_leaders.clear();
                 true
             }
