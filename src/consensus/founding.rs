@@ -12,7 +12,7 @@ use super::describe::CONTROLLER_ENDPOINTS;
 use super::log::LogPoint;
 use super::recovery::QuorumRecovery;
 use super::requests::only;
-use super::voters::{ReplicaKey, VoterSet};
+use super::voters::{ReplicaKey, VoterSet, is_loopback};
 use super::{InheritedImage, Quorum, QuorumEvent, QuorumPhase};
 use crate::planted::{Bug, planted};
 use crate::protocol::messages::describe_cluster::{
@@ -63,11 +63,10 @@ impl Quorum {
 
     /// Whether an address is this node's, as far as that shows without the network.
     fn is_own(&self, address: &Address) -> bool {
-        let is_loopback = matches!(address.host.as_str(), "localhost" | "127.0.0.1" | "::1");
         let bound = self.settings.controller_listeners.iter().map(|listener| &listener.endpoint);
         self.own.endpoints.iter().chain(bound).any(|at| {
             let is_host = at.host.eq_ignore_ascii_case(&address.host);
-            at.port == address.port && (is_host || (is_loopback && at.is_wildcard()))
+            at.port == address.port && (is_host || (is_loopback(address) && at.is_wildcard()))
         })
     }
 

@@ -164,3 +164,6 @@ impl Quorum {
         self.events.push_back(QuorumEvent::Failed(reason));
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -8,7 +8,9 @@ use super::batches::voters_record;
 use super::calls::{CallPurpose, SentCall};
 use super::joining::probe_outcome;
 use super::requests::QuorumRequest;
-use super::voters::{KRAFT_VERSIONS, QuorumVoter, ReplicaKey, VoterSet, owned_endpoints};
+use super::voters::{
+    KRAFT_VERSIONS, QuorumVoter, ReplicaKey, VoterSet, is_loopback, owned_endpoints,
+};
 use crate::planted::{Bug, planted};
 use crate::protocol::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use crate::protocol::messages::remove_raft_voter::{
@@ -45,6 +47,7 @@ pub(super) struct PendingVoterChange {
     pub(super) request: QuorumRequest,
     change: VoterChange,
     waits_for_commit: bool,
+    received_at: Instant,
     expires_at: Instant,
     /// Whether the voter has answered at its new address.
     probe: Option<Result<(), String>>,
@@ -122,6 +125,7 @@ impl Quorum {
             request,
             change,
             waits_for_commit: true,
+            received_at: self.now.instant,
             expires_at: self.now.instant.after(self.settings.request_timeout * 3 / 2),
             probe: None,
             appended: None,
@@ -145,7 +149,13 @@ impl Quorum {
             Ok(()) => pending.change.entry().map_or(Ok(()), check_entry),
         };
         match self.leadership_mut() {
-            Some(leadership) if checked.is_ok() => leadership.changes.push(pending),
+            Some(leadership) if checked.is_ok() => {
+                leadership.changes.push(pending);
+                // Replicas that are alive fetch again at once, which `check_available` waits for.
+                for fetch in core::mem::take(&mut leadership.parked) {
+                    self.answer_fetch(&fetch);
+                }
+            }
             _ => self.answer_change(pending.request, checked),
         }
     }
@@ -185,7 +195,17 @@ impl Quorum {
 
     fn append_voters(&mut self, voters: &VoterSet) {
         self.inform(format!("the voters of the metadata quorum are now {voters}"));
+
         self.append_own(&self.next_batches().control(&[voters_record(voters)]));
+        // Nobody has probed the address of the founder.
+        if let Some(own) = self.own_address().filter(is_loopback)
+            && self.other_voters(|_| true).iter().any(|(_, at)| !is_loopback(at))
+        {
+            self.warn(format!(
+                "this voter advertises {own}, which voters on other machines cannot reach: add the \
+                 controller listener to advertised.listeners, and restart it"
+            ));
+        }
     }
 
     pub(super) fn advance_voter_changes(&mut self) {
@@ -218,7 +238,7 @@ impl Quorum {
             if let Some(voter) = pending.change.entry() {
                 self.check_reachable(voter, pending.probe.as_ref())?;
             }
-            self.check_available(&pending.change, &voters)?;
+            self.check_available(pending, &voters)?;
             self.append_voters(&voters);
             pending.appended = Some(self.log.end());
         }
@@ -303,7 +323,7 @@ impl Quorum {
 
     fn check_available(
         &self,
-        change: &VoterChange,
+        pending: &PendingVoterChange,
         voters: &VoterSet,
     ) -> Result<(), ChangeObstacle> {
         let leadership = self.leadership().ok_or_else(not_leader)?;
@@ -311,10 +331,12 @@ impl Quorum {
         let is_ready = |key: ReplicaKey| {
             key == self.own.key
                 || leadership.replicas.get(&key).is_some_and(|replica| {
-                    replica.knows_high_watermark && replica.caught_up_at.is_some_and(is_recent)
+                    replica.heard_at >= pending.received_at
+                        && replica.knows_high_watermark
+                        && replica.caught_up_at.is_some_and(is_recent)
                 })
         };
-        match change {
+        match &pending.change {
             VoterChange::Add(voter) if !is_ready(voter.key) => {
                 Err(Waiting(format!("{} has not caught up with the metadata log", voter.key)))
             }

@@ -124,6 +124,10 @@ pub(super) fn address(host: &str, port: i32) -> Option<Address> {
     Some(Address { host: host.to_owned(), port })
 }
 
+pub(super) fn is_loopback(address: &Address) -> bool {
+    matches!(address.host.as_str(), "localhost" | "127.0.0.1" | "::1")
+}
+
 /// Endpoints as a message's structs: each message has its own type for the same three fields.
 macro_rules! wire_endpoints {
     ($kind:ident, $endpoints:expr) => {

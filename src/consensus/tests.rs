@@ -1,0 +1,40 @@
+//! Quorum machines alone in a simulated world. `QUORUM_SEEDS=FROM..TO` chooses other histories.
+
+mod checks;
+mod faults;
+mod files;
+mod node;
+mod scenarios;
+mod world;
+
+use std::panic::catch_unwind;
+
+use crate::planted::{Bug, plant};
+
+#[test]
+fn random_histories_keep_the_invariants_and_heal() {
+    let seeds = std::env::var("QUORUM_SEEDS").unwrap_or_else(|_| "0..200".to_owned());
+    let (from, to) = seeds.split_once("..").expect("FROM..TO");
+    let seeds = from.parse::<u64>().unwrap()..to.parse().unwrap();
+    let failed: Vec<_> = seeds.filter(|seed| fails(*seed)).take(5).collect();
+    assert!(failed.is_empty(), "these seeds fail: {failed:?}");
+}
+
+fn fails(seed: u64) -> bool {
+    catch_unwind(|| faults::run_history(seed)).is_err()
+}
+
+#[test]
+fn planted_bugs_are_caught() {
+    let mut missed = Vec::new();
+    for bug in Bug::ALL.iter().filter(|bug| format!("{bug:?}").starts_with("Quorum")) {
+        plant(Some(*bug));
+        let caught = (0..500).find(|seed| fails(*seed));
+        plant(None);
+        match caught.filter(|seed| !fails(*seed)) {
+            Some(seed) => println!("{bug:?} is caught by seed {seed}"),
+            None => missed.push(bug),
+        }
+    }
+    assert!(missed.is_empty(), "not caught: {missed:?}");
+}
