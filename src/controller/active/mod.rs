@@ -51,6 +51,8 @@ pub struct ActiveController {
     own_incarnation: Option<Uuid>,
     /// The offset that the next record will get.
     next_offset: Offset,
+    /// The end of the committed records, once the host has reported one.
+    committed: Option<Offset>,
     batches: Vec<Vec<Vec<u8>>>,
     last_batch_bytes: usize,
     events: Vec<Event>,
@@ -89,6 +91,7 @@ impl ActiveController {
             voters: Vec::new(),
             own_incarnation: None,
             next_offset: log_end,
+            committed: None,
             batches: Vec::new(),
             last_batch_bytes: 0,
             events: Vec::new(),

@@ -57,6 +57,8 @@ enum BrokerContact {
 #[derive(Debug)]
 pub(super) struct BrokerSession {
     expires: Instant,
+    /// The broker gets its last response when the log is committed up to here.
+    response_at: Offset,
     contact: BrokerContact,
     /// Another incarnation has asked for this id since the last sign of life.
     is_challenged: bool,
@@ -66,11 +68,17 @@ pub(super) struct BrokerSession {
 }
 
 impl BrokerSession {
+    /// A broker that waits for a response sends no heartbeat: a slow quorum must not fence it.
+    fn is_waiting(&self, committed: Option<Offset>) -> bool {
+        committed.is_some_and(|end| end < self.response_at)
+    }
+
     fn new(expires: Instant, contact: BrokerContact) -> Self {
         Self {
             expires,
             contact,
             is_challenged: false,
+            response_at: Offset::ZERO,
             last_applied: Offset::new(-1),
             handed_over: None,
         }
@@ -101,6 +109,7 @@ impl ActiveController {
         let contact = BrokerContact::Connected(connection);
         let session = self.sessions.entry(id).or_insert(BrokerSession::new(expires, contact));
         (session.expires, session.contact, session.is_challenged) = (expires, contact, false);
+        session.response_at = self.next_offset;
         session
     }
 
@@ -182,6 +191,9 @@ impl ActiveController {
         let may_shut_down = beat.wants_shutdown && self.hand_over(id);
         if may_shut_down {
             self.end_session(id, "it is shutting down");
+        } else {
+            // The response waits for the records of this heartbeat too.
+            self.renew_session(now.instant, id, connection);
         }
         let is_fenced = self.head().brokers[&id].is_fenced;
         Ok(BrokerStanding { is_caught_up, is_fenced, may_shut_down })
@@ -226,6 +238,14 @@ impl ActiveController {
         let last = *session.handed_over.get_or_insert(Offset::new(self.next_offset.get() - 1));
         let mut active = self.sessions.iter().filter(|(id, _)| self.head().is_active(**id));
         has_begun && active.all(|(_, session)| session.last_applied >= last)
+    }
+
+    /// The log is committed up to `end`, and the responses that waited for that leave now.
+    pub fn committed(&mut self, now: Now, end: Offset) {
+        let before = self.committed.replace(end).or(Some(Offset::ZERO));
+        for session in self.sessions.values_mut().filter(|it| it.is_waiting(before)) {
+            session.expires = now.instant.after(self.settings.session_timeout);
+        }
     }
 
     /// A connection to the controller listener has closed.
@@ -289,9 +309,9 @@ impl ActiveController {
     pub(super) fn tick_sessions(&mut self, now: Instant) {
         let timeout = self.settings.session_timeout;
         let pause = now.since(core::mem::replace(&mut self.last_tick, now));
-        if pause > timeout / 2 {
-            // This process stood still, and heartbeats may be waiting in its sockets.
-            for session in self.sessions.values_mut() {
+        // After a pause of this process, heartbeats may be waiting in its sockets.
+        for session in self.sessions.values_mut() {
+            if pause > timeout / 2 || session.is_waiting(self.committed) {
                 session.expires = session.expires.max(now.after(timeout / 2));
             }
         }

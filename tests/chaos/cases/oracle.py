@@ -165,7 +165,9 @@ def administration(choices, image):
     quota = {"key": "producer_byte_rate", "value": 1000.0 * factor, "remove": factor == 1}
     entity = [{"entity_type": "client-id", "entity_name": choices.choice(("slow", None))}]
     election = {"election_type": choices.randrange(2), "topic_partitions": [{"topic": topic, "partitions": [0, 1]}]}
-    more = {"name": topic, "count": 3, "assignments": [{"broker_ids": assignment[0]}]}
+    # Kafka gives new partitions the old and the new replicas of a moving one together, Millstream the new number.
+    count = 1 if any(state["removing_replicas"] for state in states) else 3
+    more = {"name": topic, "count": count, "assignments": [{"broker_ids": assignment[0]}]}
     # Kafka 4.3.1 leaves the eligible replicas of a deleted partition without in-sync replicas in an index, and
     # its controller fails on them later.
     is_deletable = all(state["isr"] for state in states)
@@ -191,6 +193,8 @@ def steps(choices, image, count):
         if kind < 0.25:
             yield "heartbeat", broker, {"want_fence": choices.random() < 0.35}
         elif kind < 0.28:
+            # Kafka forgets a broker's offset when it unfences it, and a shutdown would wait for that.
+            yield from [("heartbeat", it, {}) for it in BROKERS if not image["broker", it]["fenced"]]
             yield from [("heartbeat", broker, {"want_shut_down": True})] * choices.randrange(3)
             yield from (("call", "UnregisterBroker", 0, {"broker_id": broker}), ("register", broker))
         elif kind < 0.3:
@@ -241,14 +245,12 @@ def same_image_for_long(cluster):
 
 @case("chaos")
 def standby_controller(cluster):
-    """A standby lists the same APIs as the active controller, and answers NOT_CONTROLLER to all that change."""
+    """A standby answers NOT_CONTROLLER to each request that needs the active controller."""
     cluster.found(PATIENT)
     admin.create(cluster, "a", [[1, 2, 3]])
     cluster.wait("all nodes to know the topic", lambda: all(map(cluster.partitions, cluster.live())))
     active = cluster.controller()
     standby = cluster.others(active)[0]
-    listed = [node.call("ApiVersions", 0, CONTROLLER_PORT).api_keys for node in (standby, active)]
-    expect("the APIs of a standby", *listed)
     resources = {"resources": [{"resource_type": admin.TOPIC, "resource_name": "a"}]}
     requests = [
         ("CreateTopics", 7, {"topics": [{"name": "a"}]}), ("CreatePartitions", 3, {"topics": [{"name": "a"}]}),

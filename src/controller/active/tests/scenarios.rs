@@ -375,3 +375,16 @@ fn a_standalone_broker_leads_its_partitions_again_in_the_cluster_that_it_founds(
     assert_eq!((bench.show(id), bench.state(id).leader_epoch.get()), ("9/9/9/".into(), 1));
     assert_eq!(bench.controller.head().next_producer_id, image.next_producer_id);
 }
+
+#[test]
+fn a_session_does_not_expire_while_its_response_waits_for_the_quorum() {
+    let mut bench = ControlBench::with_brokers(1, &[]);
+    let end = bench.controller.next_offset;
+    bench.controller.committed(bench.now, Offset::new(end.get() - 1));
+    bench.pass(30, &[]);
+    bench.controller.committed(bench.now, end);
+    bench.pass(8, &[]);
+    assert!(!bench.broker(1).is_fenced);
+    bench.pass(1, &[]);
+    assert!(bench.broker(1).is_fenced);
+}
