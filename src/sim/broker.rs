@@ -61,6 +61,8 @@ pub(super) enum Wish {
         shard: u16,
         exit: Exit,
     },
+    /// An effect that only the world of a cluster needs.
+    Other(Effect),
 }
 
 /// Memory for requests.
@@ -218,10 +220,8 @@ impl SimBroker {
             }
             Effect::Compute(job) => wishes.push(Wish::Job { shard, job }),
             Effect::Listen => wishes.push(Wish::Listen { shard }),
-            Effect::Connect { .. } | Effect::ListenForNodes => unreachable!("it is standalone"),
-            Effect::StopListening | Effect::Log(_) => {}
-            Effect::Timestamps(_) | Effect::ClientMetrics(_) => {}
             Effect::Exit(exit) => wishes.push(Wish::Exit { shard, exit }),
+            other => wishes.push(Wish::Other(other)),
         }
     }
 

@@ -3,6 +3,7 @@
 mod broker;
 mod check;
 mod client;
+mod cluster;
 mod disks;
 mod faults;
 mod model;
@@ -14,6 +15,10 @@ mod transactions;
 mod world;
 
 pub use crate::io::simulated::{DiskCounts, DiskFaults, SimDisk};
+pub use cluster::{
+    ClusterCounts, ClusterFault, ClusterFaultKind, FIRST_CLUSTER_SEED, Narrator, cluster_faults,
+    run_cluster,
+};
 pub use faults::{Fault, Planned, plan};
 pub use report::{Phase, RunReport, Violation};
 pub use settings::has_transactions;

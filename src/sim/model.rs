@@ -1,9 +1,11 @@
 //! What clients know to be true: which record stands at which offset.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::report::Violation;
 use super::transactions::TransactionModel;
+use crate::metadata::Image;
 use crate::record::Record;
 use crate::types::Uuid;
 
@@ -121,6 +123,21 @@ pub(super) struct GroupModel {
     pub(super) owners: BTreeMap<i32, (u32, u64)>,
 }
 
+/// Clients of a cluster are this many times slower: a failover takes much longer than a restart.
+pub(super) const CLUSTER_PACE: u64 = 20;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct ClusterModel {
+    /// The newest committed metadata.
+    pub(super) image: Option<Arc<Image>>,
+    /// The world waits for the cluster to heal, so the operator starts nothing new.
+    pub(super) is_healing: bool,
+    /// The topic that CreateTopics has just returned.
+    pub(super) created: Option<Uuid>,
+    pub(super) producer_ids: BTreeSet<i64>,
+    pub(super) voter_changes: u64,
+}
+
 /// All that is known.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Model {
@@ -129,6 +146,8 @@ pub(super) struct Model {
     pub(super) deleted: BTreeSet<Uuid>,
     pub(super) groups: BTreeMap<&'static str, GroupModel>,
     pub(super) transactions: TransactionModel,
+    /// None in the world of a single node.
+    pub(super) cluster: Option<ClusterModel>,
     /// What is lost on purpose.
     pub(super) cleanup: Cleanup,
     /// Topics have a compression of their own, for which large batches are prepared by jobs. Producers
@@ -151,6 +170,15 @@ pub(super) struct Model {
 }
 
 impl Model {
+    /// The factor from the clients' time to the brokers'.
+    pub(super) fn pace(&self) -> u64 {
+        if self.cluster.is_some() { CLUSTER_PACE } else { 1 }
+    }
+
+    pub(super) fn image(&self) -> Option<Arc<Image>> {
+        self.cluster.as_ref()?.image.clone()
+    }
+
     /// Notes that an answer is wrong, unless something was before.
     pub(super) fn violated(&mut self, what: String) {
         self.broken("answers", what);

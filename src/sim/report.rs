@@ -2,7 +2,9 @@
 
 use core::fmt;
 
+use super::cluster::ClusterCounts;
 use super::faults::Fault;
+use super::model::Model;
 use super::transactions::TransactionCounts;
 use crate::io::simulated::DiskCounts;
 
@@ -58,6 +60,7 @@ pub struct RunReport {
     /// Segments that were removed before a log start.
     pub removed: u64,
     pub transactions: TransactionCounts,
+    pub cluster: ClusterCounts,
     pub events: u64,
     pub happened: [[u64; PHASES.len()]; Fault::KINDS.len()],
     /// What the disk did.
@@ -67,6 +70,20 @@ pub struct RunReport {
 }
 
 impl RunReport {
+    /// Mixes an event into the trace.
+    pub(super) fn note(&mut self, what: u64) {
+        self.trace = (self.trace ^ what).wrapping_mul(0x100_0000_01b3).rotate_left(7);
+    }
+
+    pub(super) fn count_clients(&mut self, model: &Model) {
+        self.batches = model.batches;
+        self.commits = model.commits;
+        self.absences = model.absences;
+        self.resets = model.resets;
+        self.transactions = model.transactions.counts;
+        self.cluster.voter_changes = model.cluster.as_ref().map_or(0, |it| it.voter_changes);
+    }
+
     /// Counts a fault.
     pub(super) fn happened(&mut self, fault: Fault, phase: Phase) {
         self.happened[fault.kind()][phase as usize] += 1;
@@ -110,6 +127,7 @@ impl RunReport {
                 }
             }
         }
+        counters.extend(self.cluster.named());
         counters
     }
 
@@ -138,6 +156,7 @@ impl RunReport {
             *own += others;
         }
         self.transactions.add(&other.transactions);
+        self.cluster.add(&other.cluster);
         self.disk.add(&other.disk);
         self.trace = self.trace.wrapping_add(other.trace);
     }

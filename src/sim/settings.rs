@@ -150,9 +150,13 @@ pub(super) fn settings(
     let mut overrides =
         vec![&*directories, &*partitions, "max.incremental.fetch.session.cache.slots=3"];
     overrides.extend(others.iter().map(String::as_str));
+    resolve(&overrides, segment_bytes)
+}
+
+pub(super) fn resolve(overrides: &[&str], segment_bytes: u64) -> BrokerSettings {
     let sources = Sources {
         file: None,
-        overrides: &overrides,
+        overrides,
         machine: Machine { memory_bytes: 1 << 30, cores: 2 },
         strict: true,
     };

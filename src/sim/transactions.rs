@@ -62,6 +62,10 @@ pub(super) struct TransactionModel {
     pub(super) of_record: BTreeMap<Identity, TransactionNumber>,
     /// The highest last stable offset that each partition has shown.
     pub(super) stable: BTreeMap<Key, i64>,
+    /// The same for the high watermark.
+    pub(super) high_watermarks: BTreeMap<Key, i64>,
+    /// The wall clocks of the nodes are apart.
+    pub(super) clocks_differ: bool,
     /// The coordinator epoch in the last marker that was read of each producer.
     pub(super) coordinator_epochs: BTreeMap<i64, i32>,
     /// Requests that the network delays, each with the time at which it arrives.

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use millstream_base::planted::Bug;
-use millstream_sim::sim::{FIRST_REPLICATED_SEED, has_transactions};
+use millstream_sim::sim::{FIRST_CLUSTER_SEED, FIRST_REPLICATED_SEED, has_transactions};
 
 use crate::run::{ASSERTION, Case, DISK, parallel};
 
@@ -27,6 +27,42 @@ fn replication_catchers(bug: Bug) -> &'static [&'static str] {
         Bug::KeepTruncatedProducers => &["acknowledged", "shown"],
         _ => &[],
     }
+}
+
+/// The same for bugs that need a whole cluster.
+fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
+    match bug {
+        Bug::HighWatermarkIgnoresJoiner
+        | Bug::ShrinkBeforeController
+        | Bug::JoinBelowHighWatermark
+        | Bug::CountDivergingFetch
+        | Bug::FetchBeforeCommit
+        | Bug::TruncateToHighWatermark
+        | Bug::AssumeFollowersCaughtUp
+        | Bug::AdvanceBelowMinInSync
+        | Bug::FollowerShowsLogEnd
+        | Bug::RestartAtLogEnd
+        | Bug::ProjectBeforeRegistration => &["complete"],
+        Bug::IgnoreDivergence
+        | Bug::AcceptStaleFetch
+        | Bug::AppendOnFollower
+        | Bug::StampFollowerEpoch => &["complete", "equal", "acknowledged", "shown"],
+        Bug::KeepWaitingProducers => &["replicated", "acknowledged"],
+        Bug::ReviveRemovedReplica => &["recovery", "equal", "complete"],
+        Bug::NeverBeginAnew | Bug::ForgetInSyncRetry | Bug::NeverShrink => &["healed"],
+        Bug::ListOffsetsTooEarly => &["latest"],
+        Bug::LeadWithoutSession => &["session"],
+        Bug::CoordinateAsFollower => &["commits", "pending", "atomic", "ends"],
+        Bug::AnswerBeforeMetadataCommit => &["decided", "producer_ids", "complete"],
+        Bug::ForgetRemoteMarker => &["ends", "isolated", "atomic"],
+        Bug::ReuseProducerIdBlock => &["producer_ids"],
+        _ => &[],
+    }
+}
+
+/// Whether the unit tests of `consensus` or `controller` catch the bug, in their own small worlds.
+fn is_for_unit_tests(bug: &Bug) -> bool {
+    ["Quorum", "Controller"].iter().any(|prefix| format!("{bug:?}").starts_with(prefix))
 }
 
 /// The properties that may catch a bug: any other would be an accident.
@@ -91,6 +127,7 @@ fn catchers(bug: Bug) -> &'static [&'static str] {
         Bug::ForgetRelease => &["finish", "processed"],
         _ if !group_catchers(bug).is_empty() => group_catchers(bug),
         _ if !replication_catchers(bug).is_empty() => replication_catchers(bug),
+        _ if !cluster_catchers(bug).is_empty() => cluster_catchers(bug),
         _ => transaction_catchers(bug),
     }
 }
@@ -150,12 +187,19 @@ pub(crate) fn named(name: &str) -> Option<Bug> {
 pub(crate) fn run(name: &str, seeds: u64) -> bool {
     let bugs = match (name, named(name)) {
         ("all", _) => Bug::ALL.to_vec(),
+        ("cluster", _) => {
+            Bug::ALL.iter().copied().filter(|bug| !cluster_catchers(*bug).is_empty()).collect()
+        }
         (_, Some(bug)) => vec![bug],
         _ => {
             println!("no bug is called {name}; there are {:?}", Bug::ALL);
             return false;
         }
     };
+    let (elsewhere, bugs): (Vec<_>, Vec<_>) = bugs.into_iter().partition(is_for_unit_tests);
+    for bug in elsewhere {
+        println!("{:<26} is left to the unit tests of millstream-control", format!("{bug:?}"));
+    }
     let start = Instant::now();
     let caught = parallel(&bugs, |bug| {
         let (caught, line) = hunt(*bug, seeds);
@@ -176,16 +220,23 @@ fn first_seed(bug: Bug) -> u64 {
 
 fn hunt(bug: Bug, seeds: u64) -> (bool, String) {
     let needs_replicas = !replication_catchers(bug).is_empty();
-    let lowest = if needs_replicas { FIRST_REPLICATED_SEED } else { 1 };
+    let needs_cluster = !cluster_catchers(bug).is_empty();
+    let lowest = if needs_cluster {
+        FIRST_CLUSTER_SEED
+    } else if needs_replicas {
+        FIRST_REPLICATED_SEED
+    } else {
+        1
+    };
     let first = first_seed(bug).clamp(lowest, lowest + seeds);
     let needs_transactions = !transaction_catchers(bug).is_empty();
     let all = (first..lowest + seeds).chain(lowest..first);
-    for seed in all.filter(|seed| has_transactions(*seed) == needs_transactions) {
+    for seed in all.filter(|seed| needs_cluster || has_transactions(*seed) == needs_transactions) {
         let case = Case { seed, faults: None, bug: Some(bug) };
         let Err(violation) = case.run() else { continue };
         let line = format!("{:<26} seed {seed:<4} {violation}", format!("{bug:?}"));
         if !catchers(bug).contains(&violation.property) {
-            if needs_transactions || needs_replicas {
+            if needs_transactions || needs_replicas || needs_cluster {
                 // Producers often meet a refusal first. The search goes on until the harm itself shows.
                 println!("  not counted: {line}");
                 continue;

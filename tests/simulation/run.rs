@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use millstream_base::planted::{Bug, plant};
-use millstream_sim::sim::{self, RunReport, Violation};
+use millstream_sim::sim::{self, FIRST_CLUSTER_SEED, Narrator, RunReport, Violation};
 
 /// Faults planned per seed.
 const FAULTS: u32 = 20;
@@ -20,7 +20,11 @@ thread_local! {
 }
 
 /// A panic is a way to fail like any other: its message goes to the violation, not to the terminal.
+/// `RUST_BACKTRACE=full` prints it as usual.
 pub(crate) fn quiet_panics() {
+    if std::env::var_os("RUST_BACKTRACE").is_some_and(|level| level == "full") {
+        return;
+    }
     std::panic::set_hook(Box::new(|info| {
         PANIC.with_borrow_mut(|message| *message = info.to_string().replace('\n', " "));
     }));
@@ -40,28 +44,45 @@ impl Case {
         Self { seed, faults: None, bug: None }
     }
 
-    fn config(&self) -> sim::RunConfig {
-        let mut config = sim::config_of(self.seed, FAULTS);
-        if let Some(kept) = &self.faults {
-            config.faults = kept.iter().filter_map(|at| config.faults.get(*at).copied()).collect();
-        }
-        config
+    /// The faults that the case keeps, each with its place in the list.
+    fn kept<F>(&self, all: Vec<F>) -> impl Iterator<Item = (usize, F)> {
+        let is_kept = |at: &usize| self.faults.as_ref().is_none_or(|kept| kept.contains(at));
+        all.into_iter().enumerate().filter(move |(at, _)| is_kept(at))
     }
 
-    /// The faults as they are planned, each with its place in the list.
-    pub(crate) fn planned(&self) -> Vec<(usize, sim::Planned)> {
-        let all = sim::config_of(self.seed, FAULTS).faults.into_iter().enumerate();
-        let kept = |at: &usize| self.faults.as_ref().is_none_or(|kept| kept.contains(at));
-        all.filter(|(at, _)| kept(at)).collect()
+    /// The same in words.
+    pub(crate) fn planned(&self) -> Vec<(usize, String)> {
+        let all = if self.seed >= FIRST_CLUSTER_SEED {
+            let faults = sim::cluster_faults(self.seed).into_iter();
+            faults.map(|it| format!("{:?} after {} ms", it.kind, it.after_millis)).collect()
+        } else {
+            let faults = sim::config_of(self.seed, FAULTS).faults.into_iter();
+            faults.map(|it| format!("{:?} after {} us", it.fault, it.after / 1000)).collect()
+        };
+        self.kept(all).collect()
+    }
+
+    fn simulate(&self, narrator: Option<Narrator<'_>>) -> Result<RunReport, Violation> {
+        if self.seed >= FIRST_CLUSTER_SEED {
+            let faults = self.kept(sim::cluster_faults(self.seed)).map(|(_, fault)| fault);
+            return sim::run_cluster(self.seed, faults.collect(), narrator);
+        }
+        let mut config = sim::config_of(self.seed, FAULTS);
+        config.faults = self.kept(config.faults).map(|(_, fault)| fault).collect();
+        sim::run(config)
     }
 
     pub(crate) fn run(&self) -> Result<RunReport, Violation> {
+        self.narrate(None)
+    }
+
+    pub(crate) fn narrate(&self, narrator: Option<Narrator<'_>>) -> Result<RunReport, Violation> {
         plant(self.bug);
-        let result = catch_unwind(AssertUnwindSafe(|| sim::run(self.config())));
+        let result = catch_unwind(AssertUnwindSafe(|| self.simulate(narrator)));
         plant(None);
         result.unwrap_or_else(|_| {
             let message = PANIC.with_borrow_mut(std::mem::take);
-            let of_disk = message.contains("src/sim/disk.rs");
+            let of_disk = message.contains("io/simulated");
             Err(Violation { property: if of_disk { DISK } else { ASSERTION }, message })
         })
     }

@@ -2,7 +2,9 @@
 //!
 //!     tests/simulate --seeds 1000 [--from 5000]     many seeds; a failing one is shrunk
 //!     tests/simulate --seed 7 [--faults 3,9]        one, with these of its faults only
-//!     tests/simulate --planted NAME|all             until a property catches the bug
+//!     tests/simulate --seeds 1000 --no-shrink       only lists the failing seeds
+//!     tests/simulate --seed 2000007 [--messages]    a cluster's story, with requests and responses
+//!     tests/simulate --planted NAME|cluster|all     until a property catches the bug
 //!     tests/simulate --ci                           what every change has to pass
 //!
 //! where `tests/simulate` stands for `cargo test --release --all-features --test simulation --`.
@@ -15,6 +17,7 @@ mod shrink;
 
 use std::process::ExitCode;
 
+use millstream_sim::sim::Narrator;
 use run::{Arguments, Case};
 
 fn main() -> ExitCode {
@@ -29,7 +32,8 @@ fn main() -> ExitCode {
     } else {
         let from = arguments.number("--from").unwrap_or(1);
         let count = arguments.number("--seeds").unwrap_or(200);
-        let (passed, total) = seeds::run(&(from..from + count).collect::<Vec<_>>());
+        let all: Vec<u64> = (from..from + count).collect();
+        let (passed, total) = seeds::run(&all, !arguments.has("--no-shrink"));
         seeds::print(&total);
         passed
     };
@@ -42,7 +46,8 @@ fn one(seed: u64, arguments: &Arguments) -> bool {
     });
     let bug = arguments.text("--planted").map(|name| planted::named(name).expect("a known bug"));
     let case = Case { seed, faults: faults.map(Iterator::collect), bug };
-    match case.run() {
+    let write = &mut |line| println!("{line}");
+    match case.narrate(Some(Narrator { write, tells_messages: arguments.has("--messages") })) {
         Ok(report) => {
             println!("seed {seed}: {report:?}\n{}{:016x}", seeds::TRACE, report.trace);
             true

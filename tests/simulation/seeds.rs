@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Instant;
 
-use millstream_sim::sim::{FIRST_REPLICATED_SEED, RunReport};
+use millstream_sim::sim::{FIRST_CLUSTER_SEED, FIRST_REPLICATED_SEED, RunReport};
 
 use crate::run::{Case, parallel};
 use crate::{corpus, shrink};
@@ -11,17 +11,18 @@ use crate::{corpus, shrink};
 /// Seeds of a CI run: enough for the cuts below.
 const CI_SEEDS: u64 = 700;
 const CI_REPLICATED_SEEDS: u64 = 200;
+const CI_CLUSTER_SEEDS: u64 = 200;
 const CI_CUTS_MIN: u64 = 10_000;
 const CI_IN_COMMIT_PERCENT_MIN: u64 = 80;
 /// Seeds whose traces are compared between two runs, and with another process.
-const TRACED: u64 = 6;
+const TRACED: u64 = 8;
 /// Failing seeds that are shrunk.
 const SHOWN_MAX: usize = 4;
 /// What a trace is printed behind.
 pub(crate) const TRACE: &str = "trace ";
 
 /// Runs seeds on all cores. Prints each failure.
-pub(crate) fn run(seeds: &[u64]) -> (bool, RunReport) {
+pub(crate) fn run(seeds: &[u64], shrinks: bool) -> (bool, RunReport) {
     let start = Instant::now();
     let results = parallel(seeds, |seed| Case::of(*seed).run());
     let mut total = RunReport::default();
@@ -35,9 +36,9 @@ pub(crate) fn run(seeds: &[u64]) -> (bool, RunReport) {
     println!("{} seeds in {:?}, {} failed", seeds.len(), start.elapsed(), failed.len());
     // To shrink them may take longer than somebody waits.
     failed.iter().for_each(|(case, violation)| println!("seed {}: {violation}", case.seed));
-    let described = parallel(&failed[..failed.len().min(SHOWN_MAX)], |(case, violation)| {
-        shrink::describe(case, violation.clone())
-    });
+    let shown = if shrinks { failed.len().min(SHOWN_MAX) } else { 0 };
+    let described =
+        parallel(&failed[..shown], |(case, violation)| shrink::describe(case, violation.clone()));
     described.iter().for_each(|text| println!("{text}"));
     (failed.is_empty(), total)
 }
@@ -53,10 +54,11 @@ pub(crate) fn print(total: &RunReport) {
 /// What every change has to pass: the corpus, new seeds with enough of everything, traces.
 pub(crate) fn ci() -> bool {
     let mut seeds = corpus::seeds();
-    let (corpus_passed, _) = run(&seeds);
+    let (corpus_passed, _) = run(&seeds, true);
     seeds = (1..=CI_SEEDS).collect();
     seeds.extend(FIRST_REPLICATED_SEED..FIRST_REPLICATED_SEED + CI_REPLICATED_SEEDS);
-    let (passed, total) = run(&seeds);
+    seeds.extend(FIRST_CLUSTER_SEED..FIRST_CLUSTER_SEED + CI_CLUSTER_SEEDS);
+    let (passed, total) = run(&seeds, true);
     print(&total);
     let mut complaints = Vec::new();
     for (name, count) in total.counters() {
@@ -78,7 +80,9 @@ pub(crate) fn ci() -> bool {
 
 /// The same seed has the same trace: in this process, and in another.
 fn compare_traces() -> Vec<String> {
-    let seeds: Vec<u64> = (1..TRACED).chain([FIRST_REPLICATED_SEED]).collect();
+    let seeds: Vec<u64> = (1..TRACED - 2)
+        .chain([FIRST_REPLICATED_SEED, FIRST_CLUSTER_SEED, FIRST_CLUSTER_SEED + 2])
+        .collect();
     let program = std::env::current_exe().expect("this program's path");
     let complaints = parallel(&seeds, |seed| {
         let own = [Case::of(*seed).run(), Case::of(*seed).run()];

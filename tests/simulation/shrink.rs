@@ -1,12 +1,14 @@
 //! Makes a failing run's list of faults as short as it goes: removes halves, then smaller parts, then
 //! single faults, as long as the same property is broken.
 
-use millstream_sim::sim::Violation;
+use millstream_sim::sim::{Narrator, Violation};
 
 use crate::run::Case;
 
 /// Runs that shrinking may take.
 const RUNS_MAX: u32 = 150;
+/// The last lines of a failing cluster's story that are shown.
+const STORY_LINES: usize = 120;
 
 /// The shortest list found, and how it fails.
 pub(crate) fn shrink(case: &Case, first: Violation) -> (Case, Violation) {
@@ -43,8 +45,12 @@ pub(crate) fn describe(case: &Case, violation: Violation) -> String {
     }
     let planned = case.planned();
     for (at, fault) in &planned {
-        text += &format!("  fault {at}: {:?} after {} us\n", fault.fault, fault.after / 1000);
+        text += &format!("  fault {at}: {fault}\n");
     }
+    let mut story = Vec::new();
+    let write = &mut |line: String| story.push(line + "\n");
+    drop(case.narrate(Some(Narrator { write, tells_messages: false })));
+    text.extend(story.drain(story.len().saturating_sub(STORY_LINES)..));
     let list: Vec<String> = planned.iter().map(|(at, _)| at.to_string()).collect();
     let planted = case.bug.map_or(String::new(), |bug| format!(" --planted {bug:?}"));
     text + &format!("  again: --seed {} --faults '{}'{planted}", case.seed, list.join(","))

@@ -90,7 +90,12 @@ fn contents(
     Ok((contents, starts))
 }
 
-fn read_all(store: &mut Store, slot: u32, disks: &mut Disks, now: Now) -> Result<Vec<u8>, String> {
+pub(in crate::sim) fn read_all(
+    store: &mut Store,
+    slot: u32,
+    disks: &mut Disks,
+    now: Now,
+) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     let mut offset = store.partition(slot).log.start_offset();
     let end = store.partition(slot).high_watermark();
@@ -149,7 +154,10 @@ fn wait(
     Err("a read never ends".to_owned())
 }
 
-fn decode(bytes: &[u8], compacts: bool) -> Result<BTreeMap<i64, Identity>, String> {
+pub(in crate::sim) fn decode(
+    bytes: &[u8],
+    compacts: bool,
+) -> Result<BTreeMap<i64, Identity>, String> {
     let mut log = BTreeMap::new();
     let mut next = None::<Offset>;
     let mut scratch = Vec::new();

@@ -33,7 +33,9 @@ pub(in crate::sim) fn check_reset(
     start: i64,
 ) -> Result<(), String> {
     let most = model.partitions.get(&key).map_or(0, |partition| latest_start(model, partition));
-    if !(position + 1..=most).contains(&start) {
+    // In a cluster another replica may have answered, which has deleted less.
+    let least = if model.cluster.is_some() { 0 } else { position + 1 };
+    if !(least..=most).contains(&start) {
         return Err(format!(
             "{key:?} is said to start at {start} where {position} is out of range; at most {most}"
         ));

@@ -3,30 +3,67 @@
 pub(super) mod acknowledged;
 pub(super) mod atomic;
 pub(super) mod commits;
+pub(super) mod complete;
 pub(super) mod contents;
 pub(super) mod copied_once;
+pub(super) mod decided;
+pub(super) mod decisions;
 pub(super) mod duplicates;
 pub(super) mod ends;
+pub(super) mod equal;
+pub(super) mod healed;
 pub(super) mod index;
 pub(super) mod isolated;
 pub(super) mod kept;
+pub(super) mod latest;
 pub(super) mod memory;
+pub(super) mod one_leader;
 pub(super) mod one_owner;
 pub(super) mod online;
 pub(super) mod order;
 pub(super) mod owners;
 pub(super) mod pending;
 pub(super) mod processed;
+pub(super) mod producer_ids;
 pub(super) mod read_back;
 pub(super) mod recovery;
 pub(super) mod replicated;
+pub(super) mod same_image;
+pub(super) mod session;
 pub(super) mod shown;
 pub(super) mod stable;
 pub(super) mod truncated;
 
 use std::collections::BTreeMap;
 
-use super::model::{Identity, Key};
+use super::model::{Identity, Key, Model};
+use super::report::Violation;
+use crate::metadata::{Image, PartitionState};
+use crate::types::{PartitionIndex, TopicPartition};
 
 /// What every partition holds in the end, by offset.
 pub(super) type Contents = BTreeMap<Key, BTreeMap<i64, Identity>>;
+
+/// Checks the final logs against all that clients were told.
+pub(super) fn promises(
+    model: &Model,
+    logs: &Contents,
+    starts: &kept::Starts,
+) -> Result<(), Violation> {
+    kept::check_starts(model, starts).map_err(Violation::of("starts"))?;
+    acknowledged::check(model, logs, starts).map_err(Violation::of("acknowledged"))?;
+    shown::check(model, logs, starts).map_err(Violation::of("shown"))?;
+    duplicates::check(model, logs).map_err(Violation::of("duplicates"))?;
+    order::check(model, logs).map_err(Violation::of("order"))?;
+    processed::check(model, logs).map_err(Violation::of("processed"))?;
+    copied_once::check(model, logs).map_err(Violation::of("copied_once"))
+}
+
+pub(super) fn partitions_in(
+    image: &Image,
+) -> impl Iterator<Item = (TopicPartition, &PartitionState)> {
+    image.topics().flat_map(|topic| {
+        let id = |index| TopicPartition { topic: topic.id, partition: PartitionIndex::new(index) };
+        (0..).map(id).zip(&topic.partitions)
+    })
+}

@@ -4,12 +4,15 @@
 use std::collections::BTreeMap;
 
 use super::Contents;
-use crate::sim::model::{Cleanup, Model};
+use crate::sim::model::{Cleanup, Identity, Key, Model};
 
 pub(in crate::sim) fn check(model: &Model, contents: &Contents) -> Result<(), String> {
     for (key, log) in contents {
         let mut last = BTreeMap::<u32, u64>::new();
         for (offset, identity) in log {
+            if may_be_late(model, key, *offset, *identity) {
+                continue;
+            }
             let next = last.insert(identity.client, identity.number).map(|number| number + 1);
             let whole = model.cleanup == Cleanup::Nothing;
             let idempotent = whole && model.idempotent.contains(&identity.client);
@@ -26,4 +29,12 @@ pub(in crate::sim) fn check(model: &Model, contents: &Contents) -> Result<(), St
         }
     }
     Ok(())
+}
+
+/// In a cluster, a request that a producer without sequences has given up on may arrive after later ones.
+fn may_be_late(model: &Model, key: &Key, offset: i64, record: Identity) -> bool {
+    model.cluster.is_some()
+        && !model.idempotent.contains(&record.client)
+        && !model.transactions.of_record.contains_key(&record)
+        && model.partitions.get(key).is_none_or(|known| !known.acknowledged.contains_key(&offset))
 }

@@ -84,6 +84,8 @@ impl Deleter {
                         partition.deleted_to = partition.deleted_to.max(result.low_watermark);
                         Ok(())
                     }
+                    // The high watermark of a new or deposed leader lags.
+                    Some(ErrorCode::OffsetOutOfRange) if view.model.cluster.is_some() => Ok(()),
                     Some(code) if code.is_retriable() => Ok(()),
                     other => Err(format!("DeleteRecords of {key:?} before {offset} got {other:?}")),
                 }

@@ -5,6 +5,8 @@ mod consumer;
 mod deleter;
 mod member;
 mod mover;
+mod operator;
+mod prober;
 mod producer;
 mod scripted;
 mod transactional;
@@ -20,11 +22,11 @@ pub(super) use self::consumer::Consumer;
 pub(super) use self::deleter::Deleter;
 pub(super) use self::member::{Member, SESSION_MILLIS};
 pub(super) use self::mover::Mover;
+pub(super) use self::operator::{Operator, OperatorRules};
+pub(super) use self::prober::Prober;
 pub(super) use self::producer::Producer;
 pub(super) use self::scripted::{Script, ScriptedClient};
-pub(super) use self::transactional::{
-    CommittedReader, Courier, INPUT, ProducerRole, TIMEOUT_MILLIS_MAX, TransactionWriter,
-};
+pub(super) use self::transactional::{INPUT, TIMEOUT_MILLIS_MAX, transactional_clients};
 
 /// The topics that exist, or may be made.
 pub(super) const TOPICS: [&str; 3] = ["one", "two", "fleeting"];
@@ -130,6 +132,15 @@ pub(super) enum Client {
 }
 
 impl Client {
+    pub(super) fn scripted(script: impl Script + 'static) -> Self {
+        Self::Scripted(ScriptedClient::new(Box::new(script)))
+    }
+
+    /// Whether it may still open a transaction.
+    pub(super) fn may_transact(&self) -> bool {
+        matches!(self, Self::Scripted(client) if client.may_write())
+    }
+
     /// A connection stands.
     pub(super) fn connected(&mut self, view: &mut View<'_>) -> Wants {
         match self {

@@ -41,7 +41,7 @@ impl Mover {
         let Some(stream) = &mut self.stream else { return Wants::default() };
         stream.receive(view.now, bytes);
         while let Some(frame) = self.stream.as_mut().and_then(Stream::frame) {
-            if let Err(violation) = self.response(&frame) {
+            if let Err(violation) = self.response(view, &frame) {
                 view.model.violated(violation);
             }
         }
@@ -49,7 +49,7 @@ impl Mover {
         Wants { wake_after: Some(1_000_000 + view.prng.below(25_000_000)), ..Wants::default() }
     }
 
-    fn response(&mut self, frame: &[u8]) -> Result<(), String> {
+    fn response(&mut self, view: &View<'_>, frame: &[u8]) -> Result<(), String> {
         let correlation = self.asked.take().ok_or("a response to no request")?;
         let response: AlterReplicaLogDirsResponse<'_> = response(frame, VERSION, correlation)?;
         let topic = response.results.iter().next().ok_or("no topic in a response")?;
@@ -58,6 +58,7 @@ impl Mover {
             Some(
                 ErrorCode::None | ErrorCode::UnknownTopicOrPartition | ErrorCode::KafkaStorageError,
             ) => Ok(()),
+            Some(ErrorCode::ReplicaNotAvailable) if view.model.cluster.is_some() => Ok(()),
             other => Err(format!("AlterReplicaLogDirs got {other:?}")),
         }
     }

@@ -15,7 +15,7 @@ use crate::protocol::messages::produce::{
 };
 use crate::protocol::{Array, ErrorCode, Records};
 use crate::record::{BatchBuilder, BatchOptions, Codec, Compression, Header, NewRecord};
-use crate::sim::check::read_back;
+use crate::sim::check::{producer_ids, read_back};
 use crate::sim::model::{IDENTITY_HEADER, Identity, Key};
 use crate::types::{ProducerEpoch, ProducerId, Uuid};
 
@@ -23,10 +23,10 @@ const IN_FLIGHT_MAX: usize = 5;
 /// Produce requests name topics by their ids from this version on.
 const TOPIC_IDS_FROM: i16 = 13;
 const METADATA_VERSION: i16 = 12;
-const INIT_VERSION: i16 = 4;
-const LIST_VERSION: i16 = 7;
+pub(super) const INIT_VERSION: i16 = 4;
+pub(super) const LIST_VERSION: i16 = 7;
 /// The end of a partition, as ListOffsets asks for it.
-const LATEST: i64 = -1;
+pub(super) const LATEST: i64 = -1;
 
 /// A batch that has a sequence and is not acknowledged.
 #[derive(Clone, Debug)]
@@ -51,6 +51,8 @@ pub(in crate::sim) struct Producer {
     client: u32,
     idempotent: bool,
     version: i16,
+    /// With 1 an acknowledgement promises nothing.
+    pub(in crate::sim) acks: i16,
     stream: Option<Stream>,
     producer_id: Option<i64>,
     topics: BTreeMap<String, (Uuid, i32)>,
@@ -86,6 +88,7 @@ impl Producer {
             client,
             idempotent,
             version: 3 + view.prng.below(11) as i16,
+            acks: -1,
             stream: None,
             producer_id: None,
             topics: BTreeMap::new(),
@@ -169,6 +172,7 @@ impl Producer {
                 let response: InitProducerIdResponse = response(frame, INIT_VERSION, correlation)?;
                 if response.error_code == 0 {
                     self.producer_id = Some(response.producer_id);
+                    producer_ids::observe(view.model, response.producer_id);
                 }
             }
             Asked::Batch(batch) => {
@@ -200,6 +204,9 @@ impl Producer {
         error: i16,
         base_offset: i64,
     ) -> Result<(), String> {
+        if error == 0 && self.acks == 1 {
+            return Ok(());
+        }
         if error == 0 {
             let end = base_offset + batch.identities.len() as i64;
             let written = self.written.entry(batch.key).or_default();
@@ -211,7 +218,13 @@ impl Producer {
         }
         let code = ErrorCode::from_code(error);
         let gone = [ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId];
-        if code.is_some_and(|code| gone.contains(&code)) {
+        if view.model.cluster.is_some() {
+            // A broker may not know of a topic yet, so its error does not prove a deletion.
+            if view.model.deleted.contains(&batch.key.0) {
+                self.refresh = true;
+                return Ok(());
+            }
+        } else if code.is_some_and(|code| gone.contains(&code)) {
             // The topic is deleted; a new one of its name is another.
             self.refresh = true;
             self.again.retain(|waiting| waiting.key.0 != batch.key.0);
@@ -244,6 +257,10 @@ impl Producer {
             wants.disconnect = true;
             return wants;
         }
+        // In a cluster the topics appear one by one.
+        self.refresh |= view.model.cluster.is_some()
+            && self.topics.len() < TOPICS.len()
+            && view.prng.percent(5);
         if self.asked.is_empty() && self.refresh {
             let topics: Vec<MetadataRequestTopic<'_>> = TOPICS
                 .iter()
@@ -377,7 +394,7 @@ impl Producer {
             partition_data: Array::new(&partitions),
         }];
         let request = ProduceRequest {
-            acks: -1,
+            acks: self.acks,
             timeout_ms: 30_000,
             topic_data: Array::new(&topics),
             ..Default::default()

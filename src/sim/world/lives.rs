@@ -178,7 +178,7 @@ impl World {
 
     pub(super) fn next_fault(&mut self) {
         let Some(Planned { fault, .. }) = self.planned.pop_front() else { return };
-        self.note(fault.kind() as u64);
+        self.report.note(fault.kind() as u64);
         let begins = matches!(fault, Fault::Stop | Fault::CutInStop(_) | Fault::CutInRecovery(_));
         if self.broker.is_none() || (self.stopping && begins) {
             return self.plan_next_fault();

@@ -36,11 +36,11 @@ const FINISH_NANOS: u64 = 30_000_000_000;
 const TURN_NANOS_MAX: u64 = 60_000;
 /// More than any run takes that ends.
 const EVENTS_MAX: u64 = 1_500_000;
-const CAPACITY: u64 = 256 << 20;
+pub(super) const CAPACITY: u64 = 256 << 20;
 /// Looking at every partition takes longer than most events.
 const CHECKED_EVENTS: u64 = 100;
 /// The wall clock at the start.
-const EPOCH_MILLIS: i64 = 1_700_000_000_000;
+pub(super) const EPOCH_MILLIS: i64 = 1_700_000_000_000;
 /// How far somebody sets it forward: more than records are kept for.
 const AHEAD_MILLIS: i64 = 30 * 86_400_000;
 /// How long it is right after a start.
@@ -283,8 +283,8 @@ impl World {
             };
             self.now = self.now.max(time);
             self.report.events += 1;
-            self.note(time);
-            self.note(event.digest());
+            self.report.note(time);
+            self.report.note(event.digest());
             self.happen(event)?;
             if self.report.events > EVENTS_MAX {
                 return Err(self.unfinished("events follow each other without an end"));
@@ -347,11 +347,6 @@ impl World {
         Ok(())
     }
 
-    fn note(&mut self, what: u64) {
-        let trace = &mut self.report.trace;
-        *trace = (*trace ^ what).wrapping_mul(0x100_0000_01b3).rotate_left(7);
-    }
-
     fn is_serving(&self) -> bool {
         self.broker.is_some() && self.listening.iter().all(|listening| *listening) && !self.stopping
     }
@@ -382,11 +377,7 @@ impl World {
     /// The last look: everything that was promised is there, and a restart changes nothing.
     fn finish(mut self) -> Result<RunReport, Violation> {
         self.count_cleanup();
-        self.report.batches = self.model.batches;
-        self.report.commits = self.model.commits;
-        self.report.absences = self.model.absences;
-        self.report.resets = self.model.resets;
-        self.report.transactions = self.model.transactions.counts;
+        self.report.count_clients(&self.model);
         self.report.disk = self.disks.counts();
         let (before, starts) = self.read_all()?;
         let (again, starts_again) = self.read_all()?;
@@ -394,16 +385,9 @@ impl World {
         if starts != starts_again {
             return Err(Violation::of("recovery")("a log starts elsewhere".to_owned()));
         }
-        check::kept::check_starts(&self.model, &starts).map_err(Violation::of("starts"))?;
-        check::acknowledged::check(&self.model, &before, &starts)
-            .map_err(Violation::of("acknowledged"))?;
-        check::shown::check(&self.model, &before, &starts).map_err(Violation::of("shown"))?;
         check::truncated::check(&self.replicas.removed, &before)
             .map_err(Violation::of("truncated"))?;
-        check::duplicates::check(&self.model, &before).map_err(Violation::of("duplicates"))?;
-        check::order::check(&self.model, &before).map_err(Violation::of("order"))?;
-        check::processed::check(&self.model, &before).map_err(Violation::of("processed"))?;
-        check::copied_once::check(&self.model, &before).map_err(Violation::of("copied_once"))?;
+        check::promises(&self.model, &before, &starts)?;
         if self.model.cleanup.compacts() {
             let expired = check::kept::check_order(&self.model, &before);
             self.report.expired = expired.map_err(Violation::of("deleted"))?;
@@ -560,6 +544,7 @@ impl World {
                     self.listening[usize::from(shard)] = true;
                 }
                 Wish::Exit { shard, exit } => exits.push((shard, exit)),
+                Wish::Other(_) => {}
             }
         }
         exits

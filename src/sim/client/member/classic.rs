@@ -34,7 +34,7 @@ impl Member {
     ) -> bool {
         let (group_id, id) = (self.group, self.id.clone());
         match next {
-            Next::Join => self.join(wants),
+            Next::Join => self.join(wants, view.model.pace() as i32),
             Next::Sync => self.sync(wants, partitions),
             Next::Beat if self.leaves => {
                 let members = [MemberIdentity { member_id: &id, ..Default::default() }];
@@ -57,7 +57,7 @@ impl Member {
         true
     }
 
-    fn join(&mut self, wants: &mut Wants) {
+    fn join(&mut self, wants: &mut Wants, pace: i32) {
         // Whatever it has is the group's again.
         self.positions.clear();
         let topics = Array::new(&[TOPIC]);
@@ -66,8 +66,8 @@ impl Member {
         let id = self.id.clone();
         let request = JoinGroupRequest {
             group_id: self.group,
-            session_timeout_ms: SESSION_MILLIS as i32,
-            rebalance_timeout_ms: REBALANCE_MILLIS,
+            session_timeout_ms: SESSION_MILLIS as i32 * pace,
+            rebalance_timeout_ms: REBALANCE_MILLIS * pace,
             member_id: &id,
             protocol_type: "consumer",
             protocols: Array::new(&protocols),

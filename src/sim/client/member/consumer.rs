@@ -33,11 +33,12 @@ impl Member {
         let (topic_id, _) = self.topic.expect("asked for first");
         let owned = [TopicPartitions { topic_id, partitions: Array::new(&indexes) }];
         let owned = if indexes.is_empty() { Array::EMPTY } else { Array::new(&owned) };
+        let rebalance_millis = REBALANCE_MILLIS * view.model.pace() as i32;
         let request = ConsumerGroupHeartbeatRequest {
             group_id: self.group,
             member_id: &id,
             member_epoch: if self.leaves { LEAVE_EPOCH } else { self.epoch },
-            rebalance_timeout_ms: if says_all { REBALANCE_MILLIS } else { -1 },
+            rebalance_timeout_ms: if says_all { rebalance_millis } else { -1 },
             subscribed_topic_names: says_all.then_some(Array::new(&[TOPIC])),
             topic_partitions: Some(owned),
             ..Default::default()

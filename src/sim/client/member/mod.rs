@@ -158,8 +158,8 @@ impl Member {
                 let answer: MetadataResponse<'_> = response(frame, METADATA_VERSION, correlation)?;
                 let topic = answer.topics.iter().next().filter(|topic| topic.error_code == 0);
                 self.topic = topic.map(|it| (it.topic_id, it.partitions.len() as i32));
-                view.model.groups.entry(self.group).or_default().topic =
-                    self.topic.map(|(id, _)| id);
+                let group = view.model.groups.entry(self.group).or_default();
+                group.topic = self.topic.map(|(id, _)| id).or(group.topic);
             }
             Asked::Coordinator => {
                 let answer: FindCoordinatorResponse<'_> =

@@ -118,6 +118,12 @@ impl CommittedCursor {
             return Ok(Vec::new());
         }
         let (key, from) = (self.key, self.position);
+        // A new leader's high watermark lags until its followers have fetched.
+        let highest = view.model.transactions.high_watermarks.entry(key).or_default();
+        *highest = data.high_watermark.max(*highest);
+        if data.high_watermark < *highest && view.model.cluster.is_some() {
+            return Ok(Vec::new());
+        }
         take_batches(view, key, &data, &mut self.position)?;
         let model = &mut *view.model;
         let read_to = if self.position > from { self.position } else { 0 };

@@ -7,13 +7,15 @@ mod reader;
 mod requests;
 mod writer;
 
-pub(in crate::sim) use self::courier::Courier;
-pub(in crate::sim) use self::reader::CommittedReader;
-pub(in crate::sim) use self::writer::{ProducerRole, TransactionWriter};
-
-use super::TOPICS;
+use self::courier::Courier;
+use self::reader::CommittedReader;
+use self::writer::{ProducerRole, TransactionWriter};
+use super::{Client, TOPICS};
+use crate::prng::Prng;
 use crate::protocol::ErrorCode;
+use crate::sim::model::Model;
 
+const IDS: [&str; 4] = ["copier", "anna", "bert", "cleo"];
 /// Copiers read partition 0 of this topic, and all offsets are committed for that partition.
 pub(in crate::sim) const INPUT: &str = TOPICS[1];
 /// The topic to which copiers write.
@@ -23,10 +25,32 @@ pub(in crate::sim) const TIMEOUT_MILLIS_MAX: u64 = 400;
 const MILLISECOND: u64 = 1_000_000;
 
 /// Whether a request has succeeded; an error if it cannot be retried either.
-fn succeeded(api: &str, error: i16) -> Result<bool, String> {
+pub(super) fn succeeded(api: &str, error: i16) -> Result<bool, String> {
     match ErrorCode::from_code(error) {
         Some(ErrorCode::None) => Ok(true),
         Some(code) if code.is_retriable() => Ok(false),
         other => Err(format!("{api} got {other:?} ({error})")),
     }
+}
+
+/// The transactional clients of a run, numbered from `first` on.
+pub(in crate::sim) fn transactional_clients(
+    model: &mut Model,
+    first: u32,
+    prng: &mut Prng,
+) -> Vec<Client> {
+    let mut clients = Vec::new();
+    for id in &IDS[..2 + prng.below(3) as usize] {
+        model.transactions.id(id);
+        for is_rival in [false, true] {
+            if !is_rival || prng.percent(40) {
+                let role = ProducerRole { id, copies: *id == IDS[0], is_rival };
+                let number = first + clients.len() as u32;
+                clients.push(Client::scripted(TransactionWriter::new(number, role, prng)));
+            }
+        }
+    }
+    clients.push(Client::scripted(Courier::default()));
+    clients.push(Client::scripted(CommittedReader::default()));
+    clients
 }

@@ -113,7 +113,7 @@ impl TransactionWriter {
             }
             ProducerStep::Initialize => {
                 known.id(session.id).claims.insert(self.client, u64::MAX);
-                session.initialize(round, self.timeout_millis);
+                session.initialize(round, self.timeout_millis * view.model.pace());
             }
             ProducerStep::FetchOffset => fetch_offset(round, session.id, true),
             ProducerStep::ReadInput => self.input.as_mut().expect("a position").ask(view, round),
@@ -377,6 +377,8 @@ impl Script for TransactionWriter {
         let age_millis = (view.now - self.transaction_began) / MILLISECOND + 1;
         self.expects_refusal |=
             age_millis >= self.timeout_millis || self.plan.partitions.contains(&(FLEETING, 0));
+        // A new coordinator takes the age of a transaction from its own wall clock.
+        self.expects_refusal |= view.model.transactions.clocks_differ;
         self.outcome = self.step_answered(view, frame)?.max(self.outcome);
         Ok(())
     }

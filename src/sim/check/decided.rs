@@ -1,0 +1,15 @@
+//! A change of the metadata is committed before a client is told of it.
+
+use std::collections::BTreeSet;
+
+use crate::sim::model::Model;
+use crate::types::Uuid;
+
+/// `committed` has the topics of all committed images.
+pub(in crate::sim) fn check(model: &mut Model, committed: &BTreeSet<Uuid>) -> Result<(), String> {
+    let created = model.cluster.as_mut().and_then(|cluster| cluster.created.take());
+    match created.filter(|id| !committed.contains(id)) {
+        Some(id) => Err(format!("CreateTopics has returned {id}, which is not committed")),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,264 @@
+//! What goes wrong in a cluster. Faults overlap, and each is repaired after its time.
+
+use super::clients::CLIENT_HOSTS;
+use super::ending::Expectation;
+use super::layout::node_id;
+use super::network::{AffectedTraffic, Obstacle, SocketUser};
+use super::nodes::Crash;
+use super::{ClusterEvent, ClusterWorld, MILLISECOND};
+use crate::prng::Prng;
+use crate::sim::disks::Disks;
+use crate::sim::world::CAPACITY;
+
+const FAULTS: usize = 12;
+/// Brokers refuse records that are an hour ahead of their clock.
+const CLOCK_ERROR_MILLIS_MAX: u64 = 55 * 60_000;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ClusterFaultKind {
+    /// The process is killed between two of its effects.
+    Kill,
+    PowerCut,
+    /// The process is killed, and the power fails during its next start.
+    PowerCutInStart,
+    /// All nodes lose power at once.
+    Blackout,
+    /// A controlled shutdown.
+    Stop,
+    Pause,
+    /// Half of all connections break.
+    Disconnect,
+    /// A node, and perhaps further hosts, are cut off from the others.
+    Partition,
+    OneWayPartition,
+    /// A node reaches brokers and clients, but no other controller.
+    LostControllers,
+    /// A node of a healthy cluster cannot fetch until it has left the in-sync sets.
+    LostLeaders,
+    Delay,
+    SlowDisk,
+    FullDisk,
+    FailingDisk,
+    /// A node of a healthy cluster restarts with empty disks.
+    EmptiedDisk,
+    ClockJump,
+}
+
+impl ClusterFaultKind {
+    /// All kinds in their order, each with its weight.
+    pub(super) const ALL: [(Self, usize); 17] = [
+        (Self::Kill, 6),
+        (Self::PowerCut, 6),
+        (Self::PowerCutInStart, 2),
+        (Self::Blackout, 1),
+        (Self::Stop, 4),
+        (Self::Pause, 3),
+        (Self::Disconnect, 2),
+        (Self::Partition, 4),
+        (Self::OneWayPartition, 3),
+        (Self::LostControllers, 3),
+        (Self::LostLeaders, 1),
+        (Self::Delay, 3),
+        (Self::SlowDisk, 3),
+        (Self::FullDisk, 1),
+        (Self::FailingDisk, 1),
+        (Self::EmptiedDisk, 2),
+        (Self::ClockJump, 1),
+    ];
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ClusterFault {
+    pub kind: ClusterFaultKind,
+    /// The time since the previous fault.
+    pub after_millis: u64,
+    pub lasts_millis: u64,
+    /// Chooses the node and the details, whichever other faults the run has.
+    seed: u16,
+}
+
+#[derive(Debug)]
+pub(super) enum Repair {
+    Network(Obstacle),
+    Disks(usize),
+}
+
+/// The faults of a seed. Each seed leaves some kinds out, so that the others meet more often.
+pub fn cluster_faults(seed: u64) -> Vec<ClusterFault> {
+    let mut prng = Prng::new(seed ^ 0x5eed);
+    let mut kinds = vec![ClusterFaultKind::Kill];
+    for (kind, weight) in ClusterFaultKind::ALL.into_iter().filter(|_| prng.percent(60)) {
+        kinds.extend(core::iter::repeat_n(kind, weight));
+    }
+    let fault = |_| {
+        let after_max = if prng.percent(25) { 60 } else { 1300 };
+        let lasts_max = [50, 500, 1000, 2500][prng.below(4) as usize];
+        ClusterFault {
+            kind: kinds[prng.below(kinds.len() as u64) as usize],
+            after_millis: prng.below(after_max),
+            lasts_millis: 1 + prng.below(lasts_max),
+            seed: prng.next_u64() as u16,
+        }
+    };
+    (0..FAULTS).map(fault).collect()
+}
+
+impl ClusterWorld<'_> {
+    pub(super) fn plan_next_fault(&mut self) {
+        let millis = self.planned.front().map_or(500, |fault| fault.after_millis);
+        self.after(millis * MILLISECOND, ClusterEvent::Fault);
+    }
+
+    pub(super) fn next_fault(&mut self) {
+        let Some(fault) = self.planned.pop_front() else {
+            self.winding_down = true;
+            return self.expect(Expectation::End, 0);
+        };
+        match fault.kind {
+            ClusterFaultKind::EmptiedDisk if self.layout.changes_voters => self.plan_next_fault(),
+            ClusterFaultKind::EmptiedDisk | ClusterFaultKind::LostLeaders => {
+                self.expect(Expectation::HealthBefore(fault), 0);
+            }
+            _ => self.inject(fault),
+        }
+    }
+
+    pub(super) fn inject(&mut self, fault: ClusterFault) {
+        use ClusterFaultKind as Kind;
+        let prng = &mut Prng::new(u64::from(fault.seed));
+        let (any, hits_controller) = (prng.below(self.nodes.len() as u64), prng.percent(25));
+        let node = self.active_controller().filter(|_| hits_controller).unwrap_or(any as usize);
+        if fault.kind == Kind::EmptiedDisk && !self.may_lose_disk(node) {
+            return self.plan_next_fault();
+        }
+        let ClusterFault { kind, lasts_millis, .. } = fault;
+        self.tell(|_| format!("FAULT {kind:?} of node {} for {lasts_millis} ms", node_id(node)));
+        self.report.cluster.faults[kind as usize] += 1;
+        let nanos = lasts_millis * MILLISECOND;
+        let crash = Crash { cuts_power: kind != Kind::Kill, down_nanos: nanos };
+        match kind {
+            Kind::Kill | Kind::PowerCut => self.nodes[node].doom = Some((prng.below(40), crash)),
+            Kind::PowerCutInStart => {
+                self.crash(node, Crash { cuts_power: false, down_nanos: MILLISECOND });
+                self.nodes[node].doom = Some((prng.below(300), crash));
+            }
+            Kind::Blackout => (0..self.nodes.len()).for_each(|node| {
+                self.crash(node, Crash { down_nanos: prng.below(nanos), ..crash });
+            }),
+            Kind::Stop => self.stop(node, nanos),
+            Kind::Pause => {
+                let process = self.nodes[node].process.iter_mut();
+                process.for_each(|process| process.paused_until = self.now + nanos);
+            }
+            Kind::Disconnect => self.break_connections(prng),
+            Kind::Partition | Kind::OneWayPartition | Kind::LostControllers | Kind::Delay => {
+                self.obstruct(fault, node, prng);
+            }
+            Kind::LostLeaders => {
+                let (from, traffic) = (1 << node, AffectedTraffic::RequestsToBrokers);
+                let obstacle = Obstacle { from, to: !from, traffic, delay_nanos: None };
+                self.network.obstacles.push(obstacle);
+                self.open_faults += 1;
+                return self.expect(Expectation::OutOfSync(node, obstacle), nanos);
+            }
+            Kind::SlowDisk | Kind::FullDisk | Kind::FailingDisk => {
+                self.harm_disk(fault, node, prng)
+            }
+            Kind::EmptiedDisk => {
+                self.crash(node, Crash { cuts_power: prng.percent(50), ..crash });
+                self.report.disk.add(&self.nodes[node].disks.counts());
+                self.nodes[node].disks = Disks::new(&self.layout.directories, CAPACITY, prng);
+                if !self.keeps_two_copies() {
+                    return self.expect(Expectation::Health, nanos);
+                }
+            }
+            Kind::ClockJump => {
+                let ahead = prng.below(2 * CLOCK_ERROR_MILLIS_MAX) as i64;
+                self.nodes[node].clock_ahead_millis = ahead - CLOCK_ERROR_MILLIS_MAX as i64;
+                self.model.transactions.clocks_differ = true;
+            }
+        }
+        self.plan_next_fault();
+    }
+
+    /// Whether the other nodes have all records, and a majority of the voters.
+    fn may_lose_disk(&self, node: usize) -> bool {
+        let Some(image) = self.model.image() else { return false };
+        let mut states = image.topics().flat_map(|topic| &topic.partitions);
+        self.layout.replicas_min > 1
+            && states.all(|state| state.in_sync_replicas.len() > 1)
+            && (!self.layout.is_controller(node) || self.layout.controllers().count() > 2)
+    }
+
+    /// Whether further faults cannot make an emptied disk the last replica that may lead (KIP-966).
+    fn keeps_two_copies(&self) -> bool {
+        self.layout.min_in_sync > 1 && self.layout.grows_from.is_none()
+    }
+
+    fn break_connections(&mut self, prng: &mut Prng) {
+        for socket in (1..self.network.sockets.len()).step_by(2) {
+            if self.network.sockets[socket].user != SocketUser::Nobody && prng.percent(50) {
+                self.reset(socket);
+            }
+        }
+    }
+
+    fn obstruct(&mut self, fault: ClusterFault, node: usize, prng: &mut Prng) {
+        let hosts = self.nodes.len() + CLIENT_HOSTS;
+        let mut some = |percent| {
+            (0..hosts).filter(|_| prng.percent(percent)).fold(0, |all, host| all | 1 << host)
+        };
+        // Hosts on neither side reach both.
+        let inside: u32 = 1 << node | some(15);
+        let mut sides = [inside, !inside & some(80)];
+        sides.rotate_left(prng.below(2) as usize);
+        let traffic = match fault.kind {
+            ClusterFaultKind::LostControllers => AffectedTraffic::Controllers,
+            ClusterFaultKind::Delay if prng.percent(40) => AffectedTraffic::Controllers,
+            _ => AffectedTraffic::All,
+        };
+        let is_delay = fault.kind == ClusterFaultKind::Delay;
+        let delay_nanos = is_delay.then(|| (50 * MILLISECOND) << prng.below(4));
+        for way in 0..if fault.kind == ClusterFaultKind::OneWayPartition { 1 } else { 2 } {
+            let obstacle = Obstacle { from: sides[way], to: sides[1 - way], traffic, delay_nanos };
+            self.tell(|_| format!("  {obstacle}"));
+            self.network.obstacles.push(obstacle);
+            self.plan_repair(fault, Repair::Network(obstacle));
+        }
+    }
+
+    fn harm_disk(&mut self, fault: ClusterFault, node: usize, prng: &mut Prng) {
+        let disks = &mut self.nodes[node].disks;
+        let disk = disks.disk(prng.below(self.layout.directories.len() as u64) as usize);
+        match fault.kind {
+            ClusterFaultKind::SlowDisk => disk.faults.slow = 10 + prng.below(90),
+            ClusterFaultKind::FullDisk => disk.set_capacity(disk.used() + prng.below(50_000)),
+            _ => (disk.faults.sync_failures, disk.faults.write_failures) = (200_000, 50_000),
+        }
+        self.plan_repair(fault, Repair::Disks(node));
+    }
+
+    fn plan_repair(&mut self, fault: ClusterFault, repair: Repair) {
+        self.open_faults += 1;
+        self.after(fault.lasts_millis * MILLISECOND, ClusterEvent::Repair(repair));
+    }
+
+    pub(super) fn repair(&mut self, repair: Repair) {
+        self.open_faults -= 1;
+        match repair {
+            Repair::Network(obstacle) => {
+                self.tell(|_| format!("REPAIRED {obstacle}"));
+                self.network.obstacles.retain(|other| *other != obstacle);
+                self.retransmit();
+            }
+            Repair::Disks(node) => {
+                self.tell(|_| format!("REPAIRED disks of node {}", node_id(node)));
+                self.nodes[node].disks.mend(CAPACITY);
+                // An offline directory comes back with a restart.
+                if !self.nodes[node].has_sound_disks() {
+                    self.stop(node, MILLISECOND);
+                }
+            }
+        }
+    }
+}

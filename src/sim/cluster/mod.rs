@@ -1,0 +1,204 @@
+//! The world of a whole cluster: nodes of real shards, their disks, a network, and clients.
+
+mod clients;
+mod ending;
+mod faults;
+mod layout;
+mod network;
+mod nodes;
+mod routes;
+mod story;
+mod watch;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use self::clients::RoutedClient;
+use self::ending::Expectation;
+use self::faults::Repair;
+use self::layout::ClusterLayout;
+use self::network::{SimNetwork, SocketId};
+use self::nodes::SimNode;
+use self::watch::Observations;
+use super::model::{ClusterModel, Model};
+use super::report::{RunReport, Violation};
+use crate::handlers::Job;
+use crate::prng::Prng;
+use crate::shard::Input;
+
+pub use self::faults::{ClusterFault, ClusterFaultKind, cluster_faults};
+pub use self::story::{ClusterCounts, Narrator};
+
+/// Runs from this seed on are whole clusters.
+pub const FIRST_CLUSTER_SEED: u64 = 2_000_001;
+/// More than any run takes that ends.
+const EVENTS_MAX: u64 = 2_000_000;
+const MILLISECOND: u64 = 1_000_000;
+
+/// A shard of one process: events of an earlier process of the node are dropped.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct ShardPlace {
+    node: usize,
+    process: u32,
+    shard: u16,
+}
+
+#[derive(Debug)]
+enum ClusterEvent {
+    Turn(ShardPlace),
+    Disk {
+        place: ShardPlace,
+        owner: u32,
+        token: u32,
+        number: u64,
+    },
+    Job(ShardPlace, Box<Job>),
+    /// The oldest packet that this socket has sent arrives.
+    Packet(SocketId),
+    WakeClient(usize),
+    /// A client connects, sends its requests, or gives up on their responses.
+    RouteClient(usize),
+    Start(usize),
+    Grow(usize),
+    Fault,
+    Repair(Repair),
+    CheckExpectation,
+}
+
+struct ClusterWorld<'a> {
+    layout: ClusterLayout,
+    prng: Prng,
+    now: u64,
+    sequence: u64,
+    events: BTreeMap<(u64, u64), ClusterEvent>,
+    nodes: Vec<SimNode>,
+    network: SimNetwork,
+    clients: Vec<RoutedClient>,
+    model: Model,
+    seen: Observations,
+    planned: VecDeque<ClusterFault>,
+    /// Faults that are not repaired yet.
+    open_faults: u32,
+    /// What has to become true before the run goes on, and until when.
+    expected: Option<(Expectation, u64)>,
+    winding_down: bool,
+    is_finished: bool,
+    report: RunReport,
+    narrator: Option<Narrator<'a>>,
+}
+
+/// Runs a cluster to its end.
+///
+/// # Errors
+/// The property that was broken, and how.
+pub fn run_cluster(
+    seed: u64,
+    faults: Vec<ClusterFault>,
+    narrator: Option<Narrator<'_>>,
+) -> Result<RunReport, Violation> {
+    let mut world = ClusterWorld::new(seed, faults, narrator);
+    world.begin();
+    let result = world.run();
+    if result.is_err() {
+        world.tell_state();
+    }
+    result
+}
+
+impl<'a> ClusterWorld<'a> {
+    fn new(seed: u64, faults: Vec<ClusterFault>, narrator: Option<Narrator<'a>>) -> Self {
+        let (layout, mut prng) = (ClusterLayout::new(seed), Prng::new(seed));
+        let cluster = Some(ClusterModel::default());
+        Self {
+            nodes: (0..layout.nodes()).map(|node| SimNode::new(&layout, node, &mut prng)).collect(),
+            network: SimNetwork::new(&mut prng),
+            model: Model {
+                cleanup: layout.cleanup,
+                has_replicas: true,
+                cluster,
+                ..Model::default()
+            },
+            layout,
+            prng,
+            now: 1,
+            sequence: 0,
+            events: BTreeMap::new(),
+            clients: Vec::new(),
+            seen: Observations::default(),
+            planned: faults.into(),
+            open_faults: 0,
+            expected: None,
+            winding_down: false,
+            is_finished: false,
+            report: RunReport::default(),
+            narrator,
+        }
+    }
+
+    fn begin(&mut self) {
+        self.tell(|world| format!("{:?}", world.layout));
+        for node in 0..self.nodes.len() {
+            self.within(100 * MILLISECOND, ClusterEvent::Start(node));
+        }
+        if let Some(node) = self.layout.grows_from {
+            self.after(800 * MILLISECOND, ClusterEvent::Grow(node));
+        }
+        self.make_clients();
+        // In the other runs the first faults hit the founding.
+        if self.prng.percent(70) {
+            self.expect(Expectation::Health, 0);
+        } else {
+            self.plan_next_fault();
+        }
+    }
+
+    fn after(&mut self, nanos: u64, event: ClusterEvent) {
+        self.sequence += 1;
+        self.events.insert((self.now + nanos, self.sequence), event);
+    }
+
+    fn within(&mut self, nanos_max: u64, event: ClusterEvent) {
+        let nanos = self.prng.below(nanos_max);
+        self.after(nanos, event);
+    }
+
+    fn run(&mut self) -> Result<RunReport, Violation> {
+        while !self.may_finish() {
+            let ((time, sequence), event) = self.events.pop_first().expect("clients never stop");
+            self.now = time;
+            self.report.events += 1;
+            self.report.note(time ^ sequence.rotate_left(40));
+            self.happen(event);
+            if self.report.events > EVENTS_MAX {
+                self.model.broken("finish", "events follow each other without an end".to_owned());
+            }
+            if let Some(violation) = self.model.violation.take() {
+                return Err(violation);
+            }
+        }
+        self.finish()
+    }
+
+    fn happen(&mut self, event: ClusterEvent) {
+        match event {
+            ClusterEvent::Turn(place) => self.turn(place),
+            ClusterEvent::Disk { place, owner, token, number } => {
+                let Some(process) = self.process_at(place) else { return };
+                process.disk_requests -= 1;
+                let result = self.nodes[place.node].disks.complete(number);
+                self.give(place, Input::Disk { owner, token, result });
+            }
+            ClusterEvent::Job(place, job) => {
+                let (id, reply) = (job.id, job.reply);
+                self.give(place, Input::Computed { id, reply, result: job.run() });
+            }
+            ClusterEvent::Packet(from) => self.packet_arrives(from),
+            ClusterEvent::WakeClient(client) => self.wake_client(client),
+            ClusterEvent::RouteClient(client) => self.route_client(client),
+            ClusterEvent::Start(node) => self.start(node),
+            ClusterEvent::Grow(node) => self.grow(node),
+            ClusterEvent::Fault => self.next_fault(),
+            ClusterEvent::Repair(repair) => self.repair(repair),
+            ClusterEvent::CheckExpectation => self.check_expectation(),
+        }
+    }
+}

@@ -1,0 +1,335 @@
+//! TCP between the hosts of nodes and clients. A connection delivers in order or breaks; packets that meet
+//! a partition or a host without power wait, as if they were retransmitted.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use super::layout::{CONTROLLER_PORT, listener_name, node_at};
+use super::nodes::ShardArrival;
+use super::story::SentRequests;
+use super::{ClusterEvent, ClusterWorld, MILLISECOND, ShardPlace};
+use crate::prng::Prng;
+use crate::record::crc32c;
+use crate::shard::Input;
+use crate::sim::broker::Wish;
+use crate::types::{Address, ConnectionId};
+
+/// The connecting end is even, and its peer is the next number.
+pub(super) type SocketId = usize;
+
+#[derive(Debug)]
+enum SimPacket {
+    Connect,
+    Accepted,
+    Refused,
+    Bytes(Vec<u8>),
+    Close,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum SocketUser {
+    /// Not connected yet, or closed.
+    Nobody,
+    Backlog,
+    Shard(ShardPlace, ConnectionId),
+    Client(usize),
+}
+
+#[derive(Debug)]
+pub(super) struct SimSocket {
+    /// The index of a node; higher numbers are hosts of clients.
+    pub(super) host: usize,
+    port: u16,
+    pub(super) user: SocketUser,
+    /// Sent packets, each with its earliest arrival.
+    in_flight: VecDeque<(u64, SimPacket)>,
+    /// An arrival is planned, or the socket is among the stalled ones.
+    is_sending: bool,
+    /// Whether the connection was accepted, until the shard has been told.
+    handshake: Option<bool>,
+    is_established: bool,
+    pub(super) received: Vec<u8>,
+    pub(super) has_ended: bool,
+    is_asleep: bool,
+    pub(super) requests: SentRequests,
+}
+
+/// Packets that are held back or delayed. Hosts are bits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Obstacle {
+    pub(super) from: u32,
+    pub(super) to: u32,
+    pub(super) traffic: AffectedTraffic,
+    /// The longest added delay; none if no packet passes.
+    pub(super) delay_nanos: Option<u64>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum AffectedTraffic {
+    All,
+    Controllers,
+    RequestsToBrokers,
+}
+
+#[derive(Debug)]
+pub(super) struct SimNetwork {
+    pub(super) sockets: Vec<SimSocket>,
+    pub(super) obstacles: Vec<Obstacle>,
+    stalled: BTreeSet<SocketId>,
+    backlog: Vec<SocketId>,
+    latency_nanos_max: u64,
+}
+
+impl SimNetwork {
+    pub(super) fn new(prng: &mut Prng) -> Self {
+        Self {
+            sockets: Vec::new(),
+            obstacles: Vec::new(),
+            stalled: BTreeSet::new(),
+            backlog: Vec::new(),
+            latency_nanos_max: 500_000 << prng.below(5),
+        }
+    }
+
+    fn obstacles_of(&self, from: SocketId) -> impl Iterator<Item = &Obstacle> {
+        let (source, target) = (&self.sockets[from], self.sockets[from ^ 1].host);
+        self.obstacles.iter().filter(move |obstacle| {
+            let is_affected = match obstacle.traffic {
+                AffectedTraffic::All => true,
+                AffectedTraffic::Controllers => source.port == CONTROLLER_PORT,
+                AffectedTraffic::RequestsToBrokers => {
+                    source.port != CONTROLLER_PORT && from.is_multiple_of(2)
+                }
+            };
+            is_affected && (obstacle.from >> source.host) & (obstacle.to >> target) & 1 == 1
+        })
+    }
+
+    /// Drops the bytes of a socket that its peer has not read yet.
+    pub(super) fn drop_unread(&mut self, from: SocketId) {
+        self.sockets[from].in_flight.retain(|(_, packet)| !matches!(packet, SimPacket::Bytes(_)));
+        self.sockets[from ^ 1].received.clear();
+    }
+}
+
+impl ClusterWorld<'_> {
+    pub(super) fn connect(
+        &mut self,
+        (host, user): (usize, SocketUser),
+        node: usize,
+        port: u16,
+    ) -> SocketId {
+        let socket = self.network.sockets.len();
+        let ends = [(host, user), (node, SocketUser::Nobody)];
+        self.network.sockets.extend(ends.map(|(host, user)| SimSocket {
+            host,
+            port,
+            user,
+            in_flight: VecDeque::new(),
+            is_sending: false,
+            handshake: None,
+            is_established: false,
+            received: Vec::new(),
+            has_ended: false,
+            is_asleep: false,
+            requests: SentRequests::new(),
+        }));
+        self.transmit(socket, SimPacket::Connect);
+        socket
+    }
+
+    pub(super) fn connect_shard(&mut self, place: ShardPlace, id: ConnectionId, to: &Address) {
+        let Some(node) = node_at(to) else {
+            return self.model.violated(format!("{place} connects to {to}, which no node has"));
+        };
+        let socket = self.connect((place.node, SocketUser::Shard(place, id)), node, to.port);
+        self.core_at(place).expect("it has its turn").sockets.insert(id.get(), socket);
+    }
+
+    pub(super) fn send(&mut self, from: SocketId, mut bytes: Vec<u8>) {
+        if bytes.is_empty() {
+            return;
+        }
+        self.report.note(u64::from(crc32c(&bytes)));
+        self.tell_frames(from, &bytes);
+        if self.prng.percent(5) {
+            let rest = bytes.split_off(self.prng.below(bytes.len() as u64) as usize);
+            self.transmit(from, SimPacket::Bytes(std::mem::replace(&mut bytes, rest)));
+        }
+        self.transmit(from, SimPacket::Bytes(bytes));
+    }
+
+    pub(super) fn close(&mut self, socket: SocketId) {
+        self.network.sockets[socket].user = SocketUser::Nobody;
+        self.transmit(socket, SimPacket::Close);
+    }
+
+    /// Breaks a connection: both ends hear of it, each after its own delay.
+    pub(super) fn reset(&mut self, socket: SocketId) {
+        for end in [socket, socket ^ 1] {
+            self.network.drop_unread(end);
+            self.transmit(end, SimPacket::Close);
+        }
+    }
+
+    /// A process has ended. Without power its peers are not told.
+    pub(super) fn close_sockets_of(&mut self, node: usize) {
+        for id in 0..self.network.sockets.len() {
+            let socket = &mut self.network.sockets[id];
+            if socket.host == node && !self.nodes[node].has_power {
+                socket.in_flight.clear();
+                socket.user = SocketUser::Nobody;
+            } else if socket.host == node && socket.user != SocketUser::Nobody {
+                self.close(id);
+            }
+        }
+    }
+
+    fn transmit(&mut self, from: SocketId, packet: SimPacket) {
+        let delays = self.network.obstacles_of(from).filter_map(|obstacle| obstacle.delay_nanos);
+        let nanos = 20_000 + self.prng.below(self.network.latency_nanos_max + delays.sum::<u64>());
+        let socket = &mut self.network.sockets[from];
+        socket.in_flight.push_back((self.now + nanos, packet));
+        if !std::mem::replace(&mut socket.is_sending, true) {
+            self.after(nanos, ClusterEvent::Packet(from));
+        }
+    }
+
+    /// Tries again what an obstacle or a host without power has held back.
+    pub(super) fn retransmit(&mut self) {
+        for socket in std::mem::take(&mut self.network.stalled) {
+            self.within(200 * MILLISECOND, ClusterEvent::Packet(socket));
+        }
+    }
+
+    pub(super) fn packet_arrives(&mut self, from: SocketId) {
+        let target = self.nodes.get(self.network.sockets[from ^ 1].host);
+        if target.is_some_and(|node| !node.has_power)
+            || self.network.obstacles_of(from).any(|obstacle| obstacle.delay_nanos.is_none())
+        {
+            self.network.stalled.insert(from);
+            return;
+        }
+        let socket = &mut self.network.sockets[from];
+        let packet = socket.in_flight.pop_front();
+        socket.is_sending = !socket.in_flight.is_empty();
+        if let Some(at) = socket.in_flight.front().map(|(at, _)| *at) {
+            self.after(at.saturating_sub(self.now), ClusterEvent::Packet(from));
+        }
+        if let Some((_, packet)) = packet {
+            self.receive(from ^ 1, packet);
+        }
+    }
+
+    fn receive(&mut self, id: SocketId, packet: SimPacket) {
+        let socket = &mut self.network.sockets[id];
+        match packet {
+            SimPacket::Connect => return self.answer_connect(id),
+            SimPacket::Accepted | SimPacket::Bytes(_) if socket.user == SocketUser::Nobody => {
+                return self.transmit(id, SimPacket::Close);
+            }
+            _ if socket.has_ended => return,
+            SimPacket::Accepted => socket.handshake = Some(true),
+            SimPacket::Refused => (socket.handshake, socket.has_ended) = (Some(false), true),
+            SimPacket::Bytes(bytes) => socket.received.extend_from_slice(&bytes),
+            SimPacket::Close => socket.has_ended = true,
+        }
+        self.notify_user(id);
+    }
+
+    fn notify_user(&mut self, id: SocketId) {
+        match self.network.sockets[id].user {
+            SocketUser::Shard(place, _) => self.arrive(place, ShardArrival::Readable(id)),
+            SocketUser::Client(client) => self.client_reads(client, id),
+            SocketUser::Nobody | SocketUser::Backlog => {}
+        }
+    }
+
+    /// A process binds its ports first, and accepts much later.
+    fn answer_connect(&mut self, id: SocketId) {
+        let SimSocket { host, port, .. } = self.network.sockets[id];
+        let is_bound = self.nodes[host].process.as_ref().is_some_and(|process| match port {
+            CONTROLLER_PORT => self.layout.is_controller(host) && !process.is_standalone,
+            _ => self.layout.is_broker(host),
+        });
+        if !is_bound {
+            return self.transmit(id, SimPacket::Refused);
+        }
+        self.network.sockets[id].user = SocketUser::Backlog;
+        self.network.backlog.push(id);
+        self.transmit(id, SimPacket::Accepted);
+        self.accept(host);
+    }
+
+    pub(super) fn accept(&mut self, node: usize) {
+        for id in std::mem::take(&mut self.network.backlog) {
+            let SimSocket { host, user, .. } = self.network.sockets[id];
+            if user == SocketUser::Backlog && (host != node || !self.try_accept(node, id)) {
+                self.network.backlog.push(id);
+            }
+        }
+    }
+
+    fn try_accept(&mut self, node: usize, id: SocketId) -> bool {
+        let port = self.network.sockets[id].port;
+        let process = self.nodes[node].process.as_mut().expect("it has a backlog");
+        let (count, cores) = (process.cores.len(), &mut process.cores);
+        let shard = match port {
+            CONTROLLER_PORT => process.listens_for_nodes.then_some(0),
+            _ => (0..count).map(|it| (it + id / 2) % count).find(|it| cores[*it].is_listening),
+        };
+        let Some(shard) = shard else { return false };
+        let connection = ConnectionId::new(id as u64);
+        cores[shard].sockets.insert(connection.get(), id);
+        let place = ShardPlace { node, process: self.nodes[node].starts, shard: shard as u16 };
+        let socket = &mut self.network.sockets[id];
+        (socket.user, socket.is_established) = (SocketUser::Shard(place, connection), true);
+        let peer = ([10, 0, 0, 1 + self.network.sockets[id ^ 1].host as u8], id as u16).into();
+        self.give(place, Input::Opened { connection, peer, listener: listener_name(port).into() });
+        self.notify_user(id);
+        true
+    }
+
+    pub(super) fn resume(&mut self, id: SocketId) {
+        self.network.sockets[id].is_asleep = false;
+        self.notify_user(id);
+    }
+
+    /// Gives a shard the news of one of its sockets.
+    pub(super) fn read_socket(&mut self, place: ShardPlace, id: SocketId, wishes: &mut Vec<Wish>) {
+        let socket = &mut self.network.sockets[id];
+        let SocketUser::Shard(_, connection) = socket.user else { return };
+        let handshake = socket.handshake.take();
+        if handshake == Some(true) {
+            socket.is_established = true;
+            self.handle(place, Input::Connected(connection), wishes);
+        }
+        while let Some(bytes) = self.fill_space(place, id, connection) {
+            self.handle(place, Input::Received { connection, bytes }, wishes);
+        }
+        let socket = &mut self.network.sockets[id];
+        if socket.has_ended {
+            socket.user = SocketUser::Nobody;
+            let input = match socket.is_established {
+                true => Input::Closed(connection),
+                false => Input::NotConnected { connection, is_refused: handshake.is_some() },
+            };
+            self.core_at(place).expect("it has its turn").sockets.remove(&connection.get());
+            self.handle(place, input, wishes);
+        }
+    }
+
+    fn fill_space(&mut self, place: ShardPlace, id: SocketId, to: ConnectionId) -> Option<usize> {
+        let socket = &mut self.network.sockets[id];
+        if socket.received.is_empty() || socket.is_asleep {
+            return None;
+        }
+        let space = self.nodes[place.node].process.as_mut()?.broker.shard(place.shard)?.space(to);
+        socket.is_asleep = space.is_none();
+        let space = space?;
+        assert!(!space.is_empty(), "a read into no space looks like the end of the stream");
+        let bytes = space.len().min(socket.received.len());
+        space[..bytes].copy_from_slice(&socket.received[..bytes]);
+        socket.received.drain(..bytes);
+        Some(bytes)
+    }
+}
