@@ -5,6 +5,7 @@ use super::leader::{OBSERVER_TIMEOUT, QuorumLeadership};
 use super::requests::{QuorumRequest, metadata_partition};
 use super::voters::{ReplicaKey, wire_endpoints};
 use super::{Quorum, QuorumPhase};
+use crate::config::Endpoint;
 use crate::protocol::messages::describe_cluster::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
 };
@@ -13,7 +14,7 @@ use crate::protocol::messages::describe_quorum::{
     TopicQuorum,
 };
 use crate::protocol::{Array, ErrorCode};
-use crate::types::Instant;
+use crate::types::{Instant, NodeId};
 
 const BROKER_ENDPOINTS: i8 = 1;
 pub(super) const CONTROLLER_ENDPOINTS: i8 = 2;
@@ -77,6 +78,15 @@ impl Quorum {
         self.respond(to, &DescribeQuorumResponse { topics, nodes, ..Default::default() });
     }
 
+    /// Names the controllers that DescribeCluster lists besides the voters.
+    pub fn set_registered_controllers<'a>(
+        &mut self,
+        controllers: impl Iterator<Item = (NodeId, &'a [Endpoint])>,
+    ) {
+        let located = controllers.filter_map(|(node, at)| Some((node, self.address_among(at)?)));
+        self.registered_controllers = located.collect();
+    }
+
     /// A node without a cluster responds with an empty cluster id and with itself as the only
     /// node. Its directory id stands in place of the rack, to tell two nodes with one id apart.
     pub(super) fn describe_cluster(&mut self, to: QuorumRequest, request: DescribeClusterRequest) {
@@ -100,6 +110,7 @@ impl Quorum {
         let mut nodes: Vec<_> = entries
             .filter_map(|voter| Some((voter.key.node, self.address_among(&voter.endpoints)?)))
             .chain(self.leader())
+            .chain(self.registered_controllers.iter().cloned())
             .collect();
         nodes.sort_by_key(|(node, _)| *node);
         nodes.dedup_by_key(|(node, _)| *node);

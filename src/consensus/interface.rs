@@ -135,6 +135,7 @@ impl Quorum {
             election: ElectionState::default(),
             log: MetadataLog::default(),
             static_voters,
+            registered_controllers: Vec::new(),
             commits: CommitProgress::default(),
             calls: QuorumCalls::default(),
             events: VecDeque::from_iter(first),

@@ -35,7 +35,7 @@ use crate::config::{ClusterSettings, Endpoint};
 use crate::io::FileName;
 use crate::prng::Prng;
 use crate::trace::Event;
-use crate::types::{Address, Instant, Now, Uuid};
+use crate::types::{Address, Instant, NodeId, Now, Uuid};
 use voters::{QuorumVoter, VoterSet};
 
 /// How often a lasting problem is reported.
@@ -87,6 +87,8 @@ pub struct Quorum {
     log: log::MetadataLog,
     /// `controller.quorum.voters`, for a log that names no voters (`kraft.version` 0).
     static_voters: VoterSet,
+    /// The controllers in the metadata, voters or not.
+    registered_controllers: Vec<(NodeId, Address)>,
     storage: storage::QuorumStorage,
     commits: commits::CommitProgress,
     calls: calls::QuorumCalls,

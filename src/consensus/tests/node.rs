@@ -53,7 +53,6 @@ pub(super) fn settings() -> ClusterSettings {
         session_timeout: ms(9000),
         controlled_shutdown: true,
         leader_rebalance: None,
-        unclean_election_interval: ms(300_000),
     }
 }
 

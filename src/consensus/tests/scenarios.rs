@@ -3,6 +3,7 @@
 use super::node::{QuorumNode, address_of, ms, settings};
 use super::world::QuorumWorld;
 use crate::consensus::requests::only;
+use crate::consensus::voters::endpoint;
 use crate::consensus::{METADATA_TOPIC, Quorum, QuorumEvent};
 use crate::protocol::messages::describe_cluster::{
     DescribeClusterRequest, DescribeClusterResponse,
@@ -327,10 +328,13 @@ fn tools_see_voters_observers_and_the_leader() {
     assert_eq!(follower.error_code, ErrorCode::NotLeaderOrFollower.code());
     assert_eq!((leader.current_voters.len(), only(leader.observers).unwrap().replica_id), (3, 3));
     assert!(leader.current_voters.iter().all(|at| at.log_end_offset == leader.high_watermark));
+    let endpoints = [endpoint("CONTROLLER", "host7", 9093)];
+    let registered = [1, 7].map(|node| (NodeId::new(node), &endpoints[..]));
+    world.quorum(2).set_registered_controllers(registered.into_iter());
     let request = DescribeClusterRequest { endpoint_type: 2, ..Default::default() };
     let body = world.ask(2, Call::new(2..=2, &request));
     let response = DescribeClusterResponse::decode(&body, 2).unwrap();
-    assert_eq!((response.controller_id, response.brokers.len()), (0, 3));
+    assert_eq!((response.controller_id, response.brokers.len()), (0, 4));
     assert_eq!(response.cluster_id.parse().ok(), world.nodes[0].cluster_id);
 }
 
