@@ -5,9 +5,7 @@ use core::net::IpAddr;
 use std::collections::BTreeMap;
 
 use crate::config::BrokerSettings;
-use crate::controller::{
-    Answer, CreateTopicError, CreatedTopic, METADATA_LOG, NewTopic, PRODUCER_IDS_PER_BLOCK,
-};
+use crate::controller::{Answer, CreateTopicError, CreatedTopic, NewTopic, PRODUCER_IDS_PER_BLOCK};
 use crate::metadata::Image;
 use crate::protocol::messages::allocate_producer_ids::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse,
@@ -15,14 +13,11 @@ use crate::protocol::messages::allocate_producer_ids::{
 use crate::protocol::messages::create_topics::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse,
 };
-use crate::protocol::messages::describe_quorum::{
-    DescribeQuorumRequest, DescribeQuorumResponse, PartitionData, TopicData,
-};
 use crate::protocol::messages::envelope::{
     DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse,
 };
 use crate::protocol::{Array, Call, CallResponse, ErrorCode, Message as _, Writer};
-use crate::types::{NodeId, Offset, ProducerId};
+use crate::types::{NodeId, ProducerId};
 
 pub(super) const NO_CONTROLLER: &str =
     "the cluster has no active controller: a majority of the voters has to be running";
@@ -136,17 +131,4 @@ pub(crate) fn first_producer_id(response: CallResponse<'_>) -> Option<ProducerId
         && i64::from(block.producer_id_len) >= PRODUCER_IDS_PER_BLOCK
         && (0..i64::MAX - PRODUCER_IDS_PER_BLOCK).contains(&block.producer_id_start);
     is_whole.then_some(ProducerId::new(block.producer_id_start))
-}
-
-pub(crate) fn describe_quorum() -> Call {
-    let partitions = [PartitionData { partition_index: 0 }];
-    let topics = [TopicData { topic_name: METADATA_LOG, partitions: Array::new(&partitions) }];
-    Call::new(0..=0, &DescribeQuorumRequest { topics: Array::new(&topics) })
-}
-
-pub(crate) fn high_watermark(response: CallResponse<'_>) -> Option<Offset> {
-    let response: DescribeQuorumResponse<'_> = response.decode().ok()?;
-    let quorum = response.topics.iter().next()?.partitions.iter().next()?;
-    (quorum.error_code == 0 && quorum.high_watermark >= 0)
-        .then_some(Offset::new(quorum.high_watermark))
 }

@@ -17,6 +17,7 @@ use crate::types::{BrokerEpoch, Instant, Offset, Uuid};
 
 const RETRY_MIN: Duration = Duration::from_millis(5);
 const RETRY_MAX: Duration = Duration::from_millis(160);
+const FIRST_CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a stopping broker asks whether it may end.
 const SHUTDOWN_POLL: Duration = Duration::from_millis(20);
 /// A stopping broker gives its controlled shutdown up when no controller has answered for this long.
@@ -55,6 +56,16 @@ struct HeartbeatNews {
     awaited: Option<Offset>,
 }
 
+/// A broker whose session has lapsed may have lost its leaderships. Its new session counts once it has
+/// applied what the quorum had committed when that session began.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum CatchUp {
+    #[default]
+    Done,
+    Ask,
+    Until(Offset),
+}
+
 #[derive(Debug, Default)]
 pub struct Lifecycle {
     /// The broker that is to register, with the epoch of its previous run.
@@ -74,6 +85,7 @@ pub struct Lifecycle {
     assigned: Option<u64>,
     refused_since: Option<Instant>,
     session_until: Instant,
+    catch_up: CatchUp,
     last_heartbeat: Instant,
     stopping_since: Option<Instant>,
     may_stop: bool,
@@ -104,8 +116,12 @@ impl Lifecycle {
     }
 
     /// The controller does not fence the broker for its silence before this.
-    pub fn session_until(&self) -> Instant {
-        self.session_until
+    pub fn session_until(&self, applied: Offset) -> Instant {
+        match self.catch_up {
+            CatchUp::Done => self.session_until,
+            CatchUp::Until(end) if end <= applied => self.session_until,
+            CatchUp::Ask | CatchUp::Until(_) => Instant::new(0),
+        }
     }
 
     /// A new controller has no sessions, and may lack what the last one did not commit.
@@ -131,14 +147,19 @@ impl Lifecycle {
         if let Some(broker) = self.broker.as_ref().filter(|_| self.epoch.is_none()) {
             return Some(requests::register_broker(facts.cluster.cluster_id, broker));
         }
-        if let Some(heartbeat) = self.heartbeat(now, facts) {
+        let registers = self.controller.is_some()
+            && !self.is_controller_registered
+            && version >= CONTROLLERS_FROM;
+        // Operators add a voter as soon as its broker serves. A refusal must not stop the heartbeats.
+        let registers_first = registers && self.retry_after.is_zero();
+        if !registers_first && let Some(heartbeat) = self.heartbeat(now, facts) {
             return Some(heartbeat);
         }
-        if let Some(controller) = &self.controller
-            && !self.is_controller_registered
-            && version >= CONTROLLERS_FROM
-        {
-            return Some(requests::register_controller(controller));
+        if self.catch_up == CatchUp::Ask {
+            return Some(requests::describe_quorum());
+        }
+        if registers {
+            return self.controller.as_ref().map(requests::register_controller);
         }
         let (node, epoch, local) = (self.broker.as_ref()?.id, self.epoch?, facts.local?);
         if version < DIRECTORIES_FROM
@@ -184,8 +205,9 @@ impl Lifecycle {
 
     pub fn answered(&mut self, now: Instant, result: CallResult<'_>) -> Option<LifecycleNotice> {
         let (api, sent) = self.pending.take()?;
-        let code = result
-            .and_then(|it| self.take_response(api, sent, it).map_err(|_| CallFailure::Unsupported));
+        let code = result.and_then(|it| {
+            self.take_response(now, api, sent, it).map_err(|_| CallFailure::Unsupported)
+        });
         if code == Ok(0) {
             self.retry_after = Duration::ZERO;
             return None;
@@ -220,6 +242,7 @@ impl Lifecycle {
     /// Returns the response's error code.
     fn take_response(
         &mut self,
+        now: Instant,
         api: ApiKey,
         sent: Instant,
         response: CallResponse<'_>,
@@ -242,10 +265,18 @@ impl Lifecycle {
                     self.last_heartbeat = sent;
                     self.may_stop = response.should_shut_down && self.stopping_since.is_some();
                     if !response.is_fenced {
+                        if (Instant::new(1)..=now).contains(&self.session_until) {
+                            self.catch_up = CatchUp::Ask;
+                        }
                         self.session_until = sent.after(self.session_timeout);
                     }
                 }
                 response.error_code
+            }
+            ApiKey::DescribeQuorum => {
+                let end = requests::high_watermark(response);
+                self.catch_up = end.map_or(CatchUp::Ask, CatchUp::Until);
+                end.map_or(ErrorCode::NotController.code(), |_| 0)
             }
             _ => response.decode::<AssignReplicasToDirsResponse<'_>>()?.error_code,
         })
@@ -279,6 +310,12 @@ impl Lifecycle {
             return Some(LifecycleNotice::Fatal(text));
         }
         (self.retry_after == RETRY_MAX).then_some(LifecycleNotice::Problem(text))
+    }
+
+    /// A call must not keep a broker from its next heartbeat until the session is over.
+    pub fn call_timeout(&self) -> Duration {
+        let half = self.session_timeout / 2;
+        if self.session_until == Instant::new(0) { half.max(FIRST_CALL_TIMEOUT) } else { half }
     }
 
     /// When the next call is due, given a controller.

@@ -9,3 +9,4 @@ mod tests;
 
 pub use self::lifecycle::{Lifecycle, LifecycleNotice, NodeFacts};
 pub use self::projection::{Projection, removed_topics};
+pub use self::requests::{describe_quorum, high_watermark};

@@ -1,14 +1,18 @@
-//! The requests by which a node describes itself to the controller.
+//! The requests of a node to the active controller.
 
 use std::collections::BTreeMap;
 
+use crate::consensus::METADATA_TOPIC;
 use crate::metadata::{Broker, ControllerNode, Image};
 use crate::protocol::messages::assign_replicas_to_dirs::{
     AssignReplicasToDirsRequest, DirectoryData, PartitionData, TopicData,
 };
+use crate::protocol::messages::describe_quorum::{
+    self, DescribeQuorumRequest, DescribeQuorumResponse,
+};
 use crate::protocol::messages::{broker_registration, controller_registration};
-use crate::protocol::{Array, Call};
-use crate::types::{BrokerEpoch, NodeId, Uuid};
+use crate::protocol::{Array, Call, CallResponse};
+use crate::types::{BrokerEpoch, NodeId, Offset, Uuid};
 
 /// Kafka's controller refuses more in one request.
 const ASSIGNMENTS_MAX: usize = 2250;
@@ -91,4 +95,21 @@ pub(super) fn assign_directories(node: NodeId, epoch: BrokerEpoch, local: &Image
         directories: Array::new(&directories),
     };
     (!directories.is_empty()).then(|| Call::new(0..=0, &request))
+}
+
+pub fn describe_quorum() -> Call {
+    let partitions = [describe_quorum::PartitionData { partition_index: 0 }];
+    let topics = [describe_quorum::TopicData {
+        topic_name: METADATA_TOPIC,
+        partitions: Array::new(&partitions),
+    }];
+    Call::new(0..=0, &DescribeQuorumRequest { topics: Array::new(&topics) })
+}
+
+/// The quorum's high watermark in a response to [`describe_quorum`], if its leader has answered.
+pub fn high_watermark(response: CallResponse<'_>) -> Option<Offset> {
+    let response: DescribeQuorumResponse<'_> = response.decode().ok()?;
+    let quorum = response.topics.iter().next()?.partitions.iter().next()?;
+    (quorum.error_code == 0 && quorum.high_watermark >= 0)
+        .then_some(Offset::new(quorum.high_watermark))
 }

@@ -9,7 +9,10 @@ use crate::protocol::messages::broker_heartbeat::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse,
 };
 use crate::protocol::messages::broker_registration::BrokerRegistrationResponse;
-use crate::protocol::{ApiKey, Call, CallResponse, ErrorCode, Message, Writer};
+use crate::protocol::messages::describe_quorum::{
+    DescribeQuorumResponse, PartitionQuorum, TopicQuorum,
+};
+use crate::protocol::{ApiKey, Array, Call, CallResponse, ErrorCode, Message, Writer};
 use crate::types::{Instant, NodeId, Offset, PartitionIndex, Uuid};
 
 const OWN: NodeId = NodeId::new(1);
@@ -151,10 +154,10 @@ fn a_broker_stays_fenced_until_it_has_applied_its_registration() {
     answer(it, 0, &BrokerRegistrationResponse { broker_epoch: 40, ..Default::default() });
     assert_eq!(heartbeat(next_call(it, 0, 0)), (40, true, false));
     answer(it, 0, &BrokerHeartbeatResponse::default());
-    assert_eq!((next_call(it, 1, 0), it.session_until()), (None, second(0)));
+    assert_eq!((next_call(it, 1, 0), it.session_until(Offset::new(41))), (None, second(0)));
     assert_eq!(heartbeat(next_call(it, 1, 41)), (40, false, false));
     answer(it, 2, &BrokerHeartbeatResponse { is_fenced: false, ..Default::default() });
-    assert_eq!(it.session_until(), second(10), "counted from the request");
+    assert_eq!(it.session_until(Offset::new(41)), second(10), "counted from the request");
     it.begin_shutdown(second(2));
     assert_eq!(heartbeat(next_call(it, 2, 41)), (40, false, true));
     assert_eq!(it.shutdown_deadline(), Some(second(5)));
@@ -173,4 +176,22 @@ fn a_doubled_node_id_ends_the_newcomer_after_the_old_session_would_have_expired(
         matches!(notice, Some(LifecycleNotice::Fatal(text)) if text.contains("node.id"))
     });
     assert_eq!(ended, Some(24));
+}
+
+#[test]
+fn after_a_lapse_the_session_counts_once_the_metadata_is_applied() {
+    let it = &mut lifecycle();
+    next_call(it, 0, 0).unwrap();
+    answer(it, 0, &BrokerRegistrationResponse::default());
+    for seconds in [1, 20] {
+        next_call(it, seconds, 41).unwrap();
+        answer(it, seconds, &BrokerHeartbeatResponse { is_fenced: false, ..Default::default() });
+    }
+    assert!(it.session_until(Offset::new(41)) < second(20));
+    assert_eq!(next_call(it, 20, 41).unwrap().api(), ApiKey::DescribeQuorum);
+    let partitions = [PartitionQuorum { high_watermark: 50, ..Default::default() }];
+    let topics = [TopicQuorum { topic_name: "", partitions: Array::new(&partitions) }];
+    answer(it, 20, &DescribeQuorumResponse { topics: Array::new(&topics), ..Default::default() });
+    assert!(it.session_until(Offset::new(49)) < second(20));
+    assert_eq!(it.session_until(Offset::new(50)), second(29));
 }

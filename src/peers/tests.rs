@@ -52,7 +52,7 @@ fn responses(all: &[(i32, i16, i16)]) -> Vec<u8> {
 }
 
 #[test]
-fn calls_use_the_newest_common_version_however_the_bytes_arrive() {
+fn calls_use_the_newest_shared_version_however_the_bytes_arrive() {
     for piece in 1..30 {
         let mut peers = calling(&[0..=4, 3..=4, 0..=0]);
         receive(&mut peers, &responses(&[(1, 2, 7), (2, 0, 9)]), piece);

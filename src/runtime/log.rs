@@ -18,6 +18,7 @@ const REPEAT_AFTER: Duration = Duration::from_secs(60);
 const REMEMBERED: usize = 64;
 const DIRECTORY_OFFLINE: &str =
     "log directory offline: its partitions are not served until a start finds it in order";
+const DEVICE_FULL: &str = "device full: produce to its partitions is refused until it has space";
 const CLOCK_SET_FORWARD: &str = "the clock was set forward: for an hour, nothing is old enough to be deleted by the new time alone";
 
 /// Limits for all shards together: a client's connections come to any of them.
@@ -50,6 +51,7 @@ impl Log {
                 TransactionEvent::TimedOut { transactional_id, .. }
                 | TransactionEvent::MarkerFenced { transactional_id, .. },
             ) => admit(&TRANSACTIONS, now, transactional_id.clone()),
+            Event::Cluster(_) => Some(LeftOut::default()),
             Event::ClusterProblem(text) => admit(&CLUSTER, now, text.clone()),
             _ if self.is_news(now, &event) => {
                 self.remember(now, event.clone());
@@ -192,12 +194,7 @@ fn line(shard: ShardId, event: &Event, left_out: LeftOut) {
             tracing::error!(shard, directory, partitions, problem, "{DIRECTORY_OFFLINE}");
         }
         Event::DeviceFull { directory, free_bytes } => {
-            tracing::warn!(
-                shard,
-                directory,
-                free_bytes,
-                "device full: produce to its partitions is refused until it has space"
-            );
+            tracing::warn!(shard, directory, free_bytes, "{DEVICE_FULL}");
         }
         Event::DeviceHasSpace { directory, free_bytes } => {
             tracing::info!(shard, directory, free_bytes, "device has space again");

@@ -23,6 +23,7 @@ fn command(directory: &str, port: u16) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
     let listen = format!("127.0.0.1:{port}");
     command.args(["serve", "--data", directory, "--listen", &listen, "--cores", "1"]);
+    command.args(std::env::var("SERVE_OPTIONS").unwrap_or_default().split_whitespace());
     command.args(["--set", MEMORY]);
     command
 }

@@ -1,5 +1,6 @@
 //! Requests that are not what they say: unknown, cut short, with lengths and text that cannot be.
 
+use millstream::protocol::messages::add_raft_voter::AddRaftVoterRequest;
 use millstream::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use millstream::protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
 use millstream::protocol::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
@@ -16,6 +17,7 @@ use millstream::protocol::messages::metadata::{MetadataRequest, MetadataRequestT
 use millstream::protocol::messages::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
+use millstream::protocol::messages::remove_raft_voter::RemoveRaftVoterRequest;
 use millstream::protocol::{ApiKey, Array, ErrorCode, Message as _};
 
 use crate::batches::Plain;
@@ -90,6 +92,8 @@ fn good(api: ApiKey, version: i16) -> Option<Vec<u8>> {
             let resources = Array::new(&resources);
             request(1, version, &DescribeConfigsRequest { resources, ..Default::default() })
         }
+        ApiKey::AddRaftVoter => request(1, version, &AddRaftVoterRequest::default()),
+        ApiKey::RemoveRaftVoter => request(1, version, &RemoveRaftVoterRequest::default()),
         ApiKey::DescribeCluster => request(1, version, &DescribeClusterRequest::default()),
         _ => {
             return administration::good(api, version, NAME)

@@ -144,6 +144,7 @@ impl Running {
     ) -> Self {
         let mut child = command
             .arg("serve")
+            .args(std::env::var("SERVE_OPTIONS").unwrap_or_default().split_whitespace())
             .args(arguments)
             .current_dir(folder.path())
             .env_remove("RUST_LOG")

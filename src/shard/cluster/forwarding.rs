@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use super::listener::{Refusal, is_for_quorum};
 use crate::controller::{Answer, Command, NewTopic};
 use crate::handlers::{self, Access, Asked, ClusterView, Handled, Origin, controller_calls};
+use crate::membership;
 use crate::peers::Lane;
 use crate::planted::{Bug, planted};
 use crate::protocol::{ApiKey, CallResponse, CallResult, ErrorCode};
@@ -189,7 +190,7 @@ impl Shard {
             ErrandKind::ProducerIds(_) => {
                 controller_calls::allocate_producer_ids(&self.parts.image, self.parts.identity.node)
             }
-            ErrandKind::Answered(..) => controller_calls::describe_quorum(),
+            ErrandKind::Answered(..) => membership::describe_quorum(),
         };
         self.call(now, lane, &address, call, CALL_TIMEOUT, key);
     }
@@ -199,7 +200,7 @@ impl Shard {
         errand.send_at = Some(now.instant.after(RETRY));
         let Ok(response) = result else { return };
         if let ErrandKind::Answered(_, end) = &mut errand.kind {
-            *end = controller_calls::high_watermark(response);
+            *end = membership::high_watermark(response);
             errand.send_at.take_if(|_| end.is_some());
         } else if let Some((result, is_change)) = errand.kind.result(response) {
             self.errands.all.remove(&key);

@@ -120,6 +120,7 @@ impl Shard {
             );
             return Ok(());
         }
+        let end_before = self.node().quorum.log_end();
         let handled = self.ask_controller(now, connection, asked, body);
         self.carry_out_decisions(now);
         match handled {
@@ -133,9 +134,15 @@ impl Shard {
         let request =
             NodeRequest { deferred: self.defer(connection, asked.api, frame.len()), envelope };
         let node = self.node();
-        // A voter needs ApiVersions before it can fetch, and so before anything is committed.
+        let depends_on_log = match asked.api {
+            // A voter needs it before it can fetch, and so before anything is committed.
+            ApiKey::ApiVersions => false,
+            // Sessions must outlast a stall of the metadata log's disk.
+            ApiKey::BrokerHeartbeat => node.quorum.log_end() > end_before,
+            _ => true,
+        };
         let waits = node.controller().is_some()
-            && asked.api != ApiKey::ApiVersions
+            && depends_on_log
             && !planted(Bug::AnswerBeforeMetadataCommit);
         node.requests.hold(waits.then(|| node.quorum.log_end()), request, frame);
         Ok(())

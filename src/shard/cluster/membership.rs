@@ -18,7 +18,6 @@ use crate::types::{BrokerEpoch, Instant, Now, Offset, ShardId, Uuid};
 
 /// The pause after a projection has found no room in the write-ahead log.
 const ROOM_RETRY: Duration = Duration::from_millis(50);
-const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum MemberStage {
@@ -206,7 +205,7 @@ impl Shard {
             member.has_controller = controller.is_some();
             member.lifecycle.controller_changed(now.instant);
         }
-        let session_until = member.lifecycle.session_until();
+        let session_until = member.lifecycle.session_until(member.applied);
         let is_ready = || match self.parts.settings.cluster.as_ref().is_some_and(|it| it.is_broker)
         {
             true => self.parts.image.is_active(identity.node) && session_until > now.instant,
@@ -238,8 +237,7 @@ impl Shard {
         else {
             return;
         };
-        let (Some(member), Some(settings)) = (&mut node.membership, &self.parts.settings.cluster)
-        else {
+        let Some(member) = &mut node.membership else {
             return;
         };
         let facts = NodeFacts {
@@ -249,7 +247,7 @@ impl Shard {
             is_cordoned: &|path| self.parts.settings.is_cordoned(path),
         };
         if let Some(call) = member.lifecycle.next_call(now.instant, &facts) {
-            let timeout = CALL_TIMEOUT_MIN.max(settings.session_timeout / 2);
+            let timeout = member.lifecycle.call_timeout();
             self.call(now, Lane::Heartbeat, &address.clone(), call, timeout, 0);
         }
     }
