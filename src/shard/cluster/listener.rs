@@ -108,6 +108,10 @@ impl Shard {
             let request =
                 NodeRequest { deferred: self.defer(connection, asked.api, body.len()), envelope };
             let node = self.node();
+            if asked.api == ApiKey::DescribeCluster {
+                let all = node.loader.image().controllers.values();
+                node.quorum.set_registered_controllers(all.map(|it| (it.id, &it.endpoints[..])));
+            }
             node.requests.next += 1;
             node.requests.for_quorum.insert(node.requests.next, request);
             node.quorum.request(
@@ -130,6 +134,9 @@ impl Shard {
             other => unreachable!("the controller answers at once, not by {other:?}"),
         }
         self.throttle_mutations(now, asked);
+        if envelope.is_some() {
+            self.metrics.failed(self.parts.responder.error_codes());
+        }
         let frame = self.parts.responder.bytes().to_vec();
         let request =
             NodeRequest { deferred: self.defer(connection, asked.api, frame.len()), envelope };

@@ -8,7 +8,7 @@ use crate::config::Durability;
 use crate::controller::{DirectoryChooser, supported_features};
 use crate::handlers::ClusterView;
 use crate::membership::{Lifecycle, LifecycleNotice, NodeFacts, Projection, removed_topics};
-use crate::metadata::{Broker, ControllerNode, FeatureRanges, Image};
+use crate::metadata::{Broker, ControllerNode, FeatureRanges, Image, MetadataRecord};
 use crate::peers::Lane;
 use crate::planted::{Bug, planted};
 use crate::protocol::CallResult;
@@ -57,7 +57,9 @@ impl Shard {
 
     /// All partitions are recovered: the node registers as `broker`, or as a controller alone.
     pub(in crate::shard) fn begin_membership(&mut self, broker: Broker) {
-        let (id, incarnation, epoch) = (broker.id, self.node().incarnation, self.previous_epoch());
+        let (id, epoch) = (broker.id, self.previous_epoch());
+        let incarnation = self.store_incarnation(&broker, epoch);
+        let stored = self.director().head.at.index;
         let settings = self.parts.settings.cluster.as_ref().expect("it is a member");
         let features = supported_features().into_iter();
         let features: FeatureRanges =
@@ -83,10 +85,38 @@ impl Shard {
             has_controller: false,
             was_registered: false,
             projected: None,
-            publishing: None,
+            publishing: Some((stored, Offset::new(0))),
             applied: Offset::new(0),
             retry_at: None,
         });
+    }
+
+    /// A run that ends between its registration and its first projection leaves an outdated epoch in the
+    /// journal. It was never unfenced, so the next run continues its incarnation, and the controller
+    /// keeps trusting the disk. In the journal such a registration is the one without endpoints.
+    fn store_incarnation(&mut self, broker: &Broker, epoch: BrokerEpoch) -> Uuid {
+        let image = Arc::clone(&self.parts.image);
+        let node = self.node();
+        let mut incarnation = node.incarnation;
+        match image.brokers.get(&broker.id).filter(|_| image.is_member) {
+            Some(own) if own.endpoints.is_empty() && own.epoch == epoch => {
+                (node.incarnation, incarnation) = (own.incarnation, own.incarnation);
+                node.active.iter_mut().for_each(|active| active.set_own_incarnation(incarnation));
+            }
+            Some(_) => {
+                let begun = Broker {
+                    incarnation,
+                    epoch,
+                    endpoints: Vec::new(),
+                    is_fenced: true,
+                    ..broker.clone()
+                };
+                // Without room the node starts all the same.
+                self.write_journal(vec![MetadataRecord::Broker(begun)], None);
+            }
+            None => {}
+        }
+        incarnation
     }
 
     /// Naming the previous epoch keeps a broker eligible to lead (KIP-966). That is true after a kill
@@ -240,6 +270,10 @@ impl Shard {
         let Some(member) = &mut node.membership else {
             return;
         };
+        if member.projected.is_none() && member.publishing.is_some() {
+            // The incarnation is not stored yet.
+            return;
+        }
         let facts = NodeFacts {
             cluster: node.loader.image(),
             local: (member.applied > Offset::new(0)).then_some(&*self.parts.image),

@@ -168,6 +168,7 @@ impl Shard {
             }
             QuorumEvent::Committed { end, epoch, records } => {
                 node.loader.apply(end, epoch, &records)?;
+                node.active.iter_mut().for_each(|active| active.committed(now, end));
                 node.loader.set_kraft_version(node.quorum.kraft_version());
                 node.applied_epoch = epoch;
             }
@@ -176,6 +177,7 @@ impl Shard {
                 let (settings, prng) = (&self.parts.settings, self.parts.prng.fork());
                 let mut active =
                     ActiveController::new(now, &node.loader, end, bootstrap, settings, prng);
+                active.committed(now, node.loader.applied());
                 active.set_own_incarnation(node.incarnation);
                 node.active = Some(active);
                 self.carry_out_decisions(now);
