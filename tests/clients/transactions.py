@@ -57,7 +57,7 @@ class Producer:
         """Begins a transaction with a record in each partition, and an offset of the group."""
         self.do("begin")
         self.send(value)
-        if self.name not in WITHOUT_OFFSETS:
+        if offset and self.name not in WITHOUT_OFFSETS:
             self.do(f"offset {offset}")
 
 
@@ -80,7 +80,7 @@ def expect(name, broker, values, offset):
         time.sleep(0.1)
 
 
-def lives(name, broker, scratch):
+def lives(name, broker, scratch, fenced_offset=4):
     broker.create_topic(name, PARTITIONS)
     with Producer(name, broker, name, scratch / f"first-{name}") as first:
         first.open("committed", 1)
@@ -94,7 +94,7 @@ def lives(name, broker, scratch):
         expect(name, broker, ["committed"], 1)
         first.send("after-kill")
         first.do("commit")
-        first.open("fenced", 4)
+        first.open("fenced", fenced_offset)
         with Producer(name, broker, name, scratch / f"second-{name}") as second:
             second.open("successor", 5)
             if first.tries("commit"):

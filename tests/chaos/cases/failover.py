@@ -10,7 +10,7 @@ import groups
 import transactions
 import wire
 from cases import case
-from clients import CLIENTS, COMPRESSIONS, CONSUMERS, NOT_IDEMPOTENT, TEAMS, Failed, consume, produce
+from clients import CLIENTS, COMPRESSIONS, CONSUMERS, NOT_FROZEN, NOT_IDEMPOTENT, TEAMS, Failed, consume, produce
 from cluster import PATIENT, WAIT_SECONDS, expect
 from data import Data
 from judge import compare_replicas
@@ -156,7 +156,9 @@ def consume_through(cluster, teams, disturbances, assignment=admin.SPREAD):
     at_once([member for team in teams for member in members[team]], groups.Member.leave)
     for watcher in watchers:
         watcher.end()
-        expect(f"commits of {watcher.group} that went back", watcher.backwards, [])
+        # After a rebalance these clients commit an earlier offset themselves.
+        if not NOT_FROZEN & dict(TEAMS[watcher.group]).keys():
+            expect(f"commits of {watcher.group} that went back", watcher.backwards, [])
     return f"{len(teams)} groups, {sum(watcher.looks for watcher in watchers)} looks at their commits"
 
 
@@ -171,7 +173,9 @@ def all_groups(cluster):
 
 def transact_through_kills(cluster, names, victims, assignment=admin.SPREAD):
     broker = AsBroker(cluster, victims, len(names), assignment)
-    at_once(names, lambda name: transactions.lives(name, broker, cluster.folder))
+    # librdkafka 2.16 discards a broker that Metadata has left out, but keeps it as the cached coordinator of a
+    # group, and never sends TxnOffsetCommit again. So only its successor sends an offset after the kills.
+    at_once(names, lambda name: transactions.lives(name, broker, cluster.folder, None if name == "confluent" else 4))
 
 
 @case("failover")

@@ -78,7 +78,7 @@ def kafka_controller(cluster):
 @case("peer")
 def kafka_broker(cluster):
     """A Kafka broker under Millstream's controllers, which fail over; it starts from their snapshot."""
-    cluster.found(SETTINGS | {"metadata.log.max.record.bytes.between.snapshots": 500})
+    cluster.found(SETTINGS | PATIENT | {"metadata.log.max.record.bytes.between.snapshots": 500})
     folder = cluster.controller().replica(METADATA_TOPIC, 0)
     cluster.wait("a snapshot", lambda: any(int(it.name[:20]) for it in folder.glob("*.checkpoint")))
     kafka = cluster.add(4, "broker", kind=KafkaNode)
