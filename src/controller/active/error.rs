@@ -63,8 +63,8 @@ impl fmt::Display for ControlError {
             Self::FactorChanged(count) => return write!(f, "the partition has {count} replicas"),
             Self::NoReassignment => "the partition is not being moved",
             Self::UncleanCancel => {
-                "only new replicas are in sync, so cancelling would lose records: wait for an old \
-                 replica, or set unclean.leader.election.enable"
+                "no old replica is in sync, so cancelling could lose records: wait for one, \
+                 or set unclean.leader.election.enable"
             }
         })
     }

@@ -60,8 +60,7 @@ fn cancelled(
     rules: &PartitionRules<'_>,
     state: &PartitionState,
 ) -> Result<PartitionState, ControlError> {
-    let electable = electable(state);
-    let loses = !electable.is_empty() && without(&electable, &state.adding_replicas).is_empty();
+    let loses = without(&state.in_sync_replicas, &state.adding_replicas).is_empty();
     let original = without(&state.replicas, &state.adding_replicas);
     if original.is_empty() || loses && !rules.settings.allows_unclean {
         return Err(ControlError::UncleanCancel);

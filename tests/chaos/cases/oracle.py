@@ -140,8 +140,8 @@ def target(state, replicas):
     if not (state["adding_replicas"] or state["removing_replicas"]):
         return replicas
     # Kafka keeps stale lists when a reassignment gets another target: cancel it, or ask for an unknown broker.
-    is_refused = state["isr"] and set(state["isr"]) <= set(state["adding_replicas"])
-    return None if is_refused or state["isr"] and not drops_too_many(state["isr"], state["adding_replicas"]) else [99]
+    is_refused = set(state["isr"]) <= set(state["adding_replicas"])
+    return None if is_refused or not drops_too_many(state["isr"], state["adding_replicas"]) else [99]
 
 
 def administration(choices, image):

@@ -268,7 +268,7 @@ fn a_reassignment_can_be_redirected_cancelled_and_completed() {
     bench.reassign(id, &[1, 3, 4]);
     bench.sync(id, &[1, 2, 3]).unwrap();
     bench.kill(2);
-    assert!(bench.reassign(id, &[]).contains("would lose records"));
+    assert!(bench.reassign(id, &[]).contains("could lose records"));
 }
 
 #[test]
