@@ -34,7 +34,8 @@ fn modules() -> Vec<Module> {
 
 /// Kafka's definition of a message, if the release has one. Comments are not JSON.
 fn kafkas(folder: &Path, name: &str) -> Option<Value> {
-    let text = std::fs::read_to_string(folder.join(format!("{name}.json"))).ok()?;
+    let file = name.replace("ZkMigrationState", "ZkMigration");
+    let text = std::fs::read_to_string(folder.join(format!("{file}.json"))).ok()?;
     let bare: String = text.lines().map(without_comment).collect::<Vec<_>>().join("\n");
     Some(serde_json::from_str(&bare).unwrap_or_else(|error| panic!("{name}: {error}")))
 }

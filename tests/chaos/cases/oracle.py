@@ -117,6 +117,13 @@ class Controller:
     def heartbeat(self, broker, wishes):
         return self.as_broker("BrokerHeartbeat", 1, broker, {"current_metadata_offset": 1 << 40} | wishes)
 
+    def delete_all(self):
+        """Partitions get a leader first: see `is_deletable`."""
+        for broker in BROKERS:
+            self.heartbeat(broker, {})
+        self.call("ElectLeaders", 2, {"election_type": 1, "topic_partitions": None})
+        return self.call("DeleteTopics", 5, {"topic_names": list(TOPICS), "timeout_ms": 60_000})
+
     def change_in_sync(self, topic, index, ids, staleness):
         state = self.image["partition", topic, index]
         partition = {
@@ -133,6 +140,12 @@ def drops_too_many(in_sync, dropped):
     """Kafka would make replicas eligible to lead that it drops. Millstream waits, or drops them for good."""
     left = set(in_sync) - set(dropped)
     return bool(dropped) and len(left) < 2
+
+
+def could_end(state):
+    """An election has made a reassignment complete. The controllers notice that at different later events."""
+    adding, removing = set(state["adding_replicas"]), set(state["removing_replicas"])
+    return adding and adding <= set(state["isr"]) and len(adding) >= len(removing)
 
 
 def target(state, replicas):
@@ -160,7 +173,8 @@ def administration(choices, image):
     }
     name, value = "min.insync.replicas", choices.choice((1, 2, 3 if is_fixed else 2, None))
     if topic in waiting or choices.random() < 0.3:
-        name, value = "retention.ms", choices.choice((1000, "x", None))
+        # Of a wrong value for an unknown topic, Kafka reports the value and Millstream the topic.
+        name, value = "retention.ms", choices.choice((1000, "x" if states else 1, None))
     default = {"log.retention.ms" if waiting else "min.insync.replicas": choices.choice((1, 2))}
     quota = {"key": "producer_byte_rate", "value": 1000.0 * factor, "remove": factor == 1}
     entity = [{"entity_type": "client-id", "entity_name": choices.choice(("slow", None))}]
@@ -190,7 +204,9 @@ def steps(choices, image, count):
     for _ in range(count):
         broker, kind = choices.choice(BROKERS), choices.random()
         led = sorted(key for key, state in image.items() if key[0] == "partition" and state["leader"] >= 0)
-        if kind < 0.25:
+        if any(could_end(image[key]) for key in led):
+            yield ("delete_all",)
+        elif kind < 0.25:
             yield "heartbeat", broker, {"want_fence": choices.random() < 0.35}
         elif kind < 0.28:
             # Kafka forgets a broker's offset when it unfences it, and a shutdown would wait for that.
