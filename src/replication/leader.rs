@@ -251,6 +251,13 @@ impl Leadership {
         }
     }
 
+    /// After an unclean election the controller waits for a proposal, even an unchanged one (KIP-704).
+    pub fn report_recovery(&mut self, image: &Image, state: &PartitionState) {
+        if state.is_recovering && state.partition_epoch == self.partition_epoch {
+            self.propose(image, |it| it.is_in_sync);
+        }
+    }
+
     fn propose(&mut self, image: &Image, is_member: impl Fn(&FollowerProgress) -> bool) {
         if self.proposal.is_some() {
             return;

@@ -97,7 +97,7 @@ fn log(start: i64, end: i64, epochs: &LeaderEpochs) -> FollowerLog<'_> {
 }
 
 #[test]
-fn a_log_is_cut_where_either_side_ends_the_common_epoch() {
+fn a_log_is_cut_where_either_side_ends_the_shared_epoch() {
     let epochs = [(1, 10), (3, 20), (5, 30)].map(|it| (LeaderEpoch::new(it.0), Offset::new(it.1)));
     let epochs = epochs.into_iter().collect();
     let log = log(10, 40, &epochs);

@@ -168,3 +168,14 @@ fn a_consumer_is_sent_only_to_an_in_sync_follower_that_has_its_offset() {
         assert_eq!([near("2", 9), near("3", 0), near("1", 0)], [None; 3]);
     });
 }
+
+#[test]
+fn a_leader_reports_its_recovery_once() {
+    let (mut led, state) =
+        (Led::new(&[1]), PartitionState { is_recovering: true, ..state(0, &[1]) });
+    for expected in [Some(vec![1]), None] {
+        led.with(|it, facts| it.report_recovery(facts.image, &state));
+        assert_eq!(led.proposed(), expected);
+        led.answer(ErrorCode::None, &[1]);
+    }
+}

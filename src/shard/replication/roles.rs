@@ -65,7 +65,10 @@ impl Shard {
             allows_unclean_election: settings.unclean_election,
             is_throttled: settings.leader_throttled.contains(id.partition, state.leader),
         };
-        self.parts.context(now, 0).with_leadership(id, |leadership, _| leadership.policy = policy);
+        self.parts.context(now, 0).with_leadership(id, |leadership, facts| {
+            leadership.policy = policy;
+            leadership.report_recovery(facts.image, state);
+        });
     }
 
     fn follow(&mut self, now: Now, slot: u32, id: TopicPartition, state: &PartitionState) {
