@@ -42,7 +42,7 @@ pub(super) struct Active {
     pub(super) times: TimeIndex,
     saved_offsets: usize,
     saved_times: usize,
-    bytes_since_entry: u64,
+    pub(super) bytes_since_entry: u64,
     /// The largest timestamp and its batch's last offset.
     largest: Option<(Timestamp, Offset)>,
     /// The first batch's largest timestamp, which `segment.ms` counts from.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::active::Active;
 use super::{LogSettings, OffsetIndex, SealedSegment, TimeIndex};
 use crate::record::BatchHeader;
 use crate::types::{Offset, Position, Timestamp};
@@ -15,7 +16,34 @@ pub(super) struct SegmentIndexer {
     largest: Option<(Timestamp, Offset)>,
 }
 
+/// How far the indexes of the active segment were at one of its batches.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct IndexMark {
+    position: Position,
+    time_entries: usize,
+    bytes_since_entry: u64,
+    largest: Option<(Timestamp, Offset)>,
+}
+
+impl IndexMark {
+    pub(super) fn of(active: &Active) -> Self {
+        Self {
+            position: active.size,
+            time_entries: active.times.len(),
+            bytes_since_entry: active.bytes_since_entry,
+            largest: active.largest().filter(|(timestamp, _)| timestamp.get() >= 0),
+        }
+    }
+}
+
 impl SegmentIndexer {
+    /// The indexer that has seen the batches before a mark.
+    pub(super) fn at(active: &Active, mark: IndexMark) -> Self {
+        let IndexMark { position, time_entries, bytes_since_entry, largest } = mark;
+        let (offsets, times) = (active.offsets.before(position), active.times.prefix(time_entries));
+        Self { position, offsets, times, bytes_since_entry, largest }
+    }
+
     pub(super) fn add(&mut self, header: &BatchHeader, base: Offset, settings: &LogSettings) {
         let bytes = header.total_bytes() as u64;
         let timestamp = header.max_timestamp;

@@ -59,7 +59,7 @@ pub use self::segment::{FileKind, SealedSegment, file_name, parse_file_name};
 pub use self::tail::Ranges;
 pub use self::time_index::TimeIndex;
 pub use self::transaction_index::AbortedTransaction;
-pub use self::truncation::{KeptBatches, Shortening};
+pub use self::truncation::{KeptBatches, SegmentMark, Shortening};
 pub use self::unsynced::Unsynced;
 
 /// Kafka's file for the topic's id.

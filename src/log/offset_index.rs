@@ -62,6 +62,11 @@ impl OffsetIndex {
         self.entries.partition_point(|entry| u64::from(entry.1) < position.get())
     }
 
+    /// The entries of the batches that start before `position`.
+    pub(super) fn before(&self, position: Position) -> Self {
+        Self { entries: self.entries[..self.count_before(position)].to_vec() }
+    }
+
     /// A part of the file's content.
     pub fn encode(&self, entries: Range<usize>) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(entries.len() * ENTRY_BYTES);

@@ -26,6 +26,13 @@ impl SegmentScan {
         Self { path, size, file: None, place, window_bytes: WINDOW_BYTES }
     }
 
+    /// Leaves out the batches before `position`.
+    #[must_use]
+    pub fn starting_at(mut self, position: Position) -> Self {
+        self.place.position = position;
+        self
+    }
+
     /// What to ask the disk for; `None` when every batch has been seen.
     pub fn ask(&self) -> Option<DiskOp> {
         let position = self.place.position.get();

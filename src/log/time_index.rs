@@ -74,6 +74,10 @@ impl TimeIndex {
         self.entries.truncate(kept);
     }
 
+    pub(super) fn prefix(&self, entries: usize) -> Self {
+        Self { entries: self.entries[..entries].to_vec() }
+    }
+
     /// A part of the file's content.
     pub fn encode(&self, entries: Range<usize>) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(entries.len() * ENTRY_BYTES);

@@ -3,13 +3,21 @@
 
 use std::collections::VecDeque;
 
-use super::indexer::SegmentIndexer;
+use super::indexer::{IndexMark, SegmentIndexer};
 use super::segment::{FileKind, INDEXES, file_name, parse_file_name};
 use super::{AbortedTransaction, Chunks, Directory, Log, LogSettings, Place};
 use crate::io::{DirectoryEntry, DiskDone, DiskOp, FileHandle, FileName, OpenMode};
 use crate::planted::{Bug, planted};
 use crate::record::BatchHeader;
 use crate::types::{Offset, Position};
+
+/// An earlier end of the active segment.
+#[derive(Clone, Copy, Debug)]
+pub struct SegmentMark {
+    pub offset: Offset,
+    pub place: Place,
+    indexes: IndexMark,
+}
 
 /// The batches that stay in the segment with the cut.
 #[derive(Debug)]
@@ -31,6 +39,10 @@ impl KeptBatches {
         self.base
     }
 
+    pub fn size(&self) -> Position {
+        self.size
+    }
+
     pub fn aborted_count(&self) -> usize {
         self.aborted.len()
     }
@@ -50,6 +62,21 @@ impl KeptBatches {
 }
 
 impl Log {
+    pub fn mark(&self) -> Option<SegmentMark> {
+        let indexes = IndexMark::of(self.active.as_ref()?);
+        Some(SegmentMark { offset: self.end_offset, place: self.end(), indexes })
+    }
+
+    /// The batches before a mark, without reading them; `None` if its segment is no longer the active one.
+    pub fn batches_before(&self, mark: &SegmentMark) -> Option<KeptBatches> {
+        let Place { segment_base_offset: base, position: size } = mark.place;
+        let active = self.active.as_ref().filter(|active| active.base() == base)?;
+        let mut aborted = self.recently_aborted(base).to_vec();
+        aborted.retain(|it| it.marker_offset < mark.offset);
+        let indexer = SegmentIndexer::at(active, mark.indexes);
+        Some(KeptBatches { base, end_offset: mark.offset, size, indexer, aborted })
+    }
+
     /// Cuts the log in memory. Until [`Log::shortened`], checkpoints name the cut as the end of what is
     /// synced, so that a restart ignores the rest of the files.
     ///

@@ -1,15 +1,37 @@
 //! Finds a partition's state at the offset where it is truncated: from the newest producer snapshot before
 //! that offset and the batches in between. One disk request at a time.
+//!
+//! Producers wait while an in-sync follower truncates, and a segment takes seconds to read. So a replica in a
+//! cluster also keeps recent snapshots in memory, as bookmarks.
 
 use super::{Partition, Producers};
 use crate::io::{DiskDone, DiskError, DiskOp, DiskResult};
-use crate::log::{Chunks, FileKind, KeptBatches, ReadError, SegmentScan, Shortening, file_name};
+use crate::log::{
+    Chunks, FileKind, KeptBatches, ReadError, SegmentMark, SegmentScan, Shortening, file_name,
+};
 use crate::planted::{Bug, planted};
 use crate::record::Batches;
-use crate::types::{Now, Offset};
+use crate::types::{Now, Offset, Position};
 
 /// More than the snapshot of the most producers that a partition remembers.
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
+const BOOKMARKS_PER_SEGMENT: u64 = 1024;
+/// Bookmarks are so far apart that their snapshots cost little beside the batches.
+const BOOKMARK_BYTES_PER_PRODUCER: u64 = 1 << 10;
+
+#[derive(Debug)]
+pub(super) struct Bookmark {
+    mark: SegmentMark,
+    snapshot: Vec<u8>,
+}
+
+/// A partition's state at a bookmark.
+#[derive(Debug)]
+pub struct CutShortcut {
+    offset: Offset,
+    producers: Producers,
+    kept: KeptBatches,
+}
 
 #[derive(Debug)]
 pub struct CutSearch {
@@ -26,9 +48,18 @@ pub struct CutSearch {
 
 impl CutSearch {
     /// The partition's segments have to be sealed, and to stay as they are.
-    pub fn new(partition: &Partition, offset: Offset) -> Self {
+    pub fn new(partition: &Partition, offset: Offset, shortcut: Option<CutShortcut>) -> Self {
         let log = &partition.log;
-        let segment = log.segment_of(offset).unwrap_or(offset);
+        let Some(CutShortcut { producers, kept, .. }) = shortcut.filter(|it| it.offset <= offset)
+        else {
+            return Self::in_segment(partition, offset, log.segment_of(offset).unwrap_or(offset));
+        };
+        let scan = log.scan(kept.segment()).expect("it is sealed").starting_at(kept.size());
+        Self { offset, segment: kept.segment(), scan: Some(scan), is_done: false, producers, kept }
+    }
+
+    fn in_segment(partition: &Partition, offset: Offset, segment: Offset) -> Self {
+        let log = &partition.log;
         Self {
             offset,
             segment,
@@ -42,7 +73,7 @@ impl CutSearch {
     /// The next request; `None` when the state is known.
     pub fn ask(&mut self, partition: &Partition) -> Option<DiskOp> {
         let log = &partition.log;
-        while !self.is_done {
+        while !self.is_done || self.step_back(partition) {
             let Some(scan) = &self.scan else {
                 let path =
                     log.directory().join(&file_name(self.segment, FileKind::ProducerSnapshot));
@@ -57,6 +88,17 @@ impl CutSearch {
             }
         }
         None
+    }
+
+    /// A log has to end with a batch. If nothing stays of this segment, and compaction may have left a gap at
+    /// the end of the one before, the search goes on there.
+    fn step_back(&mut self, partition: &Partition) -> bool {
+        let (log, base) = (&partition.log, self.kept.segment());
+        let may_follow_gap = self.kept.size() == Position::ZERO
+            && base > log.start_offset()
+            && base <= partition.first_dirty_offset;
+        let earlier = log.segment_of(base.plus(-1)).filter(|_| may_follow_gap);
+        earlier.map(|segment| *self = Self::in_segment(partition, self.offset, segment)).is_some()
     }
 
     /// # Errors
@@ -112,6 +154,36 @@ impl CutSearch {
 }
 
 impl Partition {
+    /// Sets a bookmark at the log end if the last one is far enough back, and final.
+    pub fn set_bookmark(&mut self) {
+        let end = self.end.place;
+        self.bookmarks.retain(|it| it.mark.place.segment_base_offset == end.segment_base_offset);
+        let last = self.bookmarks.last().map(|it| &it.mark);
+        let distance = (self.settings.log.segment_bytes / BOOKMARKS_PER_SEGMENT)
+            .max(self.producers.len() as u64 * BOOKMARK_BYTES_PER_PRODUCER);
+        if end.position <= last.map_or(Position::ZERO, |it| it.place.position).plus(distance)
+            || last.is_some_and(|it| it.offset > self.high_watermark().offset)
+        {
+            return;
+        }
+        self.bookmarks.drain(..self.bookmarks.len().saturating_sub(1));
+        let bookmark = |mark| Bookmark { mark, snapshot: self.producers.snapshot() };
+        self.bookmarks.extend(self.log.mark().map(bookmark));
+    }
+
+    /// Gives up all bookmarks, for the state at the last one up to `offset`. To be called before the active
+    /// segment is sealed.
+    pub fn take_shortcut(&mut self, offset: Offset, now: Now) -> Option<CutShortcut> {
+        let Bookmark { mark, snapshot } =
+            self.bookmarks.drain(..).rfind(|it| it.mark.offset <= offset)?;
+        let kept = self.log.batches_before(&mark)?;
+        Some(CutShortcut {
+            offset: mark.offset,
+            producers: Producers::from_snapshot(&snapshot, now)?,
+            kept,
+        })
+    }
+
     /// Cuts the partition in memory, by a search that is done.
     pub fn truncate(&mut self, found: CutSearch, chunks: &mut Chunks, now: Now) -> Shortening {
         assert!(found.is_done && self.durable_end.offset == self.end.offset);

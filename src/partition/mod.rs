@@ -12,7 +12,7 @@ use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, Stamp};
 use crate::types::{LeaderEpoch, Now, Offset, PartitionSequence, Timestamp, TopicPartition};
 
-pub use self::cut::CutSearch;
+pub use self::cut::{CutSearch, CutShortcut};
 pub use self::producers::{
     EndedTransaction, Marker, MarkerFenced, ProducerBatch, ProducerEntry, Producers, SequenceCheck,
     TooMany, VerificationGuard,
@@ -84,6 +84,8 @@ pub struct Partition {
     /// The first offset that compaction has not seen.
     pub first_dirty_offset: Offset,
     pub replica: Replica,
+    /// At most two; the first one is final if there is a second.
+    bookmarks: Vec<cut::Bookmark>,
     end: LogEnd,
     durable_end: LogEnd,
 }
@@ -112,6 +114,7 @@ impl Partition {
             first_dirty_offset: Offset::ZERO,
             truncation_sequence: PartitionSequence::new(0),
             replica: Replica::new(start),
+            bookmarks: Vec::new(),
             end,
             durable_end: end,
         }

@@ -63,7 +63,7 @@ impl Store {
         self.wake_all(slot);
     }
 
-    /// Judges an append by the partition's role.
+    /// Judges an append by the partition's role, and prepares for its truncation.
     #[inline(never)]
     pub(super) fn admit(
         &mut self,
@@ -74,6 +74,7 @@ impl Store {
         now: Now,
     ) -> Result<(), AppendError> {
         let partition = &mut self.partitions[slot as usize];
+        partition.set_bookmark();
         if let AppendClass::Follower { .. } = class {
             return if partition.is_leader() { Err(AppendError::NotHere) } else { Ok(()) };
         }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use super::{AppendError, Owner, Store, StoreEvent, StoreFault, record};
 use crate::io::{DiskError, DiskOp, DiskQueue, DiskResult};
 use crate::log::{Chunks, ReadError, Shortening};
-use crate::partition::{CutSearch, Partition};
+use crate::partition::{CutSearch, CutShortcut, Partition};
 use crate::planted::{Bug, planted};
 use crate::trace::Event;
 use crate::types::{Lsn, Now, Offset};
@@ -25,7 +25,7 @@ const DAMAGED: DiskError = DiskError::Other(74);
 enum TruncationStage {
     /// A compaction or a move has to let go of the segments.
     Claiming,
-    Sealing,
+    Sealing(Option<Box<CutShortcut>>),
     Searching(Box<CutSearch>),
     /// All records go, and the log begins at this offset.
     Emptying(Offset),
@@ -134,14 +134,20 @@ impl Store {
                     if !self.claim_segments(slot) {
                         break;
                     }
-                    TruncationStage::Sealing
+                    let shortcut = self.partitions[slot as usize].take_shortcut(offset, now);
+                    TruncationStage::Sealing(shortcut.map(Box::new))
                 }
                 _ if !is_quiet => break,
-                TruncationStage::Sealing if partition.log.is_sealed_whole() => match new_start {
-                    Some(start) => TruncationStage::Emptying(start),
-                    None => TruncationStage::Searching(Box::new(CutSearch::new(partition, offset))),
-                },
-                TruncationStage::Sealing => {
+                TruncationStage::Sealing(it) if partition.log.is_sealed_whole() => {
+                    match new_start {
+                        Some(start) => TruncationStage::Emptying(start),
+                        None => {
+                            let search = CutSearch::new(partition, offset, it.take().map(|it| *it));
+                            TruncationStage::Searching(Box::new(search))
+                        }
+                    }
+                }
+                TruncationStage::Sealing(_) => {
                     self.seal_log(slot);
                     break;
                 }

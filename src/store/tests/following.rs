@@ -2,6 +2,7 @@
 //! anew, and a replica that is removed and assigned again.
 
 use super::*;
+use crate::io::DiskDone;
 use crate::io::simulated::SimDisk;
 use crate::log::{Part, ReadEnd};
 use crate::planted::plant;
@@ -176,7 +177,8 @@ impl Follower {
             let mut builder = BatchBuilder::new(BatchOptions { base_offset, ..Default::default() });
             let value = vec![self.prng.next_u64() as u8; self.prng.below(size_max) as usize];
             let (timestamp, value) = (self.now.timestamp, Some(&value[..]));
-            builder.append(&NewRecord { timestamp, key: None, value, headers: &[] }).unwrap();
+            let key = self.prng.below(12).to_be_bytes();
+            builder.append(&NewRecord { timestamp, key: Some(&key), value, headers: &[] }).unwrap();
             let mut batch = Vec::new();
             let header = builder.finish(&mut batch).unwrap();
             bytes.append(&mut batch);
@@ -188,6 +190,23 @@ impl Follower {
         let response_bytes = if self.prng.percent(50) { bytes.len() } else { 0 };
         self.store.append_fetched(slot, &bytes, response_bytes, self.now).unwrap();
         contents
+    }
+
+    fn compact(&mut self) {
+        self.store.config.compaction.enabled = true;
+        let cleanup = &mut self.store.partition_mut(0).settings.cleanup;
+        (cleanup.compact, cleanup.dirty_ratio_min) = (true, 0.0);
+        for _ in 0..100 {
+            while self.step() {}
+            self.now.instant = self.now.instant.after(Duration::from_secs(3600));
+            for event in std::mem::take(self.store.events()) {
+                if let StoreEvent::Compact(id, step) = event {
+                    self.store.compaction_computed(id, step.run(), self.now).unwrap();
+                }
+            }
+        }
+        assert!(self.store.segments_compacted() > 0 && self.store.compacting().is_none());
+        self.store.config.compaction.enabled = false;
     }
 
     /// Begins a change. Returns what a power cut may leave, the complete change last.
@@ -288,4 +307,60 @@ fn a_restart_keeps_the_high_watermark_below_the_log_end() {
     follower.perform(DiskOp::SyncDirectory { path: FileName::new("data/wal") }).unwrap();
     follower.restart();
     assert!(!follower.store.has_recovered_all(), "the write-ahead logs are gone");
+}
+
+/// After an unclean election. Readers could not get past a gap at the log end.
+#[test]
+fn a_compacted_log_ends_with_a_batch_wherever_it_is_cut() {
+    for seed in 0..4 {
+        let (mut follower, mut content) = (Follower::new(seed), Content::default());
+        while follower.store.partition(0).log.segments() < 5 {
+            content = follower.fetch(0, content).pop().unwrap();
+            while follower.step() {}
+        }
+        follower.compact();
+        let (_, mut batches) = follower.content();
+        while let Some((cut, _)) = batches.pop() {
+            follower.store.truncate(0, Offset::new(cut), follower.now);
+            if follower.prng.percent(30) {
+                (0..follower.prng.below(25)).for_each(|_| _ = follower.step());
+                follower.restart();
+                follower.store.truncate(0, Offset::new(cut), follower.now);
+            }
+            while follower.step() {}
+            assert_eq!(follower.content().1, batches, "seed {seed}, cut at {cut}");
+        }
+    }
+}
+
+#[test]
+fn a_cut_above_the_high_watermark_reads_little_and_leaves_the_same_files() {
+    let [with_bookmarks, without] = [true, false].map(|has_bookmarks| {
+        let (mut follower, mut end) = (Follower::new(1), 0);
+        follower.store.partition_mut(0).settings.log.segment_bytes = 16 << 20;
+        let mut cut = Offset::ZERO;
+        while follower.store.partition(0).log.size_bytes() < 2 << 20 {
+            follower.now.timestamp = Timestamp::new(end % 500);
+            cut = Offset::new(end);
+            end = follower.fetch(0, (end, Vec::new())).pop().unwrap().0;
+            follower.store.set_replicated(0, Some(cut));
+            while follower.step() {}
+        }
+        if !has_bookmarks {
+            follower.store.partition_mut(0).take_shortcut(cut, follower.now);
+        }
+        let before = follower.disk.counts.requests;
+        follower.store.truncate(0, cut, follower.now);
+        while follower.step() {}
+        let files = ["log", "index", "timeindex"].map(|kind| {
+            let path = FileName::new("data/t-0").join(&format!("{:020}.{kind}", 0));
+            match follower.perform(DiskOp::ReadFile { path, bytes_max: 1 << 30 }) {
+                Ok(DiskDone::Bytes(bytes)) => bytes,
+                other => panic!("{other:?}"),
+            }
+        });
+        (follower.disk.counts.requests - before, files)
+    });
+    assert!(with_bookmarks.1 == without.1);
+    assert!(with_bookmarks.0 + 7 <= without.0, "2 MiB are eight reads");
 }
