@@ -18,6 +18,9 @@ use crate::protocol::messages::delete_topics::{
 use crate::protocol::{Array, ErrorCode};
 use crate::types::{Offset, Uuid};
 
+const UNDECIDED: &str = "the change may still be made; `millstream cluster status` shows whether the \
+                         cluster has a controller";
+
 /// A topic to be created.
 #[derive(Clone, Copy, Debug)]
 pub struct NewTopic<'a> {
@@ -167,6 +170,10 @@ pub(super) fn persist(
                 if cluster.has_several() && cluster.brokers().is_ok() =>
             {
                 patience.after(error)?;
+            }
+            Err(error) if cluster.has_several() && error.is_silence() => {
+                let code = ErrorCode::RequestTimedOut.code();
+                return Err(ClientError::refused(error.to_string(), code, Some(UNDECIDED)));
             }
             other => return other,
         }

@@ -1,7 +1,7 @@
 //! The brokers of a cluster, who leads which partition, and the connections to them.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -90,6 +90,8 @@ pub struct Cluster {
     has_several: bool,
     /// The addresses in the latest metadata, shared with the connections.
     listed: Arc<[String]>,
+    /// The addresses that earlier metadata had, and the latest has not.
+    dropped: BTreeSet<String>,
     /// Host and port of each node.
     brokers: BTreeMap<i32, String>,
     controller: i32,
@@ -129,6 +131,7 @@ impl Cluster {
             addresses: bootstrap,
             failed: BTreeMap::new(),
             listed: Arc::default(),
+            dropped: BTreeSet::new(),
             brokers,
             controller: -1,
             connections,
@@ -145,6 +148,7 @@ impl Cluster {
             failed: self.failed.clone(),
             brokers: self.brokers.clone(),
             listed: Arc::clone(&self.listed),
+            dropped: self.dropped.clone(),
             connections: BTreeMap::new(),
             ..*self
         }
@@ -233,9 +237,11 @@ impl Cluster {
         self.brokers =
             brokers.map(|broker| (broker.node_id, join(broker.host, broker.port))).collect();
         self.controller = response.controller_id;
+        self.dropped.extend(self.listed.iter().cloned());
         self.listed = self.brokers.values().cloned().collect();
         self.has_several |= self.listed.len() > 1;
         for address in self.listed.iter() {
+            self.dropped.remove(address);
             if !self.addresses.contains(address) {
                 self.addresses.push(address.clone());
             }
@@ -253,7 +259,8 @@ impl Cluster {
         loop {
             self.failed.retain(|_, at| at.elapsed() < AVOIDED_FOR);
             let mut addresses: Vec<_> = self.addresses.iter().cloned().enumerate().collect();
-            addresses.sort_by_key(|(_, address)| self.failed.contains_key(address));
+            addresses
+                .sort_by_key(|(_, it)| self.failed.contains_key(it) || self.dropped.contains(it));
             let mut failures = Vec::new();
             for (at, address) in addresses {
                 match self.ask_within(&address, limit, i16::MAX, request) {
@@ -403,16 +410,20 @@ impl Cluster {
         address: &str,
         lookup_timeout: Duration,
     ) -> Result<&mut Connection, ClientError> {
+        // Others can only vouch for a broker's advertised address, not for an alias of it.
+        let brokers = match self.dropped.get(address) {
+            Some(dropped) => self.listed.iter().chain([dropped]).cloned().collect(),
+            None => Arc::clone(&self.listed),
+        };
         if !self.connections.contains_key(address) {
-            let (brokers, timeout) =
-                (Arc::clone(&self.listed), self.timeout.min(RESPONSE_TIMEOUT_MAX));
+            let (brokers, timeout) = (Arc::clone(&brokers), self.timeout.min(RESPONSE_TIMEOUT_MAX));
             let opened = Connection::open_among(address, brokers, timeout, lookup_timeout);
             let connection = opened.inspect_err(|_| self.give_up(address))?;
             self.connections.insert(address.to_owned(), connection);
             self.failed.remove(address);
         }
         let connection = self.connections.get_mut(address).expect("inserted when it was missing");
-        connection.brokers = Arc::clone(&self.listed);
+        connection.brokers = brokers;
         connection.lookup_timeout = lookup_timeout;
         Ok(connection)
     }

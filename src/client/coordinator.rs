@@ -2,10 +2,10 @@
 
 use super::cluster::join;
 use super::{ClientError, Cluster};
-use crate::protocol::Array;
 use crate::protocol::messages::find_coordinator::{
     FindCoordinatorRequest, FindCoordinatorResponse,
 };
+use crate::protocol::{Array, ErrorCode};
 
 /// What a coordinator is responsible for.
 #[derive(Clone, Copy, Debug)]
@@ -31,13 +31,13 @@ pub(super) fn find_coordinator(
         Some(it) => (it.error_code, it.error_message, it.node_id, it.host, it.port),
         None => (whole.error_code, whole.error_message, whole.node_id, whole.host, whole.port),
     };
+    let what = format!("could not find the coordinator of {noun} {key}");
     if code != 0 {
-        let what = format!("could not find the coordinator of {noun} {key}");
-        return Err(ClientError::refused(what, code, message.filter(|it| !it.is_empty())));
+        return Err(ClientError::refused(what, code, message));
     }
     // Only the other brokers can tell when a silent coordinator has been replaced.
-    if !cluster.known_brokers().contains_key(&node) {
-        cluster.brokers()?;
+    if !cluster.known_brokers().contains_key(&node) && !cluster.brokers()?.contains_key(&node) {
+        return Err(ClientError::refused(what, ErrorCode::CoordinatorNotAvailable.code(), None));
     }
     Ok((node, join(host, port)))
 }

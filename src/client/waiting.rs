@@ -73,3 +73,72 @@ fn lists(witness: &str, address: &str) -> Result<bool, ClientError> {
 pub(super) fn is_silence(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read as _, Write as _};
+    use std::net::TcpListener;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::thread;
+
+    use super::*;
+    use crate::client::Cluster;
+    use crate::protocol::messages::api_versions::{ApiVersion, ApiVersionsResponse};
+    use crate::protocol::messages::metadata::MetadataResponseBroker;
+    use crate::protocol::{ApiKey, RequestHeader, Writer, write_response};
+
+    static METADATA_REQUESTS: AtomicUsize = AtomicUsize::new(0);
+
+    /// A broker whose first two Metadata responses have both ports, and later ones only the first.
+    fn serve(mut stream: TcpStream, ports: [u16; 2]) {
+        let mut length = [0; 4];
+        while stream.read_exact(&mut length).is_ok() {
+            let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+            stream.read_exact(&mut frame).unwrap();
+            let (header, mut out) = (RequestHeader::split_frame(&frame).unwrap().0, Writer::new());
+            if header.api() == Some(ApiKey::ApiVersions) {
+                let apis = [ApiVersion {
+                    api_key: ApiKey::Metadata.key(),
+                    min_version: 9,
+                    max_version: 9,
+                }];
+                let response =
+                    ApiVersionsResponse { api_keys: Array::new(&apis), ..Default::default() };
+                write_response(&mut out, header.correlation_id, 3, &response).unwrap();
+            } else {
+                let count =
+                    if METADATA_REQUESTS.fetch_add(1, Ordering::SeqCst) < 2 { 2 } else { 1 };
+                let all = ports.map(i32::from).map(|port| MetadataResponseBroker {
+                    node_id: port,
+                    host: "127.0.0.1",
+                    port,
+                    rack: None,
+                });
+                let response =
+                    MetadataResponse { brokers: Array::new(&all[..count]), ..Default::default() };
+                write_response(&mut out, header.correlation_id, 9, &response).unwrap();
+            }
+            stream.write_all(out.bytes()).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_silent_broker_is_awaited_only_while_the_others_list_it() {
+        let [witness, silent] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        let ports = [&witness, &silent].map(|it| it.local_addr().unwrap().port());
+        thread::spawn(move || {
+            for stream in witness.incoming().flatten() {
+                thread::spawn(move || serve(stream, ports));
+            }
+        });
+        let [first, second] = ports.map(|port| join("127.0.0.1", port.into()));
+        let mut cluster = Cluster::new(&first).unwrap();
+        // In the second round the client knows already that the broker is gone.
+        for (brokers, requests) in [(2, 3), (1, 5)] {
+            assert_eq!(cluster.brokers().unwrap().len(), brokers);
+            let error = cluster.ask_at_most(&second, 9, &MetadataRequest::default()).unwrap_err();
+            assert!(error.is_silence(), "{error}");
+            assert_eq!(METADATA_REQUESTS.load(Ordering::SeqCst), requests);
+        }
+    }
+}

@@ -508,6 +508,9 @@ impl Generator {
         self.pump(link, now);
         if let Owner::Producer { index, .. } = self.owners[link] {
             self.advance_transaction(index, now);
+            if core::mem::take(&mut self.producers[index].has_resumed) {
+                self.pump_all(now);
+            }
         }
         Some(())
     }
@@ -561,6 +564,7 @@ impl Generator {
     /// Says what the cluster looks like now. Topics and partitions are the same.
     pub fn learn_topology(&mut self, topology: Arc<Topology>, now: Instant) {
         self.topology = topology;
+        self.next_check = self.next_check.min(now.after(CHECK_EVERY / 5));
         (0..self.producers.len()).for_each(|index| self.lead_producer(index));
         (0..self.consumers.len()).for_each(|index| self.lead_consumer(index));
         self.pump_all(now);

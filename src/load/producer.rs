@@ -48,6 +48,8 @@ struct Lane {
     /// Batches that failed, in their order. While there are any, one is under way at a time.
     again: VecDeque<Outgoing>,
     again_at: Instant,
+    /// Batches are in flight to the previous leader; later ones must not overtake them.
+    awaits_old_leader: bool,
     under_way: u32,
     next_sequence: i32,
     /// The template of its next batch.
@@ -87,6 +89,8 @@ pub(super) struct Producer {
     under_way: u32,
     /// Records that no batch has yet.
     pub(super) records_waiting: usize,
+    /// Set when a lane may send to its new leader, whose connection does not know that yet.
+    pub(super) has_resumed: bool,
     spare: Vec<Outgoing>,
     pub(super) transactional: Option<Transactional>,
 }
@@ -104,6 +108,7 @@ impl Producer {
             records: VecDeque::new(),
             again: VecDeque::new(),
             again_at: Instant::new(0),
+            awaits_old_leader: false,
             under_way: 0,
             next_sequence: 0,
             // Not all partitions begin with the same bytes.
@@ -122,6 +127,7 @@ impl Producer {
             next_number: 0,
             under_way: 0,
             records_waiting: 0,
+            has_resumed: false,
             spare: Vec::new(),
             transactional: None,
         }
@@ -163,8 +169,10 @@ impl Producer {
             if let Some(node) = node {
                 self.nodes[node].lanes.push(lane);
             }
-            self.lanes[lane].node = node;
-            self.lanes[lane].waits_until = None;
+            let of = &mut self.lanes[lane];
+            of.awaits_old_leader |=
+                of.node != node && of.under_way > 0 && self.identity != Identity::NONE;
+            (of.node, of.waits_until) = (node, None);
             self.refresh(lane, rules);
         }
         // Producers start at different partitions.
@@ -220,6 +228,7 @@ impl Producer {
         let full = rules.templates[lane.template % rules.templates.len()].len();
         let flushes = self.transactional.as_ref().is_some_and(Transactional::is_committing);
         let wanted = match (lane.again.is_empty(), lane.records.front()) {
+            _ if lane.awaits_old_leader => None,
             (false, _) => (lane.under_way == 0).then_some(lane.again_at),
             (true, Some(record)) if lane.records.len() >= full || flushes => Some(record.at),
             (true, _) if self.only_full => None,
@@ -285,7 +294,7 @@ impl Producer {
             node.next = (node.next + 1) % node.lanes.len();
             let index = node.lanes[node.next];
             let lane = &mut self.lanes[index];
-            if lane.again.is_empty() {
+            if lane.again.is_empty() && !lane.awaits_old_leader {
                 let full = rules.templates[lane.template % rules.templates.len()].len();
                 lane.records.extend(core::iter::repeat_n(Due { at: now, key: 0 }, full));
                 self.records_waiting += full;
@@ -422,9 +431,12 @@ impl Producer {
     }
 
     fn settled(&mut self, index: usize, rules: &ProducerRules) {
-        self.lanes[index].under_way -= 1;
+        let lane = &mut self.lanes[index];
+        lane.under_way -= 1;
         self.under_way -= 1;
-        if !self.lanes[index].again.is_empty() {
+        let resumes = lane.under_way == 0 && core::mem::take(&mut lane.awaits_old_leader);
+        self.has_resumed |= resumes;
+        if resumes || !lane.again.is_empty() {
             self.refresh(index, rules);
         }
     }

@@ -88,19 +88,11 @@ impl World {
     fn new(workload: &Workload) -> Self {
         let window = Window { from: START, until: START.after(workload.duration) };
         let rules = Arc::new(Rules::new(workload, window, 1));
-        let topic = Topic { name: "t".to_owned(), id: Uuid::ZERO, leaders: vec![1; 3] };
-        let (produce_version, fetch_version) = (PRODUCE_VERSION, FETCH_VERSION);
-        let topology = Arc::new(Topology {
-            topics: vec![topic],
-            produce_version,
-            fetch_version,
-            ..Topology::default()
-        });
         let arrivals = match workload.pace {
             Pace::Unlimited => None,
             Pace::Rate(rate) => Some(Arrivals::new(rate, START, 0.0, Prng::new(1))),
         };
-        let mut generator = Generator::new(rules, topology, START, arrivals, 1);
+        let mut generator = Generator::new(rules, led_by(1), START, arrivals, 1);
         for first in 0..workload.producers {
             generator.add_producer(0, identity(first as i64), first);
         }
@@ -479,4 +471,32 @@ fn what_is_never_answered_counts_with_the_time_that_it_waited() {
     let median = observed.ack.quantile(0.5);
     assert!((495..505).contains(&median.as_millis()), "{median:?}");
     assert!(world.generator.is_idle());
+}
+
+#[test]
+fn batches_to_a_new_leader_do_not_overtake_those_to_the_old_one() {
+    let workload = Workload { producers: 1, groups: 0, ..workload(constant(1_000.0)) };
+    for is_old_leader_lost in [true, false] {
+        let mut world = World::new(&workload);
+        world.run(Duration::from_millis(50));
+        (world.broker.stalled, world.broker.delay) =
+            (is_old_leader_lost, Duration::from_millis(20));
+        world.run(Duration::from_millis(50));
+        world.broker.stalled = false;
+        world.generator.learn_topology(led_by(2), world.now);
+        world.run(Duration::from_millis(200));
+        if is_old_leader_lost {
+            world.disconnect(0);
+            world.generator.learn_topology(led_by(2), world.now);
+        }
+        world.finish();
+        assert_eq!((world.identities, world.stored()), (1, 300));
+        assert!((0..3).all(|partition| world.due(partition).is_sorted()));
+    }
+}
+
+fn led_by(node: i32) -> Arc<Topology> {
+    let topics = vec![Topic { name: "t".to_owned(), id: Uuid::ZERO, leaders: vec![node; 3] }];
+    let (produce_version, fetch_version) = (PRODUCE_VERSION, FETCH_VERSION);
+    Arc::new(Topology { topics, produce_version, fetch_version, ..Topology::default() })
 }

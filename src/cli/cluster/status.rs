@@ -206,6 +206,7 @@ fn node_row(overview: &Overview, node: &NodeStatus) -> Json {
     let details = node.details.as_ref().ok();
     let level = |details: &NodeDetails| details.features.get("metadata.version").copied();
     let listeners = details.and_then(|details| details.listeners.as_ref());
+    let has_known_roles = details.is_some() || overview.status.quorum.is_some();
     let observer = overview.status.quorum.as_ref().and_then(|quorum| quorum.observer(node.id));
     let (place, replica) = match overview.voter(node.id) {
         voter if overview.status.controller == Some(node.id) => ("leader", voter),
@@ -216,7 +217,7 @@ fn node_row(overview: &Overview, node: &NodeStatus) -> Json {
         ("node", node.id.into()),
         ("address", Json::text(&node.address)),
         ("state", Json::text(if details.is_some() { "up" } else { "down" })),
-        ("roles", Json::text(overview.roles(node).join(","))),
+        ("roles", has_known_roles.then(|| Json::text(overview.roles(node).join(","))).into()),
         ("quorum", Json::text(place)),
         ("lag", replica.and_then(|replica| replica.lag).into()),
         ("leaders", overview.leaders(node.id).into()),
