@@ -95,6 +95,8 @@ pub struct Cluster {
     /// Host and port of each node.
     brokers: BTreeMap<i32, String>,
     controller: i32,
+    /// Whether brokers pass changes on to the controller (KIP-590); assumed until that fails.
+    forwards: bool,
     /// By address: a node and a bootstrap server may be the same.
     connections: BTreeMap<String, Connection>,
     timeout: Duration,
@@ -134,6 +136,7 @@ impl Cluster {
             dropped: BTreeSet::new(),
             brokers,
             controller: -1,
+            forwards: true,
             connections,
             timeout: TIMEOUT,
             read_committed: false,
@@ -339,7 +342,10 @@ impl Cluster {
         if self.brokers.is_empty() {
             self.metadata(Some(&[]), false)?;
         }
-        match self.brokers.get(&self.controller).cloned() {
+        // The broker that forwards a change knows of it first, and gets the next question too.
+        let usual =
+            self.addresses.first().filter(|it| self.forwards && self.connections.contains_key(*it));
+        match usual.or(self.brokers.get(&self.controller)).cloned() {
             Some(address) => self
                 .ask_at_most(&address, i16::MAX, request)
                 .inspect_err(|_| self.forget_controller()),
@@ -350,6 +356,7 @@ impl Cluster {
     /// The controller has moved: looks for it again before it is asked next.
     pub fn forget_controller(&mut self) {
         self.brokers.clear();
+        self.forwards = false;
     }
 
     /// The brokers' node ids and addresses, as any of them says.
