@@ -67,7 +67,7 @@ def without_controllers(cluster, node):
 
 
 def without_leaders(cluster, node):
-    """The node cannot fetch, but its followers can, and its session lasts."""
+    """The node cannot fetch, but its followers can, and its session lasts. Transactions that need its calls wait."""
     return cut_off(cluster, node, None, BROKER_PORTS)
 
 

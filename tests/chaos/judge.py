@@ -11,7 +11,8 @@ from broker import BINARY
 from clients import Failed
 from cluster import METADATA_TOPIC, say
 
-RECORDS_PER_SECOND = 300
+LIGHT = ("--rate", "300")
+HEAVY = ("--rate", "30", "--record-size", "400KiB", "--batch-bytes", "400KiB")
 
 
 class Verifier:
@@ -22,7 +23,7 @@ class Verifier:
         self.journal, self.output = (cluster.folder / f"{topic}.{kind}" for kind in ("journal", "verdict"))
         command = [
             BINARY, "verify", "--bootstrap", cluster.bootstrap, "--topic", topic, "--journal", self.journal,
-            "--duration", "86400", "--rate", str(RECORDS_PER_SECOND), "--timeout", "300", *options,
+            "--duration", "86400", "--timeout", "300", *options,
         ]
         with open(self.output, "wb") as output:
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
@@ -43,29 +44,29 @@ class Verifier:
 class Traffic:
     """Idempotent and transactional producers, consumers and a group, all checked by `millstream verify`."""
 
-    def __init__(self, cluster, assignment=admin.SPREAD, suffix=""):
+    def __init__(self, cluster, assignment=admin.SPREAD, suffix="", load=LIGHT):
         self.cluster, self.verifiers = cluster, []
         producers = len(assignment)
-        runs = {f"verified{suffix}": ["--producers", str(producers)]}
+        runs = {f"verified{suffix}": ["--producers", str(producers), *load]}
         # A transactional producer writes to two partitions.
-        runs[f"transacted{suffix}"] = ["--producers", str((producers + 1) // 2), "--transactions", "--members", "0"]
+        pairs = str((producers + 1) // 2)
+        runs[f"transacted{suffix}"] = ["--producers", pairs, "--transactions", "--members", "0", *LIGHT]
         self.topics = list(runs)
         for topic, options in runs.items():
             admin.create(cluster, topic, assignment, {"segment.bytes": 1 << 20})
             self.verifiers.append(Verifier(cluster, topic, *options))
-        self.places = list(itertools.product(self.topics, range(producers)))
+        self.indexes = range(producers)
         self.flows()
 
-    def progress(self):
-        acknowledged = [count for verifier in self.verifiers for count in verifier.acknowledged()]
-        return acknowledged + [admin.offset(self.cluster, *place) for place in self.places]
+    def progress(self, verifiers):
+        acknowledged = [count for verifier in verifiers for count in verifier.acknowledged()]
+        return acknowledged + [admin.offset(self.cluster, it.topic, index) for it in verifiers for index in self.indexes]
 
-    def flows(self):
+    def flows(self, with_transactions=True):
         """Waits until each producer has new acknowledgements, and each partition a new high watermark."""
-        before = self.progress()
-        self.cluster.wait(
-            f"traffic after {before}", lambda: all(now > then for now, then in zip(self.progress(), before)), 0.25
-        )
+        verifiers = self.verifiers if with_transactions else self.verifiers[:1]
+        before = self.progress(verifiers)
+        self.cluster.wait(f"traffic after {before}", lambda: all(map(int.__gt__, self.progress(verifiers), before)), 0.25)
         say("traffic flows")
 
     def verdict(self):

@@ -7,7 +7,7 @@ import faults
 from cases import case
 from cluster import expect, say
 from disks import Disk, VolatileDisk
-from judge import Traffic
+from judge import HEAVY, LIGHT, Traffic
 from sandbox import shell
 
 
@@ -24,9 +24,9 @@ def survive(cluster, traffic, fault, node):
 
 
 @case("chaos")
-def kills(cluster):
+def kills(cluster, load=LIGHT):
     """kill -9 of each node, of the active controller with an immediate start, and of all at once."""
-    nodes, traffic = cluster.found(), Traffic(cluster)
+    nodes, traffic = cluster.found(), Traffic(cluster, load=load)
     for node in nodes:
         survive(cluster, traffic, faults.killed, node)
     for _ in range(3):
@@ -37,6 +37,12 @@ def kills(cluster):
         node.kill()
     cluster.start(*nodes)
     return traffic.finish()
+
+
+@case("long")
+def kills_with_large_batches(cluster):
+    """The same kills with records of up to 400 KiB, so that segments roll."""
+    return kills(cluster, HEAVY)
 
 
 @case("chaos")
@@ -71,7 +77,7 @@ def one_way_partitions(cluster):
     with faults.without_leaders(cluster, follower):
         cluster.wait_in_sync("verified", [node.id for node in cluster.live()])
         follower.is_apart = False
-        traffic.flows()
+        traffic.flows(with_transactions=False)
     return traffic.finish()
 
 
@@ -92,26 +98,28 @@ def rolling_restart(cluster):
 
 @case("chaos")
 def full_disk(cluster):
-    """A follower's disk fills up: it leaves the in-sync set, and returns when there is space."""
-    nodes = [cluster.add(number) for number in (1, 2, 3)]
-    disk = Disk(cluster, cluster[3])
+    """The founder's disk fills up: it leaves in-sync sets, metadata changes go on, and it returns with space."""
+    nodes = full, _, _ = [cluster.add(number) for number in (1, 2, 3)]
+    disk = Disk(cluster, full)
     cluster.start(*nodes)
     traffic = Traffic(cluster)
-    admin.create(cluster, "bulk", [[1, 2, 3]], {"segment.bytes": 1 << 20})
+    admin.create(cluster, "bulk", [[2, 3, 1]], {"segment.bytes": 1 << 20})
+    full.is_apart = True
 
     def has_left():
         disk.fill()
         admin.write(cluster, "bulk", *["x" * 10_000] * 200)
-        return 3 not in cluster.partition("bulk").isr_nodes
+        return full.id not in cluster.partition("bulk").isr_nodes
 
-    cluster.wait("node 3 to leave the in-sync set", has_left)
-    cluster.wait("node 3 to report its disk", lambda: cluster[3].says("space|full"))
-    cluster[3].is_apart = True
-    admin.create(cluster, "meanwhile", [[1, 2, 3]])
+    cluster.wait(f"{full} to leave the in-sync set", has_left)
+    say(cluster.wait(f"{full} to report its disk", lambda: full.says(r"(warn|error).*\b(space|full)\b")))
+    # More metadata than the last block of its log has room for.
+    replicas = ",".join(f"{index}:9" for index in range(3000))
+    admin.create(cluster, "meanwhile", [[2, 3, 1]], {"leader.replication.throttled.replicas": replicas})
     admin.write(cluster, "meanwhile", "acknowledged by two")
     say("free the disk")
     disk.free()
-    cluster[3].is_apart = False
+    full.is_apart = False
     cluster.settle()
     return traffic.finish()
 
@@ -181,19 +189,23 @@ def many_power_cuts(cluster):
     return power_cuts(cluster, 20)
 
 
-@case("long")
+@case("chaos")
 def failed_directory(cluster):
-    """One of two disks of a node fails: other nodes lead its partitions."""
+    """One of two disks of a node fails: other nodes lead its partitions. It returns, fails again, and is given up."""
     nodes = [cluster.add(number) for number in (1, 2, 3)]
     node, disk = cluster[3], VolatileDisk(cluster, cluster[3])
     node.settings["log.dirs"] = f"{node.folder / 'first'},{node.data}"
     cluster.start(*nodes)
     traffic = Traffic(cluster, [[3, 1, 2]] * 4)
-    disk.cut()
-    cluster.wait("offline replicas", lambda: any(it.offline_replicas == [3] for it in cluster.partitions().values()))
-    traffic.flows()
-    with faults.killed(cluster, node):
-        disk.power_on()
+    for directories in (node.settings["log.dirs"], node.folder / "first"):
+        admin.elect_preferred(cluster)
+        say("the disk fails")
+        disk.cut()
+        cluster.wait("offline replicas", lambda: any(it.offline_replicas for it in cluster.partitions().values()))
+        traffic.flows()
+        with faults.killed(cluster, node):
+            disk.power_on()
+            node.settings["log.dirs"] = directories
     return traffic.finish()
 
 

@@ -29,7 +29,7 @@ def disturb(cluster, traffic, choices):
             time.sleep(choices.random() * 3)
         else:
             node.is_apart &= fault not in (faults.lossy, faults.without_leaders)
-            traffic.flows()
+            traffic.flows(with_transactions=fault is not faults.without_leaders)
     traffic.flows()
     return fault.__name__
 
