@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::io::simulated::{DiskCounts, SimDisk, disk_of};
-use crate::io::{DiskDone, DiskError, DiskOp, DiskResult, FileHandle};
+use crate::io::{DiskDone, DiskError, DiskOp, DiskResult, EntryKind, FileHandle, FileName};
 use crate::prng::Prng;
 
 /// What a request takes that is about none of the disks that are there.
@@ -162,6 +162,31 @@ impl Disks {
             Some((_, disk)) => disk.complete(number / count),
             None => self.elsewhere.remove(&(number / count)).expect("submitted"),
         }
+    }
+
+    fn perform(&mut self, op: DiskOp) -> DiskDone {
+        let (number, _) = self.submit(op);
+        self.complete(number).expect("no fault hits a backup")
+    }
+
+    /// Copies a directory with all that it holds to other disks, as a backup does.
+    pub(super) fn copy_to(&mut self, target: &mut Self, directory: &FileName) {
+        let DiskDone::Listed(entries) = self.perform(DiskOp::List { path: directory.clone() })
+        else {
+            unreachable!("a listing")
+        };
+        for entry in entries {
+            let path = directory.join(&entry.name);
+            if entry.kind == EntryKind::Directory {
+                target.perform(DiskOp::CreateDirectory { path: path.clone() });
+                self.copy_to(target, &path);
+            } else if let DiskDone::Bytes(bytes) =
+                self.perform(DiskOp::ReadFile { path: path.clone(), bytes_max: u64::MAX })
+            {
+                target.perform(DiskOp::WriteFile { path, bytes });
+            }
+        }
+        target.perform(DiskOp::SyncDirectory { path: directory.clone() });
     }
 
     /// A part of a file as a reader sees it now.

@@ -24,7 +24,9 @@ pub(crate) const TRACE: &str = "trace ";
 /// Runs seeds on all cores. Prints each failure.
 pub(crate) fn run(seeds: &[u64], shrinks: bool) -> (bool, RunReport) {
     let start = Instant::now();
-    let results = parallel(seeds, |seed| Case::of(*seed).run());
+    let results = parallel(seeds, |seed| {
+        Case::of(*seed).run().inspect_err(|violation| println!("seed {seed}: {violation}"))
+    });
     let mut total = RunReport::default();
     let mut failed = Vec::new();
     for (seed, result) in seeds.iter().zip(results) {
@@ -34,8 +36,6 @@ pub(crate) fn run(seeds: &[u64], shrinks: bool) -> (bool, RunReport) {
         }
     }
     println!("{} seeds in {:?}, {} failed", seeds.len(), start.elapsed(), failed.len());
-    // To shrink them may take longer than somebody waits.
-    failed.iter().for_each(|(case, violation)| println!("seed {}: {violation}", case.seed));
     let shown = if shrinks { failed.len().min(SHOWN_MAX) } else { 0 };
     let described =
         parallel(&failed[..shown], |(case, violation)| shrink::describe(case, violation.clone()));

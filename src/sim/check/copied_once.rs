@@ -2,6 +2,7 @@
 //! their records are in the output follows from `atomic` and `acknowledged`.
 
 use super::Contents;
+use super::kept::may_be_gone_elsewhere;
 use crate::sim::client::INPUT;
 use crate::sim::model::{Cleanup, Model};
 
@@ -17,9 +18,11 @@ pub(in crate::sim) fn check(model: &Model, contents: &Contents) -> Result<(), St
         if model.cleanup == Cleanup::Retention {
             continue;
         }
-        let input = contents.get(&(known.topics[INPUT].0, 0));
+        let key = (known.topics[INPUT].0, 0);
+        let input = contents.get(&key);
         for (offset, record) in input.into_iter().flat_map(|log| log.range(..end)) {
-            if known.is_visible(*record) && copies.binary_search(offset).is_err() {
+            let was_gone = || may_be_gone_elsewhere(model, contents, &key, *offset);
+            if known.is_visible(*record) && copies.binary_search(offset).is_err() && !was_gone() {
                 return Err(format!("{id} has not copied offset {offset}"));
             }
         }

@@ -32,7 +32,8 @@ pub(in crate::sim) fn check_reset(
     position: i64,
     start: i64,
 ) -> Result<(), String> {
-    let most = model.partitions.get(&key).map_or(0, |partition| latest_start(model, partition));
+    let most =
+        latest_start(model, model.partitions.get(&key).unwrap_or(&PartitionModel::default()));
     // In a cluster another replica may have answered, which has deleted less.
     let least = if model.cluster.is_some() { 0 } else { position + 1 };
     if !(least..=most).contains(&start) {
@@ -67,6 +68,17 @@ pub(in crate::sim) fn may_be_gone(
     let deleted = expires && (identity.is_tombstone() || identity.shares_key());
     let is_obsolete = || !is_visible(&identity) || log.is_some_and(follows);
     before_start || deleted || (model.cleanup.compacts() && is_obsolete())
+}
+
+/// Whether a reader may have missed a record of this replica, because another replica had compacted it away.
+pub(super) fn may_be_gone_elsewhere(
+    model: &Model,
+    logs: &Contents,
+    key: &Key,
+    offset: i64,
+) -> bool {
+    model.cluster.is_some()
+        && may_be_gone(model, (logs, &Starts::new()), key, offset, logs[key][&offset])
 }
 
 /// Compaction takes a key's records from the oldest on: nothing that was replaced or deleted stays

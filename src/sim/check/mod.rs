@@ -39,7 +39,7 @@ use std::collections::BTreeMap;
 use super::model::{Identity, Key, Model};
 use super::report::Violation;
 use crate::metadata::{Image, PartitionState};
-use crate::types::{PartitionIndex, TopicPartition};
+use crate::types::TopicPartition;
 
 /// What every partition holds in the end, by offset.
 pub(super) type Contents = BTreeMap<Key, BTreeMap<i64, Identity>>;
@@ -62,8 +62,5 @@ pub(super) fn promises(
 pub(super) fn partitions_in(
     image: &Image,
 ) -> impl Iterator<Item = (TopicPartition, &PartitionState)> {
-    image.topics().flat_map(|topic| {
-        let id = |index| TopicPartition { topic: topic.id, partition: PartitionIndex::new(index) };
-        (0..).map(id).zip(&topic.partitions)
-    })
+    image.topics().flat_map(|topic| topic.states())
 }

@@ -1,6 +1,7 @@
 //! Groups read everything at least once, and come to the end when nothing goes wrong any more.
 
 use super::Contents;
+use super::kept::may_be_gone_elsewhere;
 use crate::sim::model::Model;
 
 /// Whether every group has committed the end of what was acknowledged.
@@ -28,7 +29,9 @@ pub(in crate::sim) fn check(model: &Model, contents: &Contents) -> Result<(), St
             let processed = group.processed.get(&key.1);
             let acknowledged = model.partitions.get(key).map(|it| &it.acknowledged);
             let missed = acknowledged.into_iter().flatten().map(|(offset, _)| offset).find(|it| {
-                log.contains_key(it) && !processed.is_some_and(|processed| processed.contains(it))
+                log.contains_key(it)
+                    && !processed.is_some_and(|processed| processed.contains(it))
+                    && !may_be_gone_elsewhere(model, contents, key, **it)
             });
             if let Some(offset) = missed {
                 return Err(format!("group {name} has passed over offset {offset} of {key:?}"));

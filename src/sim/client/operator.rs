@@ -1,13 +1,13 @@
 //! The administrator of a cluster: creates and deletes a topic, reassigns partitions away and back, elects
-//! preferred leaders, and removes and adds voters.
+//! preferred leaders, sets throttles, and removes and adds voters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::scripted::{ResponseFrame, Round, Script};
 use super::transactional::succeeded;
-use super::{FLEETING, View};
+use super::{FLEETING, TOPICS, View};
 use crate::config::Endpoint;
-use crate::metadata::Image;
+use crate::metadata::{Image, resource_type};
 use crate::protocol::messages::add_raft_voter::{
     AddRaftVoterRequest, AddRaftVoterResponse, Listener,
 };
@@ -25,6 +25,10 @@ use crate::protocol::messages::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumResponse, PartitionData, TopicData,
 };
 use crate::protocol::messages::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
+use crate::protocol::messages::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse,
+};
 use crate::protocol::messages::remove_raft_voter::{
     RemoveRaftVoterRequest, RemoveRaftVoterResponse,
 };
@@ -120,6 +124,30 @@ impl Operator {
         self.send(round, &AlterPartitionReassignmentsRequest { topics, ..Default::default() });
     }
 
+    /// Throttles all replicas of a topic, or sets the rate of all brokers.
+    fn throttle(&mut self, view: &mut View<'_>, round: &mut Round) {
+        let (resource_type, resource_name, suffix, value) = match view.prng.below(4) as usize {
+            topic @ 0..2 => (resource_type::TOPIC, TOPICS[topic], "replicas", "*"),
+            _ => (resource_type::BROKER, "", "rate", "100000"),
+        };
+        let names =
+            ["leader", "follower"].map(|side| format!("{side}.replication.throttled.{suffix}"));
+        let configs = names.each_ref().map(|name| AlterableConfig {
+            name,
+            config_operation: 0,
+            value: Some(value),
+        });
+        let resources =
+            [AlterConfigsResource { resource_type, resource_name, configs: Array::new(&configs) }];
+        self.send(
+            round,
+            &IncrementalAlterConfigsRequest {
+                resources: Array::new(&resources),
+                validate_only: false,
+            },
+        );
+    }
+
     fn describe_quorum(&mut self, round: &mut Round) {
         let partitions = Array::new(&[PartitionData { partition_index: 0 }]);
         let topics = [TopicData { topic_name: "__cluster_metadata", partitions }];
@@ -158,7 +186,7 @@ impl Script for Operator {
         round.rest_nanos = 1 + view.prng.below(25_000_000);
         let Some(image) = view.model.image() else { return };
         let is_healing = view.model.cluster.as_ref().is_some_and(|cluster| cluster.is_healing);
-        match view.prng.below(10) {
+        match view.prng.below(11) {
             _ if !self.voters.is_empty() => self.change_voters(view, round, !is_healing),
             _ if is_healing && !self.removed.is_empty() => self.describe_quorum(round),
             _ if is_healing => {}
@@ -166,6 +194,7 @@ impl Script for Operator {
             2..4 => self
                 .send(round, &ElectLeadersRequest { topic_partitions: None, ..Default::default() }),
             4..7 if self.rules.voters.len() > 1 => self.describe_quorum(round),
+            7 => self.throttle(view, round),
             _ => self.reassign(view, round, &image),
         }
     }
@@ -195,6 +224,10 @@ impl Script for Operator {
                 let voters = quorums.flat_map(|quorum| quorum.current_voters);
                 self.voters = voters.map(|it| (it.replica_id, it.replica_directory_id)).collect();
                 response.error_code
+            }
+            ApiKey::IncrementalAlterConfigs => {
+                let results = frame.decode::<IncrementalAlterConfigsResponse<'_>>()?.responses;
+                results.iter().next().ok_or("no resource in a response")?.error_code
             }
             ApiKey::AddRaftVoter => frame.decode::<AddRaftVoterResponse<'_>>()?.error_code,
             ApiKey::RemoveRaftVoter => frame.decode::<RemoveRaftVoterResponse<'_>>()?.error_code,

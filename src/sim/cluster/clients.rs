@@ -51,8 +51,11 @@ pub(super) struct RoutedClient {
 
 impl RoutedClient {
     /// The longest pause before a wave; it keeps a run small.
-    fn pause_nanos_max(&self) -> u64 {
+    fn pause_nanos_max(&self, winding_down: bool) -> u64 {
         match self.client {
+            Client::Consumer(_) | Client::Scripted(_) if winding_down && self.client.is_done() => {
+                600 * MILLISECOND
+            }
             Client::Producer(_) | Client::Consumer(_) => 150 * MILLISECOND,
             _ => 30 * MILLISECOND,
         }
@@ -142,7 +145,7 @@ impl ClusterWorld<'_> {
         }
         let routed = &self.clients[index];
         if routed.route_at.is_none() && !routed.queued.is_empty() {
-            let nanos = self.prng.below(routed.pause_nanos_max());
+            let nanos = self.prng.below(routed.pause_nanos_max(self.winding_down));
             self.plan_routing(index, nanos);
         }
     }

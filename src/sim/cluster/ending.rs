@@ -85,7 +85,7 @@ impl ClusterWorld<'_> {
         Ok(())
     }
 
-    fn check_health(&self) -> Result<(), String> {
+    pub(super) fn check_health(&self) -> Result<(), String> {
         let image = self.model.image().ok_or("no metadata is committed")?;
         self.active_controller().ok_or("the quorum has no leader")?;
         for (index, node) in self.nodes.iter().enumerate() {

@@ -6,6 +6,7 @@ use super::layout::node_id;
 use super::network::{AffectedTraffic, Obstacle, SocketUser};
 use super::nodes::Crash;
 use super::{ClusterEvent, ClusterWorld, MILLISECOND};
+use crate::io::FileName;
 use crate::prng::Prng;
 use crate::sim::disks::Disks;
 use crate::sim::world::CAPACITY;
@@ -41,12 +42,14 @@ pub enum ClusterFaultKind {
     FailingDisk,
     /// A node of a healthy cluster restarts with empty disks.
     EmptiedDisk,
+    /// The same with a backup that was taken while it ran, as by a snapshot of its volumes.
+    RestoredDisk,
     ClockJump,
 }
 
 impl ClusterFaultKind {
     /// All kinds in their order, each with its weight.
-    pub(super) const ALL: [(Self, usize); 17] = [
+    pub(super) const ALL: [(Self, usize); 18] = [
         (Self::Kill, 6),
         (Self::PowerCut, 6),
         (Self::PowerCutInStart, 2),
@@ -63,6 +66,7 @@ impl ClusterFaultKind {
         (Self::FullDisk, 1),
         (Self::FailingDisk, 1),
         (Self::EmptiedDisk, 2),
+        (Self::RestoredDisk, 1),
         (Self::ClockJump, 1),
     ];
 }
@@ -90,8 +94,9 @@ pub fn cluster_faults(seed: u64) -> Vec<ClusterFault> {
     for (kind, weight) in ClusterFaultKind::ALL.into_iter().filter(|_| prng.percent(60)) {
         kinds.extend(core::iter::repeat_n(kind, weight));
     }
+    let pause_millis_max = [400, 800, 1300][prng.below(3) as usize];
     let fault = |_| {
-        let after_max = if prng.percent(25) { 60 } else { 1300 };
+        let after_max = if prng.percent(25) { 60 } else { pause_millis_max };
         let lasts_max = [50, 500, 1000, 2500][prng.below(4) as usize];
         ClusterFault {
             kind: kinds[prng.below(kinds.len() as u64) as usize],
@@ -115,11 +120,22 @@ impl ClusterWorld<'_> {
             return self.expect(Expectation::End, 0);
         };
         match fault.kind {
-            ClusterFaultKind::EmptiedDisk if self.layout.changes_voters => self.plan_next_fault(),
-            ClusterFaultKind::EmptiedDisk | ClusterFaultKind::LostLeaders => {
+            ClusterFaultKind::EmptiedDisk | ClusterFaultKind::RestoredDisk
+                if self.layout.changes_voters =>
+            {
+                self.plan_next_fault()
+            }
+            ClusterFaultKind::EmptiedDisk
+            | ClusterFaultKind::RestoredDisk
+            | ClusterFaultKind::LostLeaders => {
                 self.expect(Expectation::HealthBefore(fault), 0);
             }
-            _ => self.inject(fault),
+            _ => {
+                if self.check_health().is_ok() {
+                    self.take_backups();
+                }
+                self.inject(fault);
+            }
         }
     }
 
@@ -128,7 +144,8 @@ impl ClusterWorld<'_> {
         let prng = &mut Prng::new(u64::from(fault.seed));
         let (any, hits_controller) = (prng.below(self.nodes.len() as u64), prng.percent(25));
         let node = self.active_controller().filter(|_| hits_controller).unwrap_or(any as usize);
-        if fault.kind == Kind::EmptiedDisk && !self.may_lose_disk(node) {
+        if matches!(fault.kind, Kind::EmptiedDisk | Kind::RestoredDisk) && !self.may_lose_disk(node)
+        {
             return self.plan_next_fault();
         }
         let ClusterFault { kind, lasts_millis, .. } = fault;
@@ -164,11 +181,13 @@ impl ClusterWorld<'_> {
             Kind::SlowDisk | Kind::FullDisk | Kind::FailingDisk => {
                 self.harm_disk(fault, node, prng)
             }
-            Kind::EmptiedDisk => {
+            Kind::EmptiedDisk | Kind::RestoredDisk => {
                 self.crash(node, Crash { cuts_power: prng.percent(50), ..crash });
                 self.report.disk.add(&self.nodes[node].disks.counts());
-                self.nodes[node].disks = Disks::new(&self.layout.directories, CAPACITY, prng);
-                if !self.keeps_two_copies() {
+                let empty = Disks::new(&self.layout.directories, CAPACITY, prng);
+                let backup = self.nodes[node].backup.take().filter(|_| kind == Kind::RestoredDisk);
+                self.nodes[node].disks = backup.unwrap_or(empty);
+                if kind == Kind::RestoredDisk || !self.keeps_two_copies() {
                     return self.expect(Expectation::Health, nanos);
                 }
             }
@@ -179,6 +198,18 @@ impl ClusterWorld<'_> {
             }
         }
         self.plan_next_fault();
+    }
+
+    /// Copies the disks of a healthy cluster, if a later fault will restore one.
+    pub(super) fn take_backups(&mut self) {
+        let is_wanted = self.planned.iter().any(|it| it.kind == ClusterFaultKind::RestoredDisk);
+        for node in self.nodes.iter_mut().filter(|_| is_wanted) {
+            let backup =
+                node.backup.insert(Disks::new(&self.layout.directories, CAPACITY, &mut self.prng));
+            for directory in &self.layout.directories {
+                node.disks.copy_to(backup, &FileName::new(directory));
+            }
+        }
     }
 
     /// Whether the other nodes have all records, and a majority of the voters.

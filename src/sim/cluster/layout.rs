@@ -6,7 +6,7 @@ use crate::prng::Prng;
 use crate::sim::broker::LISTENER;
 use crate::sim::client::SESSION_MILLIS;
 use crate::sim::model::{CLUSTER_PACE, Cleanup};
-use crate::sim::settings::{cleanup, has_transactions, members, resolve};
+use crate::sim::settings::{cleanup, compression, has_transactions, members, resolve};
 use crate::types::{Address, NodeId};
 
 pub(super) const CLIENT_PORT: u16 = 9092;
@@ -72,6 +72,7 @@ impl ClusterLayout {
         let (mut members, for_members) = members(seed, cleanup);
         members.retain(|_| !elects_uncleanly);
         common_settings.extend(for_members);
+        common_settings.extend(compression(seed).map(|codec| format!("compression.type={codec}")));
         common_settings.extend([
             format!("num.partitions={}", 1 + prng.below(3)),
             format!("group.consumer.session.timeout.ms={}", SESSION_MILLIS * CLUSTER_PACE),

@@ -67,6 +67,7 @@ pub(super) struct SimProcess {
 pub(super) struct SimNode {
     pub(super) disks: Disks,
     pub(super) process: Option<SimProcess>,
+    pub(super) backup: Option<Disks>,
     pub(super) starts: u32,
     pub(super) has_power: bool,
     pub(super) settings: Arc<BrokerSettings>,
@@ -82,6 +83,7 @@ impl SimNode {
         Self {
             disks: Disks::new(&layout.directories, CAPACITY, prng),
             process: None,
+            backup: None,
             starts: 0,
             has_power: true,
             settings: Arc::new(layout.settings(node, layout.grows_from == Some(node))),
