@@ -43,8 +43,8 @@ pub(super) struct RoutedClient {
     wave: VecDeque<AwaitedResponse>,
     /// By node.
     sockets: BTreeMap<usize, SocketId>,
-    /// Its metadata, and when it looks for newer.
-    metadata: Option<(Arc<Image>, u64)>,
+    metadata: Option<Arc<Image>>,
+    refresh_at: u64,
     route_at: Option<u64>,
     wake_at: Option<u64>,
 }
@@ -112,6 +112,7 @@ impl ClusterWorld<'_> {
             wave: VecDeque::new(),
             sockets: BTreeMap::new(),
             metadata: None,
+            refresh_at: 0,
             route_at: None,
             wake_at: None,
         });
@@ -181,11 +182,15 @@ impl ClusterWorld<'_> {
         let any = *serving.get(self.prng.below(serving.len().max(1) as u64) as usize)?;
         let newest = self.model.image()?;
         let routed = &mut self.clients[index];
-        if routed.metadata.as_ref().is_none_or(|(_, until)| *until < self.now) {
-            let until = self.now + self.prng.below(400 * MILLISECOND);
-            routed.metadata = Some((Arc::clone(self.nodes[any].shard(0)?.image()), until));
+        if routed.refresh_at <= self.now {
+            routed.refresh_at = self.now + self.prng.below(400 * MILLISECOND);
+            let first = self.nodes[any].shard(0)?;
+            let offered = Arc::clone(first.cluster_image().unwrap_or(first.image()));
+            // A client never goes back to an older leader (KIP-320).
+            let known = routed.metadata.take().filter(|it| it.at.index > offered.at.index);
+            routed.metadata = known.or(Some(offered));
         }
-        let own = Arc::clone(&routed.metadata.as_ref()?.0);
+        let own = routed.metadata.clone()?;
         // Replicas differ in their log start offsets.
         let reads_followers =
             matches!(routed.client, Client::Consumer(_)) && !self.layout.cleanup.moves_starts();
@@ -248,7 +253,7 @@ impl ClusterWorld<'_> {
 
     pub(super) fn disconnect_client(&mut self, index: usize) {
         let routed = &mut self.clients[index];
-        (routed.is_connected, routed.metadata) = (false, None);
+        (routed.is_connected, routed.refresh_at) = (false, 0);
         routed.queued.clear();
         routed.wave.clear();
         // Producers have sequences against late requests. A late commit would rightly replace a newer one.
