@@ -30,6 +30,8 @@ pub struct LeaderTerms {
 #[derive(Debug, Default)]
 pub struct Replica {
     pub role: ReplicaRole,
+    /// The image of a serving broker has all replicas of the partition in sync.
+    pub are_all_in_sync: bool,
     /// Followers wait for the next change of the log.
     pub is_followed: bool,
     /// Followers wait for the high watermark to pass this offset.

@@ -328,6 +328,7 @@ impl Store {
             settings: partition.settings.log,
             now: now.trusted,
             delete_retention: partition.settings.cleanup.delete_retention,
+            has_lagging_replica: self.roles.is_member && !partition.replica.are_all_in_sync,
             last_of_producers: producers
                 .into_iter()
                 .filter_map(|(id, entry)| Some((id, entry.last_offset()?)))

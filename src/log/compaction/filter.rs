@@ -16,6 +16,7 @@ pub(super) struct KeepRules {
     pub now: Timestamp,
     /// `delete.retention.ms`: how long tombstones are kept once a compaction has seen them.
     pub delete_retention: Duration,
+    pub has_lagging_replica: bool,
     /// The last batch of each producer that may still write: its header stays, for its sequence.
     pub last_of_producers: Arc<Map<ProducerId, Offset>>,
 }
@@ -24,6 +25,11 @@ impl KeepRules {
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         header.has_producer()
             && self.last_of_producers.get(&header.producer_id) == Some(&header.last_offset())
+    }
+
+    /// A replica that missed a tombstone or a marker would keep its key or its open transaction for good.
+    fn has_expired(&self, horizon: Timestamp) -> bool {
+        self.now >= horizon && !self.has_lagging_replica
     }
 
     fn horizon(&self) -> Timestamp {
@@ -42,7 +48,7 @@ impl KeepRules {
             return !planted(Bug::ExpireUnseen) || record.value.is_some();
         }
         let Some(key) = record.key else { return false };
-        let expired = horizon.is_some_and(|horizon| self.now >= horizon);
+        let expired = horizon.is_some_and(|horizon| self.has_expired(horizon));
         let expired = expired && !latest.has_unread();
         latest.is_latest(key, record.offset) && (record.value.is_some() || !expired)
     }
@@ -110,7 +116,7 @@ fn keep_marker(
     if planted(Bug::DropMarkerEarly) {
         return Some(());
     }
-    if is_needed || horizon.is_some_and(|horizon| rules.now < horizon) {
+    if is_needed || horizon.is_some_and(|horizon| !rules.has_expired(horizon)) {
         out.extend_from_slice(batch.bytes());
     } else if horizon.is_none() {
         let mut scratch = Vec::new();
@@ -190,6 +196,7 @@ mod tests {
         KeepRules {
             now: Timestamp::new(now),
             delete_retention: Duration::from_millis(DAY as u64),
+            has_lagging_replica: false,
             last_of_producers: Arc::new(last.collect()),
         }
     }
@@ -325,6 +332,21 @@ mod tests {
         }
         assert_eq!(pass(6 * DAY, &[(7, 5)]), [2, 3, 5], "the last marker has the epoch");
         assert_eq!(pass(6 * DAY, &[]), [2, 3]);
+    }
+
+    #[test]
+    fn tombstones_and_markers_wait_for_a_lagging_replica() {
+        let mut log = [transaction(0, true), batch(2, -1, &[(Some("a"), None)])].concat();
+        let latest = latest(&log);
+        for now in [0, 2 * DAY, 4 * DAY] {
+            log = compacted(
+                &log,
+                &latest,
+                &KeepRules { has_lagging_replica: true, ..rules(now, &[]) },
+            );
+            assert_eq!(Batches::new(&log).count(), 2);
+        }
+        assert!(compacted(&log, &latest, &rules(4 * DAY, &[])).is_empty());
     }
 
     #[test]

@@ -55,6 +55,8 @@ pub struct CompactionPlan {
     pub now: Timestamp,
     /// `delete.retention.ms`.
     pub delete_retention: Duration,
+    /// Tombstones and markers stay, however old they are.
+    pub has_lagging_replica: bool,
     /// The last offset of each producer that may still write.
     pub last_of_producers: Map<ProducerId, Offset>,
     /// The segments that have a transaction index, also those after the last one that is compacted.
@@ -178,6 +180,7 @@ impl Compaction {
         let rules = KeepRules {
             now: plan.now,
             delete_retention: plan.delete_retention,
+            has_lagging_replica: plan.has_lagging_replica,
             last_of_producers: Arc::new(plan.last_of_producers.clone()),
         };
         let first = plan.first_dirty_offset;

@@ -113,6 +113,7 @@ fn log() -> (Directory, CompactionPlan) {
         },
         now: Timestamp::new(1000),
         delete_retention: Duration::ZERO,
+        has_lagging_replica: false,
         last_of_producers: Map::default(),
         transaction_indexes: Vec::new(),
         recently_aborted: Vec::new(),
