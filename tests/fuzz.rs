@@ -2,6 +2,8 @@
 //! seeds, the same in every run. More by hand: `FUZZ_ROUNDS=1000000 cargo test --release --test fuzz`.
 #![allow(unreachable_pub)]
 
+#[path = "../fuzz/src/cluster.rs"]
+mod cluster;
 #[path = "../fuzz/src/storage.rs"]
 mod storage;
 #[path = "../fuzz/src/wire.rs"]
@@ -13,6 +15,7 @@ mod world;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use millstream::formats::checkpoint as format;
+use millstream::metadata::RecordEncoder;
 use millstream::prng::Prng;
 use millstream::record::{BatchBuilder, BatchOptions, Codec, Compression, NewRecord, compress};
 use millstream::types::Timestamp;
@@ -116,6 +119,35 @@ fn requests_to_a_shard() {
         wire::requests(&mut world, data);
     });
     assert!(sent_bytes > 10 * handled, "most requests were answered: {sent_bytes} of {handled}");
+}
+
+#[test]
+fn requests_to_a_controller() {
+    let mut world = cluster::controller();
+    let (mut handled, mut changes) = (0, 0);
+    run("controller", cluster::request_seeds(&world), |data| {
+        handled += 1;
+        // Epochs go stale, and a vote may depose the controller.
+        if handled % 200 == 0 {
+            world.pass(10);
+            world = cluster::controller();
+        }
+        let before = world.cluster_image().at;
+        wire::requests(&mut world, data);
+        changes += usize::from(world.cluster_image().at != before);
+    });
+    assert!(100 * changes > handled, "{changes} of {handled} requests changed the cluster");
+}
+
+#[test]
+fn records_of_the_metadata_log() {
+    let image = std::sync::Arc::clone(cluster::controller().cluster_image());
+    let (before, encoder) = (image.kafka_records(), RecordEncoder::of(&image));
+    let mut seeds = before.clone();
+    let partitions = image.topics().flat_map(|topic| topic.states());
+    seeds.extend(partitions.map(|(id, it)| encoder.partition_change(id, &Default::default(), it)));
+    seeds.extend(image.brokers.values().map(|it| encoder.broker_change(&Default::default(), it)));
+    run("metadata_records", seeds, |data| cluster::metadata_record(&before, data));
 }
 
 #[test]

@@ -120,6 +120,7 @@ pub struct World {
     flushes: Vec<ConnectionId>,
     nanos: u64,
     connection: ConnectionId,
+    listener: &'static str,
     closed: bool,
     /// Nothing that is written is on the device any more.
     stalled: bool,
@@ -133,10 +134,29 @@ impl World {
         Self::with(&[])
     }
 
-    /// The same with some settings.
-    pub fn with(overrides: &[&str]) -> Self {
+    /// An active controller without the broker role. Its connections to others never open.
+    #[allow(dead_code, reason = "for the fuzz targets")]
+    pub fn controller() -> Self {
+        let mut config = config(&[
+            "process.roles=controller",
+            "controller.listener.names=CONTROLLER",
+            "listeners=CONTROLLER://here:9093",
+        ]);
+        config.identity.controller_endpoints =
+            vec![Endpoint { name: "CONTROLLER".into(), host: "here".into(), port: 9093 }];
+        let mut world = Self::start(config, "CONTROLLER");
+        world.pass(1);
+        world
+    }
+
+    #[allow(dead_code, reason = "for the fuzz targets")]
+    pub fn cluster_image(&self) -> &Arc<millstream::metadata::Image> {
+        self.shard.cluster_image().expect("it is a controller")
+    }
+
+    fn start(config: ShardConfig, listener: &'static str) -> Self {
         let mut world = Self {
-            shard: Shard::new(config(overrides)),
+            shard: Shard::new(config),
             disk: Disk::default(),
             inputs: VecDeque::new(),
             effects: Vec::new(),
@@ -144,6 +164,7 @@ impl World {
             flushes: Vec::new(),
             nanos: 1,
             connection: ConnectionId::new(2),
+            listener,
             closed: false,
             stalled: false,
             sent_bytes: 0,
@@ -153,9 +174,15 @@ impl World {
         world.inputs.push_back(Input::Opened {
             connection: world.connection,
             peer: (std::net::Ipv4Addr::LOCALHOST, 0).into(),
-            listener: LISTENER.into(),
+            listener: listener.into(),
         });
         world.settle();
+        world
+    }
+
+    /// The same as [`World::new`], with some settings.
+    pub fn with(overrides: &[&str]) -> Self {
+        let mut world = Self::start(config(overrides), LISTENER);
         let topics = [CreatableTopic {
             name: TOPIC,
             num_partitions: 1,
@@ -255,7 +282,7 @@ impl World {
         self.inputs.push_back(Input::Opened {
             connection: self.connection,
             peer: (std::net::Ipv4Addr::LOCALHOST, 0).into(),
-            listener: LISTENER.into(),
+            listener: self.listener.into(),
         });
         self.settle();
         self.receive(bytes);
@@ -377,6 +404,7 @@ impl World {
                 }
                 Effect::Close(_) => self.closed = true,
                 Effect::Listen | Effect::Resume(_) | Effect::Log(_) | Effect::ClientMetrics(_) => {}
+                Effect::ListenForNodes | Effect::Connect { .. } => {}
                 other => panic!("nothing asks for {other:?}"),
             }
         }
@@ -534,7 +562,7 @@ pub fn empty_requests() -> Vec<Vec<u8>> {
 }
 
 /// A request as it comes over the wire.
-fn frame<'a, M: Request<'a>>(version: i16, request: &M) -> Vec<u8> {
+pub fn frame<'a, M: Request<'a>>(version: i16, request: &M) -> Vec<u8> {
     let mut writer = Writer::new();
     write_request(&mut writer, 1, Some("client"), version, request).expect("a small request");
     writer.bytes().to_vec()

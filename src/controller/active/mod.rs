@@ -162,10 +162,13 @@ impl ActiveController {
         [self.sessions_deadline(), self.rebalance_at, self.no_op_at()].into_iter().flatten().min()
     }
 
-    /// An idle log still advances, so that lag shows a stuck node (KIP-835).
+    /// An idle log still advances, so that lag shows a stuck node (KIP-835). A node alone has no
+    /// lag, and spares its disk.
     fn no_op_at(&self) -> Option<Instant> {
         let interval = self.settings.idle_interval;
-        (!interval.is_zero()).then(|| self.idle_since.1.after(interval))
+        let is_alone =
+            self.voters.iter().chain(self.head().brokers.keys()).all(|id| *id == self.node);
+        (!interval.is_zero() && !is_alone).then(|| self.idle_since.1.after(interval))
     }
 
     /// Decides a client's command about topics, settings, quotas or features.

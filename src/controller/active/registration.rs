@@ -168,9 +168,12 @@ impl ActiveController {
     /// Forgets a broker. Its replicas stay assigned to its id.
     ///
     /// # Errors
-    /// The broker is not registered.
+    /// The broker is not registered, or is the only one and running.
     pub fn unregister_broker(&mut self, id: NodeId) -> Result<(), ControlError> {
         let broker = self.head().brokers.get(&id).ok_or(ControlError::UnknownBroker)?;
+        if !broker.is_fenced && self.head().brokers.len() == 1 {
+            return Err(ControlError::InvalidRequest("the broker is running: stop it first"));
+        }
         let record = RecordEncoder::broker_removal(broker);
         self.end_session(id, "it is being unregistered");
         self.write(vec![record]);

@@ -133,6 +133,12 @@ fn merge(state: &mut PartitionState, change: &wire::PartitionChangeRecord<'_>) {
 }
 
 impl Image {
+    /// Whether this cluster image has ACLs, which only Kafka's nodes enforce.
+    pub fn has_acls(&self) -> bool {
+        let mut rest = self.kept.range((record_type::ACL, String::new(), String::new())..);
+        rest.next().is_some_and(|(key, _)| key.0 == record_type::ACL)
+    }
+
     pub(super) fn replay(&mut self, record: FramedRecord<'_>) -> Replayed {
         match record.record_type {
             record_type::TOPIC => self.replay_topic(record.decode()?)?,

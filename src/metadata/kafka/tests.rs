@@ -131,6 +131,7 @@ fn removals_leave_nothing_behind() {
         framed(REMOVE_ACL, 0, &wire::RemoveAccessControlEntryRecord { id: ID }),
     ];
     let left = loaded(&[snapshot(), removals].concat()).image().kafka_records();
+    assert_eq!([&snapshot(), &left].map(|it| loaded(it).image().has_acls()), [true, false]);
     let types = Vec::from_iter(left.iter().map(|value| u32::from(value[1])));
     assert_eq!(types, [FEATURE_LEVEL, CLIENT_QUOTA, PRODUCER_IDS, CONFIG, ZK_MIGRATION]);
 }

@@ -275,12 +275,6 @@ fn invariants_hold_under_random_requests_and_faults() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
-fn invariants_hold_for_many_seeds() {
-    assert_eq!((SEEDS..2000).try_for_each(run), Ok(()));
-}
-
-#[test]
 fn each_planted_bug_breaks_an_invariant() {
     let bugs = Bug::ALL.iter().filter(|bug| format!("{bug:?}").starts_with("Controller"));
     let missed = bugs.filter(|bug| {

@@ -322,6 +322,8 @@ fn a_feature_level_needs_every_broker_and_voter() {
     assert!(
         bench.set_feature(STREAMS_VERSION, 1).unwrap_err().contains("broker 1 supports 0 to 0")
     );
+    assert!(bench.controller.unregister_broker(NodeId::new(1)).is_err(), "the only broker runs");
+    bench.kill(1);
     bench.controller.unregister_broker(NodeId::new(1)).unwrap();
     assert!(bench.set_feature(STREAMS_VERSION, 1).unwrap_err().contains("controller 8 has not"));
     let Broker { id, endpoints, features, .. } = bench.process(8);
@@ -387,4 +389,15 @@ fn a_session_does_not_expire_while_its_response_waits_for_the_quorum() {
     assert!(!bench.broker(1).is_fenced);
     bench.pass(1, &[]);
     assert!(bench.broker(1).is_fenced);
+}
+
+#[test]
+fn an_idle_log_advances_unless_the_node_is_alone() {
+    for (broker, advances) in [(9, false), (1, true)] {
+        let mut bench = ControlBench::new(&[]);
+        bench.start(broker, false);
+        bench.commit();
+        bench.pass(3, &[broker]);
+        assert_eq!(!bench.controller.take_batches().is_empty(), advances);
+    }
 }
