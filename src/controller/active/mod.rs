@@ -38,6 +38,8 @@ use crate::types::{Address, BrokerEpoch, Instant, NodeId, Now, Offset, ProducerI
 const BATCH_BYTES: usize = 1 << 20;
 /// The pause between two rounds of preferred elections while more are due.
 const REBALANCE_PAUSE: Duration = Duration::from_millis(100);
+/// NoOps end this long after a change: they would use up the reserve of full disks.
+const NO_OPS_FOR: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub struct ActiveController {
@@ -62,6 +64,7 @@ pub struct ActiveController {
     last_tick: Instant,
     /// The log end, and when it was first seen.
     idle_since: (Offset, Instant),
+    changed_at: Instant,
     rebalance_at: Option<Instant>,
 }
 
@@ -97,6 +100,7 @@ impl ActiveController {
             events: Vec::new(),
             sessions: BTreeMap::new(),
             probes: Vec::new(),
+            changed_at: now.instant,
             last_tick: now.instant,
             idle_since: (log_end, now.instant),
         };
@@ -149,10 +153,10 @@ impl ActiveController {
             let interval = self.settings.leader_rebalance.filter(|_| is_done).unwrap_or_default();
             self.rebalance_at = Some(now.after(interval.max(REBALANCE_PAUSE)));
         }
-        if self.idle_since.0 == self.next_offset && self.no_op_at().is_some_and(|due| due <= now) {
-            self.write(vec![RecordEncoder::no_op()]);
-        }
         if self.idle_since.0 != self.next_offset {
+            (self.idle_since, self.changed_at) = ((self.next_offset, now), now);
+        } else if self.no_op_at().is_some_and(|due| due <= now) {
+            self.write(vec![RecordEncoder::no_op()]);
             self.idle_since = (self.next_offset, now);
         }
     }
@@ -168,7 +172,11 @@ impl ActiveController {
         let interval = self.settings.idle_interval;
         let is_alone =
             self.voters.iter().chain(self.head().brokers.keys()).all(|id| *id == self.node);
-        (!interval.is_zero() && !is_alone).then(|| self.idle_since.1.after(interval))
+        // Kafka's brokers report the age of the last record as their lag.
+        let mut brokers = self.head().brokers.values();
+        let is_wanted = self.idle_since.1 < self.changed_at.after(NO_OPS_FOR)
+            || brokers.any(|it| !it.features.contains_key(MILLSTREAM_REPLICATION));
+        (!interval.is_zero() && !is_alone && is_wanted).then(|| self.idle_since.1.after(interval))
     }
 
     /// Decides a client's command about topics, settings, quotas or features.

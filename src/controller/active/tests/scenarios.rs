@@ -392,12 +392,14 @@ fn a_session_does_not_expire_while_its_response_waits_for_the_quorum() {
 }
 
 #[test]
-fn an_idle_log_advances_unless_the_node_is_alone() {
-    for (broker, advances) in [(9, false), (1, true)] {
+fn an_idle_log_advances_for_a_minute_or_for_kafkas_brokers() {
+    for (broker, is_kafka, no_ops) in [(9, false, 0), (1, false, 60), (1, true, 99)] {
         let mut bench = ControlBench::new(&[]);
-        bench.start(broker, false);
+        bench.start_as(broker, |it| {
+            it.features.retain(|name, _| !is_kafka || name != MILLSTREAM_REPLICATION)
+        });
         bench.commit();
-        bench.pass(3, &[broker]);
-        assert_eq!(!bench.controller.take_batches().is_empty(), advances);
+        bench.pass(100, &[broker]);
+        assert_eq!(bench.controller.take_batches().concat().len(), no_ops);
     }
 }
