@@ -47,7 +47,7 @@ pub fn every_released_format_is_opened(scratch: &Scratch) -> Result<String, Stri
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
     let mut starts = 0;
     for version in 1..=VERSION {
-        for state in ["clean", "killed"] {
+        for state in ["clean", "killed"].into_iter().chain((version >= 3).then_some("member")) {
             let format = kept.join(format!("format-{version}"));
             let folder = scratch.path(&format!("{version}-{state}"));
             unpack(&format.join(format!("{state}.tar.zst")), &folder)?;
@@ -57,6 +57,9 @@ pub fn every_released_format_is_opened(scratch: &Scratch) -> Result<String, Stri
             // What this release makes of them is opened too.
             for _ in 0..2 {
                 let mut broker = Broker::spawn_as(&directories, 2, &log, |command| {
+                    if state == "member" {
+                        command.args(["--controller-listen", "127.0.0.1:0"]);
+                    }
                     for setting in SETTINGS {
                         command.args(["--set", setting]);
                     }
