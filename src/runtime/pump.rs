@@ -340,28 +340,27 @@ impl Pump {
             let index = self.next_listener;
             self.next_listener = (index + 1) % self.core.listeners.len();
             let listener = &self.core.listeners[index];
-            if listener.is_accepting && (listener.is_for_controller || self.accept_again.is_none())
-            {
-                self.accept_at(now, index);
+            let is_for_nodes = listener.is_for_controller
+                || self.core.shard.is_kept_for_brokers(&listener.listener);
+            if listener.is_accepting && (is_for_nodes || self.accept_again.is_none()) {
+                self.accept_at(now, index, is_for_nodes);
             }
         }
     }
 
-    fn accept_at(&mut self, now: Now, index: usize) {
-        // A crowd of clients must not keep the quorum from its connections.
-        let has_slot = !self.core.listeners[index].is_for_controller;
+    fn accept_at(&mut self, now: Now, index: usize, is_for_nodes: bool) {
         for _ in 0..ACCEPTS_MAX {
-            if has_slot && !self.core.shard.may_accept() {
+            if !is_for_nodes && !self.core.shard.may_accept() {
                 self.held = true;
                 let settings = "max.connections and max.connection.creation.rate";
                 return self.accept_later(now, format_args!("see {settings}"));
             }
-            if has_slot && !self.core.slots.take() {
+            if !self.core.slots.take(is_for_nodes) {
                 return self.accept_later(now, "the connections that `ulimit -n` allows");
             }
             let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
             let accepted = acceptfrom_with(self.core.listeners[index].socket.as_fd(), flags);
-            if has_slot && accepted.is_err() {
+            if accepted.is_err() {
                 self.core.slots.give_back();
             }
             let (descriptor, address) = match accepted {
@@ -375,7 +374,7 @@ impl Pump {
             let _ = rustix::net::sockopt::set_tcp_nodelay(&descriptor, true);
             let token = self.next_connection;
             self.next_connection += 1;
-            self.watch(token, Socket::new(descriptor, has_slot));
+            self.watch(token, Socket::new(descriptor, true));
             let connection = ConnectionId::new(token);
             let (peer, listener) =
                 (peer_of(address), Arc::clone(&self.core.listeners[index].listener));

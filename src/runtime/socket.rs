@@ -43,7 +43,7 @@ pub(super) struct Socket {
     pub(super) gone: bool,
     /// It is watched until it can be written to, or a file is being read for it.
     pub(super) blocked: bool,
-    /// It counts among the connections of clients that `ulimit -n` allows.
+    /// It was accepted, and counts among the connections that `ulimit -n` allows.
     pub(super) has_slot: bool,
 }
 

@@ -33,6 +33,15 @@ impl Shard {
         self.connections.unadmitted < WAITING_MAX
     }
 
+    /// As in Kafka, limits spare an inter-broker listener if clients have another one: a crowd of them
+    /// must not keep followers out.
+    pub fn is_kept_for_brokers(&self, listener: &str) -> bool {
+        let settings = &self.parts.settings;
+        settings.cluster.as_ref().is_some_and(|it| it.inter_broker_listener == listener)
+            && settings.listeners.len() > 1
+            && self.parts.image.brokers.len() > 1
+    }
+
     pub(super) fn opened(
         &mut self,
         now: Now,
@@ -47,10 +56,13 @@ impl Shard {
         } else {
             Party::Client
         };
+        let is_limited = party == Party::Client && !self.is_kept_for_brokers(&listener);
         self.metrics.connections_opened += 1;
         self.connections.open(connection, peer, listener, party, now.instant);
-        if party == Party::Client {
+        if is_limited {
             self.await_admission(connection, peer.ip());
+        }
+        if party == Party::Client {
             self.comes_from(now, connection, peer.ip());
         }
     }

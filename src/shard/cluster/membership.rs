@@ -2,6 +2,7 @@
 //! the journal, lets the shards serve once the broker is unfenced, and leads the controlled shutdown.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::config::Durability;
@@ -194,6 +195,10 @@ impl Shard {
 
     /// Writes the difference to the journal; false if there is no room for it.
     fn project(&mut self, cluster: &Image) -> bool {
+        if cluster.has_acls() {
+            let problem = "the cluster has ACLs, which this node does not enforce";
+            self.effects.push(Effect::Log(Event::ClusterProblem(problem.to_owned())));
+        }
         let removals = removed_topics(&self.director().head, cluster);
         if !removals.is_empty() && !self.write_journal(removals, None) {
             return false;
@@ -258,6 +263,20 @@ impl Shard {
         if begins {
             self.membership().stage = MemberStage::Serving;
             self.send_to_all(|| Message::Serve);
+            self.warn_of_overridden_minimum();
+        }
+    }
+
+    /// With eligible leader replicas, the cluster has one default that wins over every file.
+    fn warn_of_overridden_minimum(&mut self) {
+        let (settings, none) = (&self.parts.settings, BTreeMap::new());
+        let Ok(of_file) = settings.altered(&none, &none) else { return };
+        let [wanted, used] = [&of_file, settings].map(|it| it.topic_defaults.in_sync_replicas_min);
+        if of_file.is_set("min.insync.replicas") && wanted != used {
+            self.effects.push(Effect::Log(Event::ClusterProblem(format!(
+                "min.insync.replicas={wanted} of this node has no effect, since the cluster has {used}: \
+                 run `millstream configs set --all-brokers min.insync.replicas={wanted}`"
+            ))));
         }
     }
 
