@@ -160,14 +160,15 @@ def cpu(cluster, rounds=3):
         cluster.start(*kafka)
 
     def cost(nodes, seconds):
-        before = sum(node.cpu_seconds() for node in nodes)
+        before, size = sum(node.cpu_seconds() for node in nodes), sum(admin.sizes(nodes[0]).values())
         load = ("--topic", "load", "--flat-out", "--groups", 0, "--warm-up", 0, "--duration", seconds)
         written = bench(nodes[0], *load)["acknowledged"]
         used = sum(node.cpu_seconds() for node in nodes) - before
         say(f"{nodes}: {written['mb_per_second']:.0f} MB/s, {used:.1f} s of CPU")
         # Kafka's unwritten pages would slow down the next turn.
         shell("sync", "--file-system", cluster.folder)
-        return used / (written["bytes"] / (1 << 30))
+        # The log also has the batches that were in flight when the time was up.
+        return used / ((sum(admin.sizes(nodes[0]).values()) - size) / (1 << 30))
 
     # The JVMs compile for a long time.
     for nodes, warm_up in ((ours, 1), (kafka, 10 * rounds)):
@@ -189,8 +190,8 @@ def metadata(cluster, rounds=150):
         topics = [{"name": f"topic-{number}", "num_partitions": 1, "replication_factor": 1}]
         for values, stream in zip(samples.values(), (streams[number % 3], streams[3])):
             start = time.monotonic()
-            # Version 5 and later return all settings, which take this script long to decode.
-            receive = wire.send(stream, "CreateTopics", 5, topics=topics)
+            receive = wire.send(stream, "CreateTopics", 7, topics=topics)
+            # The time that this script needs to decode the response does not count.
             stream.recv(1, socket.MSG_PEEK)
             values.append((time.monotonic() - start) * 1000)
             wire.checked(receive())

@@ -43,7 +43,7 @@ def founding(cluster):
     cluster.start(*nodes)
     expect("the records after a restart", admin.read(cluster, "created-on-use"), ["hello"])
     status = json.loads(cluster.run("cluster", "status", "--json"))
-    expect("the nodes in the status", len(status["nodes"]), 3)
+    expect("the nodes in the status", [(it["voter"], it["fenced"]) for it in status["nodes"]], [(True, False)] * 3)
     cluster.run("bench", "--rate", 200, "--duration", 1, "--warm-up", 0, "--partitions", 3, "--producers", 3)
     return Traffic(cluster).finish()
 
