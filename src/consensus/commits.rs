@@ -14,8 +14,9 @@ use crate::types::{Instant, Now, Offset};
 const EVENT_BYTES: usize = 1 << 20;
 const MARK_INTERVAL: Duration = Duration::from_millis(250);
 const SNAPSHOT_REMINDER: Duration = Duration::from_secs(1);
-/// A start that has to read more batches makes a snapshot, so that the next start is fast.
-const START_BATCHES_MAX: usize = 10_000;
+/// A log that is longer than this and than twice its snapshot gets a new one. So the time of a
+/// start depends on the size of the metadata, and not on their history.
+const REPLAY_BYTES: usize = 512 << 10;
 
 #[derive(Debug)]
 pub(super) struct SnapshotFile {
@@ -114,7 +115,9 @@ impl Quorum {
         if self.commits.writing.is_some() || self.commits.delivered <= self.commits.snapshot_end() {
             return;
         }
-        let is_wanted = self.commits.bytes_since_snapshot >= self.settings.snapshot_bytes
+        let size = self.commits.snapshot.as_ref().map_or(0, |snapshot| snapshot.bytes.len());
+        let bytes_max = self.settings.snapshot_bytes.min(REPLAY_BYTES.max(2 * size) as u64);
+        let is_wanted = self.commits.bytes_since_snapshot >= bytes_max
             || self.commits.snapshot_at.is_some_and(|at| self.is_due(at));
         if is_wanted && self.is_due(self.commits.remind_at) {
             self.commits.remind_at = self.after(SNAPSHOT_REMINDER);
@@ -122,20 +125,13 @@ impl Quorum {
         }
     }
 
-    fn schedule_snapshot(&mut self) {
+    pub(super) fn schedule_snapshot(&mut self) {
         let interval = self.settings.snapshot_interval;
         self.commits.snapshot_at = (!interval.is_zero()).then(|| self.now.instant.after(interval));
         self.commits.remind_at = self.now.instant;
         let since = self.log.since(self.commits.snapshot_end());
         let since = since.take_while(|logged| logged.point.end <= self.commits.delivered);
         self.commits.bytes_since_snapshot = since.map(|logged| logged.bytes.len() as u64).sum();
-    }
-
-    pub(super) fn schedule_snapshot_at_start(&mut self) {
-        self.schedule_snapshot();
-        if self.log.since(0).len() > START_BATCHES_MAX {
-            self.commits.snapshot_at = Some(self.now.instant.after(SNAPSHOT_REMINDER));
-        }
     }
 
     /// Stores the host's state as of an event that it was given. The log knows the epoch at `end`.

@@ -115,7 +115,7 @@ impl Quorum {
         }
         let key = ReplicaKey { node, directory: config.directory_id };
         let mut prng = Prng::new(config.seed);
-        let reserve_bytes = (settings.snapshot_bytes / 8).clamp(32 << 10, 1 << 20);
+        let reserve_bytes = (settings.snapshot_bytes / 8).clamp(32 << 10, 2 << 20);
         let recovery = Box::new(QuorumRecovery::new());
         let first = recovery.request(&root).map(|op| QuorumEvent::Disk { token: 0, op });
         Self {

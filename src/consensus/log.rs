@@ -70,7 +70,7 @@ impl MetadataLog {
     }
 
     /// The batches from the one that contains `offset`.
-    pub(super) fn since(&self, offset: i64) -> impl ExactSizeIterator<Item = &LoggedBatch> {
+    pub(super) fn since(&self, offset: i64) -> impl Iterator<Item = &LoggedBatch> {
         self.batches.range(self.index_of(offset)..)
     }
 

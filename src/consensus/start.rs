@@ -118,7 +118,7 @@ impl Quorum {
             self.election = ElectionState::new(self.log.last().epoch);
         }
         self.report_at = self.after(self.settings.fetch_timeout * 2);
-        self.schedule_snapshot_at_start();
+        self.schedule_snapshot();
         self.suspect_copy();
         self.introduce();
         let is_alone = self.voters().is_only(self.own.key);

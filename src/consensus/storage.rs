@@ -296,8 +296,7 @@ impl QuorumStorage {
         let reserve = || self.reserve.clone().expect("an earlier step has opened the reserve");
         match step {
             _ if self.is_making_room => {
-                let len = self.reserve_bytes / RESERVE_PARTS * self.reserve_parts_left;
-                DiskOp::SetLength { file: reserve(), len }
+                DiskOp::SetLength { file: reserve(), len: self.reserve_left() }
             }
             StorageStep::CreateDirectory => {
                 DiskOp::CreateDirectory { path: self.directory.clone() }
@@ -351,6 +350,16 @@ impl QuorumStorage {
         None
     }
 
+    /// A snapshot frees the log before it, so it may take half of what is left of the reserve.
+    fn may_borrow(&self, job: &StorageJob) -> bool {
+        let fits = matches!(&job.steps[0], StorageStep::WriteFile(_, bytes) if (bytes.len() as u64) < self.reserve_left() / 2);
+        fits && job.purpose == JobPurpose::Snapshot
+    }
+
+    fn reserve_left(&self) -> u64 {
+        self.reserve_bytes / RESERVE_PARTS * self.reserve_parts_left
+    }
+
     fn refused(
         &mut self,
         now: Instant,
@@ -358,7 +367,7 @@ impl QuorumStorage {
         step: usize,
         error: DiskError,
     ) -> Option<StorageOutcome> {
-        if !job.purpose.is_required() {
+        if !job.purpose.is_required() && !(error == DiskError::Full && self.may_borrow(&job)) {
             // First of all, since the partial file may hold the space that the next job needs.
             if let StorageStep::WriteFile(name, _) = &job.steps[0] {
                 let steps = vec![StorageStep::Remove(name.clone())];

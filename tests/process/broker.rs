@@ -20,6 +20,7 @@ fn command(directories: &Path, port: u16, cores: u16) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
     command.args(["serve", "--set", &format!("log.dirs={}", directories.display())]);
     command.args(["--listen", &format!("127.0.0.1:{port}"), "--cores", &cores.to_string()]);
+    command.args(std::env::var("SERVE_OPTIONS").unwrap_or_default().split_whitespace());
     command
 }
 

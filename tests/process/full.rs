@@ -14,7 +14,7 @@ use crate::broker::{Broker, text};
 use crate::consumer::Consumer;
 use crate::mount::{Kind, Mount, run, separate};
 use crate::producer::{Producer, Shape};
-use crate::wire::create_topic;
+use crate::wire::{create_topic, delete_topic};
 
 const TOPIC: &str = "full";
 const PARTITIONS: i32 = 2;
@@ -26,17 +26,32 @@ const BATCHES_BEFORE: usize = 100;
 const LEFT_BYTES: u64 = 24 << 20;
 const BATCHES_MAX: usize = 3_000;
 const PATIENCE: Duration = Duration::from_secs(30);
+/// A cluster of one node, with a metadata log.
+const CONTROLLER: &[&str] = &["--controller-listen", "127.0.0.1:0"];
+/// A valid setting of 30 kB, which makes the metadata grow.
+const BULKY_SETTING: (&str, &str, usize) = ("leader.replication.throttled.replicas", "0:1", 7500);
+/// Together three times the reserve of the metadata log, or twelve hours of a cluster's NoOps.
+const BULKY_TOPICS: usize = 210;
 
 /// A small file system with a broker's directory, and clients.
 struct World {
     mount: Mount,
     log: PathBuf,
+    options: &'static [&'static str],
     producers: Vec<Producer>,
     consumer: Consumer,
 }
 
 impl World {
     fn new(scratch: &Scratch, kind: Kind) -> Result<(Self, Broker), String> {
+        Self::with_options(scratch, kind, &[])
+    }
+
+    fn with_options(
+        scratch: &Scratch,
+        kind: Kind,
+        options: &'static [&'static str],
+    ) -> Result<(Self, Broker), String> {
         separate()?;
         let image = scratch.path("image");
         File::create_new(&image).and_then(|file| file.set_len(IMAGE_BYTES)).map_err(text)?;
@@ -44,6 +59,7 @@ impl World {
         let mut world = Self {
             mount: Mount::new(&image, &scratch.path("mount"), kind)?,
             log: scratch.path("broker.log"),
+            options,
             producers: vec![Producer::new(1, TOPIC, PARTITIONS, SHAPE, scratch.seed)],
             consumer: Consumer::new(TOPIC, PARTITIONS),
         };
@@ -62,7 +78,11 @@ impl World {
     }
 
     fn start(&self) -> Result<Broker, String> {
-        Broker::start(&self.directory(), 1, &self.log)
+        let mut broker = Broker::spawn_as(&self.directory(), 1, &self.log, |command| {
+            command.args(self.options);
+        })?;
+        broker.wait_until_serving()?;
+        Ok(broker)
     }
 
     fn check(&mut self, broker: &Broker, complete: bool) -> Result<u64, String> {
@@ -112,6 +132,55 @@ fn wait_until(what: &str, mut holds: impl FnMut() -> Result<bool, String>) -> Re
 pub fn a_full_disk_refuses_and_recovers(scratch: &Scratch) -> Result<String, String> {
     let (world, broker) = World::new(scratch, Kind::Ext4)?;
     refuses_and_recovers(world, broker)
+}
+
+pub fn a_full_disk_of_a_controller_refuses_and_recovers(
+    scratch: &Scratch,
+) -> Result<String, String> {
+    let (world, broker) = World::with_options(scratch, Kind::Ext4, CONTROLLER)?;
+    refuses_and_recovers(world, broker)
+}
+
+pub fn a_full_disk_is_freed_by_a_deletion(scratch: &Scratch) -> Result<String, String> {
+    let (world, broker) = World::new(scratch, Kind::Ext4)?;
+    is_freed_by_a_deletion(world, broker)
+}
+
+pub fn a_full_disk_of_a_controller_is_freed_by_a_deletion(
+    scratch: &Scratch,
+) -> Result<String, String> {
+    let (world, broker) = World::with_options(scratch, Kind::Ext4, CONTROLLER)?;
+    is_freed_by_a_deletion(world, broker)
+}
+
+/// On a disk without a free block, a killed broker starts, serves, and changes its metadata.
+fn is_freed_by_a_deletion(mut world: World, broker: Broker) -> Result<String, String> {
+    wait_until("a reserve is kept", || Ok(world.reserve_bytes()? > 0))?;
+    world.producers[0].produce(broker.address, 4 * BATCHES_BEFORE)?;
+    broker.stop()?;
+    world.start()?.kill()?;
+    world.fill("ballast", 0)?;
+    let broker = world.start()?;
+    let checked = world.check(&broker, true)?;
+    let succeeds = |what: &str, result: Result<i16, String>| match result {
+        Ok(0) => Ok(()),
+        other => Err(format!("{what} got {other:?}: {}", broker.last_words())),
+    };
+    let (name, element, count) = BULKY_SETTING;
+    let value = vec![element; count].join(",");
+    for round in 0..BULKY_TOPICS {
+        let topic = format!("bulky-{round}");
+        succeeds(&topic, create_topic(broker.address, &topic, 1, &[(name, &value)]))?;
+        succeeds("its deletion", delete_topic(broker.address, &topic))?;
+    }
+    world.fill("last", 0)?;
+    succeeds("DeleteTopics", delete_topic(broker.address, TOPIC))?;
+    wait_until("the reserve is back", || Ok(world.reserve_bytes()? > 0))?;
+    succeeds("CreateTopics", create_topic(broker.address, "next", 1, &[]))?;
+    Producer::new(2, "next", 1, SHAPE, 1).produce(broker.address, 10)?;
+    broker.stop()?;
+    world.mount.unmount()?;
+    Ok(format!("{checked} comparisons and {BULKY_TOPICS} topics on a full disk"))
 }
 
 /// Each write takes new space here, also one to a file that was full of zeros.

@@ -4,6 +4,7 @@
 //!     cargo test --test process -- power_cuts        those whose names contain the word
 //!     cargo test --test process -- --seed 7 kills    with another seed
 //!
+//! `SERVE_OPTIONS='--controller-listen 127.0.0.1:0'` runs each broker as a cluster of one node.
 //! What is counted is asserted, never how long it takes. Mounting needs root.
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
@@ -58,6 +59,15 @@ const TESTS: &[(&str, Test)] = &[
     (
         "a_full_disk_with_a_copied_log_refuses_and_recovers",
         full::a_full_disk_with_a_copied_log_refuses_and_recovers,
+    ),
+    (
+        "a_full_disk_of_a_controller_refuses_and_recovers",
+        full::a_full_disk_of_a_controller_refuses_and_recovers,
+    ),
+    ("a_full_disk_is_freed_by_a_deletion", full::a_full_disk_is_freed_by_a_deletion),
+    (
+        "a_full_disk_of_a_controller_is_freed_by_a_deletion",
+        full::a_full_disk_of_a_controller_is_freed_by_a_deletion,
     ),
     ("a_start_on_a_full_disk_is_clear", full::a_start_on_a_full_disk_is_clear),
     ("a_damaged_snapshot_ends_the_start", damage::a_damaged_snapshot_ends_the_start),

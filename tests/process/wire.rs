@@ -8,6 +8,7 @@ use std::time::Duration;
 use millstream::protocol::messages::create_topics::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse,
 };
+use millstream::protocol::messages::delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
 use millstream::protocol::{Array, Request, Response, ResponseHeader, Writer, write_request};
 
 /// No answer takes longer from a broker that lives.
@@ -105,6 +106,21 @@ impl std::fmt::Display for Broken {
             Self::Wrong(why) => f.write_str(why),
         }
     }
+}
+
+/// Returns the error code.
+pub fn delete_topic(address: SocketAddr, name: &str) -> Result<i16, String> {
+    let names = [name];
+    let request = DeleteTopicsRequest {
+        topic_names: Array::new(&names),
+        timeout_ms: 30_000,
+        ..Default::default()
+    };
+    let code = |response: &DeleteTopicsResponse<'_>| {
+        response.responses.iter().next().map_or(-1, |topic| topic.error_code)
+    };
+    let mut connection = Connection::open(address).map_err(|error| error.to_string())?;
+    connection.call(5, &request, code).map_err(|error| error.to_string())
 }
 
 /// Makes a topic; answers the error code.

@@ -51,6 +51,17 @@ fn snapshots_bound_memory_and_disk_and_serve_late_nodes() {
 }
 
 #[test]
+fn a_long_history_of_little_metadata_gets_an_early_snapshot() {
+    let mut world = QuorumWorld::new(0, 1, 0);
+    world.nodes[0].settings.snapshot_bytes = 20 << 20;
+    world.start(0);
+    world.grow(1);
+    (0..2000).for_each(|_| world.append());
+    world.grow(1);
+    assert!(world.quorum(0).commits.snapshot.is_some());
+}
+
+#[test]
 fn a_full_disk_uses_the_reserve_and_then_waits() {
     let mut world = cluster(0, 1, 0);
     let used = world.nodes[0].disk.used();
