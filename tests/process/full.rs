@@ -20,6 +20,8 @@ const TOPIC: &str = "full";
 const PARTITIONS: i32 = 2;
 /// XFS takes no less than 300 MiB.
 const IMAGE_BYTES: u64 = 320 << 20;
+/// Its reserve, 1/64 of it, has room for a new write-ahead log. The file is sparse.
+const LARGE_IMAGE_BYTES: u64 = 1 << 30;
 const SHAPE: Shape = Shape { records_max: 10, filler_bytes_max: 20_000 };
 const BATCHES_BEFORE: usize = 100;
 /// What appends may still fill when the test begins to fill the rest.
@@ -44,17 +46,18 @@ struct World {
 
 impl World {
     fn new(scratch: &Scratch, kind: Kind) -> Result<(Self, Broker), String> {
-        Self::with_options(scratch, kind, &[])
+        Self::with_options(scratch, kind, IMAGE_BYTES, &[])
     }
 
     fn with_options(
         scratch: &Scratch,
         kind: Kind,
+        image_bytes: u64,
         options: &'static [&'static str],
     ) -> Result<(Self, Broker), String> {
         separate()?;
         let image = scratch.path("image");
-        File::create_new(&image).and_then(|file| file.set_len(IMAGE_BYTES)).map_err(text)?;
+        File::create_new(&image).and_then(|file| file.set_len(image_bytes)).map_err(text)?;
         Mount::make(&image, kind)?;
         let mut world = Self {
             mount: Mount::new(&image, &scratch.path("mount"), kind)?,
@@ -137,46 +140,48 @@ pub fn a_full_disk_refuses_and_recovers(scratch: &Scratch) -> Result<String, Str
 pub fn a_full_disk_of_a_controller_refuses_and_recovers(
     scratch: &Scratch,
 ) -> Result<String, String> {
-    let (world, broker) = World::with_options(scratch, Kind::Ext4, CONTROLLER)?;
+    let (world, broker) = World::with_options(scratch, Kind::Ext4, IMAGE_BYTES, CONTROLLER)?;
     refuses_and_recovers(world, broker)
 }
 
 pub fn a_full_disk_is_freed_by_a_deletion(scratch: &Scratch) -> Result<String, String> {
-    let (world, broker) = World::new(scratch, Kind::Ext4)?;
+    let (world, broker) = World::with_options(scratch, Kind::Ext4, LARGE_IMAGE_BYTES, &[])?;
     is_freed_by_a_deletion(world, broker)
 }
 
 pub fn a_full_disk_of_a_controller_is_freed_by_a_deletion(
     scratch: &Scratch,
 ) -> Result<String, String> {
-    let (world, broker) = World::with_options(scratch, Kind::Ext4, CONTROLLER)?;
+    let (world, broker) = World::with_options(scratch, Kind::Ext4, LARGE_IMAGE_BYTES, CONTROLLER)?;
     is_freed_by_a_deletion(world, broker)
 }
 
 /// On a disk without a free block, a killed broker starts, serves, and changes its metadata.
 fn is_freed_by_a_deletion(mut world: World, broker: Broker) -> Result<String, String> {
     wait_until("a reserve is kept", || Ok(world.reserve_bytes()? > 0))?;
-    world.producers[0].produce(broker.address, 4 * BATCHES_BEFORE)?;
-    broker.stop()?;
-    world.start()?.kill()?;
-    world.fill("ballast", 0)?;
-    let broker = world.start()?;
-    let checked = world.check(&broker, true)?;
-    let succeeds = |what: &str, result: Result<i16, String>| match result {
+    let reserve_bytes = world.reserve_bytes()?;
+    world.producers[0].produce(broker.address, 7 * BATCHES_BEFORE)?;
+    let succeeds = |broker: &Broker, what: &str, result: Result<i16, String>| match result {
         Ok(0) => Ok(()),
         other => Err(format!("{what} got {other:?}: {}", broker.last_words())),
     };
+    world.fill("ballast", 0)?;
     let (name, element, count) = BULKY_SETTING;
     let value = vec![element; count].join(",");
     for round in 0..BULKY_TOPICS {
         let topic = format!("bulky-{round}");
-        succeeds(&topic, create_topic(broker.address, &topic, 1, &[(name, &value)]))?;
-        succeeds("its deletion", delete_topic(broker.address, &topic))?;
+        succeeds(&broker, &topic, create_topic(broker.address, &topic, 1, &[(name, &value)]))?;
+        succeeds(&broker, "its deletion", delete_topic(broker.address, &topic))?;
     }
+    broker.kill()?;
+    // The start needs the reserve, which the broker may have given up by now.
+    world.fill("rest", reserve_bytes - world.reserve_bytes()?)?;
+    let broker = world.start()?;
+    let checked = world.check(&broker, true)?;
     world.fill("last", 0)?;
-    succeeds("DeleteTopics", delete_topic(broker.address, TOPIC))?;
+    succeeds(&broker, "DeleteTopics", delete_topic(broker.address, TOPIC))?;
     wait_until("the reserve is back", || Ok(world.reserve_bytes()? > 0))?;
-    succeeds("CreateTopics", create_topic(broker.address, "next", 1, &[]))?;
+    succeeds(&broker, "CreateTopics", create_topic(broker.address, "next", 1, &[]))?;
     Producer::new(2, "next", 1, SHAPE, 1).produce(broker.address, 10)?;
     broker.stop()?;
     world.mount.unmount()?;
