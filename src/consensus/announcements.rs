@@ -114,8 +114,8 @@ impl Quorum {
 
     /// Enters the epoch of a leader that speaks for itself, or says why not.
     fn accept_leader(&mut self, epoch: i32, leader: NodeId) -> ErrorCode {
-        if epoch < self.election.epoch {
-            return ErrorCode::FencedLeaderEpoch;
+        if let Err(error) = self.check_epoch(epoch) {
+            return error;
         }
         if leader.get() < 0 {
             return ErrorCode::InvalidRequest;

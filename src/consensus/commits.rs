@@ -31,7 +31,7 @@ pub(super) struct CommitProgress {
     pub(super) delivered: i64,
     /// The records of the snapshot at the log's start, until that snapshot is durable.
     loaded: Option<Vec<Vec<u8>>>,
-    /// The offset in the file `committed-offset`.
+    /// The offset in the file `metadata-committed-offset`.
     pub(super) marked: i64,
     mark_at: Instant,
     /// The latest snapshot, unless that is the one at offset 0, which is never replicated.

@@ -89,11 +89,11 @@ impl Quorum {
 
     /// A node without a cluster responds with an empty cluster id and with itself as the only
     /// node. Its directory id stands in place of the rack, to tell two nodes with one id apart.
+    /// If it has data, it adds an error, so that no other node founds the cluster.
     pub(super) fn describe_cluster(&mut self, to: QuorumRequest, request: DescribeClusterRequest) {
-        let is_blank =
-            matches!(self.phase, QuorumPhase::Discovering(_)) && self.founding.is_blank();
+        let is_new = matches!(self.phase, QuorumPhase::Discovering(_));
         let admitted = match request.endpoint_type {
-            CONTROLLER_ENDPOINTS if is_blank => Ok(()),
+            CONTROLLER_ENDPOINTS if is_new => Ok(()),
             CONTROLLER_ENDPOINTS => self.admit(None),
             _ if to.version == 0 => Err(ErrorCode::InvalidRequest),
             BROKER_ENDPOINTS => Err(ErrorCode::MismatchedEndpointType),
@@ -106,7 +106,7 @@ impl Quorum {
             return self
                 .respond(to, &DescribeClusterResponse { error_code, error_message, ..empty });
         }
-        let entries = self.voters().iter().filter(|_| !is_blank).chain([&self.own]);
+        let entries = self.voters().iter().filter(|_| !is_new).chain([&self.own]);
         let mut nodes: Vec<_> = entries
             .filter_map(|voter| Some((voter.key.node, self.address_among(&voter.endpoints)?)))
             .chain(self.leader())
@@ -114,7 +114,7 @@ impl Quorum {
             .collect();
         nodes.sort_by_key(|(node, _)| *node);
         nodes.dedup_by_key(|(node, _)| *node);
-        let directory = is_blank.then(|| self.own.key.directory.to_string());
+        let directory = is_new.then(|| self.own.key.directory.to_string());
         let controllers: Vec<_> = (nodes.iter())
             .map(|(node, at)| DescribeClusterBroker {
                 broker_id: node.get(),
@@ -124,8 +124,13 @@ impl Quorum {
                 is_fenced: false,
             })
             .collect();
-        let cluster_id = if is_blank { String::new() } else { self.cluster_text() };
+        let cluster_id = if is_new { String::new() } else { self.cluster_text() };
         let response = DescribeClusterResponse {
+            error_code: if is_new && !self.founding.is_blank() {
+                ErrorCode::BrokerNotAvailable.code()
+            } else {
+                0
+            },
             cluster_id: &cluster_id,
             controller_id: self.leader_id(),
             brokers: Array::new(&controllers),

@@ -270,9 +270,7 @@ impl Quorum {
         {
             return Err(ErrorCode::InvalidVoterKey);
         }
-        if epoch < self.election.epoch {
-            return Err(ErrorCode::FencedLeaderEpoch);
-        }
+        self.check_epoch(epoch)?;
         self.observe(epoch, -1, None);
         if !self.may_vote() || (last < self.log.last() && !planted(Bug::QuorumVotesForStaleLog)) {
             return Ok(false);

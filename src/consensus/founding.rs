@@ -27,6 +27,10 @@ const SETTINGS: &str = "controller.quorum.voters, controller.quorum.bootstrap.se
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Introduction {
     Empty(ReplicaKey),
+    /// It has the data of a standalone broker, and is about to found a cluster with them.
+    Standalone(ReplicaKey),
+    /// It is starting or stopping.
+    Busy,
     Member(Uuid),
     /// A member of another cluster, with that cluster's id if it is known.
     Stranger(Option<Uuid>),
@@ -80,10 +84,19 @@ impl Quorum {
 
     fn is_named_in_settings(&self) -> bool {
         let named = self.settings.voters.len() + self.settings.bootstrap_servers.len();
-        let own = Introduction::Empty(self.own.key);
+        let own = [Introduction::Empty, Introduction::Standalone].map(|kind| kind(self.own.key));
         named == 0
             || self.configured_peers().len() < named
-            || self.founding.answers.values().any(|answer| *answer == own)
+            || self.founding.answers.values().any(|answer| own.contains(answer))
+    }
+
+    /// Whether the only bootstrap server may be this node under a name that does not lead here.
+    /// Earlier releases ran with such a file.
+    fn may_be_only_server(&self) -> bool {
+        let [server] = &self.settings.bootstrap_servers[..] else { return false };
+        let bound = self.settings.controller_listeners.iter().map(|listener| &listener.endpoint);
+        matches!(self.founding.answers.get(server), Some(Introduction::Problem(_)))
+            && self.own.endpoints.iter().chain(bound).any(|at| [0, server.port].contains(&at.port))
     }
 
     /// Asks the configured controllers for their cluster.
@@ -104,9 +117,13 @@ impl Quorum {
     ) -> Result<Introduction, String> {
         let response: DescribeClusterResponse<'_> =
             decoded(result).map_err(|failure| failure.to_string())?;
+        let key = only(response.brokers)
+            .and_then(|node| Some(ReplicaKey::new(node.broker_id, node.rack?.parse().ok()?)));
         match error_of(response.error_code) {
             ErrorCode::None => {}
-            ErrorCode::BrokerNotAvailable => return Err("it is starting or stopping".to_owned()),
+            ErrorCode::BrokerNotAvailable => {
+                return Ok(key.map_or(Introduction::Busy, Introduction::Standalone));
+            }
             ErrorCode::MismatchedEndpointType | ErrorCode::UnsupportedEndpointType => {
                 return Err("this is a listener for clients; name the controller listener".into());
             }
@@ -121,9 +138,7 @@ impl Quorum {
                 Introduction::Stranger(Some(id))
             });
         }
-        let key = only(response.brokers)
-            .and_then(|node| Some(ReplicaKey::new(node.broker_id, node.rack?.parse().ok()?)))
-            .ok_or("it names no cluster")?;
+        let key = key.ok_or("it names no cluster")?;
         let listed = self.settings.voters.iter().find(|(_, address)| address == at);
         if let Some((listed, _)) = listed.filter(|(listed, _)| *listed != key.node) {
             return Err(format!(
@@ -199,22 +214,23 @@ impl Quorum {
         });
         let (is_controller, root) = (self.settings.is_controller, &self.root);
         if self.founding.inherited.is_some() {
-            if !is_controller || existing.is_some() {
+            let has_data = |answer: &&Introduction| matches!(answer, Introduction::Standalone(key) if *key != self.own.key);
+            if !is_controller || existing.is_some() || answers.iter().flatten().any(has_data) {
                 return self.fail(format!(
                     "{root} has the data of a standalone broker, which can only become the first \
                      node of a new cluster, with process.roles=broker,controller. To join a \
                      cluster, start with an empty directory"
                 ));
             }
-            // One attempt guards against a wrong --join. A name that does not resolve is no reason
-            // to keep a broker down that ran with the same file before.
-            if answers.iter().all(Option::is_some) {
+            // The broker has clients, so it does not wait for controllers that are down.
+            let are_asked = answers.iter().all(|it| it.is_some_and(|it| *it != Introduction::Busy));
+            if are_asked && (self.is_named_in_settings() || self.may_be_only_server()) {
                 return self.settle_on(None);
             }
         } else if self.founding.is_forbidden && peers.is_empty() {
             return self.fail(format!(
-                "{} is missing or empty, but {root} has data of a cluster: restore it, or name \
-                 another controller in {SETTINGS}",
+                "{} is missing or empty, but {root} has data of a cluster: name another \
+                 controller in {SETTINGS}, or restore all log directories from one backup",
                 self.storage.directory
             ));
         } else if let Some(id) = existing.or(self.cluster_id.filter(|_| self.founding.is_forbidden))
@@ -236,11 +252,19 @@ impl Quorum {
     }
 
     fn report_waiting(&mut self, peers: &[Address]) {
+        if self.founding.inherited.is_some() && !self.is_named_in_settings() {
+            self.warn(format!(
+                "{} has the data of a standalone broker, which cannot join a cluster: to found one \
+                 with that data, name this node in controller.quorum.bootstrap.servers",
+                self.root
+            ));
+        }
         let describe = |at: &Address| {
             let listed = self.settings.voters.iter().find(|(_, address)| address == at);
             let name = listed.map_or("the controller".to_owned(), |(id, _)| format!("node {id}"));
             match self.founding.answers.get(at) {
                 Some(Introduction::Problem(problem)) => Some(format!("{name} at {at} ({problem})")),
+                Some(Introduction::Busy) => Some(format!("{name} at {at} (starting or stopping)")),
                 Some(_) => None,
                 None => Some(format!("{name} at {at} (no response yet)")),
             }

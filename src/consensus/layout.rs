@@ -13,8 +13,9 @@ pub(super) const METADATA_TOPIC_ID: Uuid = Uuid::from_halves(0, 1);
 /// Written by Kafka's format step, beside the directory of the metadata log.
 pub(super) const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
 pub(super) const ELECTION_FILE: &str = "quorum-state";
-/// An offset that was committed and synced here. It tells damage from a torn write.
-pub(super) const COMMITTED_FILE: &str = "committed-offset";
+/// An offset that was committed and synced here. It tells damage from a torn write. It lies
+/// beside the directory, so that it also exposes a directory that was restored from an old copy.
+pub(super) const COMMITTED_FILE: &str = "metadata-committed-offset";
 /// Space that is given up when the disk is full.
 pub(super) const RESERVE_FILE: &str = "reserve";
 /// Exists while this node may lack records that it has acknowledged.

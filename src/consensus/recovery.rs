@@ -93,7 +93,7 @@ impl QuorumRecovery {
             RecoveryRead::Directory => directory,
             RecoveryRead::Bootstrap => root.join(layout::BOOTSTRAP_FILE),
             RecoveryRead::Election => directory.join(layout::ELECTION_FILE),
-            RecoveryRead::Committed => directory.join(layout::COMMITTED_FILE),
+            RecoveryRead::Committed => root.join(layout::COMMITTED_FILE),
             RecoveryRead::Snapshot(id) => directory.join(&snapshot_name(id)),
             RecoveryRead::Segment(base) => directory.join(&segment_name(base)),
         }
@@ -116,7 +116,7 @@ impl QuorumRecovery {
             (_, Ok(DiskDone::Bytes(bytes))) => self.file_read(read, bytes),
             (_, Ok(other)) => unreachable!("{other:?} answers no read"),
             (RecoveryRead::Directory, Err(DiskError::NotFound)) => self.listed(Vec::new()),
-            (RecoveryRead::Bootstrap, Err(DiskError::NotFound)) => {}
+            (RecoveryRead::Bootstrap | RecoveryRead::Committed, Err(DiskError::NotFound)) => {}
             (_, Err(error)) => {
                 return Err(format!("could not read {}: {error}", Self::path(root, read)));
             }
@@ -128,15 +128,11 @@ impl QuorumRecovery {
         for DirectoryEntry { name, .. } in entries {
             self.segments.extend(layout::parse_segment_name(&name));
             self.snapshots.extend(layout::parse_snapshot_name(&name));
-            match name.as_str() {
-                layout::ELECTION_FILE => self.reads.push_back(RecoveryRead::Election),
-                layout::COMMITTED_FILE => self.reads.push_back(RecoveryRead::Committed),
-                _ => {}
-            }
+            self.reads.extend((name == layout::ELECTION_FILE).then_some(RecoveryRead::Election));
             self.names.push(name);
         }
         self.newest_snapshot = self.snapshots.last().copied();
-        self.reads.push_back(RecoveryRead::Bootstrap);
+        self.reads.extend([RecoveryRead::Committed, RecoveryRead::Bootstrap]);
         self.read_snapshot();
     }
 

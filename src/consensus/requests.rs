@@ -9,6 +9,10 @@ use crate::protocol::{ApiKey, Array, DecodeError, ErrorCode, Field, Message, Res
 use crate::protocol::{Writer, write_response};
 use crate::types::Now;
 
+/// A request may raise the epoch by this much, so that a wild one cannot use all epochs up. A node
+/// that is further behind learns the epoch from a response.
+const EPOCH_STEP_MAX: i32 = 1 << 16;
+
 /// A request that has no response yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct QuorumRequest {
@@ -160,6 +164,15 @@ impl Quorum {
     /// Whether a request for `voter` has reached that voter. Old versions name none.
     pub(super) fn is_addressed(&self, voter: ReplicaKey) -> bool {
         voter.node.get() < 0 || voter.names(self.own.key)
+    }
+
+    /// Checks the epoch of a candidate or a leader.
+    pub(super) fn check_epoch(&self, epoch: i32) -> Result<(), ErrorCode> {
+        match epoch.saturating_sub(self.election.epoch) {
+            ..0 => Err(ErrorCode::FencedLeaderEpoch),
+            0..=EPOCH_STEP_MAX => Ok(()),
+            _ => Err(ErrorCode::UnknownLeaderEpoch),
+        }
     }
 
     pub(super) fn check_leads(&self, epoch: i32) -> Result<(), ErrorCode> {

@@ -34,7 +34,7 @@ impl Quorum {
         let voters = found.log.voters_at(i64::MAX).cloned().unwrap_or_default();
         if self.cluster_id.is_none() && !found.is_empty() {
             return Some(format!(
-                "{directory} exists, but {root}/meta.properties names no cluster: restore that \
+                "{root} has a metadata log, but no meta.properties with a cluster id: restore that \
                  file, or start with an empty directory"
             ));
         }
@@ -61,8 +61,9 @@ impl Quorum {
         let is_alone = voters.others(own).count() == 0 && self.configured_peers().is_empty();
         let damage = found.damage().filter(|_| is_alone)?;
         Some(format!(
-            "the metadata log in {directory} is damaged: {damage}. Restore it from a backup; if \
-             the cluster has other controllers, name them in controller.quorum.bootstrap.servers"
+            "the metadata log in {directory} is damaged: {damage}. If the cluster has other \
+             controllers, name them in controller.quorum.bootstrap.servers. Otherwise restore the \
+             damaged file, or all log directories from one backup"
         ))
     }
 

@@ -317,7 +317,7 @@ impl QuorumStorage {
             StorageStep::SyncSegment => DiskOp::Sync { file: segment() },
             StorageStep::MarkCommitted(offset) => {
                 let bytes = layout::encode_committed(*offset);
-                DiskOp::WriteAt { path: path(layout::COMMITTED_FILE), position: 0, bytes }
+                DiskOp::WriteAt { path: self.root.join(layout::COMMITTED_FILE), position: 0, bytes }
             }
             StorageStep::OpenReserve => open(layout::RESERVE_FILE),
             StorageStep::FillReserve => {

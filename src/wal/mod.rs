@@ -96,6 +96,8 @@ pub struct Wal {
     durable_lsn: Lsn,
     /// The largest commit that was ever refused for lack of a file that could hold it.
     wanted_bytes: u64,
+    /// Set while the device has no block for the directory.
+    lacks_directory: bool,
     commits: u64,
     device_bytes: u64,
 }
@@ -120,6 +122,7 @@ impl Wal {
             next_lsn: Lsn::new(1),
             durable_lsn: Lsn::new(0),
             wanted_bytes: limits.commit_bytes_max as u64,
+            lacks_directory: false,
             commits: 0,
             device_bytes: 0,
         }
@@ -153,7 +156,7 @@ impl Wal {
 
     /// Whether the device has no room for even one file.
     pub fn is_homeless(&self) -> bool {
-        self.files.is_starved() && !self.files.has_files()
+        self.lacks_directory || (self.files.is_starved() && !self.files.has_files())
     }
 
     /// The last number that is known to be on disk.
@@ -396,6 +399,9 @@ impl Wal {
     ) -> Result<bool, DiskError> {
         let kind = Token::from_number(token).kind();
         match kind {
+            TokenKind::CreateDirectory if matches!(result, Err(DiskError::Full)) => {
+                self.lacks_directory = true;
+            }
             TokenKind::CreateDirectory => {
                 result?;
                 let token = Token::new(TokenKind::SyncParent, 0);
@@ -447,7 +453,9 @@ impl Wal {
     /// where it had too little.
     pub fn retry_files(&mut self, spare: u64, queue: &mut DiskQueue<'_>) {
         self.files.set_spare(spare);
-        if self.files.is_starved() {
+        if core::mem::take(&mut self.lacks_directory) {
+            self.create(queue);
+        } else if self.files.is_starved() {
             self.files.prepare(self.wanted_bytes, queue);
         }
     }

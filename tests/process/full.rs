@@ -14,7 +14,7 @@ use crate::broker::{Broker, text};
 use crate::consumer::Consumer;
 use crate::mount::{Kind, Mount, run, separate};
 use crate::producer::{Producer, Shape};
-use crate::wire::{create_topic, delete_topic};
+use crate::wire::{configure_topic, create_topic, delete_topic};
 
 const TOPIC: &str = "full";
 const PARTITIONS: i32 = 2;
@@ -30,10 +30,10 @@ const BATCHES_MAX: usize = 3_000;
 const PATIENCE: Duration = Duration::from_secs(30);
 /// A cluster of one node, with a metadata log.
 const CONTROLLER: &[&str] = &["--controller-listen", "127.0.0.1:0"];
-/// A valid setting of 30 kB, which makes the metadata grow.
-const BULKY_SETTING: (&str, &str, usize) = ("leader.replication.throttled.replicas", "0:1", 7500);
+/// A setting that takes a value of 30 kB.
+const BULKY_SETTING: &str = "leader.replication.throttled.replicas";
 /// Together three times the reserve of the metadata log, or twelve hours of a cluster's NoOps.
-const BULKY_TOPICS: usize = 210;
+const BULKY_CHANGES: usize = 210;
 
 /// A small file system with a broker's directory, and clients.
 struct World {
@@ -165,17 +165,19 @@ fn is_freed_by_a_deletion(mut world: World, broker: Broker) -> Result<String, St
         Ok(0) => Ok(()),
         other => Err(format!("{what} got {other:?}: {}", broker.last_words())),
     };
-    world.fill("ballast", 0)?;
-    let (name, element, count) = BULKY_SETTING;
-    let value = vec![element; count].join(",");
-    for round in 0..BULKY_TOPICS {
-        let topic = format!("bulky-{round}");
-        succeeds(&broker, &topic, create_topic(broker.address, &topic, 1, &[(name, &value)]))?;
-        succeeds(&broker, "its deletion", delete_topic(broker.address, &topic))?;
+    let ballast = world.fill("ballast", 0)?;
+    for round in 0..BULKY_CHANGES {
+        let value = vec![format!("1000000000:{}", 1_000_000_000 + round); 1400].join(",");
+        succeeds(
+            &broker,
+            "AlterConfigs",
+            configure_topic(broker.address, TOPIC, BULKY_SETTING, &value),
+        )?;
     }
+    std::fs::remove_file(ballast).map_err(text)?;
+    wait_until("the reserve is back", || Ok(world.reserve_bytes()? == reserve_bytes))?;
     broker.kill()?;
-    // The start needs the reserve, which the broker may have given up by now.
-    world.fill("rest", reserve_bytes - world.reserve_bytes()?)?;
+    world.fill("ballast", 0)?;
     let broker = world.start()?;
     let checked = world.check(&broker, true)?;
     world.fill("last", 0)?;
@@ -185,7 +187,7 @@ fn is_freed_by_a_deletion(mut world: World, broker: Broker) -> Result<String, St
     Producer::new(2, "next", 1, SHAPE, 1).produce(broker.address, 10)?;
     broker.stop()?;
     world.mount.unmount()?;
-    Ok(format!("{checked} comparisons and {BULKY_TOPICS} topics on a full disk"))
+    Ok(format!("{checked} comparisons and {BULKY_CHANGES} changes on a full disk"))
 }
 
 /// Each write takes new space here, also one to a file that was full of zeros.

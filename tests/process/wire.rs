@@ -5,6 +5,9 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use millstream::protocol::messages::alter_configs::{
+    AlterConfigsRequest, AlterConfigsResource, AlterConfigsResponse, AlterableConfig,
+};
 use millstream::protocol::messages::create_topics::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse,
 };
@@ -121,6 +124,27 @@ pub fn delete_topic(address: SocketAddr, name: &str) -> Result<i16, String> {
     };
     let mut connection = Connection::open(address).map_err(|error| error.to_string())?;
     connection.call(5, &request, code).map_err(|error| error.to_string())
+}
+
+/// Replaces the settings of a topic with one; returns the error code.
+pub fn configure_topic(
+    address: SocketAddr,
+    topic: &str,
+    name: &str,
+    value: &str,
+) -> Result<i16, String> {
+    let configs = [AlterableConfig { name, value: Some(value) }];
+    let resources = [AlterConfigsResource {
+        resource_type: 2,
+        resource_name: topic,
+        configs: Array::new(&configs),
+    }];
+    let request = AlterConfigsRequest { resources: Array::new(&resources), validate_only: false };
+    let code = |response: &AlterConfigsResponse<'_>| {
+        response.responses.iter().next().map_or(-1, |topic| topic.error_code)
+    };
+    let mut connection = Connection::open(address).map_err(|error| error.to_string())?;
+    connection.call(2, &request, code).map_err(|error| error.to_string())
 }
 
 /// Makes a topic; answers the error code.

@@ -111,6 +111,7 @@ fn a_voter_that_has_lost_records_does_not_elect_a_leader_without_them() {
         world.nodes[1].flip(&segment_name(0), 70);
         if is_deleted {
             world.nodes[1].perform(DiskOp::RemoveDirectory { path: path_of("") }).unwrap();
+            world.nodes[1].write(layout::COMMITTED_FILE, Vec::new());
             world.nodes[1].promises = Default::default();
         }
         world.start(2);
@@ -128,10 +129,22 @@ fn a_voter_that_has_lost_records_does_not_elect_a_leader_without_them() {
 }
 
 #[test]
+fn the_only_voter_refuses_an_old_copy_of_its_log() {
+    let mut world = cluster(0, 1, 0);
+    let node = &mut world.nodes[0];
+    let copy: Vec<_> = node.files("").into_iter().map(|name| (node.read(&name), name)).collect();
+    world.grow(3);
+    world.shut_down(0);
+    copy.into_iter().for_each(|(bytes, name)| world.nodes[0].write(&name, bytes));
+    world.expect_failure(0, "all log directories from one backup");
+}
+
+#[test]
 fn a_member_without_its_log_founds_nothing() {
     let mut world = cluster(0, 1, 0);
     world.kill(0);
     world.nodes[0].perform(DiskOp::RemoveDirectory { path: path_of("") }).unwrap();
+    world.nodes[0].write(layout::COMMITTED_FILE, Vec::new());
     world.start(0);
     world.quorum(0).forbid_founding();
     world.expect_failure(0, "has data of a cluster");

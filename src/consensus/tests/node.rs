@@ -24,7 +24,8 @@ pub(super) fn address_of(index: usize) -> Address {
 }
 
 pub(super) fn path_of(name: &str) -> FileName {
-    FileName::new(ROOT).join(METADATA_DIRECTORY).join(name)
+    let root = FileName::new(ROOT);
+    if name == COMMITTED_FILE { root.join(name) } else { root.join(METADATA_DIRECTORY).join(name) }
 }
 
 /// Kafka's default timers, and sizes at which snapshots are frequent.
@@ -163,7 +164,7 @@ impl QuorumNode {
         self.perform(DiskOp::SyncDirectory { path: FileName::new(ROOT) }).unwrap();
     }
 
-    /// Rot takes long enough for the kernel to have written `committed-offset` back.
+    /// Rot takes long enough for the kernel to have written the committed offset back.
     pub(super) fn flip(&mut self, name: &str, position: usize) {
         let mut bytes = self.read(name);
         bytes[position] ^= 1 << (position % 8);

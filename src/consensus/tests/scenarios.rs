@@ -314,6 +314,21 @@ fn a_node_of_another_cluster_ends_and_changes_nothing() {
 }
 
 #[test]
+fn standalone_data_founds_no_second_cluster() {
+    let mut world = QuorumWorld::new(0, 3, 0);
+    (0..3).for_each(|index| world.inherit(index));
+    world.nodes[2].settings.bootstrap_servers.pop();
+    world.start(2);
+    world.expect_message(2, "which cannot join a cluster");
+    world.kill(2);
+    world.start(0);
+    world.start(1);
+    world.run(ms(5000));
+    assert!(world.nodes.iter().filter(|node| node.disk.used() > 0).count() <= 1);
+    assert!(world.nodes.iter().any(|node| node.failure.is_some()));
+}
+
+#[test]
 fn tools_see_voters_observers_and_the_leader() {
     let mut world = cluster(0, 3, 1);
     world.run(ms(10));
@@ -365,6 +380,7 @@ fn damaged_requests_never_panic() {
             while let Some(event) = quorum.next_event() {
                 assert!(!matches!(event, QuorumEvent::Failed(_)));
             }
+            assert!(quorum.epoch() < 1 << 20, "no request uses the epochs up");
         }
     }
 }
