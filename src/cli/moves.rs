@@ -8,6 +8,7 @@ use std::time::Instant;
 use clap::Args;
 
 use super::output::print;
+use super::question::Consent;
 use super::table::Table;
 use super::{CliError, units};
 use crate::client::configs::in_sync_minimums;
@@ -35,6 +36,8 @@ pub(super) struct MoveOptions {
     /// Start the moves and return; `topics reassign --wait` follows them and removes the throttle
     #[arg(long)]
     pub(super) no_wait: bool,
+    #[command(flatten)]
+    pub(super) consent: Consent,
 }
 
 fn rate(text: &str) -> Result<u64, String> {
@@ -95,7 +98,17 @@ impl MoveOptions {
         if moves.is_empty() {
             return print("nothing to move\n");
         }
-        check(cluster, moves)?;
+        let stalled = check(cluster, moves)?;
+        for (topic, replicas) in &stalled {
+            eprintln!(
+                "millstream: topic {topic} has fewer replicas than min.insync.replicas, so it refuses \
+                 acks=all and shows no new records until they are copied; `millstream configs set \
+                 --topic {topic} min.insync.replicas={replicas}` avoids that"
+            );
+        }
+        if !stalled.is_empty() && !self.dry_run {
+            self.consent.ask("move them anyway")?;
+        }
         let sizes = reassignments::copied_bytes(cluster, moves)?;
         let count = units::count(moves.len() as u64, "partition");
         let size = units::bytes(sizes.iter().map(|(_, needed)| needed).sum());
@@ -125,8 +138,12 @@ impl MoveOptions {
     }
 }
 
-/// Refuses moves that could not end, or would weaken what `acks=all` promises.
-fn check(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(), CliError> {
+/// Refuses moves that could not end, or would weaken what `acks=all` promises. Returns the topics that
+/// stall meanwhile, with their replicas: `min.insync.replicas` is capped by old and new ones together.
+fn check(
+    cluster: &mut Cluster,
+    moves: &[ReplicaMove],
+) -> Result<BTreeMap<String, usize>, CliError> {
     let topics = cluster.topics()?;
     let minimums = in_sync_minimums(cluster, &topics)?;
     let partitions = by_name(topics);
@@ -146,7 +163,9 @@ fn check(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(), CliError> {
             )));
         }
     }
-    Ok(())
+    let copying = moves.iter().filter(|it| it.adding().next().is_some());
+    let stalled = copying.filter(|it| minimums.get(&it.partition.0) > Some(&it.from.len()));
+    Ok(stalled.map(|it| (it.partition.0.clone(), it.from.len())).collect())
 }
 
 pub(super) fn by_name(topics: Vec<TopicInfo>) -> BTreeMap<NamedPartition, PartitionInfo> {

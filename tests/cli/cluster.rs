@@ -72,6 +72,8 @@ fn a_broker_grows_into_a_cluster_that_is_operated_and_shrunk() {
     has(&first.refuse(&words("topics alter t -r 3")), "needs 3 brokers, and has 1");
     first.stop();
     let base = free_ports(12_000);
+    let line = format!("serve --node-id 1 --join 127.0.0.1:{base} -d {}", first.data().display());
+    has(&failure(millstream(&words(&line))), "make it the first node with --cluster");
     let listen = |node: u16| format!("{SMALL} --controller-listen 127.0.0.1:{}", base + node - 1);
     first.restart_with(&words(&format!("--cluster {}", listen(1))));
     let join = |node| format!("--node-id {node} --join 127.0.0.1:{base} {}", listen(node));
@@ -149,6 +151,9 @@ fn throttle_and_cancel(node: &Broker) {
             |it| !it.contains("throttled"),
         );
     }
+    run(node, "configs set --topic big min.insync.replicas=2");
+    let warned = finish(node.command(&words("topics alter big -r 2 --dry-run")), b"").stderr;
+    has(&String::from_utf8_lossy(&warned), "refuses acks=all");
     run(node, "topics delete big");
 }
 

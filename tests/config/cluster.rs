@@ -64,6 +64,8 @@ fn a_mistake_stops_a_node_of_several_and_leaves_a_single_node_standalone() {
         assert!(notice.contains(words) && notice.contains("runs standalone"), "{notice}");
         assert_eq!(alone.settings.cluster, None);
     }
+    let misnumbered = format!("{LISTENERS}node.id=0\ncontroller.quorum.voters=1@localhost:9093");
+    assert_eq!(start(&misnumbered).unwrap().settings.cluster, None);
     for (voters, words) in [
         ("1@a:1,1@b:1", "each node id and each address once"),
         ("1@a:1,b:1", "b:1: expected id@host:port"),
@@ -76,10 +78,12 @@ fn a_mistake_stops_a_node_of_several_and_leaves_a_single_node_standalone() {
 
 #[test]
 fn a_listener_of_their_own_for_brokers_ends_the_warning() {
-    assert_eq!(start(LISTENERS).unwrap().notices.len(), 1);
+    let notices = start(&[LISTENERS, VOTERS].concat()).unwrap().notices;
+    assert!(notices[0].to_string().contains("clients share the inter-broker listener"));
+    assert_eq!(start("listeners=PLAINTEXT://:1,CONTROLLER://localhost:2").unwrap().notices, []);
     let apart = "listeners=A://:1,B://:2,CONTROLLER://:3\ninter.broker.listener.name=b\n\
                  listener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT";
-    assert_eq!(start(apart).unwrap().notices, []);
+    assert_eq!(start(&[VOTERS, apart].concat()).unwrap().notices, []);
     assert_eq!(node(&[apart]).inter_broker_listener, "B");
 }
 

@@ -53,7 +53,7 @@ fn the_file_that_kafka_ships_is_accepted() {
     let notices: Vec<String> = resolved.notices.iter().map(ToString::to_string).collect();
     assert!(settings.cluster.is_some() && !settings.needs_other_nodes);
     let (last, notices) = notices.split_last().unwrap();
-    assert!(last.contains("clients share the inter-broker listener"), "{last}");
+    assert!(last.contains("other machines can reach the controller listener"), "{last}");
     assert!(notices.iter().all(|notice| notice.contains("accepted, no effect")), "{notices:?}");
 }
 

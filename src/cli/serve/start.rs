@@ -9,10 +9,11 @@ use super::options::ServeOptions;
 use super::surroundings::Process;
 use super::{ServeArgs, ServeError, machine};
 use crate::config::{BrokerSettings, Listener, Machine, Notice, Properties, Resolved, Sources};
+use crate::consensus::METADATA_DIRECTORY;
 use crate::types::Timestamp;
 
-/// The directory of the metadata log, which only cluster nodes have.
-const METADATA_LOG: &str = "__cluster_metadata-0";
+/// Only the directories of cluster nodes have these.
+const NODE_FILES: [&str; 2] = [METADATA_DIRECTORY, "metadata-committed-offset"];
 
 /// What a broker is started with.
 pub(super) struct Start {
@@ -49,6 +50,12 @@ impl Start {
             notices.push("not started: these settings do not make a cluster node".to_owned());
             return Err(ServeError::Request(notices.join("\n")));
         }
+        if !args.join.is_empty() && is_standalone(Path::new(&root)) {
+            return Err(ServeError::Request(format!(
+                "{root} has the data of a standalone broker, which cannot join another cluster: make \
+                 it the first node with --cluster, or choose an empty directory with --data DIR"
+            )));
+        }
         notices.extend(take_cluster_id(&mut settings, Path::new(&root)));
         let cores = match settings.cores {
             0 => machine::cores(),
@@ -65,7 +72,7 @@ impl Start {
     /// Turns a cluster of one node into a standalone broker, unless its data is that of a cluster.
     pub(super) fn fall_back_to_standalone(&mut self) -> bool {
         !self.settings.needs_other_nodes
-            && !Path::new(&self.root).join(METADATA_LOG).exists()
+            && !is_of_node(Path::new(&self.root))
             && Arc::make_mut(&mut self.settings).cluster.take().is_some()
     }
 
@@ -78,6 +85,16 @@ impl Start {
         let all = iter::once(&self.root).chain(&self.others);
         all.map(full).collect::<Vec<_>>().join(", ")
     }
+}
+
+fn is_of_node(root: &Path) -> bool {
+    NODE_FILES.iter().any(|name| root.join(name).exists())
+}
+
+fn is_standalone(root: &Path) -> bool {
+    let mut files = std::fs::read_dir(root.join("metadata")).into_iter().flatten().flatten();
+    !is_of_node(root)
+        && files.any(|file| file.path().extension().is_some_and(|it| it == "snapshot"))
 }
 
 /// Reads `CLUSTER_ID`, as Kafka's container image does. Returns a notice if it is malformed.

@@ -18,6 +18,9 @@ const SESSION: &str = "broker.session.timeout.ms";
 const NEVER: Duration = Duration::from_secs(10 * 365 * 86_400);
 const SHARED_LISTENER: &str = "clients share the inter-broker listener, so any client can pose as \
     a broker: add a listener that only nodes reach, and name it in inter.broker.listener.name";
+/// Earlier releases did not open the listener, so an upgrade must not do so silently.
+const EXPOSED_CONTROLLER: &str = "other machines can reach the controller listener, which accepts \
+    changes such as deleting topics: let only nodes reach it, or give it the host 127.0.0.1";
 
 /// The settings of a cluster node. None of them changes while the node runs.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -60,6 +63,10 @@ pub(super) fn has_role(reader: &Reader<'_>, role: &str) -> Result<bool, SettingE
     Ok(reader.list(ROLES)?.iter().any(|given| given == role))
 }
 
+fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
 /// Whether the settings only make sense together with other nodes.
 pub(super) fn needs_other_nodes(
     reader: &Reader<'_>,
@@ -67,14 +74,12 @@ pub(super) fn needs_other_nodes(
     listeners: &Listeners,
 ) -> Result<bool, SettingError> {
     let (voters, servers) = (reader.list(VOTERS)?, reader.list(BOOTSTRAP)?);
-    let is_other_voter = |text: &String| voter_id(text).is_some_and(|id| id != node);
     let own = listeners.for_clients.iter().chain(&listeners.for_controller);
     let own: Vec<&Endpoint> =
         own.flat_map(|listener| listener.advertised.iter().chain([&listener.endpoint])).collect();
     let is_controller = has_role(reader, "controller")?;
     let is_own = |Address { host, port }: Address| {
-        let is_loopback =
-            host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        let is_loopback = is_loopback(&host);
         let is_named = own.iter().any(|endpoint| endpoint.host == host);
         if listeners.for_controller.is_empty() {
             return is_controller && (is_loopback || is_named);
@@ -82,6 +87,8 @@ pub(super) fn needs_other_nodes(
         let mut on_port = own.iter().filter(|endpoint| endpoint.port == port);
         on_port.any(|it| it.host == host || (it.is_wildcard() && (is_loopback || is_named)))
     };
+    let is_other_voter =
+        |text: &String| parse_voter(text).is_some_and(|(id, at)| id != node && !is_own(at));
     Ok(!has_role(reader, "broker")?
         || voters.len().max(servers.len()) > 1
         || voters.iter().any(is_other_voter)
@@ -101,14 +108,20 @@ pub(super) fn read(
     if has_both_roles && !names_controllers && listeners.for_controller.is_empty() {
         return Ok(None);
     }
+    let has_others = needs_other_nodes(reader, node, listeners)?;
     match member(reader, node, listeners) {
         Ok(settings) => {
-            if listeners.for_clients.len() == 1 {
-                notices.push(Notice::Doubtful(reader.refuse("listeners", SHARED_LISTENER.into())));
-            }
+            let is_exposed =
+                listeners.for_controller.iter().any(|it| !is_loopback(&it.endpoint.host));
+            let warning = match has_others {
+                true => (listeners.for_clients.len() == 1).then_some(SHARED_LISTENER),
+                false => is_exposed.then_some(EXPOSED_CONTROLLER),
+            };
+            notices
+                .extend(warning.map(|it| Notice::Doubtful(reader.refuse("listeners", it.into()))));
             Ok(Some(settings))
         }
-        Err(error) if needs_other_nodes(reader, node, listeners)? => Err(error),
+        Err(error) if has_others => Err(error),
         Err(mut error) => {
             error.problem.push_str("; this broker runs standalone, and no node can join it");
             notices.push(Notice::Doubtful(error));
@@ -189,16 +202,15 @@ fn check_fetch_wait(reader: &Reader<'_>) -> Result<(), SettingError> {
     Ok(())
 }
 
-fn voter_id(text: &str) -> Option<NodeId> {
-    let id: i32 = text.split_once('@')?.0.parse().ok()?;
-    (id >= 0).then(|| NodeId::new(id))
+fn parse_voter(text: &str) -> Option<(NodeId, Address)> {
+    let (id, address) = text.split_once('@')?;
+    Some((NodeId::new(id.parse().ok().filter(|id| *id >= 0)?), parse_address(address)?))
 }
 
 fn voters(reader: &Reader<'_>) -> Result<Vec<(NodeId, Address)>, SettingError> {
     let mut voters: Vec<(NodeId, Address)> = Vec::new();
     for text in reader.list(VOTERS)? {
-        let address = text.split_once('@').and_then(|(_, address)| parse_address(address));
-        let Some((id, address)) = voter_id(&text).zip(address) else {
+        let Some((id, address)) = parse_voter(&text) else {
             return Err(reader.refuse(VOTERS, format!("{text}: expected id@host:port")));
         };
         if voters.iter().any(|known| known.0 == id || known.1 == address) {
@@ -265,7 +277,8 @@ fn check_roles(
     }
     if settings.is_controller && !is_voter && !settings.voters.is_empty() {
         let problem = format!(
-            "node {node} has the controller role, but is not listed: add it, or set {ROLES}=broker"
+            "node {node} has the controller role, but is not listed: add it, set {ROLES}=broker, \
+             or remove this setting to run alone"
         );
         return Err(reader.refuse(VOTERS, problem));
     }
