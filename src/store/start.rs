@@ -246,7 +246,9 @@ impl Store {
                 continue;
             }
             // Files of which no write-ahead log knows: that log may have been removed.
-            self.may_have_lost |= nothing;
+            let PartitionSource { record_bytes, entries, .. } = &returning.source;
+            self.may_have_lost |=
+                returning.has_directory && record_bytes.is_none() && entries.is_empty();
             sort(&mut returning.source.entries);
             let directory = log.directory().clone();
             let checkpoint = returning.source.record.as_ref().map(|record| record.log);

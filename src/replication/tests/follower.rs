@@ -153,3 +153,13 @@ fn a_log_start_within_a_batch_is_fetched_by_the_leaders_offset() {
     assert_eq!(log(10, 10, &epochs).position(Offset::new(11)).offset, Offset::new(11));
     assert_eq!(log(10, 10, &epochs).appendable(&batch), Ok(&batch[..]));
 }
+
+#[cfg(feature = "simulation")]
+#[test]
+fn a_stale_response_that_is_accepted_would_be_noticed() {
+    use crate::planted::{Bug, plant};
+    plant(Some(Bug::AcceptStaleFetch));
+    let result = std::panic::catch_unwind(a_new_epoch_ends_a_parked_fetch_and_voids_its_response);
+    plant(None);
+    assert!(result.is_err());
+}

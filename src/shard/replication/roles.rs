@@ -117,8 +117,9 @@ impl Shard {
                 }
             }
         }
-        let share =
-            |rate: Option<u64>, [here, all]: [u64; 2]| Some(rate? / all.max(1) * here.max(1));
+        let share = |rate: Option<u64>, [here, all]: [u64; 2]| {
+            Some(rate?.saturating_mul(here.max(1)) / all.max(1))
+        };
         self.parts.leading.throttle.set_rate(now.instant, share(settings.leader_rate, led));
         self.following.throttle.set_rate(now.instant, share(settings.follower_rate, followed));
     }

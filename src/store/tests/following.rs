@@ -298,7 +298,7 @@ fn a_restart_keeps_the_high_watermark_below_the_log_end() {
     assert_eq!(follower.content(), second);
     assert_eq!(follower.store.partition(0).high_watermark().offset, high_watermark);
     assert!(follower.store.has_recovered_all());
-    follower.wals = vec![];
+    (follower.wals, follower.generation) = (Vec::new(), 1);
     follower
         .perform(DiskOp::RemoveDirectory {
             path: FileName::new("data/wal").join(&directory_name(1)),
