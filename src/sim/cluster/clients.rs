@@ -10,7 +10,6 @@ use super::routes::{FramedRequest, frames};
 use super::{ClusterEvent, ClusterWorld, MILLISECOND};
 use crate::metadata::Image;
 use crate::protocol::ApiKey;
-use crate::protocol::messages::produce::ProduceRequest;
 use crate::sim::check::session;
 use crate::sim::client::{
     Client, Consumer, Deleter, Member, Mover, Operator, OperatorRules, Prober, Producer,
@@ -18,7 +17,7 @@ use crate::sim::client::{
 };
 use crate::sim::model::{CLUSTER_PACE, Cleanup};
 use crate::sim::world::EPOCH_MILLIS;
-use crate::types::Timestamp;
+use crate::types::{NodeId, Timestamp};
 
 /// Clients are on this many hosts, so that a partition can divide them.
 pub(super) const CLIENT_HOSTS: usize = 2;
@@ -71,9 +70,9 @@ impl ClusterWorld<'_> {
         let is_clean = !layout.elects_uncleanly;
         let mut all = Vec::new();
         for index in 0..if layout.has_transactions { 1 } else { 2 } {
-            let idempotent = is_clean && view.prng.percent(70);
+            let idempotent = is_clean && view.prng.percent(if index == 0 { 80 } else { 35 });
             let mut producer = Producer::new(index, idempotent, segment_bytes, view);
-            if index > 0 && !idempotent && view.prng.percent(70) {
+            if index > 0 && !idempotent && view.prng.percent(85) {
                 producer.acks = 1;
             }
             all.push(Client::Producer(Box::new(producer)));
@@ -200,6 +199,8 @@ impl ClusterWorld<'_> {
             let route = if request.api == ApiKey::Fetch {
                 let follower = (reads_followers && self.prng.percent(25)).then(|| node_id(any));
                 request.narrow_fetch(&newest, follower, &mut self.prng)
+            } else if let Some(zombie) = self.zombie_for(&request) {
+                Some((zombie, frame.to_vec()))
             } else {
                 let is_fresh = request.is_read() || self.layout.elects_uncleanly;
                 let target = request.target(if is_fresh { &newest } else { &own });
@@ -216,13 +217,20 @@ impl ClusterWorld<'_> {
         Some(())
     }
 
+    /// A producer with `acks=1` notices no failover as long as its fenced leader believes that it leads.
+    fn zombie_for(&self, request: &FramedRequest<'_>) -> Option<NodeId> {
+        self.seen.fenced_since.keys().copied().filter(|_| request.is_acks_one()).find(|id| {
+            let node = node_index(*id).map(|index| &self.nodes[index]);
+            let first = node.filter(|node| node.is_serving()).and_then(|node| node.shard(0));
+            first.is_some_and(|first| request.target(first.image()) == Some(*id))
+        })
+    }
+
     fn send_request(&mut self, index: usize, node: usize, of: &FramedRequest<'_>, bytes: Vec<u8>) {
         let from = (self.nodes.len() + index % CLIENT_HOSTS, SocketUser::Client(index));
         let known = self.clients[index].sockets.get(&node).copied();
         let socket = known.unwrap_or_else(|| self.connect(from, node, CLIENT_PORT));
-        let is_unreplicated =
-            of.api == ApiKey::Produce && of.decode::<ProduceRequest<'_>>().acks == 1;
-        let unreplicated_produce = is_unreplicated.then_some((of.version, self.now));
+        let unreplicated_produce = of.is_acks_one().then_some((of.version, self.now));
         let routed = &mut self.clients[index];
         routed.sockets.insert(node, socket);
         routed.wave.push_back(AwaitedResponse { node, socket, unreplicated_produce });

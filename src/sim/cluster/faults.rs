@@ -186,6 +186,7 @@ impl ClusterWorld<'_> {
                 self.report.disk.add(&self.nodes[node].disks.counts());
                 let empty = Disks::new(&self.layout.directories, CAPACITY, prng);
                 let backup = self.nodes[node].backup.take().filter(|_| kind == Kind::RestoredDisk);
+                self.seen.restored = backup.is_some().then_some(node);
                 self.nodes[node].disks = backup.unwrap_or(empty);
                 if kind == Kind::RestoredDisk || !self.keeps_two_copies() {
                     return self.expect(Expectation::Health, nanos);

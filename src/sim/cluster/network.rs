@@ -5,9 +5,11 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::layout::{CONTROLLER_PORT, listener_name, node_at};
 use super::nodes::ShardArrival;
+use super::routes::FramedRequest;
 use super::story::SentRequests;
 use super::{ClusterEvent, ClusterWorld, MILLISECOND, ShardPlace};
 use crate::prng::Prng;
+use crate::protocol::ApiKey;
 use crate::record::crc32c;
 use crate::shard::Input;
 use crate::sim::broker::Wish;
@@ -15,6 +17,18 @@ use crate::types::{Address, ConnectionId};
 
 /// The connecting end is even, and its peer is the next number.
 pub(super) type SocketId = usize;
+
+/// Calls between nodes that are seldom in flight when a planned fault comes.
+const RARE_CALLS: [ApiKey; 8] = [
+    ApiKey::AlterPartition,
+    ApiKey::AllocateProducerIds,
+    ApiKey::AssignReplicasToDirs,
+    ApiKey::BrokerRegistration,
+    ApiKey::ControllerRegistration,
+    ApiKey::Envelope,
+    ApiKey::FetchSnapshot,
+    ApiKey::WriteTxnMarkers,
+];
 
 #[derive(Debug)]
 enum SimPacket {
@@ -77,6 +91,8 @@ pub(super) struct SimNetwork {
     stalled: BTreeSet<SocketId>,
     backlog: Vec<SocketId>,
     latency_nanos_max: u64,
+    /// The share of [`RARE_CALLS`] whose connection breaks, throughout the run.
+    broken_calls_percent: u64,
 }
 
 impl SimNetwork {
@@ -87,6 +103,7 @@ impl SimNetwork {
             stalled: BTreeSet::new(),
             backlog: Vec::new(),
             latency_nanos_max: 500_000 << prng.below(5),
+            broken_calls_percent: if prng.percent(35) { 15 } else { 0 },
         }
     }
 
@@ -151,6 +168,16 @@ impl ClusterWorld<'_> {
         }
         self.report.note(u64::from(crc32c(&bytes)));
         self.tell_frames(from, &bytes);
+        if from.is_multiple_of(2)
+            && self.prng.percent(self.network.broken_calls_percent)
+            && RARE_CALLS.contains(&FramedRequest::new(&bytes).api)
+        {
+            if self.prng.percent(60) {
+                return self.reset(from);
+            }
+            // The request arrives, and only its response is lost.
+            self.transmit(from ^ 1, SimPacket::Close);
+        }
         if self.prng.percent(5) {
             let rest = bytes.split_off(self.prng.below(bytes.len() as u64) as usize);
             self.transmit(from, SimPacket::Bytes(std::mem::replace(&mut bytes, rest)));

@@ -63,6 +63,10 @@ impl<'a> FramedRequest<'a> {
         matches!(self.api, ApiKey::SyncGroup | ApiKey::ConsumerGroupHeartbeat)
     }
 
+    pub(super) fn is_acks_one(&self) -> bool {
+        self.api == ApiKey::Produce && self.decode::<ProduceRequest<'_>>().acks == 1
+    }
+
     pub(super) fn is_read(&self) -> bool {
         self.is_assigning() || matches!(self.api, ApiKey::ListOffsets | ApiKey::OffsetFetch)
     }

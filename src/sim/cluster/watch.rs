@@ -19,6 +19,9 @@ pub(super) struct Observations {
     committed: CommittedEnds,
     /// All topics that a committed image has had.
     topics: BTreeSet<Uuid>,
+    /// A node on restored disks counts as the one lost copy until it has caught up. It cannot tell its
+    /// backup from the disks of a killed process, and so stays eligible.
+    pub(super) restored: Option<usize>,
     pub(super) fenced_since: BTreeMap<NodeId, u64>,
 }
 
@@ -65,7 +68,9 @@ impl ClusterWorld<'_> {
         state: &PartitionState,
         only: Option<usize>,
     ) -> Result<(), String> {
-        let candidates = state.in_sync_replicas.iter().chain(&state.eligible_leaders);
+        let eligible =
+            state.eligible_leaders.iter().filter(|id| node_index(**id) != self.seen.restored);
+        let candidates = state.in_sync_replicas.iter().chain(eligible);
         for index in candidates.filter_map(|id| node_index(*id)) {
             let node = &self.nodes[index];
             if only.is_none_or(|only| only == index) && node.is_serving() && node.has_sound_disks()
