@@ -60,13 +60,18 @@ class Traffic:
 
     def progress(self, verifiers):
         acknowledged = [count for verifier in verifiers for count in verifier.acknowledged()]
-        return acknowledged + [admin.offset(self.cluster, it.topic, index) for it in verifiers for index in self.indexes]
+        ends = [admin.offset(self.cluster, it.topic, index) for it in verifiers for index in self.indexes]
+        return acknowledged + ends
 
     def flows(self, with_transactions=True):
         """Waits until each producer has new acknowledgements, and each partition a new high watermark."""
         verifiers = self.verifiers if with_transactions else self.verifiers[:1]
         before = self.progress(verifiers)
-        self.cluster.wait(f"traffic after {before}", lambda: all(map(int.__gt__, self.progress(verifiers), before)), 0.25)
+
+        def has_advanced():
+            return all(now > then for now, then in zip(self.progress(verifiers), before))
+
+        self.cluster.wait(f"traffic after {before}", has_advanced, 0.25)
         say("traffic flows")
 
     def verdict(self):

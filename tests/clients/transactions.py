@@ -80,13 +80,14 @@ def expect(name, broker, values, offset):
         time.sleep(0.1)
 
 
-def lives(name, broker, scratch, fenced_offset=4):
+def lives(name, broker, scratch, fenced_offset=4, wait_for_others=lambda: None):
     broker.create_topic(name, PARTITIONS)
     with Producer(name, broker, name, scratch / f"first-{name}") as first:
         first.open("committed", 1)
         first.do("commit")
         first.open("aborted", 2)
         first.do("abort")
+        wait_for_others()
         first.open("before-kill", 3)
         expect(name, broker, ["committed"], 1)
         broker.kill()

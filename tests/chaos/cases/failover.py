@@ -173,9 +173,12 @@ def all_groups(cluster):
 
 def transact_through_kills(cluster, names, victims, assignment=admin.SPREAD):
     broker = AsBroker(cluster, victims, len(names), assignment)
+    # The transaction of a quick client would time out while a slow one starts.
+    started = threading.Barrier(len(names), timeout=WAIT_SECONDS)
     # librdkafka 2.16 discards a broker that Metadata has left out, but keeps it as the cached coordinator of a
     # group, and never sends TxnOffsetCommit again. So only its successor sends an offset after the kills.
-    at_once(names, lambda name: transactions.lives(name, broker, cluster.folder, None if name == "confluent" else 4))
+    offsets = dict.fromkeys(names, 4) | {"confluent": None}
+    at_once(names, lambda name: transactions.lives(name, broker, cluster.folder, offsets[name], started.wait))
 
 
 @case("failover")

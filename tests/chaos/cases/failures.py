@@ -154,14 +154,12 @@ def restored_disk(cluster):
 
 def cut_power(cluster, disks):
     say(f"cut the power of {list(disks)}")
-    # A machine without power cannot tell the others about its failing disk.
-    for node in disks:
-        node.freeze()
-    for disk in disks.values():
-        disk.cut()
     for node, disk in disks.items():
+        disk.cut()
+        node.process.kill()
+    for node in disks:
         node.kill()
-        node.is_apart = False
+    for disk in disks.values():
         disk.power_on()
     cluster.start(*disks)
 

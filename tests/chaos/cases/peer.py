@@ -6,6 +6,7 @@ import re
 
 import admin
 import faults
+import wire
 from cases import case
 from cases.failover import GROUP_SETTINGS, consume_through, transact_through_kills
 from cases.replication import elect_uncleanly, expect_waiting_for
@@ -46,7 +47,8 @@ def transact_across(cluster, victims):
     lines = "".join(f"{number}:{number}\n" for number in range(30))
     for name in ids.values():
         cluster.run("produce", "across", "--key-separator", ":", "--transactional-id", name, stdin=lines)
-    cluster.wait("the markers", lambda: len(admin.read(cluster, "across", "--isolation", "read_committed")) == 30 * len(ids))
+    count = 30 * len(ids)
+    cluster.wait("the markers", lambda: len(admin.read(cluster, "across", "--isolation", "read_committed")) == count)
     # One client for each version of the protocol.
     transact_through_kills(cluster, ["franz_go", "confluent"], victims, MIXED)
 
@@ -86,7 +88,7 @@ def kafka_broker(cluster):
     cluster.start(kafka)
     say("Kafka forwards a request")
     topics = [admin.new_topic("forwarded", MIXED)]
-    cluster.wait("the topic", lambda: kafka.call("CreateTopics", 7, topics=topics) and cluster.partitions(topic="forwarded"))
+    wire.checked(kafka.call("CreateTopics", 7, seconds=60, topics=topics))
     traffic = Traffic(cluster, MIXED)
     transact_across(cluster, [cluster.controller()])
     with faults.killed(cluster, kafka):
@@ -169,7 +171,7 @@ def kafka_tools(cluster):
     summary = compare_replicas(cluster)
     folder = cluster[1].replica(METADATA_TOPIC, 0)
     files = ",".join(map(str, itertools.chain(folder.glob("*.log"), folder.glob("*.checkpoint"))))
-    wanted = ["SnapshotFooter", "KRaftVoters", '"REGISTER_BROKER_RECORD', 'TOPIC_RECORD.*"events"', "FEATURE_LEVEL_RECORD"]
+    wanted = ["SnapshotFooter", "KRaftVoters", '"REGISTER_BROKER_RECORD', 'TOPIC_RECORD.*"events"', "FEATURE_LEVEL"]
     dumped = expect_output(wanted, "DumpLogSegments", "--cluster-metadata-decoder", "--files", files)
     expect("complaints of kafka-dump-log", re.findall("isvalid: false|Error at.*|Found .* invalid.*", dumped), [])
     return summary

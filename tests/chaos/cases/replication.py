@@ -94,8 +94,8 @@ def elect_uncleanly(cluster):
         cluster[2].start()
         expect("the leader", cluster.leader("automatic").id, 2)
         expect("the leader without an unclean election", cluster.partition("manual").leader_id, -1)
-        manual = [{"topic": "manual", "partitions": [0]}]
-        cluster.ask("ElectLeaders", 2, [codes.ELECTION_NOT_NEEDED], election_type=admin.UNCLEAN, topic_partitions=manual)
+        election = {"election_type": admin.UNCLEAN, "topic_partitions": [{"topic": "manual", "partitions": [0]}]}
+        cluster.ask("ElectLeaders", 2, [codes.ELECTION_NOT_NEEDED], **election)
         for topic in topics:
             admin.write(cluster, topic, "elected")
     admin.elect_preferred(cluster)

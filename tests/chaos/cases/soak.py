@@ -14,7 +14,7 @@ from judge import Traffic
 
 SECONDS = float(os.environ.get("CHAOS_HOURS", "0.05")) * 3600
 # After this time the records are judged, the replicas compared, and the topics deleted.
-ROUND_SECONDS = 300
+ROUND_SECONDS = min(300, SECONDS / 2)
 
 
 def disturb(cluster, traffic, choices):
