@@ -171,6 +171,12 @@ impl Quorum {
         (self.log.end() > 0 || self.kraft_version() > 0) && self.voters().contains(self.own.key)
     }
 
+    /// Whether all that the leader last knew to be committed has been given to the host.
+    pub fn is_caught_up(&self) -> bool {
+        let follows = matches!(&self.role, QuorumRole::Follower(contact) if contact.is_caught_up);
+        self.is_leader() || (follows && self.commits.high_watermark <= Some(self.commits.delivered))
+    }
+
     pub fn epoch(&self) -> i32 {
         self.election.epoch
     }

@@ -1,12 +1,14 @@
 //! A node's side of its membership in a cluster: it registers, keeps its session, and derives the image
 //! of its broker from the cluster image. Performs no I/O.
 
+mod history;
 mod lifecycle;
 mod projection;
 mod requests;
 #[cfg(test)]
 mod tests;
 
+pub use self::history::forgotten_history;
 pub use self::lifecycle::{Lifecycle, LifecycleNotice, NodeFacts};
 pub use self::projection::{Projection, removed_topics};
 pub use self::requests::{describe_quorum, high_watermark};

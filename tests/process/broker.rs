@@ -160,7 +160,7 @@ impl Drop for Broker {
 }
 
 /// An address of this machine that nobody listens on.
-fn free_address() -> Result<SocketAddr, String> {
+pub fn free_address() -> Result<SocketAddr, String> {
     TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).map_err(text)
 }
 

@@ -16,6 +16,7 @@ mod directories;
 mod disk;
 mod file_systems;
 mod full;
+mod history;
 mod lives;
 mod mount;
 mod producer;
@@ -82,6 +83,8 @@ const TESTS: &[(&str, Test)] = &[
         "a_disk_that_is_mounted_later_is_noticed",
         file_systems::a_disk_that_is_mounted_later_is_noticed,
     ),
+    ("an_old_metadata_log_deletes_nothing", history::an_old_metadata_log_deletes_nothing),
+    ("an_emptied_controller_deletes_nothing", history::an_emptied_controller_deletes_nothing),
     ("every_byte_sent_is_counted_once", sent::every_byte_sent_is_counted_once),
 ];
 

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use crate::config::Durability;
 use crate::controller::{DirectoryChooser, supported_features};
 use crate::handlers::ClusterView;
-use crate::membership::{Lifecycle, LifecycleNotice, NodeFacts, Projection, removed_topics};
+use crate::membership::{
+    Lifecycle, LifecycleNotice, NodeFacts, Projection, forgotten_history, removed_topics,
+};
 use crate::metadata::{Broker, ControllerNode, FeatureRanges, Image, MetadataRecord};
 use crate::peers::Lane;
 use crate::planted::{Bug, planted};
@@ -34,6 +36,8 @@ pub(super) struct Membership {
     lifecycle: Lifecycle,
     stage: MemberStage,
     has_controller: bool,
+    /// Set once the cluster is known to continue the stored history. No call is made before.
+    may_register: bool,
     was_registered: bool,
     /// The cluster image that the journal has.
     projected: Option<Arc<Image>>,
@@ -84,6 +88,7 @@ impl Shard {
             lifecycle,
             stage: MemberStage::Starting,
             has_controller: false,
+            may_register: false,
             was_registered: false,
             projected: None,
             publishing: Some((stored, Offset::new(0))),
@@ -141,11 +146,32 @@ impl Shard {
         if self.stopping || stage.is_none_or(|stage| stage == MemberStage::Leaving) {
             return;
         }
+        self.check_history();
         self.follow_cluster_image(now);
         self.publish_view(now);
         self.call_controller(now);
         if self.membership().lifecycle.shutdown_deadline().is_some_and(|at| at <= now.instant) {
             self.leave_quorum(now);
+        }
+    }
+
+    /// The first projection deletes the topics that the cluster lacks. The check comes before the
+    /// registration, which would make the next start pass it.
+    fn check_history(&mut self) {
+        if self.membership().may_register || !self.node().quorum.is_caught_up() {
+            return;
+        }
+        let (id, stored) = (self.parts.identity.node, Arc::clone(&self.parts.image));
+        match forgotten_history(id, &stored, self.node().loader.image()) {
+            None => self.membership().may_register = true,
+            Some(gap) => {
+                self.stopping = true;
+                self.fail(format_args!(
+                    "broker {id} has data of this cluster, but the cluster's metadata {gap}: were \
+                     the controllers emptied or restored? Nothing was deleted here. Bring their \
+                     directories back, or start this broker with empty ones"
+                ));
+            }
         }
     }
 
@@ -286,7 +312,7 @@ impl Shard {
         else {
             return;
         };
-        let Some(member) = &mut node.membership else {
+        let Some(member) = node.membership.as_mut().filter(|it| it.may_register) else {
             return;
         };
         if member.projected.is_none() && member.publishing.is_some() {
