@@ -170,6 +170,28 @@ fn the_file_that_kafka_ships_starts() {
 }
 
 #[test]
+fn standalone_data_starts_with_cluster_settings_that_earlier_releases_ignored() {
+    let folder = Folder::new("ignored");
+    let stays = [
+        "process.roles=broker\ncontroller.quorum.voters=7@127.0.0.1:1",
+        "controller.quorum.voters=7@127.0.0.1:1",
+    ];
+    for settings in [""].into_iter().chain(stays) {
+        folder.write(
+            "server.properties",
+            &format!("listeners=PLAINTEXT://127.0.0.1:0\nlog.dirs=data\n{settings}\n"),
+        );
+        let broker = serve(&folder, &["--config", "server.properties", "--cores", "1"]).unwrap();
+        let errors = broker.stop_cleanly();
+        assert_eq!(
+            errors.contains("this broker stays standalone"),
+            !settings.is_empty(),
+            "{errors}"
+        );
+    }
+}
+
+#[test]
 fn wrong_lines_of_the_file_are_named() {
     let folder = Folder::new("lines");
     let refused_with = |text: &str, arguments: &[&str]| {

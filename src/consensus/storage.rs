@@ -367,7 +367,8 @@ impl QuorumStorage {
         step: usize,
         error: DiskError,
     ) -> Option<StorageOutcome> {
-        if !job.purpose.is_required() && !(error == DiskError::Full && self.may_borrow(&job)) {
+        let borrows = error == DiskError::Full && self.may_borrow(&job);
+        if !job.purpose.is_required() && !borrows {
             // First of all, since the partial file may hold the space that the next job needs.
             if let StorageStep::WriteFile(name, _) = &job.steps[0] {
                 let steps = vec![StorageStep::Remove(name.clone())];

@@ -35,9 +35,7 @@ impl Cluster {
                 in_sync_replicas: vec![NodeId::new(1)],
                 leader: NodeId::new(1),
                 leader_epoch: LeaderEpoch::new(0),
-                partition_epoch: 0,
-                log_directory: Uuid::ZERO,
-                next_log_directory: None,
+                ..PartitionState::default()
             },
         }));
         self.apply(records);

@@ -8,7 +8,9 @@ use std::time::UNIX_EPOCH;
 use super::options::ServeOptions;
 use super::surroundings::Process;
 use super::{ServeArgs, ServeError, machine};
-use crate::config::{BrokerSettings, Listener, Machine, Notice, Properties, Resolved, Sources};
+use crate::config::{
+    BrokerSettings, Listener, Machine, Notice, Properties, Resolved, SettingErrors, Sources,
+};
 use crate::consensus::METADATA_DIRECTORY;
 use crate::types::Timestamp;
 
@@ -42,8 +44,14 @@ impl Start {
         let machine = Machine { memory_bytes: machine::memory_bytes(), cores: machine::cores() };
         let sources =
             Sources { file: file.as_ref(), overrides: &overrides, machine, strict: args.strict };
-        let Resolved { mut settings, notices } = BrokerSettings::resolve_in(&sources, &Process)?;
-        let mut notices: Vec<String> = notices.iter().map(Notice::to_string).collect();
+        let resolved = BrokerSettings::resolve_in(&sources, &Process);
+        let kept = keep_standalone(&sources, &resolved).filter(|_| !args.asks_for_cluster());
+        let (Resolved { mut settings, notices }, reason) = match kept {
+            Some((standalone, reason)) => (standalone, Some(reason)),
+            None => (resolved?, None),
+        };
+        let mut notices: Vec<String> =
+            notices.iter().map(Notice::to_string).chain(reason).collect();
         let (root, others) = split(&settings.log_directories);
         settings.needs_other_nodes |= args.asks_for_cluster();
         if settings.needs_other_nodes && settings.cluster.is_none() {
@@ -85,6 +93,30 @@ impl Start {
         let all = iter::once(&self.root).chain(&self.others);
         all.map(full).collect::<Vec<_>>().join(", ")
     }
+}
+
+/// Earlier releases ignored the settings for a cluster. If those cannot make a standalone broker the first
+/// node of one, it runs on as before. Returns its settings and a notice.
+fn keep_standalone(
+    sources: &Sources<'_>,
+    resolved: &Result<Resolved, SettingErrors>,
+) -> Option<(Resolved, String)> {
+    let reason = match resolved {
+        Ok(it) if it.settings.cluster.as_ref()?.is_controller => return None,
+        Ok(_) => "its data can only found a cluster, which takes the controller role".to_owned(),
+        Err(errors) => errors.to_string(),
+    };
+    let alone = [
+        "process.roles=broker",
+        "controller.quorum.voters=",
+        "controller.quorum.bootstrap.servers=",
+    ];
+    let overrides = &[sources.overrides, &alone].concat();
+    let mut kept = BrokerSettings::resolve_in(&Sources { overrides, ..*sources }, &Process).ok()?;
+    kept.notices.retain(|notice| !alone.iter().any(|set| notice.to_string().contains(set)));
+    let (root, _) = split(&kept.settings.log_directories);
+    is_standalone(Path::new(&root))
+        .then(|| (kept, format!("this broker stays standalone: {reason}")))
 }
 
 fn is_of_node(root: &Path) -> bool {
