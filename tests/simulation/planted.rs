@@ -43,10 +43,9 @@ fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
         | Bug::FollowerShowsLogEnd
         | Bug::RestartAtLogEnd
         | Bug::ProjectBeforeRegistration => &["complete"],
-        Bug::IgnoreDivergence
-        | Bug::AcceptStaleFetch
-        | Bug::AppendOnFollower
-        | Bug::StampFollowerEpoch => &["complete", "equal", "acknowledged", "shown"],
+        Bug::IgnoreDivergence | Bug::AppendOnFollower | Bug::StampFollowerEpoch => {
+            &["complete", "equal", "acknowledged", "shown"]
+        }
         Bug::KeepWaitingProducers => &["replicated", "acknowledged"],
         Bug::ReviveRemovedReplica => &["recovery", "equal", "complete"],
         Bug::NeverBeginAnew | Bug::ForgetInSyncRetry | Bug::NeverShrink => &["healed"],
@@ -60,9 +59,10 @@ fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
     }
 }
 
-/// Whether the unit tests of `consensus` or `controller` catch the bug, in their own small worlds.
+/// Whether the unit tests of `consensus`, `controller` or `replication` catch the bug instead.
 fn is_for_unit_tests(bug: &Bug) -> bool {
-    ["Quorum", "Controller"].iter().any(|prefix| format!("{bug:?}").starts_with(prefix))
+    *bug == Bug::AcceptStaleFetch
+        || ["Quorum", "Controller"].iter().any(|prefix| format!("{bug:?}").starts_with(prefix))
 }
 
 /// The properties that may catch a bug: any other would be an accident.
@@ -198,7 +198,7 @@ pub(crate) fn run(name: &str, seeds: u64) -> bool {
     };
     let (elsewhere, bugs): (Vec<_>, Vec<_>) = bugs.into_iter().partition(is_for_unit_tests);
     for bug in elsewhere {
-        println!("{:<26} is left to the unit tests of millstream-control", format!("{bug:?}"));
+        println!("{:<26} is left to unit tests", format!("{bug:?}"));
     }
     let start = Instant::now();
     let caught = parallel(&bugs, |bug| {

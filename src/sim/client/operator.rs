@@ -128,7 +128,8 @@ impl Operator {
     fn throttle(&mut self, view: &mut View<'_>, round: &mut Round) {
         let (resource_type, resource_name, suffix, value) = match view.prng.below(4) as usize {
             topic @ 0..2 => (resource_type::TOPIC, TOPICS[topic], "replicas", "*"),
-            _ => (resource_type::BROKER, "", "rate", "100000"),
+            // Well above what the producers write, or no follower would catch up.
+            _ => (resource_type::BROKER, "", "rate", "600000"),
         };
         let names =
             ["leader", "follower"].map(|side| format!("{side}.replication.throttled.{suffix}"));
