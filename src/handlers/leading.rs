@@ -110,6 +110,7 @@ impl Context<'_> {
             now: self.now.instant,
             image: self.image,
             lag_max: self.settings.replication.lag_time_max,
+            log_start: partition.log.start_offset(),
             log_end: partition.end().offset,
             high_watermark: partition.high_watermark().offset,
         };

@@ -23,6 +23,7 @@ pub struct LeaderFacts<'a> {
     pub image: &'a Image,
     /// `replica.lag.time.max.ms`.
     pub lag_max: Duration,
+    pub log_start: Offset,
     pub log_end: Offset,
     pub high_watermark: Offset,
 }
@@ -232,7 +233,8 @@ impl Leadership {
         let has_committed = offset >= facts.high_watermark.max(self.epoch_start)
             || planted(Bug::JoinBelowHighWatermark);
         let may_join = !follower.is_in_sync && has_committed && follower.is_eligible(facts.image);
-        if may_join && facts.now >= self.joins_from {
+        // As the leader it would otherwise bring deleted records back.
+        if may_join && position.log_start >= facts.log_start && facts.now >= self.joins_from {
             self.propose(facts.image, |it| it.is_in_sync || it.id == id);
         }
     }
@@ -271,10 +273,14 @@ impl Leadership {
             Some(InSyncProposal { members: members.collect(), stage: ProposalStage::Unsent });
     }
 
-    /// Whether every follower that runs has deleted the records before `offset`.
+    /// Whether every follower that runs or may be elected has deleted the records before `offset`. Below the
+    /// minimum of in-sync replicas, others are eligible too (KIP-966).
     pub fn have_deleted(&self, image: &Image, offset: Offset) -> bool {
         let runs = |node| image.brokers.get(&node).is_some_and(|broker| !broker.is_fenced);
-        self.followers.iter().all(|it| it.log_start >= offset || !runs(it.id.node))
+        let may_lead =
+            |node| self.is_in_sync(node) || self.is_proposed(node) || self.terms().lacks_in_sync;
+        let mut behind = self.followers.iter().filter(|it| it.log_start < offset);
+        !behind.any(|it| runs(it.id.node) || may_lead(it.id.node))
     }
 
     /// The in-sync follower in a consumer's rack that has `offset`, unless the leader is there (KIP-392).

@@ -40,6 +40,7 @@ impl Led {
             now: at(self.millis),
             image: &self.image,
             lag_max: Duration::from_secs(1),
+            log_start: Offset::ZERO,
             log_end: Offset::new(self.log_end),
             high_watermark: Offset::new(self.high_watermark),
         };
@@ -178,4 +179,19 @@ fn a_leader_reports_its_recovery_once() {
         assert_eq!(led.proposed(), expected);
         led.answer(ErrorCode::None, &[1]);
     }
+}
+
+#[test]
+fn no_clean_election_undoes_an_acknowledged_deletion() {
+    let (mut led, log_start) = (Led::new(&[1]), Offset::new(5));
+    led.with(|it, facts| {
+        it.fetched(&LeaderFacts { log_start, ..*facts }, broker(2), &position(10))
+    });
+    assert_eq!(led.proposed(), None);
+    led.image.brokers.values_mut().skip(1).for_each(|broker| broker.is_fenced = true);
+    led.with(|it, facts| {
+        assert!(it.have_deleted(facts.image, log_start));
+        it.policy.in_sync_min = 2;
+        assert!(!it.have_deleted(facts.image, log_start));
+    });
 }
