@@ -39,6 +39,12 @@ impl Shard {
         let (producer, protocol) = (request.producer(), request.transaction.protocol);
         let granted = TransactionResponse::Granted(producer);
         let Some(slot) = self.led_slot(id) else {
+            // The producer's next batch must not be taken for its first.
+            if let Some(slot) = self.parts.store.slot(id)
+                && request.header.base_sequence >= 0
+            {
+                self.parts.store.partition_mut(slot).producers.refused(&request.header, now);
+            }
             let refused = TransactionResponse::Refused(TransactionError::NotLeader);
             return self.deliver(now, reply, Answer::Transaction(Box::new(refused)));
         };
