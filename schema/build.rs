@@ -7,7 +7,7 @@ use std::{env, fs, io};
 mod compile;
 
 /// The repository, from the manifest of the crate that is built.
-const ROOT: &str = "../../..";
+const ROOT: &str = "../..";
 const DEFINITIONS: &str = "schema/kafka";
 
 fn main() -> ExitCode {

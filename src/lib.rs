@@ -1,8 +1,8 @@
 //! The inside of the `millstream` binary, for its own tests and tools. Nothing here or in the crates
 //! below is a stable interface: any release may change it.
 //!
-//! The modules are compiled as several crates (`crate_*.rs`, manifests in `crates/`), so that a change
-//! rebuilds less. Each crate imports the modules below it: `crate::log` means the same everywhere.
+//! The modules are compiled as several crates, a folder each, so that a change rebuilds less.
+//! Each crate imports the modules below it: `crate::log` means the same everywhere.
 
 pub mod cli;
 pub mod runtime;

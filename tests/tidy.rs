@@ -130,7 +130,7 @@ fn the_readme_has_figures_of_the_manual() {
 #[test]
 fn the_rules_find_what_they_look_for() {
     let offender = Source::from_text(
-        "src/log/example.rs",
+        "src/storage/log/example.rs",
         "use crate::shard::X; use std::time::Instant; fn f() { unsafe { g() } tracing::warn!(); } \
          struct ConfigUtil;",
     );
@@ -139,7 +139,7 @@ fn the_rules_find_what_they_look_for() {
     assert_eq!(purity::unsafe_blocks(&offender).len(), 1);
     assert_eq!(text::vague_names(&offender).len(), 1);
     let long = Source::from_text(
-        "src/log/long.rs",
+        "src/storage/log/long.rs",
         &format!("fn f() {{\n{}}}\n", "    let x = 1;\n".repeat(900)),
     );
     assert_eq!(sizes::long_files(&long).len(), 1);

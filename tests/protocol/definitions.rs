@@ -202,7 +202,7 @@ fn their_outline(json: &Value, unstable: bool) -> String {
     let mut valid = Versions::parse(text(json, "validVersions")).unwrap();
     valid.last -= i16::from(unstable);
     writeln!(outline.text, "{valid} flexible {}", text(json, "flexibleVersions")).unwrap();
-    // The types of metadata records are constants of `src/metadata/kafka`.
+    // The types of metadata records are constants of `src/control/metadata/kafka`.
     if let Some(key) = json.get("apiKey").filter(|_| json["type"] != "metadata") {
         writeln!(outline.text, "number {key}").unwrap();
     }

@@ -73,8 +73,7 @@ fn first_names(tree: &syn::UseTree) -> Vec<String> {
 }
 
 pub fn upward_uses(source: &Source) -> Vec<String> {
-    let module = source.module().filter(|module| !module.starts_with("crate_"));
-    let Some(own) = module else { return Vec::new() };
+    let Some(own) = source.module() else { return Vec::new() };
     if layer(own).is_none() {
         return vec![format!("{}: module {own} has no layer", source.path)];
     }

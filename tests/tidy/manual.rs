@@ -21,7 +21,7 @@ pub struct Page {
 pub static PAGES: [Page; 2] = [
     Page {
         path: "docs/configuration.md",
-        mark: "<!-- Generated from src/config/definitions: see \"testing.md\". -->\n",
+        mark: "<!-- Generated from src/base/config/definitions: see \"testing.md\". -->\n",
         tables: settings,
     },
     Page {

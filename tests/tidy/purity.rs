@@ -150,7 +150,7 @@ impl<'ast> Visit<'ast> for Unsafe<'_> {
 /// `unsafe` belongs to the runtime's system calls and to the memory shared with the kernel.
 pub fn unsafe_blocks(source: &Source) -> Vec<String> {
     let allowed = source.module() == Some("runtime")
-        || source.path == "src/io/memory.rs"
+        || source.path == "src/base/io/memory.rs"
         || !source.is_production();
     if allowed {
         return Vec::new();

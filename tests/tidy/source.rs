@@ -21,10 +21,12 @@ impl Source {
         self.path.starts_with("src/") && !self.path.ends_with("/tests.rs")
     }
 
-    /// The top module under `src/`, such as `log`; none outside of `src/`.
+    /// The top module in its crate, such as `log`; none outside of `src/`.
     pub fn module(&self) -> Option<&str> {
-        let inside = self.path.strip_prefix("src/")?;
-        Some(inside.split('/').next()?.trim_end_matches(".rs"))
+        let mut names = self.path.strip_prefix("src/")?.split('/');
+        let first = names.next()?;
+        let is_crate = Path::new("src").join(first).join("Cargo.toml").exists();
+        Some(if is_crate { names.next()? } else { first }.trim_end_matches(".rs"))
     }
 
     /// The lines in front of the file's test module.

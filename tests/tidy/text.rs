@@ -101,8 +101,9 @@ pub fn left_overs(source: &Source) -> Vec<String> {
 
 pub fn dependencies_without_reason() -> Vec<String> {
     let mut findings = Vec::new();
-    let crates = fs::read_dir("src/crates").unwrap();
+    let crates = fs::read_dir("src").unwrap();
     let crates = crates.map(|it| format!("{}/Cargo.toml", it.unwrap().path().display()));
+    let crates = crates.filter(|path| std::path::Path::new(path).exists());
     for path in crates.chain(["Cargo.toml", "perf/Cargo.toml"].map(str::to_owned)) {
         let text = fs::read_to_string(&path).unwrap();
         let (mut dependencies, mut reason) = (false, false);

@@ -13,13 +13,13 @@
 )]
 mod generated {
     pub mod wal_file {
-        include!("../../schema/generated/wal_generated.rs");
+        include!("../../../schema/generated/wal_generated.rs");
     }
     pub mod checkpoint_file {
-        include!("../../schema/generated/checkpoint_generated.rs");
+        include!("../../../schema/generated/checkpoint_generated.rs");
     }
     pub mod metadata_file {
-        include!("../../schema/generated/metadata_generated.rs");
+        include!("../../../schema/generated/metadata_generated.rs");
     }
 }
 
