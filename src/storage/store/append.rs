@@ -727,7 +727,12 @@ impl Store {
 
     /// Whether an entry of `bytes` of the metadata log can be logged now; else in a later turn.
     pub fn has_metadata_room(&mut self, bytes: usize) -> bool {
-        self.wal.has_room(bytes, Urgency::MakesRoom)
+        let has_room = self.wal.has_room(bytes, Urgency::MakesRoom);
+        // A shard without appends has no other reason for the checkpoint that frees its log.
+        if !has_room && !self.waits_for_checkpoint() {
+            self.wait_for(Lack::Checkpoint, bytes);
+        }
+        has_room
     }
 
     /// Logs an entry of the metadata log, which belongs to no partition. It is durable when
