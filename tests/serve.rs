@@ -174,7 +174,7 @@ fn standalone_data_starts_with_cluster_settings_that_earlier_releases_ignored() 
     let folder = Folder::new("ignored");
     let stays = [
         "process.roles=broker\ncontroller.quorum.voters=7@127.0.0.1:1",
-        "controller.quorum.voters=7@127.0.0.1:1",
+        "controller.quorum.voters=7@127.0.0.1:1,8@127.0.0.1:2",
     ];
     for settings in [""].into_iter().chain(stays) {
         folder.write(
