@@ -63,6 +63,10 @@ impl Shard {
     /// All partitions are recovered: the node registers as `broker`, or as a controller alone.
     pub(in crate::shard) fn begin_membership(&mut self, broker: Broker) {
         let (id, epoch) = (broker.id, self.previous_epoch());
+        // No image of this run may say that a directory is offline which only was in the last one.
+        if let Some(own) = Arc::make_mut(&mut self.director().head).brokers.get_mut(&id) {
+            own.log_directories.clone_from(&broker.log_directories);
+        }
         let incarnation = self.store_incarnation(&broker, epoch);
         let stored = self.director().head.at.index;
         let settings = self.parts.settings.cluster.as_ref().expect("it is a member");
