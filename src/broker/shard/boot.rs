@@ -58,9 +58,11 @@ pub(super) enum Asked {
     SyncStrays,
     /// Nobody waits for it.
     Tidy,
+    /// The directory of the write-ahead logs, where there is no `meta.properties`.
+    ListUnowned,
 }
 
-const ASKED: [Asked; 22] = [
+const ASKED: [Asked; 23] = [
     Asked::ListRoot,
     Asked::ReadMeta,
     Asked::WriteMeta,
@@ -83,6 +85,7 @@ const ASKED: [Asked; 22] = [
     Asked::RenameStray,
     Asked::SyncStrays,
     Asked::Tidy,
+    Asked::ListUnowned,
 ];
 
 /// What was found.
@@ -228,6 +231,7 @@ impl Shard {
         };
         match (asked, done) {
             (Asked::ListRoot, DiskDone::Listed(entries)) => self.root_listed(now, entries),
+            (Asked::ListUnowned, DiskDone::Listed(logs)) => self.unowned_listed(now, &logs),
             (Asked::ReadMeta, DiskDone::Bytes(bytes)) => self.take_meta(&bytes),
             (Asked::WriteMeta, _) => {
                 let root = self.root();
@@ -320,16 +324,27 @@ impl Shard {
             return self.ask_outside(Asked::ReadMeta, DiskOp::ReadFile { path, bytes_max });
         }
         if self.boot().has(WAL) {
-            return self.fail(format_args!(
-                "{root} has data but no {META_PROPERTIES}: it cannot be told whose it is; put the \
-                 file back, or start with an empty directory"
-            ));
+            return self.ask_outside(Asked::ListUnowned, DiskOp::List { path: root.join(WAL) });
         }
         let prng = &mut self.parts.prng;
         let (cluster_id, directory_id) =
             (Uuid::from_random(|| prng.next_u64()), Uuid::from_random(|| prng.next_u64()));
         self.boot().directory_id = directory_id;
         if is_member { self.start_quorum(now, None) } else { self.write_meta(cluster_id) }
+    }
+
+    /// A power cut during the first start can keep the empty directory and lose `meta.properties`.
+    fn unowned_listed(&mut self, now: Now, logs: &[DirectoryEntry]) {
+        let root = self.root();
+        if !logs.is_empty() {
+            return self.fail(format_args!(
+                "{root} has data but no {META_PROPERTIES}: it cannot be told whose it is; put the \
+                 file back, or start with an empty directory"
+            ));
+        }
+        let mut entries = std::mem::take(&mut self.boot().entries);
+        entries.retain(|entry| entry.name != WAL);
+        self.root_listed(now, entries);
     }
 
     /// Goes on with a new directory, whose cluster is known now.

@@ -283,6 +283,10 @@ impl FetcherHost<'_> {
             Err(UnfitBatch::BeginsAt(at)) => {
                 return self.repair(id, slot, LogRepair::BeginAnew(at));
             }
+            // The leader has deleted the epoch in which the logs diverged, and all records of this one.
+            Err(UnfitBatch::Overlaps) if start >= self.log(slot).end => {
+                return self.repair(id, slot, LogRepair::BeginAnew(self.log(slot).end));
+            }
             Err(unfit) => return self.back_off(id, &unfit),
         };
         let store = &mut self.parts.store;
