@@ -68,7 +68,8 @@ def join(bootstrap, topic, group):
     )
 
     def poll():
-        polled = consumer.poll(timeout_ms=200, max_records=200)
+        # Version 3.0 drops the assignment of a join that ends between two polls, so the join gets a long one.
+        polled = consumer.poll(timeout_ms=200 if consumer.assignment() else 5000, max_records=200)
         return [
             lines.line(record.partition, record.offset, record.key, record.value)
             for records in polled.values() for record in records
