@@ -1,4 +1,4 @@
-//! DescribeQuorum: who votes on the metadata log, and how far everyone is (KIP-595, KIP-836). A
+//! DescribeQuorum: the voters of the metadata log and their end offsets (KIP-595, KIP-836). A
 //! standalone broker is its only voter; a cluster's broker comes here only if it cannot forward.
 
 use super::context::{Context, Frame, Handled};

@@ -4,7 +4,7 @@
 //! Behaviour: exactly one batch per partition; acks 1 is answered when the batch is durable on the
 //! leader, acks -1 when it is on all in-sync replicas or the timeout has passed; acks 0 has no response,
 //! and an error closes the connection.
-//! A batch that duplicates one under way waits for it. Topics are never created.
+//! The retry of a pending batch waits for the original. Topics are never created.
 //! The first batch of a transaction in a partition waits for its verification.
 
 use core::time::Duration;

@@ -13,7 +13,7 @@ use crate::protocol::{Array, Call, CallResult, ErrorCode};
 use crate::types::NodeId;
 
 impl Quorum {
-    /// Tells the voters that do not fetch who leads.
+    /// Announces the leader to the voters that do not fetch.
     pub(super) fn announce_epoch(&mut self) {
         use begin::{LeaderEndpoint, PartitionData, TopicData};
         let Some(leadership) = self.leadership() else { return };

@@ -149,7 +149,7 @@ impl Quorum {
         self.send(QuorumEvent::Call { lane, token, address, call, timeout });
     }
 
-    /// Lets the next call on the connection of `call` wait for `duration`, whatever came before.
+    /// Delays the next call on the connection of `call` by `duration`, replacing any earlier pause.
     pub(super) fn pause(&mut self, call: &SentCall, duration: Duration) {
         self.set_backoff(call, 0, duration);
     }

@@ -228,7 +228,7 @@ impl Quorum {
         }
     }
 
-    /// A vote that nobody can win is repeated soon, instead of after the election timeout.
+    /// A split vote is repeated soon, instead of after the election timeout.
     fn end_split_vote(&mut self) {
         let QuorumRole::Candidate(ballot) = &self.role else { return };
         let can_win = |side| {

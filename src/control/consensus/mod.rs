@@ -1,7 +1,7 @@
 //! The metadata quorum: Kafka's KRaft protocol (KIP-595, 630, 853, 996) as a state machine that
 //! performs no I/O. Metadata records are opaque values here. See `docs/quorum.md`.
 //!
-//! Inputs change the state and answer requests. [`Quorum::tick`] then does whatever is due in the
+//! Inputs change the state and answer requests. [`Quorum::tick`] then does the work that is due in the
 //! current role, and notes the earliest time at which anything else will be.
 
 mod announcements;

@@ -197,7 +197,7 @@ impl Quorum {
         self.inform(format!("the voters of the metadata quorum are now {voters}"));
 
         self.append_own(&self.next_batches().control(&[voters_record(voters)]));
-        // Nobody has probed the address of the founder.
+        // The founder's address has never been probed.
         if let Some(own) = self.own_address().filter(is_loopback)
             && self.other_voters(|_| true).iter().any(|(_, at)| !is_loopback(at))
         {

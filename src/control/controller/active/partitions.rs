@@ -7,7 +7,7 @@ use crate::planted::{Bug, planted};
 use crate::trace::Event;
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicPartition, Uuid};
 
-/// As in Kafka: clients of so many partitions look for a new leader at a time.
+/// As in Kafka: bounds the partitions whose clients look for a new leader at the same time.
 const PREFERRED_ELECTIONS_MAX: usize = 1000;
 
 /// The in-sync replicas that a leader asks for.

@@ -71,7 +71,7 @@ pub(super) struct SimNode {
     pub(super) starts: u32,
     pub(super) has_power: bool,
     pub(super) settings: Arc<BrokerSettings>,
-    /// The crash that comes after so many more effects, in this process or the next.
+    /// The crash that comes after this number of further effects, in this process or the next.
     pub(super) doom: Option<(u64, Crash)>,
     pub(super) clock_ahead_millis: i64,
     /// Disk requests take this many times as long as on a single node.
