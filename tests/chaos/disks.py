@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import signal
 import subprocess
 
 from broker import TARGET
@@ -76,6 +77,14 @@ class VolatileDisk(Disk):
 
     def cut(self):
         self.tell("cut")
+
+    @contextlib.contextmanager
+    def stalled(self):
+        self.server.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self.server.send_signal(signal.SIGCONT)
 
     def power_on(self):
         self.unmount()

@@ -148,8 +148,9 @@ impl Context<'_> {
             }
         } else {
             let state = self.image.partition(partition.id);
-            let is_in_sync =
-                state.is_some_and(|it| it.in_sync_replicas.contains(&self.identity.node));
+            let is_in_sync = state
+                .is_some_and(|it| it.in_sync_replicas.contains(&self.identity.node))
+                && self.store.has_session(self.now.instant);
             if !is_valid || !is_in_sync || self.store.is_truncating(slot) {
                 return not_here(read, false);
             }
@@ -185,6 +186,10 @@ impl Context<'_> {
         }
         // Between the high watermark and the log end there is something, but not to be seen yet.
         if offset >= end.offset || (bytes_max == 0 && !first_whole) {
+            // The consumer would wait here for records that go to another leader.
+            if partition.replica.is_stranded() && offset >= end.offset {
+                return Some(Answer::Read(Err(AskError::NotHere)));
+            }
             return Some(Answer::Read(Ok(read_result(partition, Parts::new()))));
         }
         let id = partition.id;

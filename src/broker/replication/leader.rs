@@ -98,6 +98,7 @@ pub struct Leadership {
     elected_at: Instant,
     followers: SmallVec<[FollowerProgress; 2]>,
     joins_from: Instant,
+    is_stranded: bool,
 }
 
 impl Leadership {
@@ -113,6 +114,7 @@ impl Leadership {
             elected_at: now,
             followers: SmallVec::new(),
             joins_from: now,
+            is_stranded: false,
         };
         leadership.update(now, state);
         if planted(Bug::AssumeFollowersCaughtUp) {
@@ -200,7 +202,21 @@ impl Leadership {
             elected_at: self.elected_at,
             lacks_in_sync: count < self.in_sync_min() && !planted(Bug::AdvanceBelowMinInSync),
             needs_session: count == 1 && has_followers && self.policy.allows_unclean_election,
+            is_stranded: self.is_stranded,
         }
+    }
+
+    /// A leader without a session serves on only while all in-sync followers fetch: one that stops may be
+    /// its successor. `fetched_since` is none while the session lasts. Returns whether this call stranded it.
+    pub fn check_contact(&mut self, fetched_since: Option<Instant>) -> bool {
+        let terms = self.terms();
+        self.is_stranded = fetched_since.is_some_and(|since| {
+            let mut in_sync = self.followers.iter().filter(|it| it.is_in_sync);
+            terms.lacks_in_sync
+                || terms.needs_session
+                || in_sync.any(|it| it.last_fetch.is_none_or(|(at, _)| at < since))
+        });
+        self.is_stranded && !terms.is_stranded
     }
 
     /// The offset up to which the high watermark may rise.

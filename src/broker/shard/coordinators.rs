@@ -188,7 +188,8 @@ impl Shard {
 
     /// The slot of a partition that this shard leads.
     pub(super) fn led_slot(&self, id: TopicPartition) -> Option<u32> {
-        self.parts.store.slot(id).filter(|slot| self.parts.store.leads(*slot))
+        let store = &self.parts.store;
+        store.slot(id).filter(|it| store.leads(*it) && !store.partition(*it).replica.is_stranded())
     }
 
     fn leader_epoch(&self, id: TopicPartition) -> Option<LeaderEpoch> {

@@ -86,6 +86,8 @@ pub enum Message {
         has_lost_records: bool,
     },
     Cluster(Box<ClusterView>),
+    /// The sender's disk has stalled, or responds again.
+    DiskStalled(bool),
     /// The node has left its cluster: finish and end.
     Stop,
     /// Accept connections.

@@ -40,7 +40,7 @@ use self::cluster::{ClusterNode, Errands, RemoteTransactions};
 use self::connections::Connections;
 use self::coordinators::Coordinators;
 use self::director::Director;
-use self::replication::Following;
+use self::replication::{Following, ShardHealth};
 use self::start::Start;
 use self::throttle::Throttle;
 use self::timestamps::Lookups;
@@ -185,6 +185,7 @@ pub struct Shard {
     coordinators: Coordinators,
     lookups: Lookups,
     following: Following,
+    health: ShardHealth,
     /// Topics with a new replica that waits until the directory of a removed one is gone.
     deferred_topics: BTreeSet<Uuid>,
     shared: Vec<u8>,
@@ -263,6 +264,7 @@ impl Shard {
             coordinators: Coordinators::default(),
             lookups: Lookups::default(),
             following: Following::default(),
+            health: ShardHealth::default(),
             deferred_topics: BTreeSet::new(),
             shared: vec![0; SHARED_BUFFER_BYTES],
             start: Start::default(),
@@ -351,8 +353,11 @@ impl Shard {
         if self.parts.cluster.is_member {
             self.tick_cluster(now);
             self.settle(now);
+            self.parts.store.end_turn(now);
+            self.watch_disk(now);
+        } else {
+            self.parts.store.end_turn(now);
         }
-        self.parts.store.end_turn(now);
         self.tell_space();
     }
 

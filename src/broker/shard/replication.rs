@@ -1,10 +1,12 @@
 //! What the other replicas of a partition mean for this shard.
 
 mod following;
+mod health;
 mod leading;
 mod roles;
 
 pub(super) use self::following::Following;
+pub(super) use self::health::ShardHealth;
 use super::Shard;
 use crate::peers::Lane;
 use crate::protocol::CallResult;
@@ -25,13 +27,14 @@ impl Shard {
     pub(super) fn tick_replication(&mut self, now: Now) {
         if self.serving && !self.stopping {
             self.parts.store.set_session(self.parts.cluster.session_until.unwrap_or_default());
+            self.watch_session(now);
             self.tick_leading(now);
             self.tick_following(now);
         }
     }
 
     pub(super) fn replication_deadline(&self) -> Option<Instant> {
-        let following = self.following.deadline().into_iter();
+        let following = self.following.deadline().into_iter().chain([self.health_deadline()]);
         (self.serving && !self.stopping)
             .then(|| following.fold(self.leading_deadline(), Instant::min))
     }

@@ -35,6 +35,8 @@ pub struct NodeFacts<'a> {
     pub local: Option<&'a Image>,
     /// The end of the metadata log that all shards have applied.
     pub applied: Offset,
+    /// The disk does not complete the writes of some shard.
+    pub is_stalled: bool,
     /// Whether `cordoned.log.dirs` names a path.
     pub is_cordoned: &'a dyn Fn(&str) -> bool,
 }
@@ -52,6 +54,7 @@ pub enum LifecycleNotice {
 struct HeartbeatNews {
     offline: Vec<Uuid>,
     cordoned: Vec<Uuid>,
+    gives_way: bool,
     /// The applied offset, while an unfencing or a controlled shutdown waits for it.
     awaited: Option<Offset>,
 }
@@ -176,12 +179,14 @@ impl Lifecycle {
         let directories = || known.unwrap_or(registered).log_directories.iter();
         let is_awaited = known.is_none_or(|own| own.is_fenced)
             || facts.cluster.brokers.values().any(|it| it.is_shutting_down && !it.is_fenced);
+        let mut others = facts.cluster.brokers.values().filter(|it| it.id != registered.id);
         let news = HeartbeatNews {
             offline: directories().filter(|it| !it.is_online).map(|it| it.id).collect(),
             cordoned: directories()
                 .filter(|it| it.is_online && (facts.is_cordoned)(&it.path))
                 .map(|it| it.id)
                 .collect(),
+            gives_way: facts.is_stalled && others.any(Broker::is_active),
             awaited: is_awaited.then_some(facts.applied),
         };
         if now < self.heartbeat_at && news == self.reported {
@@ -195,7 +200,7 @@ impl Lifecycle {
             broker_id: registered.id.get(),
             broker_epoch: epoch.get(),
             current_metadata_offset: facts.applied.get() - 1,
-            want_fence: known.is_none(),
+            want_fence: known.is_none() || self.reported.gives_way,
             want_shut_down: is_stopping,
             offline_log_dirs: Array::new(&self.reported.offline),
             cordoned_log_dirs: known.map(|_| Array::new(&self.reported.cordoned)),
@@ -264,7 +269,9 @@ impl Lifecycle {
                 if response.error_code == 0 {
                     self.last_heartbeat = sent;
                     self.may_stop = response.should_shut_down && self.stopping_since.is_some();
-                    if !response.is_fenced {
+                    if response.is_fenced {
+                        self.session_until = self.session_until.min(now);
+                    } else {
                         if (Instant::new(1)..=now).contains(&self.session_until) {
                             self.catch_up = CatchUp::Ask;
                         }

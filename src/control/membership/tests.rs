@@ -127,8 +127,10 @@ fn lifecycle() -> Lifecycle {
 fn next_call(lifecycle: &mut Lifecycle, seconds: u64, applied: i64) -> Option<Call> {
     let cluster = &cluster(TOPIC, &[2], &[2]);
     let (local, applied) = ((applied > 0).then_some(cluster), Offset::new(applied));
-    lifecycle
-        .next_call(second(seconds), &NodeFacts { cluster, local, applied, is_cordoned: &|_| false })
+    lifecycle.next_call(
+        second(seconds),
+        &NodeFacts { cluster, local, applied, is_stalled: false, is_cordoned: &|_| false },
+    )
 }
 
 fn answer<'a>(

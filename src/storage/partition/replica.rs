@@ -25,6 +25,8 @@ pub struct LeaderTerms {
     pub lacks_in_sync: bool,
     /// No follower would notice that another leader was elected, so `acks=all` needs a session too.
     pub needs_session: bool,
+    /// The broker has no session, and cannot commit: another leader has probably been elected.
+    pub is_stranded: bool,
 }
 
 #[derive(Debug, Default)]
@@ -114,6 +116,11 @@ impl Replica {
     /// Whether an earlier leader may have reported a higher high watermark (KIP-207).
     pub fn is_catching_up(&self) -> bool {
         matches!(self.role, ReplicaRole::Leader(it) if self.high_watermark.offset < it.epoch_start)
+    }
+
+    #[inline]
+    pub fn is_stranded(&self) -> bool {
+        matches!(self.role, ReplicaRole::Leader(it) if it.is_stranded)
     }
 
     #[inline]

@@ -249,7 +249,7 @@ impl Store {
         match self.check(class, slot, batch.header) {
             Ok(None) => {}
             Ok(Some(original)) => return self.duplicate(slot, batch, original, reply),
-            Err(error) => return Outcome::Answered(Err(error)),
+            Err(error) => return Outcome::Answered(Err(self.soften_refusal(error, now.instant))),
         }
         if self.stopping {
             return Outcome::Answered(Err(AppendError::Stopping));

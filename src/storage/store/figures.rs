@@ -50,6 +50,13 @@ impl Store {
         &self.figures
     }
 
+    /// Whether a commit is in flight on a device that has space for it.
+    pub fn awaits_disk(&self) -> bool {
+        (self.wal.is_committing() || !self.bypass.is_empty())
+            && !self.log_lacks_space
+            && !self.directories().any(|directory| directory.is_full)
+    }
+
     /// Appends that are not durable yet, and those that wait for room.
     pub fn waiting_appends(&self) -> (usize, usize) {
         let (committing, without_room) = self.commits.waiting();

@@ -32,6 +32,21 @@ impl Store {
         self.roles.session_until = until;
     }
 
+    /// True for a standalone broker.
+    pub fn has_session(&self, now: Instant) -> bool {
+        !self.roles.is_member || now < self.roles.session_until
+    }
+
+    /// A leader without a session may lack the producer's newer batches, so its refusal must not be final.
+    #[cold]
+    pub(super) fn soften_refusal(&self, error: AppendError, now: Instant) -> AppendError {
+        use AppendError::{NotHere, NotInTransaction, OutOfOrder, TransactionOpen};
+        match error {
+            OutOfOrder | NotInTransaction | TransactionOpen if !self.has_session(now) => NotHere,
+            error => error,
+        }
+    }
+
     /// Whether clients and coordinators may append to the partition.
     pub fn leads(&self, slot: u32) -> bool {
         self.partitions[slot as usize].is_leader() && !self.is_truncating(slot)
@@ -58,6 +73,11 @@ impl Store {
         if planted(Bug::KeepWaitingProducers) {
             self.acknowledge_unreplicated(slot);
         }
+        self.dismiss_clients(slot, now);
+    }
+
+    /// Answers the producers and fetches that wait for a partition.
+    pub fn dismiss_clients(&mut self, slot: u32, now: Now) {
         self.refuse_unreplicated(slot..=slot, AppendError::NotHere);
         self.refuse_queued(slot, now);
         self.wake_all(slot);
@@ -83,6 +103,7 @@ impl Store {
             now.instant < self.roles.session_until || planted(Bug::LeadWithoutSession);
         let error = match partition.replica.role {
             ReplicaRole::Follower if !planted(Bug::AppendOnFollower) => AppendError::NotHere,
+            ReplicaRole::Leader(it) if it.is_stranded => AppendError::NotHere,
             ReplicaRole::Leader(it) if !has_session && (is_leader_only || it.needs_session) => {
                 AppendError::NotHere
             }

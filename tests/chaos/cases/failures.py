@@ -3,11 +3,12 @@
 import shutil
 
 import admin
+import codes
 import faults
 from cases import case
 from cluster import expect, say
 from disks import Disk, VolatileDisk
-from judge import HEAVY, LIGHT, Traffic
+from judge import HEAVY, LIGHT, Traffic, compare_replicas
 from sandbox import shell
 
 
@@ -64,6 +65,22 @@ def partitions(cluster):
     survive(cluster, traffic, faults.cut_off, cluster.controller())
     survive(cluster, traffic, faults.without_controllers, standby(cluster))
     return traffic.finish()
+
+
+@case("chaos")
+def stranded_leader(cluster):
+    """A leader that is cut off sends producers and waiting consumers away, and still serves its old records."""
+    node = cluster.found()[0]
+    admin.create(cluster, "events", [[1, 2, 3]])
+    admin.write(cluster, "events", "before")
+    admin.elect_preferred(cluster)
+    with faults.cut_off(cluster, node):
+        refused = codes.NOT_LEADER_OR_FOLLOWER
+        cluster.wait("a refused fetch at the log end", lambda: admin.fetch(node, "events", 1).error_code == refused)
+        expect("the code for a record", admin.offer(node, "events", "refused").error_code, refused)
+        expect("the code for old records", admin.fetch(node, "events").error_code, 0)
+    expect("the records", admin.read(cluster, "events"), ["before"])
+    return compare_replicas(cluster)
 
 
 @case("chaos")
@@ -185,6 +202,23 @@ def power_cuts(cluster, rounds=2):
 def many_power_cuts(cluster):
     """Forty power cuts."""
     return power_cuts(cluster, 20)
+
+
+@case("chaos")
+def stalled_disk(cluster):
+    """The founder's disk completes no request for a while: other nodes take over its partitions and its office."""
+    nodes = node, _, _ = [cluster.add(number) for number in (1, 2, 3)]
+    disk = VolatileDisk(cluster, node)
+    cluster.start(*nodes)
+    traffic = Traffic(cluster)
+    admin.elect_preferred(cluster)
+    node.is_apart = True
+    with disk.stalled():
+        cluster.settle()
+        traffic.flows()
+    node.is_apart = False
+    cluster.settle()
+    return traffic.finish()
 
 
 @case("chaos")

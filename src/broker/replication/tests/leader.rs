@@ -195,3 +195,24 @@ fn no_clean_election_undoes_an_acknowledged_deletion() {
         assert!(!it.have_deleted(facts.image, log_start));
     });
 }
+
+#[test]
+fn a_leader_without_a_session_is_stranded_while_an_in_sync_follower_is_silent() {
+    let mut led = Led::new(&[1, 2, 3]);
+    let expect = |led: &mut Led, since: Option<u64>, is_stranded: bool| {
+        led.with(|it, _| {
+            it.check_contact(since.map(at));
+            assert_eq!(it.terms().is_stranded, is_stranded, "{since:?}");
+        });
+    };
+    expect(&mut led, None, false);
+    led.millis = 500;
+    led.fetch(2, 10);
+    expect(&mut led, Some(400), true);
+    led.fetch(3, 10);
+    expect(&mut led, Some(400), false);
+    expect(&mut led, Some(600), true);
+    expect(&mut led, None, false);
+    // No other replica can be elected.
+    expect(&mut Led::new(&[1]), Some(600), false);
+}

@@ -45,6 +45,7 @@ pub(super) struct Membership {
     publishing: Option<(u64, Offset)>,
     applied: Offset,
     retry_at: Option<Instant>,
+    stalled_shards: i32,
 }
 
 impl Membership {
@@ -98,6 +99,7 @@ impl Shard {
             publishing: Some((stored, Offset::new(0))),
             applied: Offset::new(0),
             retry_at: None,
+            stalled_shards: 0,
         });
     }
 
@@ -327,12 +329,17 @@ impl Shard {
             cluster: node.loader.image(),
             local: (member.applied > Offset::new(0)).then_some(&*self.parts.image),
             applied: member.applied,
+            is_stalled: member.stalled_shards > 0,
             is_cordoned: &|path| self.parts.settings.is_cordoned(path),
         };
         if let Some(call) = member.lifecycle.next_call(now.instant, &facts) {
             let timeout = member.lifecycle.call_timeout();
             self.call(now, Lane::Heartbeat, &address.clone(), call, timeout, 0);
         }
+    }
+
+    pub(in crate::shard) fn count_stalled_shard(&mut self, is_stalled: bool) {
+        self.membership().stalled_shards += if is_stalled { 1 } else { -1 };
     }
 
     pub(super) fn lifecycle_answered(&mut self, now: Now, result: CallResult<'_>) {
