@@ -48,12 +48,19 @@ pub struct FollowerLog<'a> {
     pub start: Offset,
     pub end: Offset,
     pub epochs: &'a LeaderEpochs,
+    /// Compaction may have removed records in favour of others below this offset.
+    pub compacted_end: Offset,
 }
 
 impl<'a> FollowerLog<'a> {
     pub fn of(partition: &'a Partition) -> Self {
         let (start, end) = (partition.log.start_offset(), partition.end().offset);
-        Self { leader_epoch: partition.leader_epoch, start, end, epochs: &partition.epochs }
+        let compacted_end = match partition.settings.cleanup.compact {
+            true => partition.first_dirty_offset.max(partition.high_watermark().offset),
+            false => start,
+        };
+        let (leader_epoch, epochs) = (partition.leader_epoch, &partition.epochs);
+        Self { leader_epoch, start, end, epochs, compacted_end }
     }
 
     /// The leader's log may start within a batch. A new log then begins with that batch, but has to ask
@@ -84,6 +91,8 @@ impl<'a> FollowerLog<'a> {
             _ if offset < self.start || self.start == self.end => {
                 Some(LogRepair::BeginAnew(offset))
             }
+            // After an unclean election the older values of the lost records count again.
+            _ if offset < self.compacted_end => Some(LogRepair::BeginAnew(self.start)),
             _ => (offset < self.end).then_some(LogRepair::Truncate(offset)),
         }
     }
@@ -122,6 +131,17 @@ impl<'a> FollowerLog<'a> {
                 Err(_) => return Ok(valid),
             }
         }
+    }
+
+    /// Whether the leader has compacted the records that follow this log. Tombstones and transaction markers
+    /// for its records may be gone then.
+    pub fn is_overtaken_by_compaction(&self, batches: &[u8]) -> bool {
+        let mut end = self.end;
+        Batches::new(batches).any(|batch| {
+            let header = batch.header();
+            let begin = std::mem::replace(&mut end, header.next_offset());
+            begin.plus(header.record_count.into()) < end
+        })
     }
 
     /// Returns the log end offset after a batch that is appended at `end`.

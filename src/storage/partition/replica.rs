@@ -34,6 +34,8 @@ pub struct Replica {
     pub role: ReplicaRole,
     /// The image of a serving broker has all replicas of the partition in sync.
     pub are_all_in_sync: bool,
+    /// The replica was empty or in sync in this run. Until then it may come from an old backup.
+    pub is_current: bool,
     /// Followers wait for the next change of the log.
     pub is_followed: bool,
     /// Followers wait for the high watermark to pass this offset.

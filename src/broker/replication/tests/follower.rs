@@ -93,6 +93,7 @@ fn log(start: i64, end: i64, epochs: &LeaderEpochs) -> FollowerLog<'_> {
         start: Offset::new(start),
         end: Offset::new(end),
         epochs,
+        compacted_end: Offset::ZERO,
     }
 }
 
@@ -143,6 +144,26 @@ fn only_whole_ascending_batches_of_known_epochs_are_appended() {
     ] {
         assert_eq!(log(0, 10, &epochs).appendable(&[&valid[..], &next].concat()), Ok(&valid[..]));
         assert_eq!(log(0, 23, &epochs).appendable(&next), result);
+    }
+}
+
+#[test]
+fn a_compacted_log_that_loses_committed_records_is_copied_again() {
+    let epochs = [(LeaderEpoch::new(1), Offset::new(10))].into_iter().collect();
+    let log = FollowerLog { compacted_end: Offset::new(30), ..log(10, 40, &epochs) };
+    let diverged = |end| log.diverged(LeaderEpoch::new(1), Offset::new(end));
+    assert_eq!(diverged(30), Some(LogRepair::Truncate(Offset::new(30))));
+    assert_eq!(diverged(29), Some(LogRepair::BeginAnew(Offset::new(10))));
+}
+
+#[test]
+fn missing_batches_and_records_show_the_leaders_compaction() {
+    let (epochs, mut thinned) = (LeaderEpochs::default(), batch(13, 1));
+    // The last byte of the record count.
+    thinned[60] -= 1;
+    for (next, is_overtaken) in [(batch(13, 1), false), (batch(14, 1), true), (thinned, true)] {
+        let batches = [batch(10, 1), next].concat();
+        assert_eq!(log(0, 10, &epochs).is_overtaken_by_compaction(&batches), is_overtaken);
     }
 }
 

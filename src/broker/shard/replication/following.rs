@@ -289,6 +289,9 @@ impl FetcherHost<'_> {
             }
             Err(unfit) => return self.back_off(id, &unfit),
         };
+        if self.may_miss_deletions(slot, batches) {
+            return self.copy_again(id, slot);
+        }
         let store = &mut self.parts.store;
         let end = if planted(Bug::FollowerShowsLogEnd) { Offset::new(i64::MAX) } else { end };
         store.set_replicated(slot, Some(end));
@@ -305,6 +308,24 @@ impl FetcherHost<'_> {
             self.throttle.charge(self.now.instant, batches.len() as u64, is_in_sync);
         }
         self.fetcher.progressed(id);
+    }
+
+    /// Leaders keep tombstones and markers for a replica that is out of sync, but not for its backups. A
+    /// replica that compaction has overtaken lacks committed records, so no election relies on it.
+    fn may_miss_deletions(&mut self, slot: u32, batches: &[u8]) -> bool {
+        let partition = self.parts.store.partition_mut(slot);
+        partition.replica.is_current |= partition.log.start_offset() == partition.end().offset;
+        !partition.replica.is_current && self.log(slot).is_overtaken_by_compaction(batches)
+    }
+
+    fn copy_again(&mut self, id: TopicPartition, slot: u32) {
+        let log = &self.parts.store.partition(slot).log;
+        let (directory, start, leader) = (log.directory(), log.start_offset(), self.leader);
+        self.effects.push(Effect::Log(Event::Cluster(format!(
+            "{directory}: copying it again, since node {leader} has compacted records that it lacks"
+        ))));
+        self.parts.store.begin_anew(slot, start, self.now);
+        self.fetcher.set_step(id, FollowerStep::Rest);
     }
 
     fn listed(&mut self, response: CallResponse<'_>) {
@@ -340,7 +361,7 @@ impl FetcherHost<'_> {
             "{directory}: the log end moves from {end} to {offset} to follow node {leader}"
         );
         self.effects.push(Effect::Log(if offset.max(partition.log.start_offset()) < shown {
-            Event::ClusterProblem(format!("{text}; committed records up to {shown} are lost"))
+            Event::ClusterProblem(format!("{text}; committed records before {shown} may be lost"))
         } else {
             Event::Cluster(text)
         }));

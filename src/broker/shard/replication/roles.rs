@@ -30,8 +30,9 @@ impl Shard {
         }
         let image = std::sync::Arc::clone(&self.parts.image);
         let Some(state) = image.partition(id) else { return };
-        self.parts.store.partition_mut(slot).replica.are_all_in_sync =
-            state.in_sync_replicas.len() == state.replicas.len();
+        let replica = &mut self.parts.store.partition_mut(slot).replica;
+        replica.are_all_in_sync = state.in_sync_replicas.len() == state.replicas.len();
+        replica.is_current |= state.in_sync_replicas.contains(&self.parts.identity.node);
         if state.leader == self.parts.identity.node {
             self.lead(now, slot, id, state);
         } else {
