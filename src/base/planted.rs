@@ -290,6 +290,8 @@ bugs! {
     ForgetRemoteMarker,
     /// Hands a block of producer ids out twice.
     ReuseProducerIdBlock,
+    /// A node that is marked as restored stays eligible to lead.
+    TrustRestoredDisk,
     /// Elects a replica that is not in sync although unclean elections are off.
     ControllerElectsOutOfSync,
     /// Leaves a fenced broker among the in-sync replicas.

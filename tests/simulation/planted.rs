@@ -42,6 +42,7 @@ fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
         | Bug::AdvanceBelowMinInSync
         | Bug::FollowerShowsLogEnd
         | Bug::RestartAtLogEnd
+        | Bug::TrustRestoredDisk
         | Bug::ProjectBeforeRegistration => &["complete"],
         Bug::IgnoreDivergence | Bug::AppendOnFollower | Bug::StampFollowerEpoch => {
             &["complete", "equal", "acknowledged", "shown"]

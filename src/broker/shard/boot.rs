@@ -20,6 +20,8 @@ use crate::wal::UNFINISHED_SUFFIX;
 
 /// There after a clean stop only.
 pub(super) const CLEAN_MARKER: &str = "clean-shutdown";
+/// The operator creates it in a directory that comes from a backup.
+const RESTORED_MARKER: &str = "restored";
 pub(super) const WAL: &str = "wal";
 /// Kafka's `storage format` leaves it.
 const KAFKA_BOOTSTRAP: &str = "bootstrap.checkpoint";
@@ -60,9 +62,10 @@ pub(super) enum Asked {
     Tidy,
     /// The directory of the write-ahead logs, where there is no `meta.properties`.
     ListUnowned,
+    RemoveRestored,
 }
 
-const ASKED: [Asked; 23] = [
+const ASKED: [Asked; 24] = [
     Asked::ListRoot,
     Asked::ReadMeta,
     Asked::WriteMeta,
@@ -86,6 +89,7 @@ const ASKED: [Asked; 23] = [
     Asked::SyncStrays,
     Asked::Tidy,
     Asked::ListUnowned,
+    Asked::RemoveRestored,
 ];
 
 /// What was found.
@@ -178,6 +182,10 @@ impl Boot {
         self.offline.iter().filter(|it| !is_named(it)).map(|it| it.id).collect()
     }
 
+    pub(super) fn is_restored(&self) -> bool {
+        self.has(RESTORED_MARKER)
+    }
+
     fn has(&self, name: &str) -> bool {
         self.entries.iter().any(|entry| entry.name == name)
     }
@@ -221,6 +229,9 @@ impl Shard {
         let asked = ASKED[token as usize];
         let done = match (asked, result) {
             (Asked::Tidy, _) => return,
+            (Asked::RemoveRestored, _) => {
+                return self.ask_outside(Asked::Tidy, DiskOp::SyncDirectory { path: self.root() });
+            }
             (_, Ok(done)) => done,
             (Asked::ReadSnapshot, Err(error)) => return self.snapshot_unreadable(error),
             (Asked::ReadOwner, Err(_)) => DiskDone::Bytes(Vec::new()),
@@ -387,6 +398,14 @@ impl Shard {
             self.ask_outside(Asked::RemoveMarker, DiskOp::Remove { path });
         } else {
             self.ask_outside(Asked::SyncRoot, DiskOp::SyncDirectory { path: root });
+        }
+    }
+
+    /// The cluster knows by now that this node has lost records.
+    pub(super) fn remove_restored_marker(&mut self) {
+        if self.boot().is_restored() {
+            let path = self.root().join(RESTORED_MARKER);
+            self.ask_outside(Asked::RemoveRestored, DiskOp::Remove { path });
         }
     }
 

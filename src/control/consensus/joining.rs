@@ -27,6 +27,7 @@ pub(super) struct VoterStanding {
     /// Set while the log may lack records that this node has acknowledged. Its vote could elect a
     /// leader without them.
     pub(super) needs_repair: bool,
+    pub(super) is_restored: bool,
     /// Set until it is known that no other process runs on a copy of this directory.
     pub(super) may_be_copy: bool,
     /// A voter with this node's id that was not found at its address.
@@ -57,6 +58,22 @@ pub(super) fn probe_outcome(result: CallResult<'_>) -> Result<(), String> {
 }
 
 impl Quorum {
+    /// Says that the files come from a backup. Call this before any input.
+    pub fn distrust_log(&mut self) {
+        self.standing.is_restored = true;
+    }
+
+    /// One of two voters has to vote, or there is no leader to fetch from. The other has every commit.
+    pub(super) fn repair_restored_log(&mut self) {
+        let others = self.voters().others(self.own.key).count().max(self.configured_peers().len());
+        if self.standing.is_restored && self.settings.is_controller && others > 1 {
+            let text =
+                "this node was restored from a backup: it does not vote until it has caught up";
+            self.inform(text.to_owned());
+            self.begin_repair();
+        }
+    }
+
     pub(super) fn may_vote(&self) -> bool {
         self.settings.is_controller && !self.standing.needs_repair && !self.standing.may_be_copy
     }

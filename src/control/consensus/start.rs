@@ -103,6 +103,7 @@ impl Quorum {
         if let Some((bytes, records)) = found.snapshot {
             self.start_from_snapshot(bytes, records);
         }
+        self.repair_restored_log();
         if !self.standing.needs_repair {
             self.commits.marked = found.committed;
         }

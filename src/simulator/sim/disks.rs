@@ -169,6 +169,13 @@ impl Disks {
         self.complete(number).expect("no fault hits a backup")
     }
 
+    /// Creates an empty file durably, as an operator does.
+    pub(super) fn touch(&mut self, directory: &str, name: &str) {
+        let path = FileName::new(directory);
+        self.perform(DiskOp::WriteFile { path: path.join(name), bytes: Vec::new() });
+        self.perform(DiskOp::SyncDirectory { path });
+    }
+
     /// Copies a directory with all that it holds to other disks, as a backup does.
     pub(super) fn copy_to(&mut self, target: &mut Self, directory: &FileName) {
         let DiskDone::Listed(entries) = self.perform(DiskOp::List { path: directory.clone() })

@@ -6,7 +6,7 @@ import admin
 import codes
 import faults
 from cases import case
-from cluster import expect, say
+from cluster import PATIENT, expect, say
 from disks import Disk, VolatileDisk
 from judge import HEAVY, LIGHT, Traffic, compare_replicas
 from sandbox import shell
@@ -167,6 +167,32 @@ def restored_disk(cluster):
         (node.folder / "backup").rename(node.data)
     admin.elect_preferred(cluster)
     return traffic.finish()
+
+
+@case("chaos")
+def restored_snapshot(cluster):
+    """An eligible replica returns on a snapshot that is marked as restored: it is not elected without its records."""
+    cluster.settings |= PATIENT
+    _, leader, node = cluster.start(cluster.add(1, controllers=[1]), *(cluster.add(it, "broker", [1]) for it in (2, 3)))
+    admin.create(cluster, "events", [[2, 3]])
+    admin.write(cluster, "events", "old")
+    with faults.frozen(cluster, node):
+        shell("cp", "-a", "--sparse=always", node.data, node.folder / "backup")
+    admin.write(cluster, "events", "new")
+    node.kill()
+    cluster.wait_in_sync("events", [2])
+    leader.kill()
+    cluster.wait_in_sync("events", [])
+    shutil.rmtree(node.data)
+    (node.folder / "backup").rename(node.data)
+    (node.data / "restored").touch()
+    node.start()
+    cluster.wait(f"{node} to serve", lambda: cluster.metadata(node))
+    expect("the leader", cluster.partition("events").leader_id, -1)
+    cluster.start(leader)
+    expect("the records", admin.read(cluster, "events"), ["old", "new"])
+    cluster.wait("the mark to go", lambda: not (node.data / "restored").exists())
+    return compare_replicas(cluster)
 
 
 def cut_power(cluster, disks):

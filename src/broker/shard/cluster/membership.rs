@@ -107,11 +107,11 @@ impl Shard {
     /// journal. It was never unfenced, so the next run continues its incarnation, and the controller
     /// keeps trusting the disk. In the journal such a registration is the one without endpoints.
     fn store_incarnation(&mut self, broker: &Broker, epoch: BrokerEpoch) -> Uuid {
-        let image = Arc::clone(&self.parts.image);
+        let (image, is_restored) = (Arc::clone(&self.parts.image), self.boot().is_restored());
         let node = self.node();
         let mut incarnation = node.incarnation;
         match image.brokers.get(&broker.id).filter(|_| image.is_member) {
-            Some(own) if own.endpoints.is_empty() && own.epoch == epoch => {
+            Some(own) if own.endpoints.is_empty() && own.epoch == epoch && !is_restored => {
                 (node.incarnation, incarnation) = (own.incarnation, own.incarnation);
                 node.active.iter_mut().for_each(|active| active.set_own_incarnation(incarnation));
             }
@@ -135,7 +135,9 @@ impl Shard {
     /// too, if everything that it acknowledged was on disk and has been found again.
     fn previous_epoch(&mut self) -> BrokerEpoch {
         let boot = self.boot();
-        let (is_clean, is_whole) = (boot.clean, !boot.has_lost_records && boot.offline.is_empty());
+        let is_restored = boot.is_restored() && !planted(Bug::TrustRestoredDisk);
+        let (is_clean, is_whole) =
+            (boot.clean, !boot.has_lost_records && !is_restored && boot.offline.is_empty());
         let (image, topics) = (&self.parts.image, &self.parts.topics);
         let mut entries = image.topics().filter_map(|topic| topics.by_id(topic.id));
         let uses_memory = entries.any(|entry| {
@@ -296,6 +298,7 @@ impl Shard {
             self.membership().stage = MemberStage::Serving;
             self.send_to_all(|| Message::Serve);
             self.warn_of_overridden_minimum();
+            self.remove_restored_marker();
         }
     }
 

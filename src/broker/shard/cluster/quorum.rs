@@ -98,6 +98,9 @@ impl Shard {
         if stored.is_some_and(|image| image.is_member) {
             quorum.forbid_founding();
         }
+        if self.boot().is_restored() {
+            quorum.distrust_log();
+        }
         self.node = Some(Box::new(ClusterNode {
             quorum,
             loader: Loader::new(cluster_id.unwrap_or_default()),

@@ -61,7 +61,7 @@ impl ClusterWorld<'_> {
             Err(_) => return self.after(CHECK_NANOS, ClusterEvent::CheckExpectation),
             Ok(()) => self.model.cluster.get_or_insert_default().is_healing = self.winding_down,
         }
-        self.seen.restored = None;
+        self.seen.unknown_loss = None;
         match expectation {
             Expectation::Health => self.plan_next_fault(),
             Expectation::HealthBefore(fault) => self.inject(fault),

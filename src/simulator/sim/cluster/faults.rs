@@ -183,12 +183,8 @@ impl ClusterWorld<'_> {
             }
             Kind::EmptiedDisk | Kind::RestoredDisk => {
                 self.crash(node, Crash { cuts_power: prng.percent(50), ..crash });
-                self.report.disk.add(&self.nodes[node].disks.counts());
-                let empty = Disks::new(&self.layout.directories, CAPACITY, prng);
-                let backup = self.nodes[node].backup.take().filter(|_| kind == Kind::RestoredDisk);
-                self.seen.restored = backup.is_some().then_some(node);
-                self.nodes[node].disks = backup.unwrap_or(empty);
-                if kind == Kind::RestoredDisk || !self.keeps_two_copies() {
+                self.replace_disks(node, kind == Kind::RestoredDisk, prng);
+                if self.seen.unknown_loss.is_some() || !self.keeps_two_copies() {
                     return self.expect(Expectation::Health, nanos);
                 }
             }
@@ -199,6 +195,20 @@ impl ClusterWorld<'_> {
             }
         }
         self.plan_next_fault();
+    }
+
+    /// Gives a stopped node empty disks, or its backup. Some operators forget to mark that as restored.
+    pub(super) fn replace_disks(&mut self, index: usize, restores: bool, prng: &mut Prng) {
+        let (node, directories) = (&mut self.nodes[index], &self.layout.directories);
+        self.report.disk.add(&node.disks.counts());
+        node.disks = Disks::new(directories, CAPACITY, prng);
+        let Some(backup) = node.backup.take().filter(|_| restores) else { return };
+        node.disks = backup;
+        if prng.percent(70) {
+            node.disks.touch(&directories[0], "restored");
+        } else {
+            self.seen.unknown_loss = Some(index);
+        }
     }
 
     /// Copies the disks of a healthy cluster, if a later fault will restore one.

@@ -19,9 +19,9 @@ pub(super) struct Observations {
     committed: CommittedEnds,
     /// All topics that a committed image has had.
     topics: BTreeSet<Uuid>,
-    /// A node on restored disks counts as the one lost copy until it has caught up. It cannot tell its
-    /// backup from the disks of a killed process, and so stays eligible.
-    pub(super) restored: Option<usize>,
+    /// A node that may have lost records without knowing, and so stays eligible. It counts as the one lost
+    /// copy until it has caught up.
+    pub(super) unknown_loss: Option<usize>,
     pub(super) fenced_since: BTreeMap<NodeId, u64>,
 }
 
@@ -69,7 +69,7 @@ impl ClusterWorld<'_> {
         only: Option<usize>,
     ) -> Result<(), String> {
         let eligible =
-            state.eligible_leaders.iter().filter(|id| node_index(**id) != self.seen.restored);
+            state.eligible_leaders.iter().filter(|id| node_index(**id) != self.seen.unknown_loss);
         let candidates = state.in_sync_replicas.iter().chain(eligible);
         for index in candidates.filter_map(|id| node_index(*id)) {
             let node = &self.nodes[index];
