@@ -292,6 +292,8 @@ bugs! {
     ReuseProducerIdBlock,
     /// A node that is marked as restored stays eligible to lead.
     TrustRestoredDisk,
+    /// Finds a damaged batch, and leaves it.
+    NeverRepair,
     /// Elects a replica that is not in sync although unclean elections are off.
     ControllerElectsOutOfSync,
     /// Leaves a fenced broker among the in-sync replicas.

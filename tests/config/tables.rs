@@ -23,6 +23,8 @@ const OWN: &[&str] = &[
     "log.level",
     "memory.bytes",
     "produce.validation",
+    "scrub.bytes.per.second",
+    "scrub.interval.ms",
     "wal.bytes.max",
     "wal.commit.bytes.max",
     "wal.file.bytes",

@@ -30,6 +30,8 @@ pub enum Lane {
     /// Changes of in-sync replicas.
     InSync,
     Fetcher(NodeId),
+    /// Copies of damaged batches.
+    Repair,
     Markers(u8),
     Verification(u8),
 }

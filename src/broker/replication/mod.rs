@@ -18,6 +18,7 @@ pub use self::fetcher::{FetcherCall, FetcherContext, FollowerStep, OffsetLookup,
 pub use self::follower::{FollowerLog, LogRepair, UnfitBatch};
 pub use self::in_sync::Leaderships;
 pub use self::leader::{FollowerWatcher, LeaderFacts, LeaderPolicy, Leadership};
+pub use self::requests::{copied_batches, fetch_copy};
 pub use self::throttle::ReplicationThrottle;
 
 /// The process that sends a follower's requests.
@@ -56,6 +57,9 @@ pub struct ReplicationFigures {
     /// The most offsets by which a follower here is below its leader's high watermark.
     pub follower_lag_max: u64,
     pub truncations: u64,
+    pub scrubbed_bytes: u64,
+    pub repairs: u64,
+    pub damaged_places: u64,
 }
 
 /// Pauses between retries. They begin at a millisecond, since most failures come from a node that gets the

@@ -8,16 +8,20 @@ use crate::protocol::messages::alter_partition::{
     AlterPartitionRequest, BrokerState, PartitionData, TopicData,
 };
 use crate::protocol::messages::fetch::{
-    FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState,
+    FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic, ReplicaState,
 };
 use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
-use crate::protocol::{Array, Call};
-use crate::types::{LeaderEpoch, TopicPartition, Uuid};
+use crate::protocol::{Array, Call, CallResponse};
+use crate::types::{LeaderEpoch, Offset, TopicPartition, Uuid};
 
 /// The versions with topic ids, up to the first with the broker epoch. Later ones add nothing for a follower.
 const FETCH_VERSIONS: RangeInclusive<i16> = 13..=15;
+
+/// The replica id for which followers answer too, in Kafka and here.
+const DEBUGGING_REPLICA: i32 = -2;
+const COPY_BYTES_MAX: i32 = 1 << 20;
 
 /// The runs of partitions of one topic.
 fn topics_of<T>(items: &[(TopicPartition, T)]) -> impl Iterator<Item = (Uuid, Range<usize>)> {
@@ -129,4 +133,25 @@ pub(super) fn list_offsets(
     let topics: Vec<_> = topics.collect();
     let (replica_id, topics) = (context.own.node.get(), Array::new(&topics));
     Call::new(7..=7, &ListOffsetsRequest { replica_id, topics, ..Default::default() })
+}
+
+/// Asks any replica for its committed batches from `offset` on.
+pub fn fetch_copy(id: TopicPartition, epoch: LeaderEpoch, offset: Offset) -> Call {
+    let partitions = [FetchPartition {
+        partition: id.partition.get(),
+        current_leader_epoch: epoch.get(),
+        fetch_offset: offset.get(),
+        partition_max_bytes: COPY_BYTES_MAX,
+        ..Default::default()
+    }];
+    let topics =
+        [FetchTopic { topic: "", topic_id: id.topic, partitions: Array::new(&partitions) }];
+    let (replica_id, topics) = (DEBUGGING_REPLICA, Array::new(&topics));
+    Call::new(13..=13, &FetchRequest { replica_id, topics, ..Default::default() })
+}
+
+/// The batches in a response to [`fetch_copy`].
+pub fn copied_batches(response: CallResponse<'_>) -> Option<&[u8]> {
+    let response: FetchResponse<'_> = response.decode().ok()?;
+    Some(response.responses.iter().next()?.partitions.iter().next()?.records?.bytes())
 }

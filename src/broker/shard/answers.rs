@@ -101,6 +101,9 @@ impl Shard {
             StoreEvent::Copied(id, target) => self.partition_copied(now, id, target),
             StoreEvent::DirectoryFailed(it, error) => self.directory_failed(now, &it, error),
             StoreEvent::Truncated(id) => self.truncated(now, id),
+            StoreEvent::WantsCopy { id, offset, attempt } => {
+                self.ask_for_copy(now, id, offset, attempt)
+            }
             StoreEvent::Stopped => self.store_stopped(now),
         }
     }

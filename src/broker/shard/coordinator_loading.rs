@@ -23,6 +23,8 @@ const PIECE_BYTES: u64 = 1 << 20;
 const OUTSIDE: u32 = 1;
 /// How long after a failure a partition is read again.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
+/// How often a piece with a damaged batch is read again, while another replica may repair it.
+const REPAIR_WAITS_MAX: u8 = 3;
 /// How often a load looks whether the high watermark has moved on.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -37,6 +39,7 @@ pub(super) struct Loading {
     parts: VecDeque<Part>,
     /// What has been read of it.
     bytes: Vec<u8>,
+    repair_waits: u8,
     /// Topics that were deleted meanwhile.
     pub(super) deleted: Vec<String>,
     /// Producers whose markers were appended meanwhile, and whether they committed.
@@ -50,6 +53,7 @@ impl Loading {
             end,
             parts: VecDeque::new(),
             bytes: Vec::new(),
+            repair_waits: 0,
             deleted: Vec::new(),
             ended: BTreeMap::new(),
         }
@@ -150,6 +154,9 @@ impl Shard {
     pub(super) fn batches_loaded(&mut self, now: Now, key: u64, read: LoadedBatches) {
         let Some(Wait::Load(id)) = self.coordinators.take_wait(key) else { return };
         if read.damaged > 0 {
+            if self.awaits_repair(id) {
+                return self.loading_failed(now, id, &"a batch is damaged");
+            }
             self.records_ignored(id, format!("{} batches cannot be read", read.damaged));
         }
         let Some(coordinator) = self.coordinators.by_partition.get_mut(&id) else { return };
@@ -157,7 +164,7 @@ impl Shard {
         let Some(next) = read.next else {
             return self.loading_failed(now, id, &"no batch where one should be");
         };
-        loading.next = next;
+        (loading.next, loading.repair_waits) = (next, 0);
         let machine = &mut coordinator.machine;
         let errors: Vec<_> =
             read.entries.iter().filter_map(|it| machine.replay(it).err()).collect();
@@ -168,6 +175,13 @@ impl Shard {
             return self.loading_ended(now, id);
         }
         self.coordinators.to_load.push_back(id);
+    }
+
+    fn awaits_repair(&mut self, id: TopicPartition) -> bool {
+        let has_copies = self.parts.image.partition(id).is_some_and(|it| it.replicas.len() > 1);
+        let Some(loading) = self.loading(id).filter(|_| has_copies) else { return false };
+        loading.repair_waits = loading.repair_waits.saturating_add(1);
+        loading.repair_waits <= REPAIR_WAITS_MAX
     }
 
     fn loading_ended(&mut self, now: Now, id: TopicPartition) {
@@ -191,6 +205,8 @@ impl Shard {
         let Some(loading) = self.loading(id) else { return };
         loading.parts.clear();
         loading.bytes.clear();
+        let next = loading.next;
+        self.parts.store.suspect(id, next);
         self.coordinators.retry_later(now.instant, RETRY_AFTER, id);
         let (partition, problem) = (id.partition, format!("{why:?}"));
         if self.coordinators.kind(id) == Some(CoordinatorKind::Transactions) {

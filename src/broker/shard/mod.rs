@@ -63,7 +63,8 @@ use crate::quota::{Admission, Windows};
 use crate::store::{DirectorySpace, Owner, Store, StoreConfig, StoreEvent};
 use crate::trace::Event;
 use crate::types::{
-    ConnectionId, Instant, Now, Offset, ShardId, Timestamp, TopicPartition, TrustedClock, Uuid,
+    Address, ConnectionId, Instant, NodeId, Now, Offset, ShardId, Timestamp, TopicPartition,
+    TrustedClock, Uuid,
 };
 
 pub use self::directories::FoundDirectory;
@@ -140,6 +141,13 @@ impl Parts {
             broker: self.identity.node,
             log_directories: candidates.collect(),
         }
+    }
+
+    /// A broker's listener of `inter.broker.listener.name`.
+    fn broker_address(&self, node: NodeId) -> Option<Address> {
+        let listener = &self.settings.cluster.as_ref()?.inter_broker_listener;
+        let endpoint = self.image.endpoint(node, listener)?;
+        Some(Address { host: endpoint.host.clone(), port: endpoint.port })
     }
 
     fn context(&mut self, now: Now, operation: OperationId) -> Context<'_> {

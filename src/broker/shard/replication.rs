@@ -3,6 +3,7 @@
 mod following;
 mod health;
 mod leading;
+mod repair;
 mod roles;
 
 pub(super) use self::following::Following;
@@ -30,13 +31,15 @@ impl Shard {
             self.watch_session(now);
             self.tick_leading(now);
             self.tick_following(now);
+            self.parts.store.tick_scrubbing(now.instant);
         }
     }
 
     pub(super) fn replication_deadline(&self) -> Option<Instant> {
-        let following = self.following.deadline().into_iter().chain([self.health_deadline()]);
+        let others = [self.following.deadline(), self.parts.store.scrubbing_deadline()];
+        let due = self.leading_deadline().min(self.health_deadline());
         (self.serving && !self.stopping)
-            .then(|| following.fold(self.leading_deadline(), Instant::min))
+            .then(|| others.into_iter().flatten().fold(due, Instant::min))
     }
 
     pub(super) fn replication_answered(
@@ -50,6 +53,7 @@ impl Shard {
             // The last checkpoint may have been taken.
             _ if self.stopping => {}
             Lane::Fetcher(leader) => self.leader_answered(now, leader, token, result),
+            Lane::Repair => self.copy_answered(result),
             _ => self.in_sync_answered(now, result),
         }
     }
@@ -79,6 +83,9 @@ impl Shard {
             bytes_out: leading.bytes_out,
             follower_lag_max: self.following.lag_max(store),
             truncations: store.figures().truncations,
+            scrubbed_bytes: store.figures().scrubbed_bytes,
+            repairs: store.figures().repairs,
+            damaged_places: store.damaged_places() as u64,
             ..leading.leaderships.figures(&self.parts.image)
         }
     }

@@ -141,6 +141,7 @@ impl Shard {
         if self.parts.cluster.is_member {
             let topics: Vec<Uuid> = self.parts.image.topics().map(|topic| topic.id).collect();
             self.take_roles(now, &topics);
+            self.begin_scrubbing(now);
         }
         self.want_moves();
         self.coordinate_all();

@@ -11,7 +11,7 @@ use crate::shard::ClusterReport;
 type Figure<T> = (&'static str, &'static str, fn(&T) -> u64);
 
 #[rustfmt::skip]
-const REPLICATION: [Figure<ReplicationFigures>; 11] = [
+const REPLICATION: [Figure<ReplicationFigures>; 14] = [
     ("follower_partitions", "Partitions that this broker follows.",
         |it| it.followers),
     ("under_replicated_partitions", "Partitions led here with a replica out of sync.",
@@ -34,6 +34,12 @@ const REPLICATION: [Figure<ReplicationFigures>; 11] = [
         |it| it.bytes_out),
     ("truncations_total", "Times that a follower cut its log to match its leader.",
         |it| it.truncations),
+    ("scrubbed_bytes_total", "Bytes of segments that were checked for damage.",
+        |it| it.scrubbed_bytes),
+    ("segment_repairs_total", "Damaged places that were repaired from another replica.",
+        |it| it.repairs),
+    ("segment_damage", "Damaged places that are not repaired.",
+        |it| it.damaged_places),
 ];
 
 #[rustfmt::skip]

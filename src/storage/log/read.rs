@@ -260,6 +260,10 @@ impl Read {
         Self { aborted: Some(Box::default()), ..Self::new(limits) }
     }
 
+    pub fn offset(&self) -> Offset {
+        self.limits.offset
+    }
+
     /// The aborted transactions of a read that is done. Some may begin after its last record.
     pub fn take_aborted(&mut self) -> Vec<AbortedTransaction> {
         self.aborted.take().map(|search| search.found).unwrap_or_default()
@@ -448,7 +452,7 @@ impl Log {
     }
 
     /// The offset at which the next segment begins, or the log ends.
-    fn segment_end_offset(&self, base: Offset) -> Offset {
+    pub(super) fn segment_end_offset(&self, base: Offset) -> Offset {
         let sealing = self.sealing.iter().find(|sealing| sealing.base() == base);
         let sealed = || self.sealed_segment(base).map(|segment| segment.end_offset);
         sealing.map(|sealing| sealing.end_offset).or_else(sealed).unwrap_or(self.end_offset)
@@ -472,7 +476,7 @@ impl Log {
 
     /// A place at or before the batch that holds `offset`, by the indexes, and the last offset of the
     /// batch that has to be there.
-    fn floor(&self, offset: Offset) -> Step<(Place, Option<Offset>)> {
+    pub(super) fn floor(&self, offset: Offset) -> Step<(Place, Option<Offset>)> {
         let segment = self.segment_of(offset);
         let base = segment.or_else(|| self.segment_bases().next()).unwrap_or_default();
         let (position, landing) = match self.offset_index(base) {
@@ -537,7 +541,7 @@ impl Log {
 
     /// The end of what is never written again of a segment's file. Behind it, the file may hold
     /// anything; the tail holds what is meant.
-    fn unchanging(&self, base: Offset) -> Position {
+    pub(super) fn unchanging(&self, base: Offset) -> Position {
         let writer = self.writer_of(base);
         let blocks = writer.map(|writer| Position::new(round_down_to_block(writer.synced())));
         blocks.or_else(|| self.segment_size(base)).unwrap_or(Position::ZERO)

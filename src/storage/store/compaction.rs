@@ -55,7 +55,7 @@ pub enum Skip {
     NoRoom,
     /// The device refused a step; it is tried again.
     Refused,
-    /// A batch is damaged, or cannot be read: nothing is tried until the next start.
+    /// A batch is damaged, or cannot be read: nothing is tried until a repair or the next start.
     Damaged,
 }
 
@@ -223,6 +223,10 @@ impl Store {
         {
             it.give_up();
         }
+    }
+
+    pub(super) fn retry_compaction_of(&mut self, id: TopicPartition) {
+        self.compactor.skipped.remove(&id);
     }
 
     /// A partition is gone.
@@ -461,7 +465,10 @@ impl Store {
                 return self.directory_failed(log.log_directory().index, error);
             }
             CompactionError::Later(_) => Skip::Refused,
-            CompactionError::Read(_) | CompactionError::Damaged(_) => Skip::Damaged,
+            CompactionError::Read(_) | CompactionError::Damaged(_) => {
+                self.scrubber.check_next(under_way.id, log.start_offset());
+                Skip::Damaged
+            }
         };
         self.compactor.skipped.insert(under_way.id, skip);
         self.events.push(StoreEvent::Log(Event::NotCompacted {

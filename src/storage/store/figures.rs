@@ -9,6 +9,9 @@ use crate::types::{Instant, Now, Timestamp};
 pub struct StoreFigures {
     /// Truncations that removed records.
     pub truncations: u64,
+    pub scrubbed_bytes: u64,
+    /// Damaged places that were overwritten with another replica's batches.
+    pub repairs: u64,
     /// From a commit's being given to the disk until it was durable.
     pub commit_time: Histogram,
     /// From a checkpoint's beginning until it was durable. Its count is that of checkpoints.

@@ -20,6 +20,7 @@ mod removal;
 mod replication;
 mod retention;
 mod roles;
+mod scrubbing;
 mod space;
 mod start;
 mod stored;
@@ -44,6 +45,7 @@ use self::removal::Removals;
 use self::replication::Unreplicated;
 use self::retention::Retention;
 use self::roles::Roles;
+use self::scrubbing::Scrubber;
 use self::space::Space;
 use self::stored::StoredPartition;
 use self::truncation::Truncations;
@@ -162,6 +164,8 @@ pub enum StoreEvent {
     Copied(TopicPartition, Uuid),
     /// A truncation is durable, and the partition takes appends again.
     Truncated(TopicPartition),
+    /// A batch is damaged. Another replica's batches from this offset on go to [`Store::copy_arrived`].
+    WantsCopy { id: TopicPartition, offset: Offset, attempt: u32 },
     /// A log directory has failed, and its partitions are gone from here.
     DirectoryFailed(LogDirectory, DiskError),
     /// Everything is on disk and nothing follows.
@@ -189,6 +193,7 @@ pub struct Store {
     moves: Moves,
     unreplicated: Unreplicated,
     roles: Roles,
+    scrubber: Scrubber,
     truncations: Truncations,
     figures: StoreFigures,
     /// Slots in the order in which their chunks were full, once for each: who gives memory up first.
@@ -232,6 +237,7 @@ impl Store {
             moves: Moves::default(),
             unreplicated: Unreplicated::default(),
             roles: Roles::default(),
+            scrubber: Scrubber::default(),
             truncations: Truncations::default(),
             figures: StoreFigures::default(),
             grown: VecDeque::new(),
@@ -334,6 +340,7 @@ impl Store {
             if let Owner::Log(slot)
             | Owner::Retention(slot)
             | Owner::Compaction(slot)
+            | Owner::Scrub(slot)
             | Owner::Truncation(slot) = Owner::decode(request.owner)
             {
                 let slot = slot as usize;
@@ -353,6 +360,7 @@ impl Store {
             Owner::Retention(slot),
             Owner::Compaction(slot),
             Owner::Truncation(slot),
+            Owner::Scrub(slot),
         ];
         let owners = owners.map(Owner::encode);
         let asked = self.outstanding.get(slot as usize).copied().unwrap_or(0);
@@ -469,6 +477,7 @@ impl Store {
             Owner::Retention(slot) => self.retention_completed(slot, result, now),
             Owner::Compaction(slot) => self.compaction_completed(slot, result, now)?,
             Owner::Truncation(slot) => self.truncation_completed(slot, result, now)?,
+            Owner::Scrub(slot) => self.scrub_completed(slot, result)?,
             Owner::Space(index) => self.space_completed(index as usize, token, result)?,
             Owner::Archive => self.archive_completed(token, result)?,
             Owner::Move(_) => self.move_completed(result, now)?,

@@ -31,6 +31,8 @@ pub enum Owner {
     Move(u32),
     /// The truncation of the partition in a slot.
     Truncation(u32),
+    /// The scrub of the partition in a slot.
+    Scrub(u32),
     /// Everything that is not the store's: start-up and metadata.
     Outside(u32),
 }
@@ -52,6 +54,7 @@ impl Owner {
             Self::Archive => (11, 0),
             Self::Move(slot) => (12, slot),
             Self::Truncation(slot) => (13, slot),
+            Self::Scrub(slot) => (14, slot),
         };
         assert!(index >> INDEX_BITS == 0);
         kind << INDEX_BITS | index
@@ -78,6 +81,7 @@ impl Owner {
             11 => Self::Archive,
             12 => Self::Move(index),
             13 => Self::Truncation(index),
+            14 => Self::Scrub(index),
             kind => unreachable!("no part of the shard has the number {kind}"),
         }
     }

@@ -133,6 +133,9 @@ impl Store {
             Err(error) => return ReadOutcome::Done(Err(ReadFailure::Segment(error))),
             Ok(ReadStep::Load(_)) => {}
         }
+        if let Kind::Read(read) = &kind {
+            self.note_cold_read(slot, read.offset());
+        }
         let id = self.partitions[slot as usize].id;
         let job = Job { slot, id, kind, reply, waits_for: None, layout: 0 };
         let key = u32::try_from(self.reading.jobs.insert(job)).expect("bounded by connections");

@@ -25,6 +25,8 @@ pub(super) struct StoredPartition {
     /// then.
     commit_met: (u64, u64),
     pub(super) unsettled: Unsettled,
+    /// The offset of the last read that needed the disk, and how often in a row it was read.
+    pub(super) cold_reads: (Offset, u8),
 }
 
 impl Deref for StoredPartition {
@@ -56,6 +58,7 @@ impl StoredPartition {
             recorded_segment: Offset::ZERO,
             commit_met: (0, 0),
             unsettled: Unsettled::default(),
+            cold_reads: (Offset::ZERO, 0),
         }
     }
 

@@ -232,19 +232,51 @@ def many_power_cuts(cluster):
 
 @case("chaos")
 def stalled_disk(cluster):
-    """The founder's disk completes no request for a while: other nodes take over its partitions and its office."""
+    """A disk completes no request for a while, first of the active controller: other nodes take over."""
     nodes = node, _, _ = [cluster.add(number) for number in (1, 2, 3)]
     disk = VolatileDisk(cluster, node)
     cluster.start(*nodes)
     traffic = Traffic(cluster)
-    admin.elect_preferred(cluster)
-    node.is_apart = True
-    with disk.stalled():
+    for _ in range(2):
+        admin.elect_preferred(cluster)
+        node.is_apart = True
+        with disk.stalled():
+            cluster.settle()
+            traffic.flows()
+        node.is_apart = False
         cluster.settle()
-        traffic.flows()
-    node.is_apart = False
-    cluster.settle()
     return traffic.finish()
+
+
+def survive_rot(cluster, leader, follower):
+    """Both nodes get damaged batches. The follower finds its own by a scrub, the leader by a stuck reader."""
+    values = [f"{number:1000}" for number in range(3000)]
+    replicas = [leader.id, *(node.id for node in cluster.live("broker") if node is not leader)]
+    admin.create(cluster, "events", [replicas], {"segment.bytes": 1 << 20})
+    cluster.run("produce", "events", "--batch-bytes", 8192, stdin="".join(f"{value}\n" for value in values))
+    follower.settings["scrub.interval.ms"] = 1000
+    intact = {}
+    for node, places in ((leader, [(0, 100, 1)]), (follower, [(0, 500_000, 50_000), (1, 0, 512), (2, 4096, 4096)])):
+        with faults.stopped(cluster, node):
+            for segment, position, length in places:
+                path = sorted(node.replica("events", 0).glob("*.log"))[segment]
+                content = intact[path] = path.read_bytes()
+                path.write_bytes(content[:position] + b"\xff" * length + content[position + length:])
+    admin.elect_preferred(cluster)
+
+    def is_repaired():
+        admin.fetch(leader, "events")
+        return all(path.read_bytes().startswith(content) for path, content in intact.items())
+
+    cluster.wait("the repairs", is_repaired)
+    expect("the records", admin.read(cluster, "events"), values)
+    return compare_replicas(cluster)
+
+
+@case("chaos")
+def rotten_segments(cluster):
+    """Damaged batches on a leader and on a follower are repaired from other replicas."""
+    return survive_rot(cluster, *cluster.found()[:2])
 
 
 @case("chaos")

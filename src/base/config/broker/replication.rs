@@ -27,6 +27,8 @@ pub struct ReplicationSettings {
     pub leader_rate: Option<u64>,
     /// Bytes per second that it fetches for them.
     pub follower_rate: Option<u64>,
+    pub scrub_bytes_per_second: u64,
+    pub scrub_interval: Duration,
 }
 
 /// A standalone broker uses none of these and accepts any value; `cluster` checks them.
@@ -63,5 +65,7 @@ pub(super) fn read(
         is_rack_aware: selector == RACK_AWARE,
         leader_rate: rate("leader.replication.throttled.rate")?,
         follower_rate: rate("follower.replication.throttled.rate")?,
+        scrub_bytes_per_second: reader.whole("scrub.bytes.per.second")?,
+        scrub_interval: millis("scrub.interval.ms")?,
     })
 }

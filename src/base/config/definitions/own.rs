@@ -42,6 +42,10 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
         "The longest time between two checkpoints."),
     row("disk.reserve.bytes", Long, Some("67108864"), from(0), ReadOnly, Effective,
         "Disk space that produce leaves alone, so that deleting and committing go on."),
+    row("scrub.bytes.per.second", Long, Some("4194304"), from(0), ReadOnly, Effective,
+        "How fast a node of a cluster checks its segments for damage; 0 turns checks and repairs off."),
+    row("scrub.interval.ms", Long, Some("604800000"), from(10), ReadOnly, Effective,
+        "The shortest time between two checks of all segments."),
 ];
 
 /// Settings of topics.

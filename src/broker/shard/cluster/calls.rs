@@ -80,7 +80,7 @@ impl Shard {
                 Lane::Markers(_) | Lane::Verification(_) => {
                     self.remote_transactions_answered(now, token, result)
                 }
-                lane @ (Lane::InSync | Lane::Fetcher(_)) => {
+                lane @ (Lane::InSync | Lane::Fetcher(_) | Lane::Repair) => {
                     self.replication_answered(now, lane, token, result)
                 }
             }

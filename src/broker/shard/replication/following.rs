@@ -18,7 +18,7 @@ use crate::shard::{Effect, Parts, Shard};
 use crate::store::Store;
 use crate::trace::Event;
 use crate::types::{
-    Address, Instant, LeaderEpoch, Map, NodeId, Now, Offset, PartitionIndex, TopicPartition,
+    Instant, LeaderEpoch, Map, NodeId, Now, Offset, PartitionIndex, TopicPartition,
 };
 
 /// The responses of all fetchers together take at most one part in this many of the tails' memory.
@@ -124,10 +124,7 @@ impl Shard {
         let context = FetcherContext { now: now.instant, own, image, settings, memory_bytes };
         let Some(call) = host.fetcher.next_call(&context, token) else { return };
         let timeout = settings.socket_timeout + settings.fetch_wait_max;
-        let cluster = host.parts.settings.cluster.as_ref();
-        let endpoint = cluster.and_then(|it| image.endpoint(leader, &it.inter_broker_listener));
-        let Some(address) = endpoint.map(|it| Address { host: it.host.clone(), port: it.port })
-        else {
+        let Some(address) = host.parts.broker_address(leader) else {
             host.fetcher.answered(token);
             return host.call_failed(&"it has no listener of inter.broker.listener.name");
         };

@@ -1,0 +1,42 @@
+//! Fetches intact batches from another replica for the store's scrub.
+
+use core::time::Duration;
+
+use crate::peers::Lane;
+use crate::protocol::CallResult;
+use crate::replication::{copied_batches, fetch_copy};
+use crate::shard::Shard;
+use crate::types::{Now, Offset, TopicPartition};
+
+const COPY_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Shard {
+    pub(in crate::shard) fn begin_scrubbing(&mut self, now: Now) {
+        let settings = &self.parts.settings.replication;
+        let rate = settings.scrub_bytes_per_second.div_ceil(self.parts.shards.into());
+        self.parts.store.begin_scrubbing(now.instant, rate, settings.scrub_interval);
+    }
+
+    /// Each attempt asks the next in-sync replica.
+    pub(in crate::shard) fn ask_for_copy(
+        &mut self,
+        now: Now,
+        id: TopicPartition,
+        offset: Offset,
+        attempt: u32,
+    ) {
+        let source = self.parts.image.partition(id).and_then(|state| {
+            let mut others =
+                state.in_sync_replicas.iter().filter(|it| **it != self.parts.identity.node);
+            let index = (attempt as usize).checked_rem(others.clone().count())?;
+            Some((self.parts.broker_address(*others.nth(index)?)?, state.leader_epoch))
+        });
+        let Some((address, epoch)) = source else { return self.parts.store.copy_arrived(&[]) };
+        self.call(now, Lane::Repair, &address, fetch_copy(id, epoch, offset), COPY_TIMEOUT, 0);
+    }
+
+    pub(super) fn copy_answered(&mut self, result: CallResult<'_>) {
+        self.parts.store.copy_arrived(result.ok().and_then(copied_batches).unwrap_or_default());
+        self.hang_up(|lane, _| lane == Lane::Repair);
+    }
+}

@@ -1,0 +1,325 @@
+//! Checks the batches of a log as the device has them, and overwrites damaged ones with another replica's
+//! copy. A repair moves no batch, so indexes and readers are not affected.
+
+use super::patch::{self, SegmentRest};
+use super::segment::{FileKind, file_name};
+use super::{LeaderEpochs, Load, Log, Place, ReadStep};
+use crate::io::{
+    BLOCK_BYTES, DiskDone, DiskError, DiskOp, DiskResult, FileHandle, MemoryRange, OpenMode,
+    round_down_to_block,
+};
+use crate::planted::{Bug, planted};
+use crate::record::{Batch, Batches, BatchesEnd};
+use crate::types::{Offset, Position};
+
+/// Read at once, unless a batch is larger.
+const WINDOW_BYTES: u64 = 256 << 10;
+
+/// The replica that is checked.
+#[derive(Debug)]
+pub struct ScrubTarget<'a> {
+    pub log: &'a mut Log,
+    pub epochs: &'a LeaderEpochs,
+    /// The high watermark: other replicas serve nothing after it.
+    pub end: Offset,
+    /// Compaction may have removed records below this offset.
+    pub compacted_end: Offset,
+    /// A longer batch has a damaged length.
+    pub batch_bytes_max: u64,
+}
+
+/// What a scrub needs next.
+#[derive(Debug)]
+pub enum ScrubWant {
+    /// The result goes to [`LogScrub::completed`].
+    Disk(DiskOp),
+    /// Another replica's batches from [`LogScrub::offset`] on go to [`LogScrub::copied`].
+    Copy,
+    /// The damage stays. The next segment, if there is one, begins at this offset.
+    GiveUp(Option<Offset>),
+    Done,
+}
+
+#[derive(Debug, Default)]
+enum ScrubStage {
+    #[default]
+    Locating,
+    Loading(Load),
+    Checking,
+    Damaged,
+    Comparing(Vec<u8>),
+    Writing(Position, MemoryRange),
+    Syncing,
+    Unrepaired,
+}
+
+/// A scrub of one log. It asks for one thing at a time, and nothing while the log is claimed.
+#[derive(Debug, Default)]
+pub struct LogScrub {
+    stage: ScrubStage,
+    layout: u64,
+    file: Option<FileHandle>,
+    /// The next batch, and the offset after the one before it.
+    place: Place,
+    offset: Offset,
+    /// Set until the batch that an index entry points to has confirmed it. `offset` is then its last one.
+    is_from_index: bool,
+    /// The same two for the previous batch, if a gap precedes it. No checksum covers its offset.
+    before_gap: Option<(Position, Offset)>,
+    window_bytes: u64,
+    /// The end of the bytes that the read in flight takes from the file.
+    read_end: Position,
+}
+
+impl LogScrub {
+    /// Begins at `offset`, or a little before.
+    pub fn new(offset: Offset) -> Self {
+        Self { offset, ..Self::default() }
+    }
+
+    pub fn offset(&self) -> Offset {
+        self.offset
+    }
+
+    pub fn place(&self) -> Place {
+        self.place
+    }
+
+    /// Whether it can be dropped, and begun again at its offset, without a loss of work.
+    pub fn is_between_windows(&self) -> bool {
+        matches!(self.stage, ScrubStage::Checking) && self.window_bytes == 0 && !self.is_from_index
+    }
+
+    /// Positions and open files mean nothing once the log's files have changed.
+    fn follow_layout(&mut self, log: &Log) {
+        let is_stale = self.layout != log.layout || log.is_claimed;
+        if is_stale && !matches!(self.stage, ScrubStage::Syncing) {
+            *self = Self { layout: log.layout, ..Self::new(self.offset.max(log.start_offset)) };
+        }
+    }
+
+    pub fn is_syncing(&self) -> bool {
+        matches!(self.stage, ScrubStage::Syncing)
+    }
+
+    pub fn ask(&mut self, target: &ScrubTarget<'_>) -> ScrubWant {
+        let log = &*target.log;
+        self.follow_layout(log);
+        if let Some(want) = self.seek(target) {
+            return want;
+        }
+        let Place { segment_base_offset: base, position } = self.place;
+        let open = |mode| {
+            let path = log.directory.join(&file_name(base, FileKind::Log));
+            DiskOp::Open { path, mode, create: false }
+        };
+        ScrubWant::Disk(match (&self.stage, self.file.clone()) {
+            (ScrubStage::Damaged, _) => return ScrubWant::Copy,
+            (ScrubStage::Unrepaired, _) => return ScrubWant::GiveUp(log.segment_after(base)),
+            (ScrubStage::Writing(..), None) => open(OpenMode::Buffered),
+            (ScrubStage::Writing(at, bytes), Some(file)) => {
+                DiskOp::Write { file, position: at.get(), bytes: bytes.clone() }
+            }
+            (ScrubStage::Syncing, Some(file)) => DiskOp::Sync { file },
+            // The page cache would hide what the device has.
+            (_, None) => open(OpenMode::Direct),
+            (_, Some(file)) => {
+                self.read_end = self.window_end(log).min(log.unchanging(base));
+                let position = round_down_to_block(position.get());
+                let len = ((self.read_end.get() - position) as usize).next_multiple_of(BLOCK_BYTES);
+                DiskOp::Read { file, position, len }
+            }
+        })
+    }
+
+    /// Moves to the next batch that a file has. Returns what it needs instead of a read.
+    fn seek(&mut self, target: &ScrubTarget<'_>) -> Option<ScrubWant> {
+        let log = &*target.log;
+        if matches!(self.stage, ScrubStage::Locating) {
+            match log.floor(self.offset) {
+                ReadStep::Done((place, last)) => self.enter(place, last),
+                ReadStep::Load(load) => {
+                    self.stage = ScrubStage::Loading(load);
+                    return Some(log.load(load).map_or(ScrubWant::Done, ScrubWant::Disk));
+                }
+            }
+        }
+        while matches!(self.stage, ScrubStage::Checking) {
+            let Place { segment_base_offset: base, position } = self.place;
+            if self.offset < target.end && position < self.window_end(log).min(log.unchanging(base))
+            {
+                break;
+            }
+            let Some(next) = log.segment_after(base).filter(|next| *next < target.end) else {
+                return Some(ScrubWant::Done);
+            };
+            self.enter(Place { segment_base_offset: next, position: Position::ZERO }, None);
+        }
+        None
+    }
+
+    fn enter(&mut self, place: Place, last_offset: Option<Offset>) {
+        let last_offset = last_offset.filter(|_| place.position > Position::ZERO);
+        *self = Self {
+            stage: ScrubStage::Checking,
+            layout: self.layout,
+            place,
+            is_from_index: last_offset.is_some(),
+            ..Self::new(last_offset.unwrap_or(place.segment_base_offset))
+        };
+    }
+
+    fn window_end(&self, log: &Log) -> Position {
+        let size = log.segment_size(self.place.segment_base_offset).unwrap_or_default();
+        self.place.position.plus(self.window_bytes.max(WINDOW_BYTES)).min(size)
+    }
+
+    /// Takes the disk's answer. Returns whether a repair has become durable.
+    ///
+    /// # Errors
+    /// A repair could not be written or synced.
+    pub fn completed(
+        &mut self,
+        target: &mut ScrubTarget<'_>,
+        result: DiskResult,
+    ) -> Result<bool, DiskError> {
+        let has_written = matches!(self.stage, ScrubStage::Writing(..)) && self.file.is_some();
+        if !has_written {
+            self.follow_layout(target.log);
+        }
+        match (&self.stage, result) {
+            (ScrubStage::Locating, _) => {}
+            (ScrubStage::Loading(load), result) => {
+                // Without its index the segment is checked from its start.
+                let index = result.map_err(|_| DiskError::NotFound);
+                target.log.loaded(*load, index).expect("a missing index is not an error");
+                self.stage = ScrubStage::Locating;
+            }
+            (_, Ok(DiskDone::Opened { file, .. })) => self.file = Some(file),
+            (ScrubStage::Syncing, result) => {
+                result?;
+                // The next read checks the repair.
+                (self.stage, self.file) = (ScrubStage::Checking, None);
+                return Ok(true);
+            }
+            (ScrubStage::Writing(..), Ok(_)) => self.stage = ScrubStage::Syncing,
+            (_, Err(error)) if has_written && error != DiskError::Full => return Err(error),
+            (_, Err(_)) if has_written || self.file.is_none() => {
+                self.stage = ScrubStage::Unrepaired
+            }
+            (_, result) => self.window_read(target, result),
+        }
+        Ok(false)
+    }
+
+    fn window_read(&mut self, target: &ScrubTarget<'_>, result: DiskResult) {
+        let (log, position) = (&*target.log, self.place.position.get());
+        let first = (position - round_down_to_block(position)) as usize;
+        let stored = first..first + (self.read_end.get() - position) as usize;
+        let mut bytes = match result {
+            Ok(DiskDone::Read(bytes)) => bytes.get(stored).unwrap_or_default().to_vec(),
+            _ => Vec::new(),
+        };
+        let rest = (self.window_end(log).get() - self.read_end.get()) as usize;
+        if rest > 0 && !bytes.is_empty() {
+            // The file has grown meanwhile if the tail lacks the rest: the window is read again.
+            let place = Place { position: self.read_end, ..self.place };
+            let Some(rest) = log.in_memory(place, rest) else { return };
+            bytes.extend(rest);
+        }
+        self.stage = match std::mem::take(&mut self.stage) {
+            ScrubStage::Comparing(copy) => self.compare(target, &bytes, &copy),
+            _ => self.check(target, &bytes),
+        };
+    }
+
+    fn check(&mut self, target: &ScrubTarget<'_>, bytes: &[u8]) -> ScrubStage {
+        let (mut batches, rest) = (Batches::new(bytes), self.rest(target));
+        self.window_bytes = 0;
+        for batch in batches.by_ref() {
+            if self.offset >= target.end {
+                return ScrubStage::Checking;
+            }
+            if !self.accept(&rest, &batch) {
+                return self.damaged(batch.checksum_holds());
+            }
+        }
+        let possible = bytes.len() as u64 + 1..=rest.bytes_left.min(target.batch_bytes_max);
+        match batches.end() {
+            _ if batches.position() > 0 => {}
+            Some(BatchesEnd::Partial { bytes_needed })
+                if possible.contains(&(bytes_needed as u64)) =>
+            {
+                self.window_bytes = bytes_needed as u64;
+            }
+            _ => return self.damaged(false),
+        }
+        ScrubStage::Checking
+    }
+
+    /// Moves past a batch if it is intact.
+    fn accept(&mut self, rest: &SegmentRest<'_>, batch: &Batch<'_>) -> bool {
+        let header = batch.header();
+        let follows = || match self.is_from_index {
+            true => header.last_offset() == self.offset,
+            false => header.base_offset >= self.offset,
+        };
+        if !rest.may_hold(batch) || !follows() {
+            return false;
+        }
+        self.before_gap =
+            (header.base_offset > self.offset).then_some((self.place.position, self.offset));
+        self.place.position = self.place.position.plus(batch.bytes().len() as u64);
+        (self.offset, self.is_from_index) = (header.next_offset(), false);
+        true
+    }
+
+    fn damaged(&mut self, is_misplaced: bool) -> ScrubStage {
+        if self.is_from_index {
+            // The entry itself may be wrong. An earlier one leads to the same batches.
+            let base = self.place.segment_base_offset;
+            if self.offset <= base {
+                self.enter(Place { position: Position::ZERO, ..self.place }, None);
+                return ScrubStage::Checking;
+            }
+            self.offset = self.offset.plus(-1);
+            return ScrubStage::Locating;
+        }
+        if let Some(previous) = self.before_gap.take().filter(|_| is_misplaced) {
+            (self.place.position, self.offset) = previous;
+        }
+        ScrubStage::Damaged
+    }
+
+    fn rest<'a>(&self, target: &ScrubTarget<'a>) -> SegmentRest<'a> {
+        let Place { segment_base_offset: base, position } = self.place;
+        let size = target.log.segment_size(base).unwrap_or_default();
+        SegmentRest {
+            offset: self.offset,
+            segment: base..target.log.segment_end_offset(base),
+            bytes_left: size.get() - position.get(),
+            is_compacted: self.offset < target.compacted_end,
+            epochs: target.epochs,
+        }
+    }
+
+    /// Takes another replica's batches; none if no replica has answered.
+    pub fn copied(&mut self, batches: &[u8]) {
+        self.window_bytes = batches.len() as u64;
+        self.stage = match batches {
+            [] => ScrubStage::Unrepaired,
+            _ => ScrubStage::Comparing(batches.to_vec()),
+        };
+    }
+
+    fn compare(&mut self, target: &ScrubTarget<'_>, own: &[u8], copy: &[u8]) -> ScrubStage {
+        let in_file = (self.read_end.get() - self.place.position.get()) as usize;
+        let patch = patch::find(&self.rest(target), own, copy).filter(|it| it.start < in_file);
+        let Some(patch) = patch.filter(|_| !planted(Bug::NeverRepair)) else {
+            return ScrubStage::Unrepaired;
+        };
+        (self.file, self.window_bytes) = (None, 0);
+        let bytes = MemoryRange::copy_of(&copy[patch.start..patch.end.min(in_file)]);
+        ScrubStage::Writing(self.place.position.plus(patch.start as u64), bytes)
+    }
+}

@@ -1,0 +1,262 @@
+//! Scrubbing in a cluster: one log at a time, at a bounded rate. Places where a reader is stuck come first,
+//! then damage that is not repaired yet, then the regular pass over all partitions.
+
+use core::time::Duration;
+use std::collections::VecDeque;
+
+use super::{Owner, Store, StoreEvent, StoreFault};
+use crate::io::{DiskOp, DiskQueue, DiskResult};
+use crate::log::{Load, LogScrub, ReadError, ScrubTarget, ScrubWant};
+use crate::partition::Partition;
+use crate::trace::Event;
+use crate::types::{Instant, Offset, TopicPartition};
+
+/// A node that has just started needs its disk to catch up.
+const FIRST_PASS_DELAY: Duration = Duration::from_secs(600);
+/// Checked after a suspected place. A fetch brings a reader about half as much.
+const SUSPECT_BYTES: u64 = 2 << 20;
+const SUSPECTS_MAX: usize = 16;
+/// A reader that asks this often in a row for one offset probably rejects its batch.
+const STUCK_READS: u8 = 3;
+const RETRY_MIN: Duration = Duration::from_millis(100);
+/// The pause doubles up to this attempt, at which the operator is told.
+const PATIENT_ATTEMPTS: u32 = 9;
+
+#[derive(Debug)]
+struct ScrubTask {
+    id: TopicPartition,
+    /// All batches from here to the scrub's offset are intact.
+    from: Offset,
+    /// None for a pass, which goes to the end of the log.
+    bytes_left: Option<u64>,
+    scrub: LogScrub,
+}
+
+#[derive(Debug)]
+struct KnownDamage {
+    id: TopicPartition,
+    offset: Offset,
+    attempts: u32,
+    retry_at: Instant,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Scrubber {
+    /// Zero while scrubbing is off.
+    bytes_per_second: u64,
+    interval: Duration,
+    pass_at: Instant,
+    /// The partitions that the pass has yet to finish, each with the offset that it has reached.
+    pass: VecDeque<(TopicPartition, Offset)>,
+    suspects: VecDeque<(TopicPartition, Offset)>,
+    damage: Vec<KnownDamage>,
+    task: Option<ScrubTask>,
+    /// The disk or another replica has yet to answer.
+    is_asking: bool,
+    paused_until: Instant,
+}
+
+impl Scrubber {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        if self.bytes_per_second == 0 || self.is_asking {
+            return None;
+        }
+        let is_idle = self.task.is_none() && self.pass.is_empty() && self.suspects.is_empty();
+        let next = || self.damage.iter().map(|it| it.retry_at).fold(self.pass_at, Instant::min);
+        Some(if is_idle { next().max(self.paused_until) } else { self.paused_until })
+    }
+
+    /// Has a log checked from `start` to its end, before the rest of the pass.
+    pub(super) fn check_next(&mut self, id: TopicPartition, start: Offset) {
+        self.pass.retain(|(other, _)| *other != id);
+        self.pass.push_front((id, start));
+    }
+
+    fn suspect(&mut self, id: TopicPartition, offset: Offset) {
+        if self.suspects.len() < SUSPECTS_MAX && !self.suspects.contains(&(id, offset)) {
+            self.suspects.push_back((id, offset));
+        }
+    }
+
+    /// The task that goes on. A suspicion interrupts the pass.
+    fn choose(&mut self, now: Instant) -> Option<ScrubTask> {
+        if self.suspects.is_empty()
+            && let Some(due) = self.damage.iter_mut().find(|it| it.retry_at <= now)
+        {
+            due.retry_at = now.after(RETRY_MIN * (1 << due.attempts.min(PATIENT_ATTEMPTS)));
+            self.suspects.push_back((due.id, due.offset));
+        }
+        if let Some(task) = self.task.take() {
+            let yields = task.bytes_left.is_none() && task.scrub.is_between_windows();
+            if !yields || self.suspects.is_empty() {
+                return Some(task);
+            }
+            self.pass.push_front((task.id, task.scrub.offset()));
+        }
+        let bytes_left = (!self.suspects.is_empty()).then_some(SUSPECT_BYTES);
+        let (id, from) = self.suspects.pop_front().or_else(|| self.pass.pop_front())?;
+        Some(ScrubTask { id, from, bytes_left, scrub: LogScrub::new(from) })
+    }
+
+    fn forget_damage(&mut self, task: &ScrubTask, end: Offset) {
+        self.damage.retain(|it| it.id != task.id || !(task.from..end).contains(&it.offset));
+    }
+}
+
+fn target(partition: &mut Partition, batch_bytes_max: usize) -> ScrubTarget<'_> {
+    let end = partition.high_watermark().offset;
+    let is_compacted = partition.settings.cleanup.compact;
+    ScrubTarget {
+        compacted_end: if is_compacted { end } else { partition.first_dirty_offset },
+        log: &mut partition.log,
+        epochs: &partition.epochs,
+        end,
+        batch_bytes_max: batch_bytes_max as u64,
+    }
+}
+
+impl Store {
+    pub fn begin_scrubbing(&mut self, now: Instant, bytes_per_second: u64, interval: Duration) {
+        let pass_at = now.after(interval.min(FIRST_PASS_DELAY));
+        self.scrubber = Scrubber { bytes_per_second, interval, pass_at, ..Scrubber::default() };
+    }
+
+    /// Has the batches from `offset` on checked soon.
+    pub fn suspect(&mut self, id: TopicPartition, offset: Offset) {
+        self.scrubber.suspect(id, offset);
+    }
+
+    /// A fetch sends files without looking at them, so only its reader notices a wrong checksum.
+    pub(super) fn note_cold_read(&mut self, slot: u32, offset: Offset) {
+        let partition = &mut self.partitions[slot as usize];
+        let (last, count) = partition.cold_reads;
+        partition.cold_reads = (offset, if last == offset { count % STUCK_READS + 1 } else { 1 });
+        if partition.cold_reads.1 == STUCK_READS {
+            self.scrubber.suspect(partition.id, offset);
+        }
+    }
+
+    /// The number of places that are damaged and not repaired.
+    pub fn damaged_places(&self) -> usize {
+        self.scrubber.damage.len()
+    }
+
+    /// When [`Store::tick_scrubbing`] has something to do.
+    pub fn scrubbing_deadline(&self) -> Option<Instant> {
+        self.scrubber.deadline()
+    }
+
+    pub fn tick_scrubbing(&mut self, now: Instant) {
+        while self.scrubber.deadline().is_some_and(|due| due <= now) {
+            match self.scrubber.choose(now) {
+                Some(task) => self.continue_scrub(task, now),
+                None => self.begin_pass(now),
+            }
+        }
+    }
+
+    fn begin_pass(&mut self, now: Instant) {
+        let Scrubber { pass, pass_at, interval, .. } = &mut self.scrubber;
+        *pass_at = now.after(*interval);
+        pass.extend(self.partitions.iter().map(|(_, it)| (it.id, it.log.start_offset())));
+        // The progress is not stored, so each run begins at another partition.
+        pass.rotate_left(self.config.wal_id as usize % pass.len().max(1));
+    }
+
+    fn continue_scrub(&mut self, mut task: ScrubTask, now: Instant) {
+        let (id, is_pass) = (task.id, task.bytes_left.is_none());
+        let Some(slot) = self.slot(id) else {
+            return self.scrubber.damage.retain(|it| it.id != id);
+        };
+        let (partition, scrubber) = (&mut self.partitions[slot as usize], &mut self.scrubber);
+        if partition.log.is_claimed() && !task.scrub.is_syncing() {
+            scrubber.paused_until = now.after(RETRY_MIN);
+            return match is_pass {
+                true => scrubber.pass.push_back((id, task.scrub.offset())),
+                false => scrubber.suspect(id, task.from),
+            };
+        }
+        let want = task.scrub.ask(&target(partition, self.config.tail_bytes_max));
+        scrubber.forget_damage(&task, task.scrub.offset());
+        match want {
+            ScrubWant::Disk(_) if task.bytes_left == Some(0) && task.scrub.is_between_windows() => {
+                return;
+            }
+            ScrubWant::Disk(op) => {
+                if let DiskOp::Read { len, .. } = op {
+                    let (bytes, rate) = (len as u64, scrubber.bytes_per_second);
+                    scrubber.paused_until =
+                        now.after(Duration::from_micros(bytes * 1_000_000 / rate));
+                    task.bytes_left = task.bytes_left.map(|left| left.saturating_sub(bytes));
+                    self.figures.scrubbed_bytes += bytes;
+                }
+                DiskQueue::new(Owner::Scrub(slot).encode(), &mut self.requests).push(0, op);
+            }
+            ScrubWant::Copy => self.ask_for_copy(slot, &task.scrub, now),
+            ScrubWant::GiveUp(next) => {
+                return scrubber.pass.extend(next.filter(|_| is_pass).map(|offset| (id, offset)));
+            }
+            ScrubWant::Done => return scrubber.forget_damage(&task, Offset::new(i64::MAX)),
+        }
+        (self.scrubber.task, self.scrubber.is_asking) = (Some(task), true);
+    }
+
+    fn ask_for_copy(&mut self, slot: u32, scrub: &LogScrub, now: Instant) {
+        let (partition, known) = (&self.partitions[slot as usize], &mut self.scrubber.damage);
+        let (id, offset) = (partition.id, scrub.offset());
+        let index = known.iter().position(|it| (it.id, it.offset) == (id, offset));
+        let attempt = index.map_or(0, |index| known.remove(index).attempts);
+        let retry_at = now.after(RETRY_MIN * (1 << attempt.min(PATIENT_ATTEMPTS)));
+        known.push(KnownDamage { id, offset, attempts: attempt.saturating_add(1), retry_at });
+        let offset = offset.max(partition.log.start_offset());
+        self.events.push(StoreEvent::WantsCopy { id, offset, attempt });
+        let remedy = match attempt {
+            0 => "asking the other replicas for a copy",
+            PATIENT_ATTEMPTS => {
+                "no in-sync replica has the same batches. If another one is intact, move this \
+                 replica off the broker and back with `millstream topics reassign`"
+            }
+            _ => return,
+        };
+        let problem = format!("{}: {remedy}", ReadError::Corrupt(scrub.place()));
+        let directory = partition.log.directory().to_string();
+        self.events.push(StoreEvent::Log(Event::LogDamaged { directory, problem }));
+    }
+
+    /// Answers [`StoreEvent::WantsCopy`], with no batches if the replica has sent none.
+    pub fn copy_arrived(&mut self, batches: &[u8]) {
+        self.scrubber.is_asking = false;
+        self.scrubber.task.iter_mut().for_each(|task| task.scrub.copied(batches));
+    }
+
+    pub(super) fn scrub_completed(
+        &mut self,
+        slot: u32,
+        result: DiskResult,
+    ) -> Result<(), StoreFault> {
+        self.outstanding[slot as usize] -= 1;
+        self.scrubber.is_asking = false;
+        let task = self.scrubber.task.take().filter(|task| self.slot(task.id) == Some(slot));
+        let Some(mut task) = task else {
+            self.continue_leaving();
+            return Ok(());
+        };
+        let partition = &mut self.partitions[slot as usize];
+        let is_repaired =
+            task.scrub.completed(&mut target(partition, self.config.tail_bytes_max), result);
+        let (log, offset) = (&partition.log, task.scrub.offset());
+        let (directory, segment) = (log.log_directory().index, log.segment_of(offset));
+        if is_repaired == Ok(true) {
+            let text = format!("{}: repaired the batches at offset {offset}", log.directory());
+            self.events.push(StoreEvent::Log(Event::ClusterProblem(text)));
+            self.figures.repairs += 1;
+            self.retry_compaction_of(task.id);
+            // Damage tends to come in runs.
+            task.bytes_left = task.bytes_left.map(|_| SUSPECT_BYTES);
+            task.from = task.from.min(offset);
+        }
+        segment.into_iter().for_each(|base| self.remember(slot, Load::Offsets(base)));
+        self.scrubber.task = Some(task);
+        is_repaired.map_or_else(|error| self.directory_failed(directory, error), |_| Ok(()))
+    }
+}
