@@ -12,7 +12,8 @@ from clients import JAVA, Failed
 from sandbox import Machine, shell
 
 CLIENT_PORT, CONTROLLER_PORT, INTERNAL_PORT = 9092, 9093, 9094
-CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
+# Common in Compose files, and not the exact base64url form of 16 bytes.
+CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qk"
 STOP_SECONDS = 90
 
 

@@ -15,7 +15,7 @@ use crate::io::{
 use crate::metadata::{DirectoryState, Image, SnapshotFault};
 use crate::planted::{Bug, planted};
 use crate::store::{DELETED_SUFFIX, Owner};
-use crate::types::{Now, ShardId, Uuid};
+use crate::types::{ClusterId, Now, ShardId, Uuid};
 use crate::wal::UNFINISHED_SUFFIX;
 
 /// There after a clean stop only.
@@ -103,7 +103,7 @@ pub(super) struct Boot {
     pub(super) offline: Vec<DirectoryState>,
     /// Those that failed later.
     pub(super) failed: BTreeSet<Uuid>,
-    pub(super) cluster_id: Uuid,
+    pub(super) cluster_id: ClusterId,
     pub(super) directory_id: Uuid,
     /// The last life ended as it should.
     pub(super) clean: bool,
@@ -341,7 +341,7 @@ impl Shard {
         let (cluster_id, directory_id) =
             (Uuid::from_random(|| prng.next_u64()), Uuid::from_random(|| prng.next_u64()));
         self.boot().directory_id = directory_id;
-        if is_member { self.start_quorum(now, None) } else { self.write_meta(cluster_id) }
+        if is_member { self.start_quorum(now, None) } else { self.write_meta(cluster_id.into()) }
     }
 
     /// A power cut during the first start can keep the empty directory and lose `meta.properties`.
@@ -359,7 +359,7 @@ impl Shard {
     }
 
     /// Goes on with a new directory, whose cluster is known now.
-    pub(super) fn write_meta(&mut self, cluster_id: Uuid) {
+    pub(super) fn write_meta(&mut self, cluster_id: ClusterId) {
         let (root, node, directory_id) =
             (self.root(), Some(self.parts.identity.node), self.boot().directory_id);
         self.boot().cluster_id = cluster_id;
@@ -464,7 +464,8 @@ impl Shard {
         let own = self.boot().cluster_id;
         let (path, index) = self.newest_snapshot().expect("it was asked for");
         match Image::decode_snapshot(bytes) {
-            Ok(image) if image.cluster_id == own => {
+            Ok(mut image) if image.cluster_id.digest() == own.digest() => {
+                image.cluster_id = own;
                 self.boot().image = Some(image);
                 self.booted();
             }

@@ -1,7 +1,7 @@
 //! Kafka's `meta.properties`: whose a log directory is.
 
 use crate::io::FileName;
-use crate::types::{NodeId, Uuid};
+use crate::types::{ClusterId, NodeId, Uuid};
 
 /// The file's name.
 pub(super) const META_PROPERTIES: &str = "meta.properties";
@@ -14,7 +14,7 @@ const VERSIONS: [&str; 2] = ["0", "1"];
 /// What it says.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct MetaProperties {
-    pub(super) cluster_id: Uuid,
+    pub(super) cluster_id: ClusterId,
     /// The broker, if it is named.
     pub(super) node: Option<NodeId>,
     pub(super) directory_id: Uuid,
@@ -38,14 +38,14 @@ impl MetaProperties {
                  that wrote it, or a later one"
             ));
         }
-        let id = |name: &str| {
-            let id = value(name).and_then(|value| value.parse::<Uuid>().ok());
-            id.ok_or_else(|| format!("has no valid {name}: restore it from a copy"))
-        };
+        let invalid = |name: &str| format!("has no valid {name}: restore it from a copy");
+        let directory_id = value("directory.id").and_then(|value| value.parse().ok());
         Ok(Self {
-            cluster_id: id("cluster.id")?,
+            cluster_id: value("cluster.id")
+                .and_then(ClusterId::parse)
+                .ok_or_else(|| invalid("cluster.id"))?,
             node: value("node.id").and_then(|value| value.parse().ok()).map(NodeId::new),
-            directory_id: id("directory.id")?,
+            directory_id: directory_id.ok_or_else(|| invalid("directory.id"))?,
         })
     }
 
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn a_file_is_read_back_ours_and_kafkas() {
         let id = |low| Uuid::from_halves(7, low);
-        let (cluster_id, directory_id) = (id(1), id(2));
+        let (cluster_id, directory_id) = (id(1).into(), id(2));
         let properties = MetaProperties { cluster_id, node: Some(NodeId::new(3)), directory_id };
         assert_eq!(MetaProperties::parse(&properties.encode()), Ok(properties));
         let kafkas = format!("#\n#Thu Dec 17\nnode.id=3\ndirectory.id={}\nversion=1\n", id(2));

@@ -11,7 +11,7 @@ use crate::cli::json::Json;
 use crate::io::{DiskError, FileName};
 use crate::metadata::{Image, MetadataEntry};
 use crate::store::Sources;
-use crate::types::{Instant, Now, Timestamp, Uuid};
+use crate::types::{ClusterId, Instant, Now, Timestamp, Uuid};
 use crate::wal::{EntryKind as LogEntryKind, Replayed, ReplayedEntry};
 
 pub(super) const META_PROPERTIES: &str = "meta.properties";
@@ -117,12 +117,12 @@ impl Contents {
         let names = disk::list(parent).unwrap_or_default().into_iter().map(|entry| entry.name);
         let snapshots: Vec<String> = names.filter(|name| name.ends_with(".snapshot")).collect();
         self.snapshots = snapshots.len();
-        let cluster_id = self.property("cluster.id").and_then(|id| id.parse::<Uuid>().ok());
+        let cluster_id = self.property("cluster.id").and_then(ClusterId::parse);
         let mut whole = snapshots.iter().rev().filter_map(|name| {
             let bytes = disk::read_file(&parent.join(name), SMALL_FILE_BYTES_MAX).ok()?;
             Image::decode_snapshot(&bytes).ok()
         });
-        let image = whole.next().unwrap_or_else(|| Image::new(cluster_id.unwrap_or(Uuid::ZERO)));
+        let image = whole.next().unwrap_or_else(|| Image::new(cluster_id.unwrap_or_default()));
         if cluster_id.is_none() {
             self.warnings.push(format!("a start would fail: {META_PROPERTIES} has no cluster.id"));
         }

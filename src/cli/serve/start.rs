@@ -12,7 +12,7 @@ use crate::config::{
     BrokerSettings, Listener, Machine, Notice, Properties, Resolved, SettingErrors, Sources,
 };
 use crate::consensus::METADATA_DIRECTORY;
-use crate::types::Timestamp;
+use crate::types::{ClusterId, Timestamp};
 
 /// Only the directories of cluster nodes have these.
 const NODE_FILES: [&str; 2] = [METADATA_DIRECTORY, "metadata-committed-offset"];
@@ -135,9 +135,12 @@ fn take_cluster_id(settings: &mut BrokerSettings, root: &Path) -> Option<String>
     // Earlier releases ignored the variable, so the data of a single node may have another id.
     let keeps_id = !settings.needs_other_nodes && root.join("meta.properties").exists();
     let cluster = settings.cluster.as_mut().filter(|_| !keeps_id)?;
-    cluster.cluster_id = text.parse().ok();
-    let expected = "expected 16 bytes in base64url, as `kafka-storage.sh random-uuid` prints them";
-    cluster.cluster_id.is_none().then(|| format!("CLUSTER_ID={text:?} is ignored: {expected}"))
+    cluster.cluster_id = ClusterId::parse(&text);
+    let expected = ClusterId::EXPECTED;
+    cluster
+        .cluster_id
+        .is_none()
+        .then(|| format!("CLUSTER_ID={text:?} is ignored: expected {expected}"))
 }
 
 /// The log directory with the write-ahead logs, wherever it stands among them, and the others. A new

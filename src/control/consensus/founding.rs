@@ -19,7 +19,7 @@ use crate::protocol::messages::describe_cluster::{
     DescribeClusterRequest, DescribeClusterResponse,
 };
 use crate::protocol::{Call, CallResult, ErrorCode};
-use crate::types::{Address, Now, Uuid};
+use crate::types::{Address, ClusterId, Now, Uuid};
 
 const SETTINGS: &str = "controller.quorum.voters, controller.quorum.bootstrap.servers or --join";
 
@@ -31,9 +31,9 @@ enum Introduction {
     Standalone(ReplicaKey),
     /// It is starting or stopping.
     Busy,
-    Member(Uuid),
+    Member(ClusterId),
     /// A member of another cluster, with that cluster's id if it is known.
-    Stranger(Option<Uuid>),
+    Stranger(Option<ClusterId>),
     Problem(String),
 }
 
@@ -130,8 +130,11 @@ impl Quorum {
             other => return Err(other.name().to_owned()),
         }
         if !response.cluster_id.is_empty() {
-            let id = response.cluster_id.parse().map_err(|_| "its cluster id is not a UUID")?;
-            let is_own = self.cluster_id.or(self.settings.cluster_id).is_none_or(|own| own == id);
+            let id = ClusterId::parse(response.cluster_id)
+                .ok_or_else(|| format!("its cluster id does not have {}", ClusterId::EXPECTED))?;
+            // Earlier releases ignored a hand-made `CLUSTER_ID`, so their clusters have another id.
+            let wanted = self.settings.cluster_id.filter(ClusterId::is_uuid);
+            let is_own = self.cluster_id.or(wanted).is_none_or(|own| own == id);
             return Ok(if is_own {
                 Introduction::Member(id)
             } else {
@@ -283,7 +286,7 @@ impl Quorum {
 
     /// Joins the cluster `existing`, or founds one. The id is stored first: a crash after that
     /// leaves an empty node with an id, which decides again.
-    fn settle_on(&mut self, existing: Option<Uuid>) {
+    fn settle_on(&mut self, existing: Option<ClusterId>) {
         let QuorumPhase::Discovering(found) = &mut self.phase else { return };
         let (found, is_founder) = (core::mem::take(found), existing.is_none());
         if self.cluster_id.is_some() {
@@ -295,7 +298,7 @@ impl Quorum {
             return;
         }
         let id = existing.or(self.settings.cluster_id);
-        let id = id.unwrap_or_else(|| Uuid::from_random(|| self.prng.next_u64()));
+        let id = id.unwrap_or_else(|| Uuid::from_random(|| self.prng.next_u64()).into());
         self.cluster_id = Some(id);
         self.phase = QuorumPhase::StoringClusterId { found, is_founder };
         self.events.push_back(QuorumEvent::ClusterId(id));

@@ -20,7 +20,7 @@ use crate::planted::{Bug, planted};
 use crate::prng::Prng;
 use crate::protocol::Call;
 use crate::trace::Event;
-use crate::types::{Address, Instant, NodeId, Now, Offset, Uuid};
+use crate::types::{Address, ClusterId, Instant, NodeId, Now, Offset, Uuid};
 
 /// How long a stopping leader waits for the voters to confirm its resignation.
 const FAREWELL_TIME: Duration = Duration::from_millis(200);
@@ -39,7 +39,7 @@ pub struct QuorumConfig {
     /// The id of the log directory `root`.
     pub directory_id: Uuid,
     /// From `meta.properties`.
-    pub cluster_id: Option<Uuid>,
+    pub cluster_id: Option<ClusterId>,
     /// The log directory that holds `__cluster_metadata-0`.
     pub root: FileName,
     pub settings: ClusterSettings,
@@ -73,7 +73,7 @@ pub enum QuorumEvent {
         op: DiskOp,
     },
     /// Store this id, then call [`Quorum::cluster_id_stored`]. Nothing is written before.
-    ClusterId(Uuid),
+    ClusterId(ClusterId),
     /// Replaces all records given so far.
     Snapshot {
         end: Offset,
@@ -181,7 +181,7 @@ impl Quorum {
         self.election.epoch
     }
 
-    pub fn cluster_id(&self) -> Option<Uuid> {
+    pub fn cluster_id(&self) -> Option<ClusterId> {
         self.cluster_id
     }
 

@@ -35,7 +35,7 @@ use crate::config::{ClusterSettings, Endpoint};
 use crate::io::FileName;
 use crate::prng::Prng;
 use crate::trace::Event;
-use crate::types::{Address, Instant, NodeId, Now, Uuid};
+use crate::types::{Address, ClusterId, Instant, NodeId, Now};
 use voters::{QuorumVoter, VoterSet};
 
 /// How often a lasting problem is reported.
@@ -74,7 +74,7 @@ enum QuorumRole {
 pub struct Quorum {
     /// The entry that this node has, or would have, among the voters.
     own: QuorumVoter,
-    cluster_id: Option<Uuid>,
+    cluster_id: Option<ClusterId>,
     root: FileName,
     settings: ClusterSettings,
     prng: Prng,

@@ -7,7 +7,7 @@ use super::voters::ReplicaKey;
 use super::{Quorum, QuorumEvent, QuorumPhase, QuorumRole};
 use crate::protocol::{ApiKey, Array, DecodeError, ErrorCode, Field, Message, Response};
 use crate::protocol::{Writer, write_response};
-use crate::types::Now;
+use crate::types::{ClusterId, Now};
 
 /// A request may raise the epoch by this much, so that a wild one cannot use all epochs up. A node
 /// that is further behind learns the epoch from a response.
@@ -155,7 +155,7 @@ impl Quorum {
         if !matches!(self.phase, QuorumPhase::Running) {
             return Err(ErrorCode::BrokerNotAvailable);
         }
-        if cluster_id.is_some_and(|id| id.parse().ok() != self.cluster_id) {
+        if cluster_id.is_some_and(|id| ClusterId::parse(id) != self.cluster_id) {
             return Err(ErrorCode::InconsistentClusterId);
         }
         Ok(())

@@ -12,7 +12,7 @@ use crate::protocol::messages::describe_quorum::{
 };
 use crate::protocol::messages::{broker_registration, controller_registration};
 use crate::protocol::{Array, Call, CallResponse};
-use crate::types::{BrokerEpoch, NodeId, Offset, Uuid};
+use crate::types::{BrokerEpoch, ClusterId, NodeId, Offset, Uuid};
 
 /// Kafka's controller refuses more in one request.
 const ASSIGNMENTS_MAX: usize = 2250;
@@ -36,7 +36,7 @@ macro_rules! described {
 }
 
 /// `broker.epoch` is that of the previous run, or -1.
-pub(super) fn register_broker(cluster_id: Uuid, broker: &Broker) -> Call {
+pub(super) fn register_broker(cluster_id: ClusterId, broker: &Broker) -> Call {
     let (listeners, features) = described!(broker_registration, broker);
     let mut directories: Vec<Uuid> = broker.online_directories().collect();
     directories.sort_unstable();

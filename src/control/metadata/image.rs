@@ -13,7 +13,9 @@ use super::record::{
 };
 use super::{MILLSTREAM_REPLICATION, resource_type};
 use crate::config::Endpoint;
-use crate::types::{LeaderEpoch, Map, NodeId, PartitionIndex, ProducerId, TopicPartition, Uuid};
+use crate::types::{
+    ClusterId, LeaderEpoch, Map, NodeId, PartitionIndex, ProducerId, TopicPartition, Uuid,
+};
 
 /// The settings of one resource, by name.
 pub(super) type Settings = BTreeMap<String, String>;
@@ -43,7 +45,7 @@ pub struct Image {
     /// The last entry applied.
     pub at: LogIndex,
     /// The cluster's id.
-    pub cluster_id: Uuid,
+    pub cluster_id: ClusterId,
     /// Set in a cluster image, and in the image of a broker that has joined a cluster.
     pub is_member: bool,
     pub brokers: BTreeMap<NodeId, Broker>,
@@ -75,10 +77,10 @@ pub struct ApplyError {
 
 impl Image {
     /// An empty cluster.
-    pub fn new(cluster_id: Uuid) -> Self {
+    pub fn new(cluster_id: impl Into<ClusterId>) -> Self {
         Self {
             at: LogIndex::default(),
-            cluster_id,
+            cluster_id: cluster_id.into(),
             is_member: false,
             brokers: BTreeMap::new(),
             controllers: BTreeMap::new(),
@@ -431,10 +433,10 @@ impl Image {
 
     /// The bytes of a snapshot.
     pub fn encode_snapshot(&self) -> Vec<u8> {
-        encode_snapshot(self.at, self.cluster_id, &self.records())
+        encode_snapshot(self.at, self.cluster_id.digest(), &self.records())
     }
 
-    /// The image in a snapshot.
+    /// The image in a snapshot, with the digest in place of the cluster id.
     ///
     /// # Errors
     /// The bytes are not those that were written, or of a later version.

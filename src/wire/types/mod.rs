@@ -2,6 +2,7 @@
 
 mod address;
 mod client_fault;
+mod cluster_id;
 mod ids;
 mod offsets;
 mod time;
@@ -9,6 +10,7 @@ mod uuid;
 
 pub use address::Address;
 pub use client_fault::ClientFault;
+pub use cluster_id::ClusterId;
 pub use ids::{
     BrokerEpoch, ConnectionId, LeaderEpoch, NodeId, PartitionIndex, ProducerEpoch, ProducerId,
     ShardId, TopicPartition,

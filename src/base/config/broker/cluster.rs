@@ -6,7 +6,7 @@ use core::time::Duration;
 use crate::config::error::{Notice, SettingError};
 use crate::config::listener::{Endpoint, Listener, Listeners, SecurityProtocol, parse_address};
 use crate::config::reader::Reader;
-use crate::types::{Address, NodeId, Uuid};
+use crate::types::{Address, ClusterId, NodeId};
 
 const ROLES: &str = "process.roles";
 const VOTERS: &str = "controller.quorum.voters";
@@ -37,7 +37,7 @@ pub struct ClusterSettings {
     /// If both this and `voters` are empty, a new node founds a cluster by itself.
     pub bootstrap_servers: Vec<Address>,
     /// From the environment's `CLUSTER_ID`.
-    pub cluster_id: Option<Uuid>,
+    pub cluster_id: Option<ClusterId>,
     /// Whether a new controller makes itself a voter.
     pub auto_join: bool,
     pub election_timeout: Duration,

@@ -13,11 +13,11 @@ use crate::protocol::messages::vote::{self, VoteRequest, VoteResponse};
 use crate::protocol::{ApiKey, Call, Message};
 use crate::record::crc32c;
 use crate::trace::Event;
-use crate::types::{Instant, NodeId, Uuid};
+use crate::types::{ClusterId, Instant, NodeId, Uuid};
 
 #[derive(Debug, Default)]
 pub(super) struct QuorumLedger {
-    cluster_id: Option<Uuid>,
+    cluster_id: Option<ClusterId>,
     leaders: BTreeMap<i32, NodeId>,
     /// The run of its node in which each epoch was led.
     lives: BTreeMap<i32, (ReplicaKey, u64)>,

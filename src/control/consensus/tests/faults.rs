@@ -69,7 +69,7 @@ impl QuorumWorld {
     pub(super) fn inherit(&mut self, index: usize) {
         let image = InheritedImage { end: Offset::new(40), epoch: 6, records: vec![vec![9; 4]] };
         self.nodes[index].inherited = Some(image);
-        self.nodes[index].cluster_id = Some(Uuid::from_halves(7, 7));
+        self.nodes[index].cluster_id = Some(Uuid::from_halves(7, 7).into());
     }
 
     fn disturb(&mut self, changes_voters: bool) {

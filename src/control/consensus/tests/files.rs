@@ -163,7 +163,7 @@ fn formatted_directories_are_accepted() {
         let encode =
             |voters, records| SnapshotContent { voters, records }.encode(0, Timestamp::NONE);
         for node in &mut world.nodes {
-            node.cluster_id = Some(Uuid::from_halves(5, 5));
+            node.cluster_id = Some(Uuid::from_halves(5, 5).into());
             let path = FileName::new(ROOT).join(layout::BOOTSTRAP_FILE);
             node.perform(DiskOp::WriteFile { path, bytes: encode(None, vec![vec![1]]) }).unwrap();
             if voters.contains(node.key) {
@@ -186,7 +186,7 @@ fn the_log_of_a_static_quorum_stays_static() {
     let first = first.control(&[leader_change(NodeId::new(1), &[], &[])]);
     let mut world = QuorumWorld::new(1, 3, 1);
     for node in &mut world.nodes[..3] {
-        (node.cluster_id, node.settings.auto_join) = (Some(Uuid::from_halves(5, 5)), false);
+        (node.cluster_id, node.settings.auto_join) = (Some(Uuid::from_halves(5, 5).into()), false);
         node.write(layout::ELECTION_FILE, state.to_vec());
         node.write(&segment_name(0), first.bytes.clone());
     }

@@ -10,7 +10,7 @@ use crate::consensus::{InheritedImage, METADATA_DIRECTORY, Quorum, QuorumPhase};
 use crate::io::simulated::SimDisk;
 use crate::io::{DiskDone, DiskOp, DiskResult, FileName};
 use crate::prng::Prng;
-use crate::types::{Address, Instant, Uuid};
+use crate::types::{Address, ClusterId, Instant, Uuid};
 
 pub(super) const ROOT: &str = "/data";
 pub(super) const DISK_BYTES: u64 = 1 << 30;
@@ -94,7 +94,7 @@ pub(super) struct QuorumNode {
     pub(super) address: Address,
     pub(super) advertised: Option<Address>,
     pub(super) settings: ClusterSettings,
-    pub(super) cluster_id: Option<Uuid>,
+    pub(super) cluster_id: Option<ClusterId>,
     pub(super) inherited: Option<InheritedImage>,
     pub(super) disk: SimDisk,
     pub(super) promises: DiskPromises,

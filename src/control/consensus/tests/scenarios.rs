@@ -132,10 +132,10 @@ fn a_single_node_needs_no_network() {
 fn a_node_finds_itself_under_another_name() {
     let mut world = QuorumWorld::new(0, 1, 0);
     world.nodes[0].advertised = Some(address_of(9));
-    world.nodes[0].settings.cluster_id = Some(Uuid::from_halves(3, 4));
+    world.nodes[0].settings.cluster_id = Some(Uuid::from_halves(3, 4).into());
     world.start(0);
     world.settle(ms(20));
-    assert_eq!(world.nodes[0].cluster_id, Some(Uuid::from_halves(3, 4)));
+    assert_eq!(world.nodes[0].cluster_id, Some(Uuid::from_halves(3, 4).into()));
 }
 
 #[test]
@@ -302,13 +302,13 @@ fn nodes_with_wrong_ids_do_not_found() {
 fn a_node_of_another_cluster_ends_and_changes_nothing() {
     let mut world = cluster(0, 1, 1);
     let new = world.add_node(0);
-    world.nodes[new].settings.cluster_id = Some(Uuid::from_halves(1, 2));
+    world.nodes[new].settings.cluster_id = Some(Uuid::from_halves(1, 2).into());
     world.expect_failure(new, "but CLUSTER_ID is");
     world.inherit(new);
     world.expect_failure(new, "/data belongs to cluster");
     assert_eq!(world.nodes[new].disk.used(), 0);
     world.kill(1);
-    world.nodes[1].cluster_id = Some(Uuid::from_halves(1, 2));
+    world.nodes[1].cluster_id = Some(Uuid::from_halves(1, 2).into());
     world.expect_failure(1, "the controller at host0:9093 has cluster id");
     world.settle(ms(10));
 }
@@ -350,7 +350,7 @@ fn tools_see_voters_observers_and_the_leader() {
     let body = world.ask(2, Call::new(2..=2, &request));
     let response = DescribeClusterResponse::decode(&body, 2).unwrap();
     assert_eq!((response.controller_id, response.brokers.len()), (0, 4));
-    assert_eq!(response.cluster_id.parse().ok(), world.nodes[0].cluster_id);
+    assert_eq!(response.cluster_id, world.nodes[0].cluster_id.unwrap().as_str());
 }
 
 /// Each request that occurs, with each byte changed in turn, to a leader.

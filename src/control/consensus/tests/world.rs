@@ -13,12 +13,12 @@ use crate::prng::Prng;
 use crate::protocol::{ApiKey, Call, CallFailure, CallResponse, Message, ResponseHeader};
 use crate::record::Batch;
 use crate::trace::Event;
-use crate::types::{Address, Instant, NodeId, Now, Offset, Timestamp, Uuid};
+use crate::types::{Address, ClusterId, Instant, NodeId, Now, Offset, Timestamp};
 
 #[derive(Debug)]
 enum Delivery {
     Disk { number: u64, is_sync: bool },
-    ClusterId(Uuid),
+    ClusterId(ClusterId),
     Request(u64, Call),
     Response(u64, Result<Vec<u8>, CallFailure>),
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::record_type;
 use super::replay::{FramedRecord, Replayed};
 use crate::metadata::{Image, KRAFT_VERSION, LogIndex};
-use crate::types::{Offset, Uuid};
+use crate::types::{ClusterId, Offset};
 
 /// Replays record values. It copies the image and each changed topic only while others share them.
 #[derive(Clone, Debug)]
@@ -17,7 +17,7 @@ pub struct Loader {
 }
 
 impl Loader {
-    pub fn new(cluster_id: Uuid) -> Self {
+    pub fn new(cluster_id: impl Into<ClusterId>) -> Self {
         let mut image = Image::new(cluster_id);
         image.is_member = true;
         Self { image: Arc::new(image), transaction: None, applied: Offset::ZERO }
