@@ -136,6 +136,7 @@ pub(super) struct ClusterModel {
     pub(super) created: Option<Uuid>,
     pub(super) producer_ids: BTreeSet<i64>,
     pub(super) voter_changes: u64,
+    pub(super) has_rotten_segments: bool,
 }
 
 /// All that is known.
@@ -170,6 +171,10 @@ pub(super) struct Model {
 }
 
 impl Model {
+    pub(super) fn has_rotten_segments(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.has_rotten_segments)
+    }
+
     /// The factor from the clients' time to the brokers'.
     pub(super) fn pace(&self) -> u64 {
         if self.cluster.is_some() { CLUSTER_PACE } else { 1 }

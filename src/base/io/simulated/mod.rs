@@ -90,6 +90,8 @@ struct Inode {
     dirty: BTreeMap<usize, History>,
     /// Counts writes, so that a sync knows what came before it.
     writes: u64,
+    /// Its repair writes bytes that may be read meanwhile.
+    has_rotted: bool,
 }
 
 impl Inode {
@@ -171,7 +173,7 @@ impl Inode {
     }
 }
 
-/// A file of which a bit has changed, and what it had been.
+/// A file of which some bits have changed, and what it had been.
 #[derive(Clone, Debug)]
 pub struct Rot {
     pub path: FileName,
@@ -282,7 +284,7 @@ impl SimDisk {
     /// Some files grow while they are read: see [`OpenMode::ReadOnly`].
     fn assert_unchanging(&self, file: &FileHandle, position: u64, len: u64) {
         let SimFile { inode, mode, .. } = file.downcast().expect("a simulated file");
-        if *mode != OpenMode::ReadOnly {
+        if *mode != OpenMode::ReadOnly || self.inodes[inode].has_rotted {
             return;
         }
         let (first, end) = (position as usize / SECTOR_BYTES, position + len);
@@ -585,12 +587,42 @@ impl SimDisk {
         let is_snapshot =
             |path: &FileName| path.contains("/metadata/") && path.ends_with(".snapshot");
         let path = self.names.files().into_iter().filter(is_snapshot).max()?;
+        self.rot(path, |data| {
+            let at = prng.below(data.len() as u64) as usize;
+            data[at] ^= 1 << prng.below(8);
+        })
+    }
+
+    /// Fills one written sector with noise, in one of the files that `is_meant`.
+    pub fn rot_sector(&mut self, is_meant: impl Fn(&str) -> bool, prng: &mut Prng) -> Option<Rot> {
+        let mut paths = self.names.files();
+        paths.retain(|path| is_meant(path));
+        let path = paths.get(prng.below(paths.len().max(1) as u64) as usize)?.clone();
+        let written = self.content(&path)?.iter().rposition(|byte| *byte != 0)?;
+        let start = prng.below(written as u64 + 1) as usize / SECTOR_BYTES * SECTOR_BYTES;
+        self.rot(path, |data| {
+            data[start..].iter_mut().take(SECTOR_BYTES).for_each(|it| *it = prng.next_u64() as u8);
+        })
+    }
+
+    /// Changes a file unknown to its users.
+    pub fn rot(&mut self, path: FileName, change: impl FnOnce(&mut [u8])) -> Option<Rot> {
         let Some(Node::File(inode)) = self.names.find(&path) else { return None };
-        let data = &mut self.inodes.get_mut(&inode).expect("named").data;
+        let Inode { data, has_rotted, .. } = self.inodes.get_mut(&inode).expect("named");
         let before = data.clone();
-        let at = prng.below(data.len() as u64) as usize;
-        data[at] ^= 1 << prng.below(8);
+        change(data);
+        *has_rotted = true;
         Some(Rot { path, before, after: data.clone() })
+    }
+
+    fn content(&self, path: &FileName) -> Option<&[u8]> {
+        let Some(Node::File(inode)) = self.names.find(path) else { return None };
+        Some(&self.inodes[&inode].data)
+    }
+
+    /// Whether a damaged file is as it was before, or gone.
+    pub fn is_repaired(&self, rot: &Rot) -> bool {
+        self.content(&rot.path).is_none_or(|data| data == rot.before)
     }
 
     /// Restores a damaged file from a copy, unless another one has taken its name.

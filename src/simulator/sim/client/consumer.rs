@@ -16,7 +16,7 @@ use crate::protocol::messages::metadata::{
 use crate::protocol::{Array, ErrorCode};
 use crate::record::Batches;
 use crate::sim::check::kept;
-use crate::sim::model::{Key, identity_of};
+use crate::sim::model::{Key, Model, identity_of};
 use crate::types::Uuid;
 
 const METADATA_VERSION: i16 = 12;
@@ -324,6 +324,19 @@ impl Consumer {
     }
 }
 
+/// Where a sector may have rotted, a client rejects a damaged batch and fetches it again.
+pub(super) fn intact_records<'a>(model: &Model, data: &PartitionData<'a>) -> &'a [u8] {
+    let bytes = data.records.map_or(&[][..], |records| records.bytes());
+    if !model.has_rotten_segments() {
+        return bytes;
+    }
+    let intact = Batches::new(bytes).take_while(|batch| {
+        batch.checksum_holds()
+            && (0..data.high_watermark).contains(&batch.header().base_offset.get())
+    });
+    &bytes[..intact.map(|batch| batch.bytes().len()).sum()]
+}
+
 /// Takes what a fetch shows of a partition from a position on, which moves behind it. Answers the
 /// offsets of the records that were there.
 pub(super) fn take_batches(
@@ -332,7 +345,7 @@ pub(super) fn take_batches(
     data: &PartitionData<'_>,
     position: &mut i64,
 ) -> Result<Vec<i64>, String> {
-    let bytes = data.records.map_or(&[][..], |records| records.bytes());
+    let bytes = intact_records(view.model, data);
     let before = *position;
     let (mut scratch, mut shown) = (Vec::new(), Vec::new());
     for batch in Batches::new(bytes) {

@@ -9,7 +9,7 @@ use super::{ClusterEvent, ClusterWorld, MILLISECOND};
 use crate::handlers::owner;
 use crate::metadata::Image;
 use crate::sim::check::kept::Starts;
-use crate::sim::check::{self, Contents, contents, equal, healed, partitions_in};
+use crate::sim::check::{self, Contents, contents, equal, healed, partitions_in, repaired};
 use crate::sim::client::{Client, TOPICS};
 use crate::sim::report::{RunReport, Violation};
 use crate::types::{NodeId, TopicPartition};
@@ -52,7 +52,7 @@ impl ClusterWorld<'_> {
         };
         let result = result.map_err(Violation::of("healed")).and_then(|()| match expectation {
             Expectation::End => self.check_end(),
-            _ => Ok(()),
+            _ => self.check_repaired().map_err(Violation::of("repaired")),
         });
         match result {
             Err(late) if self.now > deadline => {
@@ -61,7 +61,7 @@ impl ClusterWorld<'_> {
             Err(_) => return self.after(CHECK_NANOS, ClusterEvent::CheckExpectation),
             Ok(()) => self.model.cluster.get_or_insert_default().is_healing = self.winding_down,
         }
-        self.seen.unknown_loss = None;
+        (self.seen.unknown_loss, self.seen.may_refuse_start) = (None, None);
         match expectation {
             Expectation::Health => self.plan_next_fault(),
             Expectation::HealthBefore(fault) => self.inject(fault),
@@ -71,6 +71,13 @@ impl ClusterWorld<'_> {
             }
             Expectation::End => self.is_finished = true,
         }
+    }
+
+    fn check_repaired(&mut self) -> Result<(), String> {
+        let Some((node, rot)) = &self.seen.rotten_segment else { return Ok(()) };
+        repaired::check_file(self.nodes[*node].disks.disk(0), rot)?;
+        self.seen.rotten_segment = None;
+        Ok(())
     }
 
     fn check_out_of_sync(&self, node: usize) -> Result<(), String> {

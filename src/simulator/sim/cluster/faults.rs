@@ -45,11 +45,17 @@ pub enum ClusterFaultKind {
     /// The same with a backup that was taken while it ran, as by a snapshot of its volumes.
     RestoredDisk,
     ClockJump,
+    /// The disks complete no request.
+    StalledDisk,
+    /// A sector of a segment changes under a running node of a healthy cluster.
+    RottenSegment,
+    /// A sector of a file that a start reads changes while the node is down.
+    RottenFile,
 }
 
 impl ClusterFaultKind {
-    /// All kinds in their order, each with its weight.
-    pub(super) const ALL: [(Self, usize); 18] = [
+    /// All kinds in their order, each with its weight. Those without one come with [`has_worn_disks`].
+    pub(super) const ALL: [(Self, usize); 21] = [
         (Self::Kill, 6),
         (Self::PowerCut, 6),
         (Self::PowerCutInStart, 2),
@@ -68,7 +74,17 @@ impl ClusterFaultKind {
         (Self::EmptiedDisk, 2),
         (Self::RestoredDisk, 1),
         (Self::ClockJump, 1),
+        (Self::StalledDisk, 0),
+        (Self::RottenSegment, 0),
+        (Self::RottenFile, 0),
     ];
+
+    fn loses_data(self) -> bool {
+        matches!(
+            self,
+            Self::EmptiedDisk | Self::RestoredDisk | Self::RottenSegment | Self::RottenFile
+        )
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -87,12 +103,23 @@ pub(super) enum Repair {
     Disks(usize),
 }
 
+/// Whether disks stall and rot in a run, and the nodes scrub them often.
+pub(super) fn has_worn_disks(seed: u64) -> bool {
+    Prng::new(seed ^ 0x5c7b).percent(30)
+}
+
 /// The faults of a seed. Each seed leaves some kinds out, so that the others meet more often.
 pub fn cluster_faults(seed: u64) -> Vec<ClusterFault> {
     let mut prng = Prng::new(seed ^ 0x5eed);
     let mut kinds = vec![ClusterFaultKind::Kill];
-    for (kind, weight) in ClusterFaultKind::ALL.into_iter().filter(|_| prng.percent(60)) {
+    for (kind, weight) in
+        ClusterFaultKind::ALL.into_iter().filter(|it| it.1 > 0 && prng.percent(60))
+    {
         kinds.extend(core::iter::repeat_n(kind, weight));
+    }
+    if has_worn_disks(seed) {
+        use ClusterFaultKind::{RestoredDisk, RottenFile, RottenSegment, StalledDisk};
+        kinds.extend([StalledDisk, RottenSegment, RottenFile, RestoredDisk].repeat(5));
     }
     let pause_millis_max = [400, 800, 1300][prng.below(3) as usize];
     let fault = |_| {
@@ -120,14 +147,8 @@ impl ClusterWorld<'_> {
             return self.expect(Expectation::End, 0);
         };
         match fault.kind {
-            ClusterFaultKind::EmptiedDisk | ClusterFaultKind::RestoredDisk
-                if self.layout.changes_voters =>
-            {
-                self.plan_next_fault()
-            }
-            ClusterFaultKind::EmptiedDisk
-            | ClusterFaultKind::RestoredDisk
-            | ClusterFaultKind::LostLeaders => {
+            kind if kind.loses_data() && self.layout.changes_voters => self.plan_next_fault(),
+            kind if kind.loses_data() || kind == ClusterFaultKind::LostLeaders => {
                 self.expect(Expectation::HealthBefore(fault), 0);
             }
             _ => {
@@ -144,8 +165,7 @@ impl ClusterWorld<'_> {
         let prng = &mut Prng::new(u64::from(fault.seed));
         let (any, hits_controller) = (prng.below(self.nodes.len() as u64), prng.percent(25));
         let node = self.active_controller().filter(|_| hits_controller).unwrap_or(any as usize);
-        if matches!(fault.kind, Kind::EmptiedDisk | Kind::RestoredDisk) && !self.may_lose_disk(node)
-        {
+        if fault.kind.loses_data() && !self.may_lose_disk(node) {
             return self.plan_next_fault();
         }
         let ClusterFault { kind, lasts_millis, .. } = fault;
@@ -188,6 +208,13 @@ impl ClusterWorld<'_> {
                     return self.expect(Expectation::Health, nanos);
                 }
             }
+            Kind::StalledDisk => {
+                let lasts_millis = 1000 + lasts_millis;
+                self.nodes[node].stalled_until = self.now + lasts_millis * MILLISECOND;
+                self.plan_repair(ClusterFault { lasts_millis, ..fault }, Repair::Disks(node));
+            }
+            Kind::RottenSegment => return self.rot_segment(node, prng),
+            Kind::RottenFile => return self.rot_file(node, crash, prng),
             Kind::ClockJump => {
                 let ahead = prng.below(2 * CLOCK_ERROR_MILLIS_MAX) as i64;
                 self.nodes[node].clock_ahead_millis = ahead - CLOCK_ERROR_MILLIS_MAX as i64;

@@ -1,5 +1,6 @@
 //! The nodes of a simulated cluster and their settings, made from the seed.
 
+use super::faults::has_worn_disks;
 use crate::config::{BrokerSettings, Endpoint};
 use crate::handlers::Identity;
 use crate::prng::Prng;
@@ -12,6 +13,8 @@ use crate::types::{Address, NodeId};
 pub(super) const CLIENT_PORT: u16 = 9092;
 pub(super) const CONTROLLER_PORT: u16 = 9093;
 const BROKER_PORT: u16 = 9094;
+const RACK_AWARE: &str =
+    "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";
 /// The roles of the nodes: `b`roker, `c`ontroller, or `x` for both.
 const SHAPES: [&str; 12] =
     ["x", "xx", "xxx", "xxx", "xxx", "xxx", "xbb", "cbb", "cbbb", "xxxb", "ccxbb", "xxxxx"];
@@ -33,6 +36,7 @@ pub(super) struct ClusterLayout {
     pub(super) members: Vec<(&'static str, bool)>,
     pub(super) has_transactions: bool,
     has_broker_listener: bool,
+    has_racks: bool,
     segment_bytes: u64,
     common_settings: Vec<String>,
     cluster_settings: Vec<String>,
@@ -98,11 +102,17 @@ impl ClusterLayout {
             members,
             has_transactions: has_transactions(seed),
             has_broker_listener: prng.percent(50),
+            has_racks: false,
             segment_bytes: 8 << 10 << prng.below(3),
             common_settings,
             cluster_settings: Vec::new(),
         };
         layout.cluster_settings = layout.choose_cluster_settings(factor, &mut prng);
+        layout
+            .cluster_settings
+            .extend(has_worn_disks(seed).then(|| "scrub.interval.ms=700".into()));
+        layout.has_racks = has_worn_disks(seed) && prng.percent(50);
+        layout.cluster_settings.extend(layout.has_racks.then(|| RACK_AWARE.to_owned()));
         layout
     }
 
@@ -156,7 +166,8 @@ impl ClusterLayout {
     }
 
     pub(super) fn identity(&self, node: usize, is_standalone: bool) -> Identity {
-        let mut identity = Identity { node: node_id(node), ..Identity::default() };
+        let rack = self.has_racks.then(|| format!("rack{}", node % 2));
+        let mut identity = Identity { node: node_id(node), rack, ..Identity::default() };
         if self.is_broker(node) {
             identity.endpoints.push(endpoint(node, CLIENT_PORT));
             if self.has_broker_listener && !is_standalone {

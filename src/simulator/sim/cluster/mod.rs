@@ -6,6 +6,7 @@ mod faults;
 mod layout;
 mod network;
 mod nodes;
+mod rot;
 mod routes;
 mod story;
 mod watch;

@@ -74,6 +74,8 @@ pub(super) struct SimNode {
     /// The crash that comes after this number of further effects, in this process or the next.
     pub(super) doom: Option<(u64, Crash)>,
     pub(super) clock_ahead_millis: i64,
+    /// No new disk request completes before this time.
+    pub(super) stalled_until: u64,
     /// Disk requests take this many times as long as on a single node.
     disk_slowness: u64,
 }
@@ -89,6 +91,7 @@ impl SimNode {
             settings: Arc::new(layout.settings(node, layout.grows_from == Some(node))),
             doom: None,
             clock_ahead_millis: 0,
+            stalled_until: 0,
             disk_slowness: 1 << prng.below(5),
         }
     }
@@ -310,6 +313,7 @@ impl ClusterWorld<'_> {
             Wish::Disk { owner, token, number, nanos, .. } => {
                 process.disk_requests += 1;
                 let nanos = if nanos < MILLISECOND { nanos * slowness } else { nanos };
+                let nanos = nanos + self.nodes[place.node].stalled_until.saturating_sub(self.now);
                 self.after(nanos, ClusterEvent::Disk { place, owner, token, number });
             }
             Wish::Message { from, to, message } => {
@@ -363,6 +367,12 @@ impl ClusterWorld<'_> {
             }
             (Exit::Failed(_), _) if !node.disks.is_sound(0) => 100 * MILLISECOND,
             (Exit::Failed(_), _) if !is_serving && (was_full || !is_sound) => 300 * MILLISECOND,
+            (Exit::Failed(_), _)
+                if !is_serving && self.seen.may_refuse_start == Some(place.node) =>
+            {
+                self.seen.may_refuse_start = None;
+                return self.empty_damaged_node(place.node);
+            }
             _ => {
                 let property = if is_serving { "serving" } else { "recovery" };
                 return self.model.broken(property, format!("{place} ended: {exit:?}"));

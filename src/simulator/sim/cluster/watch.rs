@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use super::layout::{node_id, node_index};
 use super::{ClusterWorld, ShardPlace};
+use crate::io::simulated::Rot;
 use crate::metadata::{Image, NO_LEADER, PartitionState};
 use crate::sim::check::complete::CommittedEnds;
 use crate::sim::check::one_leader::QuorumLeaders;
 use crate::sim::check::same_image::ImageHistory;
-use crate::sim::check::{decided, decisions, memory, partitions_in, replicated};
+use crate::sim::check::{decided, decisions, memory, partitions_in, repaired, replicated};
 use crate::types::{NodeId, TopicPartition, Uuid};
 
 #[derive(Debug, Default)]
@@ -22,6 +23,9 @@ pub(super) struct Observations {
     /// A node that may have lost records without knowing, and so stays eligible. It counts as the one lost
     /// copy until it has caught up.
     pub(super) unknown_loss: Option<usize>,
+    /// A node with a damaged file.
+    pub(super) may_refuse_start: Option<usize>,
+    pub(super) rotten_segment: Option<(usize, Rot)>,
     pub(super) fenced_since: BTreeMap<NodeId, u64>,
 }
 
@@ -48,6 +52,7 @@ impl ClusterWorld<'_> {
         else {
             return;
         };
+        self.model.judge("repaired", repaired::check_alarms(&self.model, shard.store()));
         for partition in shard.store().partitions() {
             let id = partition.id;
             let Some(state) = image.partition(id) else { continue };

@@ -1,6 +1,8 @@
 //! A follower's log on a disk that loses power: fetched batches, truncation at any offset, a log that begins
 //! anew, and a replica that is removed and assigned again.
 
+mod scrubbing;
+
 use super::*;
 use crate::io::DiskDone;
 use crate::io::simulated::SimDisk;

@@ -79,3 +79,12 @@ fn a_new_leader_waits_a_while_for_a_producers_first_batch() {
         assert_eq!(world.produce(ACKS_ONE, next_sequence), [Ok(0)]);
     }
 }
+
+#[test]
+fn a_leader_without_a_session_sends_a_producer_elsewhere_instead_of_refusing_its_sequence() {
+    let mut world = leader(LeaderTerms::default());
+    assert_eq!(world.produce(ACKS_ONE, 0), [Ok(0)]);
+    assert_eq!(world.produce(ACKS_ALL, 7), [Err(AppendError::OutOfOrder)]);
+    world.store.set_session(world.now.instant);
+    assert_eq!(world.produce(ACKS_ALL, 7), [Err(AppendError::NotHere)]);
+}

@@ -15,7 +15,7 @@ use crate::record::{Batches, EndTransactionMarker};
 use crate::sim::check::index::AwaitedMarkers;
 use crate::sim::check::{isolated, stable};
 use crate::sim::client::View;
-use crate::sim::client::consumer::{EARLIEST, SECTION_BYTES_MAX, take_batches};
+use crate::sim::client::consumer::{EARLIEST, SECTION_BYTES_MAX, intact_records, take_batches};
 use crate::sim::client::scripted::{ResponseFrame, Round};
 use crate::sim::model::{Cleanup, Key, Model, identity_of};
 
@@ -146,7 +146,7 @@ impl CommittedCursor {
         let listed = data.aborted_transactions.into_iter().flatten();
         let mut listed: BTreeSet<_> = listed.map(|it| (it.first_offset, it.producer_id)).collect();
         let (mut aborting, mut shown, mut scratch) = (BTreeSet::new(), Vec::new(), Vec::new());
-        for batch in Batches::new(data.records.map_or(&[], |records| records.bytes())) {
+        for batch in Batches::new(intact_records(model, data)) {
             let header = *batch.header();
             let producer = header.producer_id.get();
             let begun = listed.extract_if(..=(header.last_offset().get(), i64::MAX), |_| true);

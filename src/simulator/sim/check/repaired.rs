@@ -1,0 +1,16 @@
+//! A damaged segment gets its bytes back from another replica, and an intact one is never taken for damaged.
+
+use crate::io::simulated::{Rot, SimDisk};
+use crate::sim::model::Model;
+use crate::store::Store;
+
+pub(in crate::sim) fn check_file(disk: &SimDisk, rot: &Rot) -> Result<(), String> {
+    disk.is_repaired(rot).then_some(()).ok_or_else(|| format!("{} stays damaged", rot.path))
+}
+
+pub(in crate::sim) fn check_alarms(model: &Model, store: &Store) -> Result<(), String> {
+    match store.damaged_places() == 0 || model.has_rotten_segments() {
+        true => Ok(()),
+        false => Err("a scrub has found damage on a sound disk".to_owned()),
+    }
+}
