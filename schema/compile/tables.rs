@@ -32,11 +32,11 @@ pub fn api_keys(modules: &[Module]) -> String {
     text
 }
 
-/// The list of all messages.
+/// The list of all messages: a constant, so that it is compiled only where it is used.
 pub fn catalogue(modules: &[Module]) -> String {
     let mut text = String::new();
     line!(text, "/// Every message that is defined, for tools and tests that treat them alike.");
-    line!(text, "pub static MESSAGES: &[MessageInfo] = &[");
+    line!(text, "pub const MESSAGES: &[MessageInfo] = &[");
     for module in modules {
         for message in &module.messages {
             line!(text, "info!({}::{}),", module.name, message.struct_name);
