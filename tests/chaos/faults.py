@@ -76,4 +76,16 @@ def lossy(cluster, node):
     return cut_off(cluster, node, some, some)
 
 
+def rot(node, topic, segment, position, length):
+    """Overwrites bytes of the first partition on a stopped node. Returns the file with its former content."""
+    path = sorted(node.replica(topic, 0).glob("*.log"))[segment]
+    content = path.read_bytes()
+    path.write_bytes(content[:position] + b"\xff" * length + content[position + length:])
+    return {path: content}
+
+
+def are_repaired(files):
+    return all(path.read_bytes().startswith(content) for path, content in files.items())
+
+
 ALL = (killed, stopped, frozen, cut_off, deaf, mute, without_controllers, without_leaders, lossy)

@@ -233,6 +233,8 @@ def many_power_cuts(cluster):
 @case("chaos")
 def stalled_disk(cluster):
     """A disk completes no request for a while, first of the active controller: other nodes take over."""
+    # A change of the metadata would end the node's session by itself, since it could not store it.
+    cluster.settings |= {"metadata.max.idle.interval.ms": 0, "replica.lag.time.max.ms": 600_000}
     nodes = node, _, _ = [cluster.add(number) for number in (1, 2, 3)]
     disk = VolatileDisk(cluster, node)
     cluster.start(*nodes)
@@ -248,35 +250,28 @@ def stalled_disk(cluster):
     return traffic.finish()
 
 
-def survive_rot(cluster, leader, follower):
-    """Both nodes get damaged batches. The follower finds its own by a scrub, the leader by a stuck reader."""
+@case("chaos")
+def rotten_segments(cluster):
+    """Damaged batches are repaired from other replicas. A follower finds its own by a scrub, a leader by a reader."""
+    leader, follower, _ = cluster.found()
     values = [f"{number:1000}" for number in range(3000)]
-    replicas = [leader.id, *(node.id for node in cluster.live("broker") if node is not leader)]
-    admin.create(cluster, "events", [replicas], {"segment.bytes": 1 << 20})
+    admin.create(cluster, "events", [[1, 2, 3]], {"segment.bytes": 1 << 20})
     cluster.run("produce", "events", "--batch-bytes", 8192, stdin="".join(f"{value}\n" for value in values))
     follower.settings["scrub.interval.ms"] = 1000
     intact = {}
     for node, places in ((leader, [(0, 100, 1)]), (follower, [(0, 500_000, 50_000), (1, 0, 512), (2, 4096, 4096)])):
         with faults.stopped(cluster, node):
             for segment, position, length in places:
-                path = sorted(node.replica("events", 0).glob("*.log"))[segment]
-                content = intact[path] = path.read_bytes()
-                path.write_bytes(content[:position] + b"\xff" * length + content[position + length:])
+                intact |= faults.rot(node, "events", segment, position, length)
     admin.elect_preferred(cluster)
 
     def is_repaired():
         admin.fetch(leader, "events")
-        return all(path.read_bytes().startswith(content) for path, content in intact.items())
+        return faults.are_repaired(intact)
 
     cluster.wait("the repairs", is_repaired)
     expect("the records", admin.read(cluster, "events"), values)
     return compare_replicas(cluster)
-
-
-@case("chaos")
-def rotten_segments(cluster):
-    """Damaged batches on a leader and on a follower are repaired from other replicas."""
-    return survive_rot(cluster, *cluster.found()[:2])
 
 
 @case("chaos")

@@ -102,6 +102,26 @@ def first_format_grows(cluster):
     return released_node_grows(cluster, "format-1/clean")
 
 
+@case("long")
+def rolling_upgrade(cluster):
+    """A cluster of the first release with clusters gets this binary node by node, with a failover in each step."""
+    nodes = [cluster.add(number) for number in (1, 2, 3)]
+    for node in nodes:
+        node.binary = os.environ.get("MILLSTREAM_PREVIOUS")
+        if not node.binary:
+            raise Failed("MILLSTREAM_PREVIOUS is not set: `tests/run --long` builds that binary")
+    cluster.start(*nodes)
+    traffic = Traffic(cluster)
+    for node in nodes:
+        with faults.stopped(cluster, node):
+            node.binary = BINARY
+        admin.elect_preferred(cluster)
+        traffic.flows()
+        with faults.killed(cluster, cluster.controller()):
+            traffic.flows()
+    return traffic.finish()
+
+
 def expect_no_replicas(cluster, node):
     places = list(cluster.partitions())
     cluster.wait(f"{node} to delete its replicas", lambda: not any(node.replica(*place) for place in places))

@@ -77,6 +77,16 @@ def kafka_controller(cluster):
     return f"{summary}, {compare_replicas(cluster)}"
 
 
+def repair_from(cluster, node, kafka):
+    say(f"{node} repairs a batch whose only other copy is Kafka's")
+    admin.create(cluster, "rotten", [[node.id, kafka.id]])
+    admin.write(cluster, "rotten", "x" * 20_000)
+    with faults.stopped(cluster, node):
+        intact = faults.rot(node, "rotten", 0, 0, 512)
+        node.settings["scrub.interval.ms"] = 1000
+    cluster.wait("the repair", lambda: faults.are_repaired(intact))
+
+
 @case("peer")
 def kafka_broker(cluster):
     """A Kafka broker under Millstream's controllers, which fail over; it starts from their snapshot."""
@@ -89,6 +99,7 @@ def kafka_broker(cluster):
     say("Kafka forwards a request")
     topics = [admin.new_topic("forwarded", MIXED)]
     wire.checked(kafka.call("CreateTopics", 7, seconds=60, topics=topics))
+    repair_from(cluster, cluster[1], kafka)
     traffic = Traffic(cluster, MIXED)
     transact_across(cluster, [cluster.controller()])
     with faults.killed(cluster, kafka):

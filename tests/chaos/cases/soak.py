@@ -9,7 +9,7 @@ import time
 import admin
 import faults
 from cases import case
-from cluster import say
+from cluster import expect, say
 from judge import Traffic
 
 SECONDS = float(os.environ.get("CHAOS_HOURS", "0.05")) * 3600
@@ -41,14 +41,18 @@ def random_faults(cluster):
     say(f"CHAOS_SEED={seed}")
     choices, end, counts = random.Random(seed), time.monotonic() + SECONDS, collections.Counter()
     cluster.settings["metadata.log.max.record.bytes.between.snapshots"] = 20_000
+    cluster.settings["scrub.interval.ms"] = 30_000
     nodes = cluster.start(*map(cluster.add, (1, 2, 3)), cluster.add(4, "broker"))
+    records = 0
     for number in itertools.count(1):
         traffic, round_end = Traffic(cluster, suffix=f"-{number}"), min(end, time.monotonic() + ROUND_SECONDS)
         while time.monotonic() < round_end:
             counts[disturb(cluster, traffic, choices)] += 1
-        say(summary := traffic.finish())
+        say(traffic.finish())
+        records += sum(count for verifier in traffic.verifiers for count in verifier.acknowledged())
+        expect("nodes that report damage", [it for it in nodes if b"log damaged" in it.log.read_bytes()], [])
         if time.monotonic() >= end:
-            return f"{counts.total()} faults {dict(counts)}; in round {number} of {number}: {summary}"
+            return f"{counts.total()} faults {dict(counts)}, {records} records verified in {number} rounds"
         cluster.start(*nodes)
         for topic in traffic.topics:
             admin.delete(cluster, topic)
