@@ -55,8 +55,12 @@ pub struct FollowerLog<'a> {
 impl<'a> FollowerLog<'a> {
     pub fn of(partition: &'a Partition) -> Self {
         let (start, end) = (partition.log.start_offset(), partition.end().offset);
+        // An interrupted compaction has not raised the first dirty offset.
+        let sealed_end = partition.end().place.segment_base_offset;
         let compacted_end = match partition.settings.cleanup.compact {
-            true => partition.first_dirty_offset.max(partition.high_watermark().offset),
+            true => {
+                partition.first_dirty_offset.max(sealed_end.min(partition.high_watermark().offset))
+            }
             false => start,
         };
         let (leader_epoch, epochs) = (partition.leader_epoch, &partition.epochs);

@@ -109,7 +109,8 @@ impl Quorum {
         if self.settings.is_controller && (self.standing.needs_repair || self.log.end() == 0) {
             parts.push(
                 "this node has no complete metadata log and cannot stand in for a voter: start \
-                 the other voters, or restore its directory"
+                 the other voters, or restore its directory. If most voters are marked as restored, \
+                 delete their files `restored` and `__cluster_metadata-0/needs-repair`"
                     .to_owned(),
             );
         }

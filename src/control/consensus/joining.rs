@@ -65,8 +65,13 @@ impl Quorum {
 
     /// One of two voters has to vote, or there is no leader to fetch from. The other has every commit.
     pub(super) fn repair_restored_log(&mut self) {
-        let others = self.voters().others(self.own.key).count().max(self.configured_peers().len());
-        if self.standing.is_restored && self.settings.is_controller && others > 1 {
+        let peers = self.configured_peers();
+        let others_have_majority = match self.voters().others(self.own.key).count() {
+            // The backup may be older than the other voters.
+            0 => peers.iter().any(|peer| *peer != peers[0]),
+            others => others > 1,
+        };
+        if self.standing.is_restored && self.settings.is_controller && others_have_majority {
             let text =
                 "this node was restored from a backup: it does not vote until it has caught up";
             self.inform(text.to_owned());

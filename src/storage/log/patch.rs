@@ -7,7 +7,8 @@ use super::LeaderEpochs;
 use crate::record::{Batch, Batches};
 use crate::types::Offset;
 
-/// The place of the checksum in a batch.
+/// The places of the fields that identify a batch.
+const BASE_OFFSET: Range<usize> = 0..8;
 const CHECKSUM: Range<usize> = 17..21;
 
 /// What is known of a segment from one batch on, without reading it.
@@ -25,40 +26,49 @@ impl SegmentRest<'_> {
     /// Whether a batch is intact, also in the fields that its checksum does not cover.
     pub(super) fn may_hold(&self, batch: &Batch<'_>) -> bool {
         let header = batch.header();
-        batch.checksum_holds()
-            && self.segment.contains(&header.base_offset)
+        self.segment.contains(&header.base_offset)
             && self.segment.contains(&header.last_offset())
             && self.epochs.epoch_at(header.base_offset).is_none_or(|it| it == header.leader_epoch)
+            && batch.checksum_holds()
     }
 }
 
-/// The range of `copy` that repairs the first damage in `own`, which is empty if the device cannot read it.
+/// The range of `copy` that repairs the first damage in `own`. The bytes before it are equal.
 ///
-/// A batch of the copy is known to have its place here if the own bytes have its checksum there, if it ends
-/// with the segment, or if neither replica has removed a record up to it.
+/// A batch of the copy is known to have its place here if the own bytes have its offset and checksum there,
+/// if it ends with the segment, or if neither replica has removed a record up to it.
 pub(super) fn find(rest: &SegmentRest<'_>, own: &[u8], copy: &[u8]) -> Option<Range<usize>> {
+    let first = (0..copy.len()).find(|at| own.get(*at) != copy.get(*at))?;
+    let agree = |at: usize, field: Range<usize>| {
+        let field = at + field.start..at + field.end;
+        own.get(field.clone()) == copy.get(field)
+    };
     let (mut offset, mut is_whole) = (rest.offset, !rest.is_compacted);
-    let (mut start, mut placed) = (0, 0);
-    let differs = |at: &usize| own.get(*at) != copy.get(*at);
-    let first = (0..copy.len()).find(differs)?;
+    let (mut start, mut confirmed, mut presumed) = (0, 0, 0);
     for batch in Batches::new(copy).take_while(|batch| rest.may_hold(batch)) {
         let (header, end) = (batch.header(), start + batch.bytes().len());
         if header.base_offset < offset || end as u64 > rest.bytes_left {
             break;
         }
         is_whole &= offset.plus(header.record_count.into()) == header.next_offset();
-        let has_checksum =
-            own.get(start..).and_then(|own| own.get(CHECKSUM)) == batch.bytes().get(CHECKSUM);
         let is_last = end as u64 == rest.bytes_left && header.next_offset() == rest.segment.end;
-        if is_whole || has_checksum || is_last {
-            placed = end;
+        if agree(start, BASE_OFFSET) && agree(start, CHECKSUM) {
+            confirmed = end;
+        } else if is_whole || is_last {
+            presumed = end;
         }
-        if has_checksum && end > first {
+        if start > first && agree(0, start..end) {
             break;
         }
         (offset, start) = (header.next_offset(), end);
     }
-    Some(first..(first..placed).rfind(differs)? + 1)
+    // The topic may have been compacted under an earlier `cleanup.policy`.
+    let is_other_batch = |at: usize| {
+        !agree(at, CHECKSUM) && Batch::first(&own[at..]).is_ok_and(|batch| rest.may_hold(&batch))
+    };
+    let is_refuted = (confirmed..presumed.min(own.len())).any(is_other_batch);
+    let end = if is_refuted { confirmed } else { confirmed.max(presumed) };
+    (first < end).then_some(first..end)
 }
 
 #[cfg(test)]
@@ -102,7 +112,6 @@ mod tests {
         assert!(is_repaired(&[0, 1, 2], 100, false, &batches(&[0, 1], 1)));
         assert!(is_repaired(&[2, 5, 7, 8], 100, true, &batches(&[2, 5, 7, 9], 1)));
         assert!(is_repaired(&[2, 9], 100, true, &batches(&[2, 9, 10], 1)));
-        assert!(is_repaired(&[2, 5], 10, true, &batches(&[2, 3], 1)));
     }
 
     #[test]
@@ -110,6 +119,7 @@ mod tests {
         assert!(!is_repaired(&[2, 5, 7], 100, true, &batches(&[0, 1, 2, 3, 4, 5, 6, 7], 1)));
         assert!(!is_repaired(&[0, 1, 2], 100, false, &batches(&[1, 2, 3], 1)));
         assert!(!is_repaired(&[0, 1, 2], 100, false, &batches(&[0, 1, 2], 2)));
+        assert!(!is_repaired(&[2, 5, 7], 10, false, &batches(&[0, 1, 2, 3], 1)));
         let mut damaged = batches(&[0, 1, 2], 1);
         damaged[30] ^= 1;
         assert!(!is_repaired(&[0, 1, 2], 100, false, &damaged));

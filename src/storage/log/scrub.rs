@@ -69,6 +69,8 @@ pub struct LogScrub {
     window_bytes: u64,
     /// The end of the bytes that the read in flight takes from the file.
     read_end: Position,
+    /// After a read error the window is read block by block: the blocks so far, unreadable ones as zeros.
+    salvaged: Option<Vec<u8>>,
 }
 
 impl LogScrub {
@@ -87,7 +89,10 @@ impl LogScrub {
 
     /// Whether it can be dropped, and begun again at its offset, without a loss of work.
     pub fn is_between_windows(&self) -> bool {
-        matches!(self.stage, ScrubStage::Checking) && self.window_bytes == 0 && !self.is_from_index
+        matches!(self.stage, ScrubStage::Checking)
+            && self.salvaged.is_none()
+            && self.window_bytes == 0
+            && !self.is_from_index
     }
 
     /// Positions and open files mean nothing once the log's files have changed.
@@ -108,7 +113,7 @@ impl LogScrub {
         if let Some(want) = self.seek(target) {
             return want;
         }
-        let Place { segment_base_offset: base, position } = self.place;
+        let base = self.place.segment_base_offset;
         let open = |mode| {
             let path = log.directory.join(&file_name(base, FileKind::Log));
             DiskOp::Open { path, mode, create: false }
@@ -123,13 +128,22 @@ impl LogScrub {
             (ScrubStage::Syncing, Some(file)) => DiskOp::Sync { file },
             // The page cache would hide what the device has.
             (_, None) => open(OpenMode::Direct),
-            (_, Some(file)) => {
-                self.read_end = self.window_end(log).min(log.unchanging(base));
-                let position = round_down_to_block(position.get());
-                let len = ((self.read_end.get() - position) as usize).next_multiple_of(BLOCK_BYTES);
-                DiskOp::Read { file, position, len }
-            }
+            (_, Some(file)) => self.read(log, file),
         })
+    }
+
+    fn read(&mut self, log: &Log, file: FileHandle) -> DiskOp {
+        let position = round_down_to_block(self.place.position.get());
+        if let Some(blocks) = &self.salvaged {
+            return DiskOp::Read {
+                file,
+                position: position + blocks.len() as u64,
+                len: BLOCK_BYTES,
+            };
+        }
+        self.read_end = self.window_end(log).min(log.unchanging(self.place.segment_base_offset));
+        let len = ((self.read_end.get() - position) as usize).next_multiple_of(BLOCK_BYTES);
+        DiskOp::Read { file, position, len }
     }
 
     /// Moves to the next batch that a file has. Returns what it needs instead of a read.
@@ -216,10 +230,22 @@ impl LogScrub {
         let (log, position) = (&*target.log, self.place.position.get());
         let first = (position - round_down_to_block(position)) as usize;
         let stored = first..first + (self.read_end.get() - position) as usize;
-        let mut bytes = match result {
-            Ok(DiskDone::Read(bytes)) => bytes.get(stored).unwrap_or_default().to_vec(),
-            _ => Vec::new(),
+        let read = match &result {
+            Ok(DiskDone::Read(bytes)) => &bytes[..],
+            _ if self.salvaged.is_none() => return self.salvaged = Some(Vec::new()),
+            _ => &[],
         };
+        if let Some(blocks) = &mut self.salvaged {
+            let len = blocks.len() + BLOCK_BYTES;
+            blocks.extend(read);
+            blocks.resize(len, 0);
+            if len < stored.end {
+                return;
+            }
+        }
+        let salvaged = self.salvaged.take();
+        let mut bytes =
+            salvaged.as_deref().unwrap_or(read).get(stored).unwrap_or_default().to_vec();
         let rest = (self.window_end(log).get() - self.read_end.get()) as usize;
         if rest > 0 && !bytes.is_empty() {
             // The file has grown meanwhile if the tail lacks the rest: the window is read again.
@@ -228,7 +254,7 @@ impl LogScrub {
             bytes.extend(rest);
         }
         self.stage = match std::mem::take(&mut self.stage) {
-            ScrubStage::Comparing(copy) => self.compare(target, &bytes, &copy),
+            ScrubStage::Comparing(copy) => self.compare(target, &bytes, &copy, salvaged.is_some()),
             _ => self.check(target, &bytes),
         };
     }
@@ -312,14 +338,27 @@ impl LogScrub {
         };
     }
 
-    fn compare(&mut self, target: &ScrubTarget<'_>, own: &[u8], copy: &[u8]) -> ScrubStage {
-        let in_file = (self.read_end.get() - self.place.position.get()) as usize;
-        let patch = patch::find(&self.rest(target), own, copy).filter(|it| it.start < in_file);
-        let Some(patch) = patch.filter(|_| !planted(Bug::NeverRepair)) else {
+    /// A write of a part of an unreadable block would fail, since the kernel reads the rest first.
+    fn compare(
+        &mut self,
+        target: &ScrubTarget<'_>,
+        own: &[u8],
+        copy: &[u8],
+        needs_whole_blocks: bool,
+    ) -> ScrubStage {
+        let (rest, position) = (self.rest(target), self.place.position.get());
+        let Some(patch) = patch::find(&rest, own, copy) else { return ScrubStage::Unrepaired };
+        let first = position + patch.start as u64;
+        let mut end = self.read_end.get().min(position + patch.end as u64);
+        if needs_whole_blocks && end < position + rest.bytes_left {
+            end = round_down_to_block(end);
+        }
+        if end <= first || planted(Bug::NeverRepair) {
             return ScrubStage::Unrepaired;
-        };
+        }
         (self.file, self.window_bytes) = (None, 0);
-        let bytes = MemoryRange::copy_of(&copy[patch.start..patch.end.min(in_file)]);
-        ScrubStage::Writing(self.place.position.plus(patch.start as u64), bytes)
+        let start = round_down_to_block(first).max(position);
+        let bytes = &copy[(start - position) as usize..(end - position) as usize];
+        ScrubStage::Writing(Position::new(start), MemoryRange::copy_of(bytes))
     }
 }

@@ -32,6 +32,13 @@ struct ScrubTask {
     scrub: LogScrub,
 }
 
+impl ScrubTask {
+    /// Without an index a scrub begins at the start of its segment, and would do so again.
+    fn may_stop(&self) -> bool {
+        self.scrub.is_between_windows() && self.scrub.offset() > self.from
+    }
+}
+
 #[derive(Debug)]
 struct KnownDamage {
     id: TopicPartition,
@@ -87,7 +94,7 @@ impl Scrubber {
             self.suspects.push_back((due.id, due.offset));
         }
         if let Some(task) = self.task.take() {
-            let yields = task.bytes_left.is_none() && task.scrub.is_between_windows();
+            let yields = task.bytes_left.is_none() && task.may_stop();
             if !yields || self.suspects.is_empty() {
                 return Some(task);
             }
@@ -179,16 +186,17 @@ impl Store {
         let want = task.scrub.ask(&target(partition, self.config.tail_bytes_max));
         scrubber.forget_damage(&task, task.scrub.offset());
         match want {
-            ScrubWant::Disk(_) if task.bytes_left == Some(0) && task.scrub.is_between_windows() => {
+            ScrubWant::Disk(_) if task.bytes_left == Some(0) && task.may_stop() => {
                 return;
             }
             ScrubWant::Disk(op) => {
                 if let DiskOp::Read { len, .. } = op {
-                    let (bytes, rate) = (len as u64, scrubber.bytes_per_second);
+                    // A damaged length must not delay its own repair.
+                    let (bytes, rate) = (SUSPECT_BYTES.min(len as u64), scrubber.bytes_per_second);
                     scrubber.paused_until =
                         now.after(Duration::from_micros(bytes * 1_000_000 / rate));
                     task.bytes_left = task.bytes_left.map(|left| left.saturating_sub(bytes));
-                    self.figures.scrubbed_bytes += bytes;
+                    self.figures.scrubbed_bytes += len as u64;
                 }
                 DiskQueue::new(Owner::Scrub(slot).encode(), &mut self.requests).push(0, op);
             }

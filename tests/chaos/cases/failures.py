@@ -3,6 +3,7 @@
 import shutil
 
 import admin
+import batches
 import codes
 import faults
 from cases import case
@@ -153,18 +154,26 @@ def emptied_disk(cluster):
     return traffic.finish()
 
 
+def back_up(node):
+    shell("cp", "-a", "--sparse=always", node.data, node.folder / "backup")
+
+
+def restore(node):
+    shutil.rmtree(node.data)
+    (node.folder / "backup").rename(node.data)
+
+
 @case("chaos")
 def restored_disk(cluster):
     """A leader returns at once with an old copy of its disk."""
     cluster.found()
     traffic, node = Traffic(cluster), cluster[2]
     with faults.stopped(cluster, node):
-        shell("cp", "-a", "--sparse=always", node.data, node.folder / "backup")
+        back_up(node)
     admin.elect_preferred(cluster)
     traffic.flows()
     with faults.killed(cluster, node):
-        shutil.rmtree(node.data)
-        (node.folder / "backup").rename(node.data)
+        restore(node)
     admin.elect_preferred(cluster)
     return traffic.finish()
 
@@ -177,14 +186,13 @@ def restored_snapshot(cluster):
     admin.create(cluster, "events", [[2, 3]])
     admin.write(cluster, "events", "old")
     with faults.frozen(cluster, node):
-        shell("cp", "-a", "--sparse=always", node.data, node.folder / "backup")
+        back_up(node)
     admin.write(cluster, "events", "new")
     node.kill()
     cluster.wait_in_sync("events", [2])
     leader.kill()
     cluster.wait_in_sync("events", [])
-    shutil.rmtree(node.data)
-    (node.folder / "backup").rename(node.data)
+    restore(node)
     (node.data / "restored").touch()
     node.start()
     cluster.wait(f"{node} to serve", lambda: cluster.metadata(node))
@@ -193,6 +201,35 @@ def restored_snapshot(cluster):
     expect("the records", admin.read(cluster, "events"), ["old", "new"])
     cluster.wait("the mark to go", lambda: not (node.data / "restored").exists())
     return compare_replicas(cluster)
+
+
+@case("chaos")
+def restored_compacted_replica(cluster):
+    """A backup has a key whose tombstone has expired since: the replica is copied again, and the key stays deleted."""
+    node = cluster.found({"log.cleaner.backoff.ms": 50, "checkpoint.interval.ms": 100})[2]
+    admin.create(cluster, "table", [[3, 1, 2]], {
+        "cleanup.policy": "compact", "delete.retention.ms": 0, "segment.ms": 1, "min.compaction.lag.ms": 0,
+        "min.cleanable.dirty.ratio": 0,
+    })
+
+    def write(key, value):
+        shell("kcat", "-b", cluster.bootstrap, "-P", "-t", "table", "-K:", "-Z", stdin=f"{key}:{value}\n")
+
+    def is_gone():
+        write("other", "kept")
+        folders = [it.replica("table", 0) for it in cluster.live()]
+        return all(folders) and not any(b"doomed" in it.bytes for folder in folders for it in batches.stored(folder))
+
+    write("doomed", "deleted")
+    with faults.stopped(cluster, node):
+        back_up(node)
+    write("doomed", "")
+    cluster.wait("the tombstone to expire", lambda: is_gone() and set(admin.read(cluster, "table")) == {"kept"})
+    with faults.killed(cluster, node):
+        restore(node)
+    admin.elect_preferred(cluster)
+    expect("the values", set(admin.read(cluster, "table")), {"kept"})
+    return compare_replicas(cluster, ["table"])
 
 
 def cut_power(cluster, disks):

@@ -15,6 +15,7 @@ use crate::prng::Prng;
 
 /// What the device writes as a whole or not at all.
 const SECTOR_BYTES: usize = 512;
+const EIO: i32 = 5;
 type Sector = [u8; SECTOR_BYTES];
 
 /// How the disk misbehaves while it runs.
@@ -92,6 +93,8 @@ struct Inode {
     writes: u64,
     /// Its repair writes bytes that may be read meanwhile.
     has_rotted: bool,
+    /// The position of a block that fails every request but a write of all of it.
+    unreadable: Option<u64>,
 }
 
 impl Inode {
@@ -329,7 +332,6 @@ impl SimDisk {
 
     /// A failed sync drops what it should have made durable, and lets reads go on seeing it.
     fn fail(&mut self, op: &DiskOp) -> DiskError {
-        const EIO: i32 = 5;
         if let DiskOp::Sync { file } = op {
             let inode = self.inodes.get_mut(&inode_of(file)).expect("open");
             for history in inode.dirty.values_mut() {
@@ -344,7 +346,13 @@ impl SimDisk {
         match op {
             DiskOp::Open { path, mode, create } => self.open(&path, mode, create),
             DiskOp::Write { file, position, bytes } => self.write(&file, position, &bytes),
-            DiskOp::Read { file, position, len } => Ok(self.read(&file, position, len)),
+            DiskOp::Read { file, position, len } => {
+                let unreadable = self.inodes[&inode_of(&file)].unreadable;
+                match unreadable.is_some_and(|block| overlaps(block, position, len)) {
+                    true => Err(DiskError::Other(EIO)),
+                    false => Ok(self.read(&file, position, len)),
+                }
+            }
             DiskOp::Sync { file } => {
                 let inode = self.inodes.get_mut(&inode_of(&file)).expect("open");
                 inode.sync(covers.0, covers.1);
@@ -434,6 +442,12 @@ impl SimDisk {
         if matches!(mode, OpenMode::Direct | OpenMode::DirectSync) {
             assert!(position.is_multiple_of(BLOCK_BYTES as u64), "direct writes are aligned");
             assert!(bytes.len().is_multiple_of(BLOCK_BYTES), "direct writes are whole blocks");
+        }
+        let unreadable = &mut self.inodes.get_mut(inode).expect("open").unreadable;
+        let end = position + bytes.len() as u64;
+        unreadable.take_if(|block| position <= *block && *block + BLOCK_BYTES as u64 <= end);
+        if unreadable.is_some_and(|block| overlaps(block, position, bytes.len())) {
+            return Err(DiskError::Other(EIO));
         }
         let position = usize::try_from(position).expect("small files");
         self.reserve(*inode, position + bytes.len())?;
@@ -615,6 +629,11 @@ impl SimDisk {
         Some(Rot { path, before, after: data.clone() })
     }
 
+    pub fn make_unreadable(&mut self, path: &FileName, block: u64) {
+        let Some(Node::File(inode)) = self.names.find(path) else { return };
+        self.inodes.get_mut(&inode).expect("named").unreadable = Some(block * BLOCK_BYTES as u64);
+    }
+
     fn content(&self, path: &FileName) -> Option<&[u8]> {
         let Some(Node::File(inode)) = self.names.find(path) else { return None };
         Some(&self.inodes[&inode].data)
@@ -633,6 +652,10 @@ impl SimDisk {
             data.clone_from(&rot.before);
         }
     }
+}
+
+fn overlaps(block: u64, position: u64, len: usize) -> bool {
+    position < block + BLOCK_BYTES as u64 && block < position + len as u64
 }
 
 /// The number of the disk that a file is on.

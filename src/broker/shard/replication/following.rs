@@ -308,11 +308,19 @@ impl FetcherHost<'_> {
     }
 
     /// Leaders keep tombstones and markers for a replica that is out of sync, but not for its backups. A
-    /// replica that compaction has overtaken lacks committed records, so no election relies on it.
+    /// replica that compaction has overtaken lacks committed records, so no clean election relies on it.
     fn may_miss_deletions(&mut self, slot: u32, batches: &[u8]) -> bool {
         let partition = self.parts.store.partition_mut(slot);
         partition.replica.is_current |= partition.log.start_offset() == partition.end().offset;
-        !partition.replica.is_current && self.log(slot).is_overtaken_by_compaction(batches)
+        if partition.replica.is_current {
+            return false;
+        }
+        // Nothing after a recent record can have expired. The other half allows for clocks that differ.
+        let age_max = partition.settings.cleanup.delete_retention / 2;
+        let is_recent = partition.log.checkpoint_to_come().largest.is_some_and(|(newest, _)| {
+            Duration::from_millis(self.now.timestamp.get().abs_diff(newest.get())) < age_max
+        });
+        !is_recent && self.log(slot).is_overtaken_by_compaction(batches)
     }
 
     fn copy_again(&mut self, id: TopicPartition, slot: u32) {

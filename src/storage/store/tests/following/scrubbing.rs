@@ -33,7 +33,7 @@ impl Follower {
             while self.step() {}
             for event in std::mem::take(self.store.events()) {
                 if let StoreEvent::WantsCopy { offset, .. } = event {
-                    let copy = batches.iter().skip(offset.get() as usize).take(3).flatten();
+                    let copy = batches.iter().skip(offset.get() as usize).take(9).flatten();
                     self.store.copy_arrived(&copy.copied().collect::<Vec<u8>>());
                 }
             }
@@ -95,4 +95,16 @@ fn a_stuck_reader_starts_a_check_and_the_damage_is_known_until_a_copy_comes() {
     }
     follower.scrub_for(1, &batches);
     assert!(follower.disk.is_repaired(&rot) && follower.store.damaged_places() == 0);
+}
+
+#[test]
+fn an_unreadable_block_is_written_again_also_in_a_compacted_topic() {
+    for block in 0..3 {
+        let (mut follower, batches) = filled(block);
+        follower.store.partition_mut(0).settings.cleanup.compact = true;
+        let rot = follower.rot(Offset::ZERO, |data| data[4096 * block as usize..][..4096].fill(9));
+        follower.disk.make_unreadable(&rot.path, block);
+        follower.scrub_for(8, &batches);
+        assert!(follower.disk.is_repaired(&rot) && follower.store.damaged_places() == 0);
+    }
 }
