@@ -53,10 +53,11 @@ impl Overview {
         let ailing = partitions.iter().filter_map(|(name, info)| {
             // As in Kafka, a replica that a move is still copying is not missing.
             let replicas = before.get(name).copied().unwrap_or(info.replicas.len());
+            let minimum = minimums.get(&name.0).copied().unwrap_or(1);
             let ailment = match info.in_sync_replicas.len() {
                 _ if info.leader < 0 => Ailment::Offline,
+                in_sync if in_sync < minimum.min(info.replicas.len()) => Ailment::BelowMinInSync,
                 in_sync if in_sync >= replicas => return None,
-                in_sync if minimums.get(&name.0) > Some(&in_sync) => Ailment::BelowMinInSync,
                 _ => Ailment::UnderReplicated,
             };
             Some((ailment, name.clone()))
@@ -86,6 +87,15 @@ impl Overview {
         self.status.controller.is_some()
             && self.status.nodes.iter().all(|node| node.details.is_ok())
             && self.count(Ailment::Offline) == 0
+            && self.lost_voters().next().is_none()
+    }
+
+    /// Nodes that run on another directory than the one that the quorum has among its voters.
+    pub(super) fn lost_voters(&self) -> impl Iterator<Item = i32> {
+        self.status.quorum.iter().flat_map(|quorum| {
+            let silent = quorum.voters.iter().filter(|voter| !voter.is_running());
+            silent.map(|voter| voter.node).filter(|node| quorum.observer(*node).is_some())
+        })
     }
 
     pub(super) fn single_replica_topics(&self) -> BTreeSet<&str> {

@@ -22,7 +22,7 @@ const NO_CONTROLLER: &str = "none: a majority of the voters must be running and 
 
 /// Show nodes, voters, leaders, unhealthy partitions and moves
 ///
-/// The exit code is 3 when a node is down, there is no controller, or a partition is offline.
+/// The exit code is 3 when a node is down or cannot vote, there is no controller, or a partition is offline.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -176,6 +176,12 @@ fn text(overview: &Overview) -> String {
         if let Err(error) = &node.details {
             text += &format!("\nnode {} is down: {error}\n", node.id);
         }
+    }
+    for node in overview.lost_voters() {
+        text += &format!(
+            "\nnode {node} cannot vote, since the voters have it with another disk: run `millstream \
+             cluster remove-voter {node}`, then `millstream cluster add-voter {node}`\n"
+        );
     }
     let rows = ailing(overview, |nodes| Json::text(units::ids(nodes))).take(SHOWN_MAX);
     if let Some(table) = Json::list(rows).table() {

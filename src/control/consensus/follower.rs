@@ -16,8 +16,10 @@ use crate::protocol::messages::fetch_snapshot::{
     FetchSnapshotRequest, FetchSnapshotResponse, PartitionSnapshot, SnapshotId, TopicSnapshot,
 };
 use crate::protocol::{Array, Call, CallFailure, CallResult, ErrorCode};
-use crate::record::Batches;
+use crate::record::{Batch, Batches};
 use crate::types::{Address, Instant, NodeId};
+
+const CLOCK_DIFFERENCE_SECONDS_MAX: u64 = 30;
 
 const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
 
@@ -252,6 +254,7 @@ impl Quorum {
         } else {
             // Kafka cuts the last batch of a response off at the size limit.
             let mut batches = Batches::new(partition.records.unwrap_or_default().bytes());
+            batches.clone().take(1).for_each(|first| self.compare_clocks(&first));
             if !batches.all(|batch| self.append_batch(&batch)) {
                 return false;
             }
@@ -264,6 +267,26 @@ impl Quorum {
             (contact.download, contact.is_caught_up) = (download, is_caught_up);
         }
         true
+    }
+
+    /// A follower that has caught up gets each batch right after the leader has stamped it.
+    fn compare_clocks(&mut self, batch: &Batch<'_>) {
+        let QuorumRole::Follower(contact) = &self.role else { return };
+        let (header, epoch) = (batch.header(), self.election.epoch);
+        let is_fresh = contact.is_caught_up
+            && self.now.instant < contact.expires_at
+            && header.leader_epoch.get() == epoch;
+        let seconds = self.now.timestamp.get().abs_diff(header.max_timestamp.get()) / 1000;
+        if is_fresh
+            && seconds > CLOCK_DIFFERENCE_SECONDS_MAX
+            && self.standing.clock_warning_epoch.replace(epoch) != Some(epoch)
+        {
+            self.warn(format!(
+                "the clocks of this node and of node {} are {seconds} s apart: retention and \
+                 transaction timeouts shift by that much when a leader changes. Synchronize them by NTP",
+                self.leader_id()
+            ));
+        }
     }
 
     fn snapshot_call(&self, id: LogPoint, position: usize) -> Call {

@@ -37,6 +37,7 @@ pub(super) struct VoterStanding {
     /// Where the leader was last said to be. It need not be a voter that this node knows.
     pub(super) last_leader: Option<Address>,
     pub(super) reported_epoch: Option<i32>,
+    pub(super) clock_warning_epoch: Option<i32>,
     has_reported_observer: bool,
 }
 

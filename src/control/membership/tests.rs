@@ -181,6 +181,16 @@ fn a_doubled_node_id_ends_the_newcomer_after_the_old_session_would_have_expired(
 }
 
 #[test]
+fn a_node_that_is_too_old_for_its_cluster_says_so() {
+    let (it, error_code) = (&mut lifecycle(), ErrorCode::UnsupportedVersion.code());
+    let notice = (0..10).find_map(|seconds| {
+        next_call(it, seconds, 0).unwrap();
+        answer(it, seconds, &BrokerRegistrationResponse { error_code, ..Default::default() })
+    });
+    assert!(matches!(notice, Some(LifecycleNotice::Problem(it)) if it.contains("feature level")));
+}
+
+#[test]
 fn after_a_lapse_the_session_counts_once_the_metadata_is_applied() {
     let it = &mut lifecycle();
     next_call(it, 0, 0).unwrap();

@@ -74,7 +74,7 @@ pub fn describe(cluster: &mut Cluster) -> Result<QuorumInfo, ClientError> {
     let topics = [TopicData { topic_name: METADATA_TOPIC, partitions: Array::new(&partitions) }];
     let answer = cluster.ask_any(&DescribeQuorumRequest { topics: Array::new(&topics) })?;
     let response: DescribeQuorumResponse<'_> = answer.decode()?;
-    let what = || "could not describe the quorum".to_owned();
+    let what = || "could not describe the quorum, which needs a majority of its voters".to_owned();
     ClientError::check(response.error_code, what)?;
     let partition = response.topics.iter().flat_map(|topic| topic.partitions).next();
     let partition = partition.ok_or_else(|| ClientError::refused(what(), -1, None))?;

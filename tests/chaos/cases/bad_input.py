@@ -1,11 +1,13 @@
 """Mistakes of operators: the side that can act gets a clear error, and the cluster is not harmed."""
 
 import os
+import subprocess
 
 import admin
 import codes
 import faults
 import wire
+from broker import BINARY
 from cases import case
 from clients import Failed
 from cluster import PATIENT, expect, say
@@ -71,6 +73,33 @@ def doubled_controller(cluster):
         expect_complaint(cluster, double, DOUBLED)
     admin.create(cluster, "events", [[4]])
     admin.write(cluster, "events", "after")
+    return compare_replicas(cluster)
+
+
+@case("chaos")
+def forgotten_mount(cluster):
+    """A node starts once on an empty directory, and then on its own again: both mishaps are reported."""
+    node = cluster.found(PATIENT)[2]
+    admin.create(cluster, "single", [[3]])
+    admin.write(cluster, "single", "kept")
+    with faults.stopped(cluster, node):
+        node.settings["log.dirs"] = node.folder / "empty"
+    cluster.wait("a warning", lambda: cluster.controller().says("warn.*only replica of 1 partition"))
+    node.stop()
+    del node.settings["log.dirs"]
+    node.start()
+    cluster.settle_brokers()
+
+    def status():
+        command = [BINARY, "cluster", "status", "--bootstrap", cluster.bootstrap]
+        ran = subprocess.run(command, capture_output=True, text=True, check=False)
+        return ran.returncode, "cluster remove-voter 3" in ran.stdout
+
+    cluster.wait("the status to show the lost vote", lambda: status() == (3, True), 0.5)
+    cluster.run("cluster", "remove-voter", 3)
+    cluster.run("cluster", "add-voter", 3)
+    cluster.wait("a healthy status", lambda: status() == (0, False), 0.5)
+    expect("the records", admin.read(cluster, "single"), ["kept"])
     return compare_replicas(cluster)
 
 

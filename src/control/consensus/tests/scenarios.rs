@@ -74,6 +74,13 @@ impl QuorumWorld {
 }
 
 #[test]
+fn a_follower_warns_of_clocks_that_are_apart() {
+    let mut world = cluster(1, 3, 0);
+    world.expect_message(1, "the clocks of this node and of node 0 are");
+    assert!(!world.nodes[0].has_said("the clocks"));
+}
+
+#[test]
 fn founding_waits_for_all_named_nodes_and_says_for_whom() {
     let mut world = QuorumWorld::new(1, 3, 1);
     [0, 1, 3].into_iter().for_each(|index| world.start(index));

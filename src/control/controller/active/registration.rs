@@ -121,6 +121,7 @@ impl ActiveController {
             known => {
                 let old_epoch = known.map(|known| known.epoch);
                 self.displace(now.instant, id, broker.incarnation)?;
+                self.warn_of_emptied_disk(&broker);
                 if old_epoch != Some(broker.epoch) && !planted(Bug::ControllerTrustsUncleanRestart)
                 {
                     self.settle_partitions(Some(id));
@@ -138,6 +139,24 @@ impl ActiveController {
         }
         self.renew_session(now.instant, id, connection);
         Ok(broker.epoch)
+    }
+
+    fn warn_of_emptied_disk(&mut self, broker: &Broker) {
+        let (image, id) = (self.head(), broker.id);
+        let is_new = |known: &Broker| {
+            !known.log_directories.is_empty()
+                && known
+                    .online_directories()
+                    .all(|old| broker.online_directories().all(|it| it != old))
+        };
+        let states = image.topics().flat_map(|topic| &topic.partitions);
+        let lost = states.filter(|state| state.replicas == [id]).count();
+        if lost > 0 && image.brokers.get(&id).is_some_and(is_new) {
+            self.events.push(Event::ClusterProblem(format!(
+                "broker {id} has none of its earlier log directories, which held the only replica of \
+                 {lost} partition(s): if that is not intended, stop it and check log.dirs and its mounts"
+            )));
+        }
     }
 
     fn check_broker(&self, cluster_id: &str, broker: &Broker) -> Result<(), ControlError> {
