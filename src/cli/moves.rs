@@ -15,7 +15,7 @@ use crate::client::configs::in_sync_minimums;
 use crate::client::groups::NamedPartition;
 use crate::client::placement::{PlacementGoal, TooFewBrokers};
 use crate::client::reassignments::{self, ReplicaMove};
-use crate::client::{Cluster, PartitionInfo, Patience, TopicInfo, nodes};
+use crate::client::{Cluster, PartitionInfo, Patience, TopicInfo, log_directories, nodes};
 use crate::load::bytes;
 
 const PAUSE: Duration = Duration::from_millis(200);
@@ -45,22 +45,26 @@ fn rate(text: &str) -> Result<u64, String> {
     if rate == 0 { Err("expected more than 0 bytes".to_owned()) } else { Ok(rate) }
 }
 
-/// A goal that moves nothing yet, with all running brokers as its targets.
+/// A goal that moves nothing yet, with all running brokers as its targets, unless they are cordoned.
 pub(super) fn open_goal(cluster: &mut Cluster) -> Result<PlacementGoal, CliError> {
     let mut goal = PlacementGoal::default();
     for (node, broker) in nodes::registered(cluster)? {
         goal.targets.extend((!broker.is_fenced).then_some(node));
         goal.racks.extend(broker.rack.map(|rack| (node, rack)));
     }
+    let directories = log_directories::describe(cluster, |_, _| ())?;
+    goal.targets.retain(|node| {
+        let mut own = directories.iter().filter(|it| it.node == *node).peekable();
+        own.peek().is_none() || own.any(|it| !it.is_cordoned)
+    });
     Ok(goal)
 }
 
-/// Plans from where the replicas will be when the moves in progress have ended.
-pub(super) fn plan(
+/// The topics as they will be when the moves in progress have ended.
+pub(super) fn settled(
     cluster: &mut Cluster,
-    goal: &PlacementGoal,
     mut topics: Vec<TopicInfo>,
-) -> Result<Vec<ReplicaMove>, CliError> {
+) -> Result<Vec<TopicInfo>, CliError> {
     for ReplicaMove { partition: (name, index), to, .. } in reassignments::list(cluster)? {
         let topic = topics.iter_mut().find(|topic| topic.name == name);
         if let Some(info) =
@@ -69,7 +73,15 @@ pub(super) fn plan(
             info.replicas = to;
         }
     }
-    goal.plan(&topics).map_err(|TooFewBrokers { topic, needed, available }| {
+    Ok(topics)
+}
+
+pub(super) fn plan(
+    cluster: &mut Cluster,
+    goal: &PlacementGoal,
+    topics: Vec<TopicInfo>,
+) -> Result<Vec<ReplicaMove>, CliError> {
+    goal.plan(&settled(cluster, topics)?).map_err(|TooFewBrokers { topic, needed, available }| {
         let lower = match available {
             0 => String::new(),
             _ => format!(
@@ -77,8 +89,9 @@ pub(super) fn plan(
             ),
         };
         CliError::Message(format!(
-            "topic {topic} needs {}, and has {available} to choose from: add a node with \
-             `millstream serve --join`{lower}",
+            "topic {topic} needs {}, and has {available} to choose from: allow more brokers, or add \
+             one with `millstream serve --join` (a single broker needs a restart with --cluster \
+             first){lower}",
             units::count(needed as u64, "broker")
         ))
     })
@@ -88,6 +101,35 @@ impl MoveOptions {
     /// Whether the moves are complete when [`MoveOptions::carry_out`] returns.
     pub(super) fn completes(self) -> bool {
         !self.dry_run && !self.no_wait
+    }
+
+    /// Follows those moves of earlier commands that are still in progress and match the filter.
+    pub(super) fn follow_earlier(
+        self,
+        cluster: &mut Cluster,
+        filter: impl Fn(&ReplicaMove) -> bool,
+    ) -> Result<(), CliError> {
+        let mut moving = reassignments::list(cluster)?;
+        moving.retain(filter);
+        if moving.is_empty() {
+            return Ok(());
+        }
+        self.set_throttle(cluster, &moving)?;
+        follow(cluster, &moving)?;
+        unthrottle(cluster, moving.iter().map(|it| &it.partition.0))
+    }
+
+    /// A topic has one list of throttled replicas, so its other moves are listed again.
+    pub(super) fn set_throttle(
+        self,
+        cluster: &mut Cluster,
+        moves: &[ReplicaMove],
+    ) -> Result<(), CliError> {
+        let Some(rate) = self.throttle else { return Ok(()) };
+        let topics: BTreeSet<&str> = moves.iter().map(|it| &*it.partition.0).collect();
+        let mut others = reassignments::list(cluster)?;
+        others.retain(|it| topics.contains(&*it.partition.0) && !moves.contains(it));
+        Ok(reassignments::throttle(cluster, &[&others, moves].concat(), rate)?)
     }
 
     pub(super) fn carry_out(
@@ -116,13 +158,7 @@ impl MoveOptions {
             let table = table(moves, &sizes);
             return print(format!("{table}would move {count}, with {size} to copy\n"));
         }
-        let mut throttled = BTreeSet::new();
-        if let Some(rate) = self.throttle {
-            throttled.extend(moves.iter().map(|it| it.partition.0.clone()));
-            let mut all = reassignments::list(cluster)?;
-            all.retain(|it| throttled.contains(&it.partition.0));
-            reassignments::throttle(cluster, &[&all, moves].concat(), rate)?;
-        }
+        self.set_throttle(cluster, moves)?;
         let mut result = reassignments::begin(cluster, moves).map_err(CliError::from);
         if result.is_ok() {
             print(format!("moving {count}, with {size} to copy\n"))?;
@@ -131,11 +167,22 @@ impl MoveOptions {
             }
             result = follow(cluster, moves);
         }
-        if !throttled.is_empty() {
-            result = result.and(reassignments::unthrottle(cluster, &throttled).map_err(Into::into));
+        if self.throttle.is_some() {
+            result = result.and(unthrottle(cluster, moves.iter().map(|it| &it.partition.0)));
         }
         result
     }
+}
+
+pub(super) fn unthrottle<'a>(
+    cluster: &mut Cluster,
+    topics: impl Iterator<Item = &'a String>,
+) -> Result<(), CliError> {
+    let removed = reassignments::unthrottle(cluster, &topics.cloned().collect())?;
+    if !removed.is_empty() {
+        eprintln!("removed the throttle of {}", removed.join(", "));
+    }
+    Ok(())
 }
 
 /// Refuses moves that could not end, or would weaken what `acks=all` promises. Returns the topics that
@@ -196,6 +243,11 @@ pub(super) fn follow(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(),
             report_at = Instant::now() + REPORT_EVERY;
             meter.measure(&reassignments::copied_bytes(cluster, &left)?);
             eprintln!("{} of {} partitions moving, {meter}", left.len(), moves.len());
+            let running = cluster.through_failover(|it| it.brokers().cloned())?;
+            let mut targets = left.iter().flat_map(ReplicaMove::adding);
+            if let Some(node) = targets.find(|node| !running.contains_key(node)) {
+                eprintln!("the moves wait for broker {node}, which is down");
+            }
         }
         thread::sleep(PAUSE);
     }
@@ -207,16 +259,6 @@ pub(super) fn follow(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(),
     }
     let count = units::count(moves.len() as u64, "partition");
     print(format!("moved {count} in {}\n", units::duration(begun.elapsed())))
-}
-
-/// Follows those moves of earlier commands that are still in progress and match the filter.
-pub(super) fn follow_earlier(
-    cluster: &mut Cluster,
-    filter: impl Fn(&ReplicaMove) -> bool,
-) -> Result<(), CliError> {
-    let mut moving = reassignments::list(cluster)?;
-    moving.retain(filter);
-    if moving.is_empty() { Ok(()) } else { follow(cluster, &moving) }
 }
 
 /// A move that is no longer listed may also have been cancelled.

@@ -243,6 +243,14 @@ fn spare_internal(topic: &TopicInfo) -> Result<(), CliError> {
     )))
 }
 
+fn check_partitions(topic: &str, count: usize, named: &[i32]) -> Result<(), CliError> {
+    let last = count as i32 - 1;
+    let Some(index) = named.iter().find(|index| !(0..=last).contains(*index)) else {
+        return Ok(());
+    };
+    Err(CliError::Message(format!("{topic} has no partition {index}, only 0 to {last}")))
+}
+
 /// Adds what to do, where that is known.
 fn with_remedy(topic: &str, error: ClientError) -> CliError {
     let remedy = match error.code() {

@@ -106,6 +106,7 @@ fn replicate(nodes: &[Broker; 3]) {
     status(node, |it| column(it, "leaders") == json!([3, 3, 3]));
     has(&node.refuse(&words("topics reassign t --to 1,9")), "broker 9 is unknown or down");
     has(&node.refuse(&words("cluster drain 3")), "--replication-factor 2");
+    has(&node.refuse(&words("cluster drain 2 3")), "--replication-factor 1");
 }
 
 /// Summed over the nodes, figures count each partition once.
@@ -141,10 +142,23 @@ fn throttle_and_cancel(node: &Broker) {
     run(node, begin);
     let moving = status(node, |it| it["reassignments"][0]["to"] == json!([2]));
     assert_eq!(moving["partitions"]["under_replicated"], 0, "{moving}");
+    has(&run(node, "topics reassign big --replicas 2,1"), "would move 1 partition");
+    let mut watch = node.command(&words("cluster status --watch --json"));
+    let mut watch = watch.stdout(Stdio::piped()).spawn().unwrap();
+    let lines = BufReader::new(watch.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert_eq!(lines.take(2).filter(|line| line.contains("copied_bytes")).count(), 2);
+    watch.kill().unwrap();
+    watch.wait().unwrap();
     has(&run(node, "topics reassign big --cancel"), "cancelled 1 move");
     status(node, |it| column(it, "replicas") == json!([10, 9, 9]));
     run(node, begin);
     has(&run(node, "topics reassign big --wait --throttle 1GiB"), "moved 1 partition");
+    run(node, "topics alter big -r 2 --throttle 1KiB --no-wait");
+    run(node, "configs set --topic big min.insync.replicas=2");
+    status(node, |it| it["partitions"]["under_min_in_sync"] == 1);
+    run(node, "configs set --topic big min.insync.replicas=1");
+    has(&run(node, "topics alter big -r 2 --throttle 1GiB"), "moved 1 partition");
+    run(node, "topics alter big -r 1");
     for resource in ["--topic big", "--broker 2"] {
         until(
             || run(node, &format!("configs describe {resource}")),
@@ -154,6 +168,10 @@ fn throttle_and_cancel(node: &Broker) {
     run(node, "configs set --topic big min.insync.replicas=2");
     let warned = finish(node.command(&words("topics alter big -r 2 --dry-run")), b"").stderr;
     has(&String::from_utf8_lossy(&warned), "refuses acks=all");
+    run(node, "configs set --broker 3 cordoned.log.dirs=*");
+    has(&node.refuse(&words("topics alter big -r 3 --dry-run")), "and has 2 to choose from");
+    run(node, "configs delete --broker 3 cordoned.log.dirs");
+    has(&node.refuse(&words("topics trim big --partition 9 --before end")), "no partition 9");
     run(node, "topics delete big");
 }
 

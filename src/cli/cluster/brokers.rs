@@ -11,18 +11,19 @@ use crate::client::nodes::{self, RegisteredBroker};
 use crate::client::reassignments::elect_leaders;
 use crate::client::{Cluster, TopicInfo, quorum};
 
-/// Move all replicas off a broker, so that it can be removed
+/// Move all replicas off brokers, so that they can be removed
 ///
-/// The broker may be running or dead. A restart needs no drain: a stopping broker hands its leaderships
-/// over by itself.
+/// A broker may be running or dead. Name all that are to go, or one gets the replicas of another. A restart
+/// needs no drain: a stopping broker hands its leaderships over by itself.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   millstream cluster drain 4 --dry-run
-  millstream cluster drain 4 --throttle 50MiB")]
+  millstream cluster drain 4 5 --throttle 50MiB")]
 pub(super) struct DrainArgs {
-    /// The broker's node id
-    node: i32,
+    /// The node ids of the brokers
+    #[arg(required = true)]
+    node: Vec<i32>,
     #[command(flatten)]
     options: MoveOptions,
     #[command(flatten)]
@@ -60,32 +61,39 @@ pub(super) struct ElectArgs {
 }
 
 pub(super) fn drain(args: &DrainArgs) -> Result<(), CliError> {
-    let (cluster, node) = (&mut args.bootstrap.cluster()?, args.node);
+    let (cluster, nodes) = (&mut args.bootstrap.cluster()?, &args.node);
     let mut topics = cluster.topics()?;
-    if replicas_on(&topics, node) == 0 {
-        find(cluster, node)?;
+    for node in nodes.iter().filter(|node| replicas_on(&topics, **node) == 0) {
+        find(cluster, *node)?;
     }
-    // Topics that are created meanwhile may get replicas on it.
-    while replicas_on(&topics, node) > 0 {
+    // Topics that are created meanwhile may get replicas on them.
+    while nodes.iter().any(|node| replicas_on(&topics, *node) > 0) {
         let mut goal = moves::open_goal(cluster)?;
-        goal.targets.remove(&node);
-        goal.leaving.insert(node);
+        goal.targets.retain(|node| !nodes.contains(node));
+        goal.leaving.extend(nodes);
         let planned = moves::plan(cluster, &goal, topics)?;
         args.options.carry_out(cluster, &planned)?;
         if !args.options.completes() {
             return Ok(());
         }
-        moves::follow_earlier(cluster, |it| it.from.contains(&node))?;
+        args.options.follow_earlier(cluster, |it| it.from.iter().any(|at| nodes.contains(at)))?;
         topics = cluster.through_failover(Cluster::topics)?;
     }
-    let voter = match quorum::describe(cluster).is_ok_and(|quorum| quorum.voter(node).is_some()) {
-        true => format!("run `millstream cluster remove-voter {node}`, "),
-        false => String::new(),
-    };
-    print(format!(
-        "broker {node} has no replicas. To remove it, {voter}stop it, and run `millstream cluster \
-         unregister {node}`\n"
-    ))
+    nodes.iter().try_for_each(|&node| {
+        let voter = match is_voter(cluster, node) {
+            true => format!("run `millstream cluster remove-voter {node}`, "),
+            false => String::new(),
+        };
+        print(format!(
+            "broker {node} has no replicas. To remove it, {voter}stop it, and run `millstream \
+             cluster unregister {node}`. Until then `millstream configs set --broker {node} \
+             'cordoned.log.dirs=*'` keeps new replicas away\n"
+        ))
+    })
+}
+
+fn is_voter(cluster: &mut Cluster, node: i32) -> bool {
+    quorum::describe(cluster).is_ok_and(|quorum| quorum.voter(node).is_some())
 }
 
 pub(super) fn unregister(args: &UnregisterArgs) -> Result<(), CliError> {
@@ -101,6 +109,11 @@ pub(super) fn unregister(args: &UnregisterArgs) -> Result<(), CliError> {
         return Err(CliError::Message(format!("broker {node} is running: stop it first")));
     }
     nodes::unregister(cluster, node)?;
+    if is_voter(cluster, node) {
+        eprintln!(
+            "node {node} is still a voter: `millstream cluster remove-voter {node}` ends that"
+        );
+    }
     print(format!("unregistered broker {node}\n"))
 }
 

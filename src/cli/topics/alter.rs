@@ -43,7 +43,7 @@ pub(super) fn run(args: &AlterArgs) -> Result<(), CliError> {
         let planned = moves::plan(cluster, &goal, vec![topic])?;
         args.options.carry_out(cluster, &planned)?;
         if args.options.completes() {
-            moves::follow_earlier(cluster, |it| it.partition.0 == name)?;
+            args.options.follow_earlier(cluster, |it| it.partition.0 == name)?;
             print(format!("topic {name} has {}\n", units::count(replicas.into(), "replica")))?;
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 
-use super::with_remedy;
+use super::{check_partitions, with_remedy};
 use crate::cli::moves::{self, MoveOptions};
 use crate::cli::names::TopicsArg;
 use crate::cli::output::print;
@@ -33,7 +33,7 @@ pub(super) struct ReassignArgs {
     /// Only this partition; may be given several times
     #[arg(long, value_name = "N", conflicts_with = "all")]
     partition: Vec<i32>,
-    /// Use only these brokers, comma-separated [default: all that run]
+    /// Use only these brokers, comma-separated [default: all that run and are not cordoned]
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
     to: Vec<i32>,
     /// Also change the number of replicas
@@ -68,8 +68,9 @@ pub(super) fn run(args: &ReassignArgs) -> Result<(), CliError> {
     }
     let mut goal = moves::open_goal(cluster)?;
     let named = [&args.to[..], &args.replicas].concat();
-    if let Some(node) = named.iter().find(|node| !goal.targets.contains(node)) {
-        let running = units::ids(&goal.targets);
+    let running = cluster.brokers()?;
+    if let Some(node) = named.iter().find(|node| !running.contains_key(node)) {
+        let running = units::ids(running.keys());
         return Err(CliError::Message(format!(
             "broker {node} is unknown or down: choose from {running}"
         )));
@@ -86,7 +87,8 @@ pub(super) fn run(args: &ReassignArgs) -> Result<(), CliError> {
     let planned = if args.replicas.is_empty() {
         moves::plan(cluster, &goal, topics)?
     } else {
-        let others = moves::by_name(topics).into_iter().filter(|it| it.1.replicas != args.replicas);
+        let all = moves::by_name(moves::settled(cluster, topics)?);
+        let others = all.into_iter().filter(|it| it.1.replicas != args.replicas);
         others
             .map(|(partition, it)| ReplicaMove { partition, from: it.replicas, to: named.clone() })
             .collect()
@@ -109,12 +111,7 @@ fn select(args: &ReassignArgs, cluster: &mut Cluster) -> Result<Vec<TopicInfo>, 
         return Err(CliError::Message("which topics? Name them, or add --all".to_owned()));
     }
     for TopicInfo { name, partitions, .. } in &mut topics {
-        let last = partitions.len() as i32 - 1;
-        if let Some(index) = args.partition.iter().find(|index| !(0..=last).contains(*index)) {
-            return Err(CliError::Message(format!(
-                "{name} has no partition {index}, only 0 to {last}"
-            )));
-        }
+        check_partitions(name, partitions.len(), &args.partition)?;
         partitions.retain(|info| args.partition.is_empty() || args.partition.contains(&info.index));
     }
     Ok(topics)
@@ -126,7 +123,7 @@ fn attend(
     cluster: &mut Cluster,
     topics: Vec<TopicInfo>,
 ) -> Result<(), CliError> {
-    let names = topics.iter().map(|topic| topic.name.clone()).collect();
+    let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let (selected, mut moving) = (moves::by_name(topics), reassignments::list(cluster)?);
     moving.retain(|it| selected.contains_key(&it.partition));
     if moving.is_empty() {
@@ -135,10 +132,8 @@ fn attend(
         reassignments::cancel(cluster, &moving)?;
         print(format!("cancelled {}\n", units::count(moving.len() as u64, "move")))?;
     } else {
-        if let Some(rate) = args.options.throttle {
-            reassignments::throttle(cluster, &moving, rate)?;
-        }
+        args.options.set_throttle(cluster, &moving)?;
         moves::follow(cluster, &moving)?;
     }
-    Ok(reassignments::unthrottle(cluster, &names)?)
+    moves::unthrottle(cluster, names.iter())
 }

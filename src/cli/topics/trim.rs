@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 
-use super::with_remedy;
+use super::{check_partitions, with_remedy};
 use crate::cli::from::From;
 use crate::cli::json::Json;
 use crate::cli::names::TopicArg;
@@ -46,6 +46,7 @@ pub(super) fn run(args: &TrimArgs) -> Result<(), CliError> {
     let name = args.topic.name();
     let mut cluster = args.bootstrap.cluster()?;
     let mut topic = cluster.topic(name, false).map_err(|error| with_remedy(name, error))?;
+    check_partitions(name, topic.partitions.len(), &args.partition)?;
     let all = topic.partitions.iter().map(|info| info.index);
     let wanted = |index: &i32| args.partition.is_empty() || args.partition.contains(index);
     let partitions: Vec<i32> = all.filter(wanted).collect();

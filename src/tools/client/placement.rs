@@ -122,7 +122,7 @@ impl PlacementGoal {
         while self.shift_leaders(moves) {}
     }
 
-    /// One pass; whether it changed something. No change makes a topic less even, or racks less diverse.
+    /// One pass; whether it changed something. A change makes racks more diverse, or else brokers more even.
     fn shift_replicas(&self, moves: &mut [ReplicaMove]) -> bool {
         let mut load = BrokerCounts::of(moves.iter().flat_map(|it| &it.to));
         let mut has_changed = false;
@@ -135,9 +135,13 @@ impl PlacementGoal {
                     let mut others = to.clone();
                     let old = others.remove(at);
                     let Some(new) = self.best_addition(&others, &load) else { continue };
-                    let keeps_racks =
-                        self.rack_mates(new, &others) <= self.rack_mates(old, &others);
-                    if keeps_racks && own.get(old) > own.get(new) && load.even_out(old, new) {
+                    let (after, before) =
+                        (self.rack_mates(new, &others), self.rack_mates(old, &others));
+                    let is_more_even =
+                        own.get(old) > own.get(new) && load.get(old) > load.get(new) + 1;
+                    if after < before || (after == before && is_more_even) {
+                        load.add(old, -1);
+                        load.add(new, 1);
                         own.add(old, -1);
                         own.add(new, 1);
                         (to[at], has_changed) = (new, true);
@@ -212,6 +216,16 @@ mod tests {
         let mut topic = topic("t", &[&[1], &[1], &[1, 2, 3], &[1, 2, 3]]);
         topic.partitions[3].in_sync_replicas = vec![1, 2];
         assert_eq!(targets(&goal, &[topic]), [[1, 3], [1, 3], [1, 3], [1, 2]]);
+    }
+
+    #[test]
+    fn replicas_that_share_a_rack_are_spread_although_the_load_is_even() {
+        let racks = [1, 2, 3, 4].map(|node| (node, (node <= 2).to_string())).into();
+        let goal = PlacementGoal { racks, balances: true, ..goal(&[1, 2, 3, 4]) };
+        let placed = targets(&goal, &[topic("t", &[&[1, 2], &[2, 1], &[3, 4], &[4, 3]])]);
+        assert!(placed.iter().all(|to| goal.rack_mates(to[0], to) == 0));
+        let load = BrokerCounts::of(placed.iter().flatten());
+        assert_eq!([1, 2, 3, 4].map(|node| load.get(node)), [2; 4]);
     }
 
     #[test]

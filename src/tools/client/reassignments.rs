@@ -170,10 +170,15 @@ pub fn throttle(
 }
 
 /// Removes the throttle of those of the topics that no longer move, and with the last one the rates.
+/// Returns the topics that had one.
 ///
 /// # Errors
 /// The controller refuses, or does not answer.
-pub fn unthrottle(cluster: &mut Cluster, topics: &BTreeSet<String>) -> Result<(), ClientError> {
+pub fn unthrottle(
+    cluster: &mut Cluster,
+    topics: &BTreeSet<String>,
+) -> Result<Vec<String>, ClientError> {
+    let mut removed = Vec::new();
     let (moving, all) = (list(cluster)?, cluster.topics()?);
     let mut throttled = configs::topic_values(cluster, &all, THROTTLED[0])?;
     throttled.retain(|_, replicas| !replicas.is_empty());
@@ -183,9 +188,12 @@ pub fn unthrottle(cluster: &mut Cluster, topics: &BTreeSet<String>) -> Result<()
         let (topic, changes) =
             (Resource::Topic(name.clone()), THROTTLED.map(|it| (it.into(), None)));
         cluster.through_failover(|cluster| configs::alter(cluster, &topic, &changes, false))?;
-        throttled.remove(name);
+        removed.extend(throttled.remove(name).map(|_| name.clone()));
     }
-    if throttled.is_empty() { set_rates(cluster, None) } else { Ok(()) }
+    if throttled.is_empty() {
+        set_rates(cluster, None)?;
+    }
+    Ok(removed)
 }
 
 fn set_rates(cluster: &mut Cluster, rate: Option<u64>) -> Result<(), ClientError> {
