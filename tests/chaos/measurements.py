@@ -121,11 +121,11 @@ def bench(node, *options):
 
 
 def ratio(unit, samples):
-    """Compares the medians of two named series."""
+    """Compares the median of the first series with those of the others."""
     medians = {name: statistics.median(values) for name, values in samples.items()}
     texts = [f"{name} {medians[name]:.2f} {unit} ({min(it):.2f} to {max(it):.2f})" for name, it in samples.items()]
-    first, second = medians.values()
-    return f"{', '.join(texts)}: {first / second:.2f} times"
+    first, *others = medians.values()
+    return f"{', '.join(texts)}: {' and '.join(f'{first / other:.2f}' for other in others)} times"
 
 
 def copies(cluster, rounds=4):
@@ -179,16 +179,17 @@ def cpu(cluster, rounds=3):
 
 
 def metadata(cluster, rounds=150):
-    """CreateTopics of one partition with one replica, to each of three nodes and to a single broker in turns."""
-    nodes, single = found(cluster), cluster.add(5)
-    single.settings = DEFAULTS | {"listeners": f"PLAINTEXT://{single.bootstrap}"}
-    single.start()
-    cluster.wait("the single broker", lambda: cluster.metadata(single))
-    streams = [socket.create_connection((node.host, CLIENT_PORT), 30) for node in (*nodes, single)]
-    samples = {"three nodes": [], "one node": []}
+    """CreateTopics of one partition with one replica: to three nodes, one node and a standalone broker, in turns."""
+    nodes, voter, standalone = found(cluster), cluster.add(5, controllers=[5]), cluster.add(7)
+    standalone.settings = DEFAULTS | {"listeners": f"PLAINTEXT://{standalone.bootstrap}"}
+    for node in (voter, standalone):
+        node.start()
+        cluster.wait(f"{node}", lambda: cluster.metadata(node))
+    streams = [socket.create_connection((node.host, CLIENT_PORT), 30) for node in (*nodes, voter, standalone)]
+    samples = {"three nodes": [], "a cluster of one node": [], "a standalone broker": []}
     for number in range(rounds):
         topics = [{"name": f"topic-{number}", "num_partitions": 1, "replication_factor": 1}]
-        for values, stream in zip(samples.values(), (streams[number % 3], streams[3])):
+        for values, stream in zip(samples.values(), (streams[number % 3], *streams[3:])):
             start = time.monotonic()
             receive = wire.send(stream, "CreateTopics", 7, topics=topics)
             # The time that this script needs to decode the response does not count.
