@@ -4,6 +4,7 @@ use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 use std::sync::Arc;
 
+use slab::Slab;
 use smallvec::SmallVec;
 
 use crate::connection::{Inbox, Outbox, Permits, Pipeline};
@@ -136,7 +137,10 @@ impl Connection {
 /// All connections of a shard.
 #[derive(Debug)]
 pub(super) struct Connections {
-    connections: Map<ConnectionId, Connection>,
+    connections: Slab<(ConnectionId, Connection)>,
+    slots: Map<ConnectionId, usize>,
+    /// The slot that was used last. A request looks its connection up about twenty times.
+    last_slot: usize,
     pub(super) permits: Permits,
     /// Connections that wait for room in the store, in order.
     pub(super) without_room: Vec<ConnectionId>,
@@ -151,7 +155,9 @@ pub(super) struct Connections {
 impl Connections {
     pub(super) fn new(request_bytes_max: usize, idle_max: Option<Duration>) -> Self {
         Self {
-            connections: Map::default(),
+            connections: Slab::new(),
+            slots: Map::default(),
+            last_slot: 0,
             permits: Permits::new(request_bytes_max),
             without_room: Vec::new(),
             unadmitted: 0,
@@ -193,19 +199,33 @@ impl Connections {
             is_counted: false,
             last_active: now,
         };
-        assert!(self.connections.insert(id, connection).is_none(), "ids are never used again");
+        let slot = self.connections.insert((id, connection));
+        assert!(self.slots.insert(id, slot).is_none(), "ids are never used again");
     }
 
     /// Notes that a client sends no more.
     pub(super) fn ended(&mut self, id: ConnectionId, now: Instant) {
-        if let Some(connection) = self.connections.get_mut(&id) {
+        if let Some(connection) = self.get_mut(id) {
             connection.ended = true;
             connection.touch(now);
         }
     }
 
+    #[inline]
+    fn slot(&self, id: ConnectionId) -> Option<usize> {
+        match self.connections.get(self.last_slot) {
+            Some((last, _)) if *last == id => Some(self.last_slot),
+            _ => self.look_up(id),
+        }
+    }
+
+    #[inline(never)]
+    fn look_up(&self, id: ConnectionId) -> Option<usize> {
+        self.slots.get(&id).copied()
+    }
+
     pub(super) fn get(&self, id: ConnectionId) -> Option<&Connection> {
-        self.connections.get(&id)
+        Some(&self.connections[self.slot(id)?].1)
     }
 
     pub(super) fn of_client(&self, id: ConnectionId) -> Option<&Connection> {
@@ -213,11 +233,12 @@ impl Connections {
     }
 
     pub(super) fn get_mut(&mut self, id: ConnectionId) -> Option<&mut Connection> {
-        self.connections.get_mut(&id)
+        self.last_slot = self.slot(id)?;
+        Some(&mut self.connections[self.last_slot].1)
     }
 
     pub(super) fn remove(&mut self, id: ConnectionId) -> Option<Connection> {
-        let connection = self.connections.remove(&id)?;
+        let (_, connection) = self.connections.remove(self.slots.remove(&id)?);
         self.permits.gone(id, connection.inbox.capacity_bytes());
         self.unadmitted -= usize::from(connection.paused.admission);
         Some(connection)
@@ -232,6 +253,7 @@ impl Connections {
         let uncounted = self
             .connections
             .iter_mut()
+            .map(|(_, entry)| entry)
             .filter(|(_, open)| !open.is_counted && open.party != Party::ControllerClient);
         let mut uncounted: Vec<_> = uncounted
             .map(|(id, open)| {
@@ -254,7 +276,7 @@ impl Connections {
         }
         self.next_sweep = now.after(SWEEP);
         let mut gone = self.permits.overdue(now);
-        for (id, connection) in &mut self.connections {
+        for (_, (id, connection)) in &mut self.connections {
             let silent = now.since(connection.last_active);
             let stalled = !connection.outbox.is_empty() && silent > STALL_MAX;
             let idle =

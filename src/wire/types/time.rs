@@ -78,9 +78,25 @@ impl TrustedClock {
 
     /// Fills in the trusted time. Also says when the clock has just been set forward while the broker ran,
     /// and by how much.
+    #[inline]
     pub fn read(&mut self, now: Now) -> (Now, Option<Duration>) {
         let millis = (now.instant.get() / 1_000_000) as i64;
         let ahead_millis = now.timestamp.get().saturating_sub(millis);
+        match self.ahead_millis {
+            Some(known) if ahead_millis.saturating_sub(known) < JUMP_MILLIS_MIN => {
+                (self.ahead_millis, self.doubted_since) = (Some(ahead_millis), None);
+                (Now { trusted: now.timestamp, ..now }, None)
+            }
+            _ => self.read_in_doubt(now, millis, ahead_millis),
+        }
+    }
+
+    fn read_in_doubt(
+        &mut self,
+        now: Now,
+        millis: i64,
+        ahead_millis: i64,
+    ) -> (Now, Option<Duration>) {
         if let Some(last_run) = self.last_run.take() {
             let known_millis = last_run.get().saturating_sub(millis).min(ahead_millis);
             self.ahead_millis = Some(known_millis);
