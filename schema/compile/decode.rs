@@ -54,7 +54,7 @@ fn signature(text: &mut String, name: &str, of: &str) {
 fn read(field: &Field, found: &Struct) -> String {
     let last = found.array_at_end().is_some_and(|last| last.name == field.name);
     let format = if last { "end" } else { field.format() };
-    let plain = format!("Field::read(r, {format})?");
+    let plain = format!("steps::read(r, {format})?");
     let nullable = match (field.is_struct(), field.tag) {
         (true, None) => format!("r.nullable_struct({format})?"),
         (true, Some(_)) => format!("r.nullable_tagged_struct({format})?"),
@@ -104,11 +104,11 @@ fn flush(text: &mut String, width: &mut usize) {
 
 fn skip(field: &Field, found: &Struct, all: &[Struct]) -> String {
     let (format, plain) = (field.format(), plain_type(field, all));
-    let present = format!("<{plain} as Field>::skip(r, {format})?");
+    let present = format!("steps::skip::<{plain}>(r, {format})?");
     let nullable = match (field.is_struct(), field.tag) {
         (true, None) => format!("r.skip_nullable_struct::<{plain}>({format})?"),
         (true, Some(_)) => format!("r.nullable_tagged_struct::<{plain}>({format})?"),
-        (false, _) => format!("<{} as Field>::skip(r, {format})?", field_type(field, all)),
+        (false, _) => format!("steps::skip::<{}>(r, {format})?", field_type(field, all)),
     };
     When::nullable(field, found).choose(&nullable, &present)
 }

@@ -7,6 +7,11 @@ use super::text::{doc, line};
 use super::tree::{Default, Message, Module, Role, Struct};
 use super::versions::Versions;
 
+/// The files whose messages are frequent or large. The others share one function for each type of field,
+/// which makes less code.
+const INLINED: [&str; 6] =
+    ["headers", "produce", "fetch", "metadata", "list_offsets", "offset_commit"];
+
 /// The module of one file.
 pub fn module(module: &Module) -> String {
     let mut text = String::new();
@@ -14,6 +19,8 @@ pub fn module(module: &Module) -> String {
     doc(&mut text, if single { &module.messages[0].doc } else { &module.doc });
     line!(text, "pub mod {} {{", module.name);
     line!(text, "use super::imports::*;");
+    let steps = if INLINED.contains(&&*module.name) { "inlined" } else { "shared" };
+    line!(text, "use crate::protocol::field::{steps} as steps;");
     for found in &module.structs {
         let message = module.messages.iter().find(|message| message.struct_name == found.name);
         declaration(&mut text, found, message, &module.structs);

@@ -29,14 +29,14 @@ fn write(field: &Field, found: &Struct) -> String {
         return format!("w.error_message(self.{name}, {format})");
     }
     let present = if field.nullable.is_some() {
-        format!("self.{name}.unwrap_or_default().write(w, {format})")
+        format!("steps::write(&self.{name}.unwrap_or_default(), w, {format})")
     } else {
-        format!("self.{name}.write(w, {format})")
+        format!("steps::write(&self.{name}, w, {format})")
     };
     let nullable = match (field.is_struct(), field.tag) {
         (true, None) => format!("w.nullable_struct(self.{name}.as_ref(), {format})"),
         (true, Some(_)) => format!("w.nullable_tagged_struct(self.{name}.as_ref(), {format})"),
-        (false, _) => format!("self.{name}.write(w, {format})"),
+        (false, _) => format!("steps::write(&self.{name}, w, {format})"),
     };
     When::nullable(field, found).choose(&nullable, &present)
 }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::observer::{CoreReport, Timestamps};
-use crate::types::{Address, Offset, PartitionIndex, Timestamp, TopicPartition, Uuid};
+use crate::types::{
+    Address, CollectTree as _, Offset, PartitionIndex, Timestamp, TopicPartition, Uuid,
+};
 
 /// Records whose age is asked for at a time: those of the partitions with most to read.
 const RECORDS_MAX: usize = 10_000;
@@ -46,7 +48,7 @@ fn led_here(reports: &[Arc<CoreReport>]) -> BTreeMap<(&str, PartitionIndex), Log
     led.map(|it| {
         ((&*it.topic.name, it.partition), (it.topic.id, it.log_start_offset, it.high_watermark))
     })
-    .collect()
+    .collect_tree()
 }
 
 /// How far a group is behind in a partition. Their order is that of group, topic and partition.

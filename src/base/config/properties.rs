@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::error::Place;
+use crate::types::CollectTree as _;
 
 /// The longest text that is read. Kafka's own files have a few kilobytes.
 const BYTES_MAX: usize = 1 << 20;
@@ -138,7 +139,7 @@ impl Properties {
             .properties
             .iter()
             .map(|property| (property.name.as_str(), property.line))
-            .collect();
+            .collect_tree();
         self.properties.iter().map(move |property| {
             let line = last[property.name.as_str()];
             (property, (line != property.line).then_some(line))

@@ -10,7 +10,7 @@ use super::definitions;
 use super::error::{self, Place, SettingError};
 use super::layers::Layers;
 use super::reader::{self, Found, Reader};
-use crate::types::{NodeId, PartitionIndex};
+use crate::types::{CollectTree as _, NodeId, PartitionIndex};
 
 /// When an append is acknowledged: `ack.durability`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -113,7 +113,7 @@ impl ThrottledReplicas {
             Some((partition.parse().ok()?, broker.parse().ok()?))
         };
         let is_all = items.iter().any(|item| item == "*");
-        Ok(Self { is_all, listed: items.iter().filter_map(pair).collect() })
+        Ok(Self { is_all, listed: items.iter().filter_map(pair).collect_tree() })
     }
 
     pub fn contains(&self, partition: PartitionIndex, node: NodeId) -> bool {

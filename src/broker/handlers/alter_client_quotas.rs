@@ -8,6 +8,7 @@ use crate::protocol::messages::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AlteredEntry, EntityData,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::types::CollectTree as _;
 
 /// A request under way.
 #[derive(Debug)]
@@ -30,7 +31,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         QuotaAlteration {
             entity: parts
                 .map(|part| (part.entity_type.to_owned(), part.entity_name.map(str::to_owned)))
-                .collect(),
+                .collect_tree(),
             quotas: quotas.collect(),
         }
     });

@@ -17,7 +17,7 @@ use crate::protocol::messages::envelope::{
     DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse,
 };
 use crate::protocol::{Array, Call, CallResponse, ErrorCode, Message as _, Writer};
-use crate::types::{NodeId, ProducerId};
+use crate::types::{CollectTree as _, NodeId, ProducerId};
 
 pub(super) const NO_CONTROLLER: &str =
     "the cluster has no active controller: a majority of the voters has to be running";
@@ -89,7 +89,7 @@ pub(crate) fn create_topics(topics: &[NewTopic], settings: &BrokerSettings) -> C
 
 pub(crate) fn created(topics: &[NewTopic], response: CallResponse<'_>) -> Option<Answer> {
     let response: CreateTopicsResponse<'_> = response.decode().ok()?;
-    let results: BTreeMap<_, _> = response.topics.iter().map(|it| (it.name, it)).collect();
+    let results: BTreeMap<_, _> = response.topics.iter().map(|it| (it.name, it)).collect_tree();
     let result = |NewTopic { name, .. }: &NewTopic| {
         let result = results.get(name.as_str())?;
         Some(match ErrorCode::from_code(result.error_code) {

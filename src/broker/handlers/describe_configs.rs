@@ -20,7 +20,7 @@ use crate::protocol::messages::describe_configs::{
     DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
-use crate::types::NodeId;
+use crate::types::{CollectTree as _, NodeId};
 
 /// An answer stops growing here; a name of a few bytes asks for kilobytes.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
@@ -115,7 +115,7 @@ impl Known<'_> {
 
     fn describe(&self, resource: &DescribeConfigsResource<'_>) -> Rows {
         let keys = resource.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
-        let keys = keys.map(|keys| keys.iter().collect::<BTreeSet<&str>>());
+        let keys = keys.map(|keys| keys.iter().collect_tree::<BTreeSet<&str>>());
         let wanted = |name: &str| keys.as_ref().is_none_or(|keys| keys.contains(name));
         let name = resource.resource_name;
         let own = || {

@@ -13,7 +13,7 @@ use crate::protocol::messages::describe_log_dirs::{
     DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
-use crate::types::Uuid;
+use crate::types::{CollectTree as _, Uuid};
 
 /// A request under way.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     match request.topics {
         None => wanted.extend(image.topics().map(|topic| {
             let count = topic.partitions.len() as i32;
-            (&*topic.name, (0..count).collect())
+            (&*topic.name, (0..count).collect_tree())
         })),
         Some(topics) => {
             for topic in topics {

@@ -16,6 +16,7 @@ use crate::protocol::messages::describe_topic_partitions::{
     DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::types::CollectTree as _;
 
 /// A topic on a page: its name, itself if it exists, and the range of its partitions.
 struct Shown<'a> {
@@ -50,10 +51,15 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let image = Arc::clone(ctx.image);
     let from = request.cursor.map_or("", |cursor| cursor.topic_name);
     let names: BTreeSet<&str> = match request.topics.is_empty() {
-        true => image.topics().map(|topic| &*topic.name).filter(|name| *name >= from).collect(),
-        false => {
-            request.topics.iter().map(|topic| topic.name).filter(|name| *name >= from).collect()
+        true => {
+            image.topics().map(|topic| &*topic.name).filter(|name| *name >= from).collect_tree()
         }
+        false => request
+            .topics
+            .iter()
+            .map(|topic| topic.name)
+            .filter(|name| *name >= from)
+            .collect_tree(),
     };
     let most = ctx.settings.network.partitions_described_max;
     let asked = usize::try_from(request.response_partition_limit).unwrap_or(0);

@@ -16,7 +16,7 @@ use crate::protocol::messages::list_transactions::{
     ListTransactionsRequest, ListTransactionsResponse, TransactionState,
 };
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
-use crate::types::{ProducerId, Timestamp};
+use crate::types::{CollectTree as _, ProducerId, Timestamp};
 
 /// The ids of a response take at most one part in this many of `memory.bytes`: each connection may hold one.
 const LISTING_SHARE: usize = 64;
@@ -40,9 +40,9 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let started_before = ctx.now.timestamp.get().saturating_sub(request.duration_filter);
     let filter = Arc::new(TransactionFilter {
         statuses: (!states.is_empty())
-            .then(|| states.iter().filter_map(TransactionStatus::named).collect()),
+            .then(|| states.iter().filter_map(TransactionStatus::named).collect_tree()),
         producer_ids: (!producers.is_empty())
-            .then(|| producers.iter().map(ProducerId::new).collect()),
+            .then(|| producers.iter().map(ProducerId::new).collect_tree()),
         started_before: (request.duration_filter >= 0).then_some(Timestamp::new(started_before)),
         pattern,
     });

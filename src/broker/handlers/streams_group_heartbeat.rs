@@ -24,6 +24,7 @@ use crate::protocol::messages::streams_group_heartbeat::{
 };
 use crate::protocol::{Array, Message as _};
 use crate::trace::Event;
+use crate::types::CollectTree as _;
 
 /// What went wrong with so many topics is said in the status.
 const ERRORS_SHOWN: usize = 3;
@@ -58,7 +59,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let rebalance_timeout = u64::try_from(request.rebalance_timeout_ms).ok();
     let tags = request.client_tags.map(|tags| {
         let tags = tags.iter().map(|tag| (tag.key.to_owned(), tag.value.to_owned()));
-        tags.collect::<BTreeMap<String, String>>()
+        tags.collect_tree::<BTreeMap<String, String>>()
     });
     let beat = Beat {
         group: request.group_id.to_owned(),

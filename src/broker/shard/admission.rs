@@ -9,7 +9,7 @@ use super::{Message, Shard};
 use crate::config::NetworkSettings;
 use crate::quota::{ConnectionLimits, Verdict};
 use crate::trace::Event;
-use crate::types::{ConnectionId, Now, ShardId};
+use crate::types::{CollectTree as _, ConnectionId, Now, ShardId};
 
 /// As long as so many connections of a shard wait, it accepts no more: they wait with the kernel.
 const WAITING_MAX: usize = 16;
@@ -22,7 +22,7 @@ pub(super) fn limits_of(settings: &NetworkSettings) -> ConnectionLimits {
         per_address: settings.connections_per_ip_max,
         of_addresses: overrides
             .filter_map(|(address, limit)| Some((address.parse().ok()?, *limit)))
-            .collect(),
+            .collect_tree(),
         per_second: settings.connections_per_second_max,
     }
 }

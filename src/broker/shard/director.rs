@@ -16,7 +16,7 @@ use crate::planted::{Bug, planted};
 use crate::prng::Prng;
 use crate::store::{Reply, Sources};
 use crate::trace::Event;
-use crate::types::{BrokerEpoch, Lsn, NodeId, Now, ShardId, Uuid};
+use crate::types::{BrokerEpoch, CollectTree as _, Lsn, NodeId, Now, ShardId, Uuid};
 use crate::wal::{Replayed, ReplayedEntry};
 
 /// Entries after which a snapshot is written.
@@ -419,7 +419,7 @@ impl Shard {
     /// log directory has their partitions' names, if all are there: what comes later has nothing of them
     /// either.
     fn forget_removed(&mut self, image: &Arc<Image>, sources: &Sources) -> Arc<Image> {
-        let logged: BTreeSet<Uuid> = sources.partitions.keys().map(|id| id.topic).collect();
+        let logged: BTreeSet<Uuid> = sources.partitions.keys().map(|id| id.topic).collect_tree();
         let has_all = self.boot().offline.is_empty();
         if !has_all || image.removed.iter().all(|id| logged.contains(id)) {
             return Arc::clone(image);

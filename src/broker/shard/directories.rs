@@ -17,7 +17,7 @@ use crate::metadata::{DirectoryState, Image};
 use crate::planted::{Bug, planted};
 use crate::store::{Owner, RESERVE_PREFIX, Sources};
 use crate::trace::Event;
-use crate::types::{NodeId, Now, ShardId, Uuid};
+use crate::types::{CollectTree as _, NodeId, Now, ShardId, Uuid};
 
 /// Disk requests about them, apart from others of the start.
 pub(super) const OUTSIDE: u32 = 2;
@@ -36,7 +36,7 @@ impl FoundDirectory {
         let directories = entries.iter().filter(|entry| entry.kind == EntryKind::Directory);
         Self {
             directory: LogDirectory { index, id, path: path.clone() },
-            names: directories.map(|entry| entry.name.clone()).collect(),
+            names: directories.map(|entry| entry.name.clone()).collect_tree(),
         }
     }
 }

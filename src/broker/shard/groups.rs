@@ -12,7 +12,7 @@ use crate::handlers::{Answer, Ask, offsets_batch_options};
 use crate::metadata::resource_type;
 use crate::record::{BatchOptions, Codec, Compression};
 use crate::store::{Marker, Reply};
-use crate::types::{Now, TopicPartition, Uuid};
+use crate::types::{CollectTree as _, Now, TopicPartition, Uuid};
 
 impl Shard {
     pub(super) fn new_groups(&mut self) -> Box<Groups> {
@@ -30,7 +30,7 @@ impl Shard {
                 GroupSettings::resolve(settings, broker).unwrap_or(broker.group_defaults);
             (group.to_owned(), settings)
         });
-        let own = Arc::new(own.collect());
+        let own = Arc::new(own.collect_tree());
         Settings {
             classic: broker.classic_groups,
             consumer: Arc::new(broker.consumer_groups.clone()),

@@ -12,7 +12,7 @@ use super::{Quorum, QuorumRole};
 use crate::planted::{Bug, planted};
 use crate::protocol::messages::vote::{self, VoteRequest, VoteResponse};
 use crate::protocol::{Array, Call, CallResult, ErrorCode};
-use crate::types::{Address, Instant, NodeId};
+use crate::types::{Address, CollectTree as _, Instant, NodeId};
 
 /// The turns for which a voter holds back after it has granted a pre-vote.
 const DEFERENCE_TURNS: u32 = 5;
@@ -134,7 +134,7 @@ impl Quorum {
 
     fn new_ballot(&mut self) -> Ballot {
         let own = self.voters().contains(self.own.key).then_some(self.own.key.node);
-        let answers = own.map(|node| (node, VoteAnswer::Granted)).into_iter().collect();
+        let answers = own.map(|node| (node, VoteAnswer::Granted)).into_iter().collect_tree();
         Ballot { answers, ends_at: self.election_deadline() }
     }
 

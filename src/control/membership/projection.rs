@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::metadata::{
     Broker, DirectoryState, Image, MetadataRecord, PartitionState, Topic, resource_type,
 };
-use crate::types::{NodeId, PartitionIndex, Uuid};
+use crate::types::{CollectTree as _, NodeId, PartitionIndex, Uuid};
 
 /// Removals are an entry of their own: a new topic may have the name of a removed one.
 pub fn removed_topics(local: &Image, cluster: &Image) -> Vec<MetadataRecord> {
@@ -34,7 +34,8 @@ fn changes<'m, K: Ord, V: PartialEq>(
     before: Option<&'m BTreeMap<K, V>>,
     after: Option<&'m BTreeMap<K, V>>,
 ) -> impl Iterator<Item = (&'m K, Option<&'m V>)> {
-    let keys: BTreeSet<&K> = before.into_iter().chain(after).flat_map(BTreeMap::keys).collect();
+    let keys: BTreeSet<&K> =
+        before.into_iter().chain(after).flat_map(BTreeMap::keys).collect_tree();
     let all = keys.into_iter().map(move |key| (key, after.and_then(|map| map.get(key))));
     all.filter(move |(key, value)| before.and_then(|map| map.get(key)) != *value)
 }

@@ -9,7 +9,9 @@ use super::quota::{QuotaEntity, QuotaValue};
 use crate::config::{Endpoint, SecurityProtocol};
 use crate::formats::{UnknownVersion, VERSION, metadata as format};
 use crate::record::crc32c;
-use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, ProducerId, Uuid};
+use crate::types::{
+    BrokerEpoch, CollectTree as _, LeaderEpoch, NodeId, PartitionIndex, ProducerId, Uuid,
+};
 
 /// One thing that the controller decided.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -512,7 +514,7 @@ fn decode_record(record: &format::Record<'_>) -> Option<MetadataRecord> {
                 (part.kind().to_owned(), part.name().map(str::to_owned))
             };
             MetadataRecord::Quota {
-                entity: body.entity().iter().map(part).collect(),
+                entity: body.entity().iter().map(part).collect_tree(),
                 name: body.name().to_owned(),
                 value: (!body.removed()).then(|| QuotaValue::new(body.value())),
             }

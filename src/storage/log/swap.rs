@@ -12,7 +12,7 @@ use super::{Log, SealedSegment, SegmentScan};
 use crate::io::{DirectoryEntry, DiskError, DiskOp, DiskResult, FileName};
 use crate::planted::{Bug, planted};
 use crate::record::Batches;
-use crate::types::{Offset, Position};
+use crate::types::{CollectTree as _, Offset, Position};
 
 /// A segment whose files have yet to take their names.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub(super) struct Swap {
 impl Swap {
     /// The machine for a directory with these entries, if there is anything to do.
     pub(super) fn of(directory: &FileName, entries: &[DirectoryEntry]) -> Option<Self> {
-        let names: BTreeSet<String> = entries.iter().map(|entry| entry.name.clone()).collect();
+        let names: BTreeSet<String> = entries.iter().map(|entry| entry.name.clone()).collect_tree();
         let mut swap = Self {
             directory: directory.clone(),
             names,

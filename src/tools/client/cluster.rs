@@ -11,7 +11,7 @@ use crate::protocol::messages::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseTopic,
 };
 use crate::protocol::{Array, ErrorCode, Request};
-use crate::types::Uuid;
+use crate::types::{CollectTree as _, Uuid};
 
 /// Where a broker listens unless it is told otherwise.
 const PORT: u16 = 9092;
@@ -238,7 +238,7 @@ impl Cluster {
         let response: MetadataResponse<'_> = answer.decode()?;
         let brokers = response.brokers.iter();
         self.brokers =
-            brokers.map(|broker| (broker.node_id, join(broker.host, broker.port))).collect();
+            brokers.map(|broker| (broker.node_id, join(broker.host, broker.port))).collect_tree();
         self.controller = response.controller_id;
         self.dropped.extend(self.listed.iter().cloned());
         self.listed = self.brokers.values().cloned().collect();
@@ -380,7 +380,7 @@ impl Cluster {
         let response: MetadataResponse<'_> = answer.decode()?;
         let racks = response.brokers.iter();
         let racks = racks.filter_map(|broker| Some((broker.node_id, broker.rack?.to_owned())));
-        Ok((response.cluster_id.map(str::to_owned), response.controller_id, racks.collect()))
+        Ok((response.cluster_id.map(str::to_owned), response.controller_id, racks.collect_tree()))
     }
 
     /// Asks the broker at an address, in a version of at most `version_max`.

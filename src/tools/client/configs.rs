@@ -13,6 +13,7 @@ use crate::protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 };
+use crate::types::CollectTree as _;
 
 /// Sets a value.
 const SET: i8 = 0;
@@ -179,7 +180,7 @@ pub fn topic_values(
         let value = result.configs.iter().find(|config| config.name == name)?.value?;
         Some((result.resource_name.to_owned(), value.to_owned()))
     });
-    Ok(values.collect())
+    Ok(values.collect_tree())
 }
 
 /// `min.insync.replicas` of each of these topics.
@@ -191,7 +192,7 @@ pub fn in_sync_minimums(
     topics: &[TopicInfo],
 ) -> Result<BTreeMap<String, usize>, ClientError> {
     let values = topic_values(cluster, topics, "min.insync.replicas")?.into_iter();
-    Ok(values.filter_map(|(topic, value)| Some((topic, value.parse().ok()?))).collect())
+    Ok(values.filter_map(|(topic, value)| Some((topic, value.parse().ok()?))).collect_tree())
 }
 
 fn reason(documentation: Option<&str>) -> Option<&str> {

@@ -16,6 +16,7 @@ use crate::protocol::messages::describe_cluster::{
 use crate::protocol::messages::unregister_broker::{
     UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
+use crate::types::CollectTree as _;
 
 /// A status is most needed when nodes are silent, so it does not wait long for one.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -155,7 +156,7 @@ fn details(cluster: &mut Cluster, node: i32, address: &str) -> Result<NodeDetail
     let answer = cluster.ask_at_most(address, i16::MAX, &request)?;
     let response: ApiVersionsResponse<'_> = answer.decode()?;
     let features = response.finalized_features.iter();
-    let features = features.map(|it| (it.name.to_owned(), it.max_version_level)).collect();
+    let features = features.map(|it| (it.name.to_owned(), it.max_version_level)).collect_tree();
     let settings = match configs::describe(cluster, &Resource::Broker(node)) {
         // A cluster may keep its settings to itself.
         Err(error) if !error.is_retriable() => Vec::new(),

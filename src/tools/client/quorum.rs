@@ -18,7 +18,7 @@ use crate::protocol::messages::describe_quorum::{
 use crate::protocol::messages::remove_raft_voter::{
     RemoveRaftVoterRequest, RemoveRaftVoterResponse,
 };
-use crate::types::{Address, Uuid};
+use crate::types::{Address, CollectTree as _, Uuid};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// A running node fetches twice a second.
@@ -104,7 +104,7 @@ pub fn describe(cluster: &mut Cluster) -> Result<QuorumInfo, ClientError> {
         high_watermark,
         voters: partition.current_voters.iter().map(replica).collect(),
         observers: partition.observers.iter().map(replica).collect(),
-        listeners: listeners.collect(),
+        listeners: listeners.collect_tree(),
     })
 }
 

@@ -11,6 +11,7 @@ use crate::protocol::messages::alter_client_quotas::{
 use crate::protocol::messages::describe_client_quotas::{
     ComponentData, DescribeClientQuotasRequest, DescribeClientQuotasResponse,
 };
+use crate::types::CollectTree as _;
 
 /// Matches an entity of that name.
 const EXACTLY: i8 = 0;
@@ -58,8 +59,8 @@ pub fn describe(cluster: &mut Cluster, filter: &Entity) -> Result<Vec<Quotas>, C
                 .entity
                 .iter()
                 .map(|part| (part.entity_type.to_owned(), part.entity_name.map(str::to_owned)))
-                .collect(),
-            values: entry.values.iter().map(|it| (it.key.to_owned(), it.value)).collect(),
+                .collect_tree(),
+            values: entry.values.iter().map(|it| (it.key.to_owned(), it.value)).collect_tree(),
         })
         .collect())
 }

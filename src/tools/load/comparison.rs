@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::report::{Manifest, Moment, Part, Report};
+use crate::types::CollectTree as _;
 
 /// Student's t for 99 % and so many degrees of freedom, from one on.
 const STUDENT_T: [f64; 30] = [
@@ -268,11 +269,11 @@ fn reach((one, one_count): (f64, usize), (two, two_count): (f64, usize)) -> f64 
 
 fn differences(before: &Manifest, after: &Manifest) -> Vec<(String, String, String, String)> {
     let mut found = Vec::new();
-    let subjects: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+    let subjects: BTreeSet<&String> = before.keys().chain(after.keys()).collect_tree();
     for subject in subjects {
         let (one, two) = (before.get(subject), after.get(subject));
         let names = one.into_iter().chain(two).flat_map(|values| values.keys());
-        for name in names.collect::<BTreeSet<_>>() {
+        for name in names.collect_tree::<BTreeSet<_>>() {
             let value = |of: Option<&std::collections::BTreeMap<String, String>>| {
                 of.and_then(|values| values.get(name)).map_or("-", String::as_str).to_owned()
             };

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::objective::Judgement;
 use super::observed::{Amount, Latencies, Observed};
+use crate::types::CollectTree as _;
 
 /// The version of the format, raised when old files can no longer be read.
 pub const FORMAT: u32 = 1;
@@ -207,7 +208,7 @@ impl Distribution {
         Self {
             count: latencies.count(),
             mean_ms: millis(Duration::from_nanos(histogram.mean() as u64)),
-            quantiles_ms: QUANTILES.iter().map(named).collect(),
+            quantiles_ms: QUANTILES.iter().map(named).collect_tree(),
             buckets: buckets.collect(),
         }
     }
@@ -343,7 +344,7 @@ impl Part {
                 }
             }),
             judgements: Vec::new(),
-            errors: errors.collect(),
+            errors: errors.collect_tree(),
             throttled_seconds: total.throttled.as_secs_f64(),
             generator_cpu_seconds: generator_cpu,
             brokers: None,

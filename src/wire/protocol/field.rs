@@ -37,6 +37,37 @@ pub trait Field<'a>: Copy + 'a {
     fn write(&self, writer: &mut Writer, format: Format);
 }
 
+/// The functions of [`Field`] for generated code, which imports one of the two modules below as `steps`.
+macro_rules! steps {
+    ($module:ident, #[$inline:meta]) => {
+        pub(super) mod $module {
+            use super::{DecodeError, Field, Format, Reader, Writer};
+
+            type Decoded<T> = Result<T, DecodeError>;
+
+            #[$inline]
+            pub(crate) fn read<'a, T: Field<'a>>(r: &mut Reader<'a>, format: Format) -> Decoded<T> {
+                T::read(r, format)
+            }
+
+            #[$inline]
+            pub(crate) fn skip<'a, T: Field<'a>>(
+                r: &mut Reader<'a>,
+                format: Format,
+            ) -> Decoded<()> {
+                T::skip(r, format)
+            }
+
+            #[$inline]
+            pub(crate) fn write<'a, T: Field<'a>>(field: &T, w: &mut Writer, format: Format) {
+                field.write(w, format);
+            }
+        }
+    };
+}
+steps!(inlined, #[inline(always)]);
+steps!(shared, #[inline(never)]);
+
 macro_rules! number {
     ($($type:ty)*) => {$(
         impl Field<'_> for $type {

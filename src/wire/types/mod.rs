@@ -6,6 +6,7 @@ mod cluster_id;
 mod ids;
 mod offsets;
 mod time;
+mod trees;
 mod uuid;
 
 pub use address::Address;
@@ -17,6 +18,7 @@ pub use ids::{
 };
 pub use offsets::{Lsn, Offset, PartitionSequence, Position};
 pub use time::{Instant, Now, Timestamp, TrustedClock};
+pub use trees::CollectTree;
 pub use uuid::{ParseUuidError, Uuid};
 
 /// A hash map whose iteration order is the same in every run of one build.

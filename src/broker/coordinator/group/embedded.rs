@@ -9,7 +9,7 @@ use crate::protocol::messages::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, TopicPartition as Named,
 };
 use crate::protocol::{Array, DecodeError, Message as _, Writer};
-use crate::types::{PartitionIndex, TopicPartition};
+use crate::types::{CollectTree as _, PartitionIndex, TopicPartition};
 
 /// The newest version; later ones begin as it does.
 const VERSION_MAX: i16 = 3;
@@ -30,7 +30,7 @@ impl<'a> Subscription<'a> {
         let subscription = ConsumerProtocolSubscription::decode(bytes, version)?;
         Ok(Self {
             version,
-            topics: subscription.topics.iter().map(str::to_owned).collect(),
+            topics: subscription.topics.iter().map(str::to_owned).collect_tree(),
             rack_id: subscription.rack_id,
             owned: subscription.owned_partitions,
         })
@@ -63,7 +63,7 @@ fn existing(topics: Array<'_, Named<'_>>, image: &Image) -> Partitions {
         let indexes = named.partitions.iter().map(PartitionIndex::new);
         indexes.map(|partition| TopicPartition { topic: topic.id, partition })
     });
-    partitions.collect()
+    partitions.collect_tree()
 }
 
 /// The assignment of partitions, for a consumer whose metadata has `version`.

@@ -1,6 +1,7 @@
 //! The way of one member from what it has to what it is to have: it gives up first, and gets what
 //! others have given up. Consumers have partitions, members of streams groups tasks.
 
+use crate::types::CollectTree as _;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a member has, each with the epoch in which it got it.
@@ -114,7 +115,7 @@ impl<T: Ord + Clone> Ownership<T> {
         let (kept, wanted): (Vec<T>, Vec<T>) =
             wanted.partition(|it| self.assigned.contains_key(it));
         let kept = kept.into_iter().map(|it| (self.assigned[&it], it));
-        let mut assigned: Owned<T> = kept.map(|(since, it)| (it, since)).collect();
+        let mut assigned: Owned<T> = kept.map(|(since, it)| (it, since)).collect_tree();
         let mut revoking = self.assigned.clone();
         revoking.retain(|it, _| !assigned.contains_key(it));
         if step.still_has(&revoking) {
@@ -136,7 +137,7 @@ impl<T: Ord + Clone> Ownership<T> {
     fn shrink(&self, step: &Step<'_, T>) -> Self {
         let mut next = self.clone();
         let unwanted = next.assigned.extract_if(.., |it, _| !(step.wants)(it));
-        let unwanted: Owned<T> = unwanted.collect();
+        let unwanted: Owned<T> = unwanted.collect_tree();
         if unwanted.is_empty() {
             return next;
         }

@@ -18,7 +18,7 @@ use crate::protocol::messages::broker_registration::{
 use crate::protocol::messages::controller_registration::{
     ControllerRegistrationRequest, ControllerRegistrationResponse,
 };
-use crate::types::{BrokerEpoch, NodeId, Offset, ProducerId};
+use crate::types::{BrokerEpoch, CollectTree as _, NodeId, Offset, ProducerId};
 
 fn endpoint(name: &str, host: &str, port: u16) -> Endpoint {
     Endpoint { name: name.to_owned(), host: host.to_owned(), port }
@@ -42,7 +42,7 @@ pub(super) fn register_broker(
         endpoints: request.listeners.iter().map(|it| endpoint(it.name, it.host, it.port)).collect(),
         rack: request.rack.map(str::to_owned),
         log_directories: request.log_dirs.iter().map(DirectoryState::online).collect(),
-        features: features.collect(),
+        features: features.collect_tree(),
         security_protocols: request.listeners.iter().map(|it| it.security_protocol).collect(),
         ..Broker::default()
     };
@@ -107,7 +107,7 @@ pub(super) fn register_controller(
         incarnation: request.incarnation_id,
         endpoints: request.listeners.iter().map(|it| endpoint(it.name, it.host, it.port)).collect(),
         security_protocols: request.listeners.iter().map(|it| it.security_protocol).collect(),
-        features: features.collect(),
+        features: features.collect_tree(),
     };
     let (error_code, message) =
         code_and_message(&controller.and_then(|it| it.register_controller(&node)));

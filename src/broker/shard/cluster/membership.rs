@@ -17,7 +17,7 @@ use crate::planted::{Bug, planted};
 use crate::protocol::CallResult;
 use crate::shard::{Effect, Message, Shard};
 use crate::trace::Event;
-use crate::types::{BrokerEpoch, Instant, Now, Offset, ShardId, Uuid};
+use crate::types::{BrokerEpoch, CollectTree as _, Instant, Now, Offset, ShardId, Uuid};
 
 /// The pause after a projection has found no room in the write-ahead log.
 const ROOM_RETRY: Duration = Duration::from_millis(50);
@@ -73,7 +73,7 @@ impl Shard {
         let settings = self.parts.settings.cluster.as_ref().expect("it is a member");
         let features = supported_features().into_iter();
         let features: FeatureRanges =
-            features.map(|it| (it.name.to_owned(), (it.level_min, it.level_max))).collect();
+            features.map(|it| (it.name.to_owned(), (it.level_min, it.level_max))).collect_tree();
         let controller = settings.is_controller.then(|| ControllerNode {
             id,
             incarnation,

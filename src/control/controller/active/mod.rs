@@ -32,7 +32,9 @@ use crate::metadata::{
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
 use crate::trace::Event;
-use crate::types::{Address, BrokerEpoch, Instant, NodeId, Now, Offset, ProducerId, Uuid};
+use crate::types::{
+    Address, BrokerEpoch, CollectTree as _, Instant, NodeId, Now, Offset, ProducerId, Uuid,
+};
 
 /// Decisions share a batch up to this size. The records of one command are never split.
 const BATCH_BYTES: usize = 1 << 20;
@@ -259,7 +261,7 @@ impl ActiveController {
         let (mut image, supported) = (Image::clone(loader.image()), supported_features());
         if image.feature_level(METADATA_VERSION) == 0 {
             let all = supported.iter().filter(|it| it.name != MILLSTREAM_REPLICATION);
-            image.features = all.map(|it| (it.name.to_owned(), it.level_max)).collect();
+            image.features = all.map(|it| (it.name.to_owned(), it.level_max)).collect_tree();
         }
         for (name, level) in &mut image.features {
             let feature = supported.iter().find(|it| it.name == name);

@@ -9,7 +9,7 @@ use crate::metadata::{
 };
 use crate::planted::{Bug, planted};
 use crate::trace::Event;
-use crate::types::{BrokerEpoch, ConnectionId, NodeId, Now, Uuid};
+use crate::types::{BrokerEpoch, CollectTree as _, ConnectionId, NodeId, Now, Uuid};
 
 /// Every node holds every registration in memory.
 const REGISTRATION_BYTES_MAX: usize = 64 << 10;
@@ -27,7 +27,7 @@ fn check_node(
     protocols: &[i16],
     record: &[u8],
 ) -> Result<(), ControlError> {
-    let names: BTreeSet<&str> = endpoints.iter().map(|it| it.name.as_str()).collect();
+    let names: BTreeSet<&str> = endpoints.iter().map(|it| it.name.as_str()).collect_tree();
     if id.get() < 0 {
         invalid("its node.id is negative")
     } else if record.len() > REGISTRATION_BYTES_MAX {
@@ -42,7 +42,7 @@ fn check_node(
 }
 
 fn check_directories(image: &Image, broker: &Broker) -> Result<(), ControlError> {
-    let own: BTreeSet<Uuid> = broker.online_directories().collect();
+    let own: BTreeSet<Uuid> = broker.online_directories().collect_tree();
     if own.len() < broker.log_directories.len()
         || own.first().is_none_or(|id| *id < FIRST_DIRECTORY)
     {

@@ -11,7 +11,8 @@ use crate::metadata::{
 use crate::protocol::messages::metadata_records as wire;
 use crate::protocol::{Array, Message, Reader};
 use crate::types::{
-    BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicPartition, Uuid,
+    BrokerEpoch, CollectTree as _, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicPartition,
+    Uuid,
 };
 
 /// The error completes the sentence "the record ...".
@@ -67,7 +68,7 @@ fn broker_of(record: &wire::RegisterBrokerRecord<'_>) -> Broker {
         log_directories: record.log_dirs.iter().map(DirectoryState::online).collect(),
         is_fenced: record.fenced,
         is_shutting_down: record.in_controlled_shutdown,
-        features: record.features.iter().map(range).collect(),
+        features: record.features.iter().map(range).collect_tree(),
         security_protocols: record.end_points.iter().map(|it| it.security_protocol).collect(),
         cordoned_directories: record.cordoned_log_dirs.map(Vec::from_iter),
     }
@@ -82,7 +83,7 @@ fn controller_of(record: &wire::RegisterControllerRecord<'_>) -> ControllerNode 
         incarnation: record.incarnation_id,
         endpoints: record.end_points.iter().map(|it| endpoint(it.name, it.host, it.port)).collect(),
         security_protocols: record.end_points.iter().map(|it| it.security_protocol).collect(),
-        features: record.features.iter().map(range).collect(),
+        features: record.features.iter().map(range).collect_tree(),
     }
 }
 
@@ -170,7 +171,11 @@ impl Image {
                 let wire::ClientQuotaRecord { entity, key, value, remove } = record.decode()?;
                 let parts = entity.iter();
                 let parts = parts.map(|it| (it.entity_type.into(), it.entity_name.map(Into::into)));
-                self.set_quota(&parts.collect(), key, (!remove).then(|| QuotaValue::new(value)));
+                self.set_quota(
+                    &parts.collect_tree(),
+                    key,
+                    (!remove).then(|| QuotaValue::new(value)),
+                );
             }
             record_type::PRODUCER_IDS => {
                 let next = record.decode::<wire::ProducerIdsRecord>()?.next_producer_id;

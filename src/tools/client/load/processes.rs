@@ -8,6 +8,7 @@ use std::path::Path;
 use rustix::param::clock_ticks_per_second;
 
 use crate::load::report::BrokerUse;
+use crate::types::CollectTree as _;
 
 /// The state of listening sockets in `/proc/net/tcp`.
 const LISTENING: &str = "0A";
@@ -23,7 +24,7 @@ impl BrokerProcesses {
     pub fn find<'a>(addresses: impl IntoIterator<Item = &'a SocketAddr>) -> Self {
         let is_here = |ip: IpAddr| TcpListener::bind((ip, 0)).is_ok();
         let here = addresses.into_iter().filter(|address| is_here(address.ip()));
-        let ports: BTreeSet<u16> = here.map(SocketAddr::port).collect();
+        let ports: BTreeSet<u16> = here.map(SocketAddr::port).collect_tree();
         let mut sockets = BTreeSet::new();
         for file in ["/proc/net/tcp", "/proc/net/tcp6"] {
             let text = fs::read_to_string(file).unwrap_or_default();
@@ -31,7 +32,7 @@ impl BrokerProcesses {
         }
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-        Self { pids: pids.filter(|pid| has_one(*pid, &sockets)).collect() }
+        Self { pids: pids.filter(|pid| has_one(*pid, &sockets)).collect_tree() }
     }
 
     /// Their process ids.

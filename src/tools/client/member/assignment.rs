@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::client::groups::NamedPartition;
+use crate::types::CollectTree as _;
 
 /// The assignors that are known here, the preferred one first. Between them, nearly every client
 /// knows one.
@@ -16,7 +17,7 @@ pub(super) fn assign(
     partitions: &BTreeMap<String, i32>,
 ) -> BTreeMap<String, Vec<NamedPartition>> {
     let mut shares: BTreeMap<String, Vec<NamedPartition>> =
-        wanted.keys().map(|member| (member.clone(), Vec::new())).collect();
+        wanted.keys().map(|member| (member.clone(), Vec::new())).collect_tree();
     let wants = |member: &str, topic: &String| wanted[member].contains(topic);
     let mut give = |member: &str, topic: &str, index| {
         let share = shares.get_mut(member).expect("every member has one");

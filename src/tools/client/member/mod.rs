@@ -27,7 +27,7 @@ use crate::protocol::messages::sync_group::{
 };
 use crate::protocol::{Array, ErrorCode, Message, Writer};
 use crate::record::Record;
-use crate::types::Offset;
+use crate::types::{CollectTree as _, Offset};
 
 const PROTOCOL_TYPE: &str = "consumer";
 /// How long the others wait for a member that was killed. Brokers allow no less than 6 s.
@@ -71,7 +71,7 @@ impl Member {
         let own = cluster.apart();
         let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
         let named = |span: Span| ((names[span.topic].clone(), span.partition), span);
-        let places = places.into_iter().map(named).collect();
+        let places = places.into_iter().map(named).collect_tree();
         Self {
             group: group.to_owned(),
             topics: names,
@@ -156,7 +156,7 @@ impl Member {
             .iter()
             .map(named)
             .filter(|(partition, position)| self.committed.get(partition) != Some(position))
-            .collect();
+            .collect_tree();
         if moved.is_empty() {
             return Ok(());
         }
@@ -254,7 +254,7 @@ impl Member {
                     .iter()
                     .map(|member| (member.member_id.to_owned(), topics_wanted(member.metadata)));
                 let assignor = response.protocol_name.unwrap_or_default().to_owned();
-                Ok((membership, Some((assignor, members.collect()))))
+                Ok((membership, Some((assignor, members.collect_tree()))))
             })?;
             self.membership = membership;
             if let Some(joined) = joined {

@@ -6,6 +6,7 @@ use crate::coordinator::group::append::Purpose;
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::turn::Turn;
 use crate::coordinator::group::{GroupError, GroupState};
+use crate::types::CollectTree as _;
 
 impl ClassicGroup {
     /// The members or what they want have changed: begins a rebalance, or goes on with one.
@@ -116,7 +117,7 @@ impl ClassicGroup {
             self.expect_heartbeat(turn, id);
         }
         self.members.iter_mut().for_each(|member| member.is_new = false);
-        self.unsynced = ids.into_iter().collect();
+        self.unsynced = ids.into_iter().collect_tree();
         turn.set_timer(Timer::Sync(self.id.clone()), self.members.rebalance_timeout());
     }
 }

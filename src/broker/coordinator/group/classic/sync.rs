@@ -11,6 +11,7 @@ use crate::coordinator::group::turn::Turn;
 use crate::coordinator::group::{
     AppendFailure, GroupError, GroupState, ReplyId, Response, SyncRequest, Synced,
 };
+use crate::types::CollectTree as _;
 
 impl ClassicGroup {
     pub(crate) fn sync(&mut self, turn: &mut Turn<'_>, request: SyncRequest, reply: ReplyId) {
@@ -55,7 +56,7 @@ impl ClassicGroup {
             return;
         }
         self.assigning = Some(self.generation);
-        let assignments: BTreeMap<_, _> = request.assignments.into_iter().collect();
+        let assignments: BTreeMap<_, _> = request.assignments.into_iter().collect_tree();
         let assigned = |id: &str| assignments.get(id).cloned().unwrap_or_default();
         let members: Vec<_> =
             self.members.iter().map(|member| (member, assigned(&member.id))).collect();

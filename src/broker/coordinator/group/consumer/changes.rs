@@ -7,6 +7,7 @@ use crate::coordinator::group::CoordinatorRecord;
 use crate::coordinator::group::conversion::Converted;
 use crate::coordinator::group::draft::{Draft, Undo};
 use crate::coordinator::group::roster::{TargetEpoch, put};
+use crate::types::CollectTree as _;
 
 /// A new value, or none for what is gone.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -96,7 +97,7 @@ impl ConsumerGroup {
         let generation = generation.max(1);
         let (mut targets, mut ownerships) = (Vec::new(), Vec::new());
         for (id, subscription, has) in members {
-            let assigned = has.iter().map(|partition| (*partition, generation)).collect();
+            let assigned = has.iter().map(|partition| (*partition, generation)).collect_tree();
             let ownership = Ownership {
                 epoch: generation,
                 previous_epoch: generation,

@@ -16,7 +16,7 @@ use crate::coordinator::group::{
     ConsumerHeartbeat, ConsumerHeartbeatRequest, GroupError, Refused, Settings,
 };
 use crate::planted::{Bug, planted};
-use crate::types::{TopicPartition, Uuid};
+use crate::types::{CollectTree as _, TopicPartition, Uuid};
 
 /// Expressions of one group. Each keeps the names of all topics that it matches.
 const EXPRESSIONS_MAX: usize = 100;
@@ -125,7 +125,7 @@ impl ConsumerGroup {
         self.follow_metadata(turn, draft, interest.is_known);
         self.assign_if_due(turn, draft);
         let reported: Option<Partitions> =
-            request.owned.as_ref().map(|owned| owned.iter().copied().collect());
+            request.owned.as_ref().map(|owned| owned.iter().copied().collect_tree());
         self.reconcile(turn, draft, &id, interest.changed, reported.as_ref());
         let settings = turn.settings.of(&self.id).consumer;
         turn.set_timer(self.session(&id), settings.session_timeout);
@@ -242,7 +242,7 @@ impl ConsumerGroup {
     /// What a member wants: what a heartbeat leaves out is as before.
     fn subscription_after(&self, id: &str, request: &ConsumerHeartbeatRequest) -> Subscription {
         let before = self.roster.member(id).map(|before| (**before).clone()).unwrap_or_default();
-        let topics = request.topics.as_ref().map(|topics| topics.iter().cloned().collect());
+        let topics = request.topics.as_ref().map(|topics| topics.iter().cloned().collect_tree());
         Subscription {
             instance_id: request.instance_id.clone().or(before.instance_id),
             rack_id: request.rack_id.clone().or(before.rack_id),
@@ -350,5 +350,5 @@ impl ConsumerGroup {
 
 /// What is assigned, without the epochs.
 pub(super) fn partitions(owned: &Owned) -> Partitions {
-    owned.keys().copied().collect()
+    owned.keys().copied().collect_tree()
 }

@@ -8,6 +8,7 @@ use crate::coordinator::group::draft::Draft;
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::turn::Turn;
 use crate::coordinator::group::{GroupError, LeavingMember, Refused};
+use crate::types::CollectTree as _;
 
 impl ConsumerGroup {
     /// The member of an id, whose lasting name, if given, is its own.
@@ -37,7 +38,8 @@ impl ConsumerGroup {
         turn.timers.cancel(&self.progress(id));
         let before = self.roster.ownership(id);
         // Whoever comes back under its name has them from the beginning.
-        let assigned: Owned = before.assigned.keys().map(|partition| (*partition, 0)).collect();
+        let assigned: Owned =
+            before.assigned.keys().map(|partition| (*partition, 0)).collect_tree();
         let (epoch, revoking) = (AWAY_EPOCH, Owned::new());
         let after = Ownership { epoch, assigned, revoking, ..(*before).clone() };
         self.change(draft, Change::Ownership(Arc::clone(id), Some(Arc::new(after))));

@@ -21,7 +21,7 @@ use crate::protocol::messages::group_records::{
     TopicPartition as TargetPartitions, TopicPartitions,
 };
 use crate::protocol::{Array, DecodeError, Message as _};
-use crate::types::{PartitionIndex, Timestamp, TopicPartition, Uuid};
+use crate::types::{CollectTree as _, PartitionIndex, Timestamp, TopicPartition, Uuid};
 
 pub(super) fn record(group_id: &str, change: &Change) -> CoordinatorRecord {
     match change {
@@ -155,7 +155,7 @@ fn read_subscription(bytes: &[u8], version: i16) -> Result<Subscription, DecodeE
         client_id: value.client_id.to_owned(),
         client_host: value.client_host.to_owned(),
         rebalance_timeout: millis(value.rebalance_timeout_ms),
-        topics: Arc::new(value.subscribed_topic_names.iter().map(str::to_owned).collect()),
+        topics: Arc::new(value.subscribed_topic_names.iter().map(str::to_owned).collect_tree()),
         expression: expression.map(Arc::from),
         assignor: value.server_assignor.and_then(Assignor::named),
         classic: value.classic_member_metadata.map(|classic| ClassicMember {
@@ -185,7 +185,7 @@ fn target(partitions: &Partitions) -> Vec<u8> {
 fn read_target(bytes: &[u8], version: i16) -> Result<Partitions, DecodeError> {
     let value = ConsumerGroupTargetAssignmentMemberValue::decode(bytes, version)?;
     let topics = value.topic_partitions.iter();
-    Ok(topics.flat_map(|topic| partitions(topic.topic_id, topic.partitions)).collect())
+    Ok(topics.flat_map(|topic| partitions(topic.topic_id, topic.partitions)).collect_tree())
 }
 
 fn ownership(member: &Ownership) -> Vec<u8> {
@@ -213,7 +213,7 @@ fn read_ownership(bytes: &[u8], version: i16) -> Result<Ownership, DecodeError> 
             let partitions = partitions(topic.topic_id, topic.partitions).enumerate();
             partitions.map(move |(place, partition)| (partition, epoch(place)))
         });
-        owned.collect()
+        owned.collect_tree()
     };
     Ok(Ownership {
         epoch: value.member_epoch,
@@ -237,7 +237,7 @@ fn resolved(resolved: &Resolved) -> Vec<u8> {
 fn read_resolved(bytes: &[u8], version: i16) -> Result<Resolved, DecodeError> {
     let value = ConsumerGroupRegularExpressionValue::decode(bytes, version)?;
     Ok(Resolved {
-        topics: value.topics.iter().map(str::to_owned).collect(),
+        topics: value.topics.iter().map(str::to_owned).collect_tree(),
         version: value.version.cast_unsigned(),
         timestamp: timestamp(value.timestamp).unwrap_or(Timestamp::new(0)),
     })

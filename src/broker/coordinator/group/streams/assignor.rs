@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{Role, Task, TaskId};
+use crate::types::CollectTree as _;
 
 /// A member to assign to.
 #[derive(Clone, Debug)]
@@ -125,7 +126,7 @@ impl Distribution {
             processes[place].members.insert((0, member));
             process_of.push(place);
         }
-        let by_load = (0..processes.len()).map(|process| (0, process)).collect();
+        let by_load = (0..processes.len()).map(|process| (0, process)).collect_tree();
         let assigned = vec![BTreeSet::new(); work.members.len()];
         Self { assigned, process_of, processes, by_load }
     }

@@ -7,6 +7,7 @@ use super::{GroupEpoch, Ownership, Profile, StreamsGroup, Task, Topology, record
 use crate::coordinator::group::CoordinatorRecord;
 use crate::coordinator::group::draft::{Draft, Undo};
 use crate::coordinator::group::roster::{TargetEpoch, put};
+use crate::types::CollectTree as _;
 
 /// A new value, or none for what is gone.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,7 +47,7 @@ impl StreamsGroup {
             Change::Epoch(value) => Change::Epoch(core::mem::replace(&mut self.epoch, value)),
             Change::Topology(value) => {
                 self.configured = None;
-                self.readers = Arc::new(value.iter().flat_map(|it| it.readers()).collect());
+                self.readers = Arc::new(value.iter().flat_map(|it| it.readers()).collect_tree());
                 Change::Topology(core::mem::replace(&mut self.topology, value))
             }
             Change::TargetEpoch(value) => {

@@ -8,6 +8,7 @@ use super::topology::{InternalTopic, Subtopology, Topology};
 use super::{StreamsStatus, TaskId};
 use crate::coordinator::group::{GroupError, Refused};
 use crate::metadata::Image;
+use crate::types::CollectTree as _;
 
 /// Names that are told of many.
 const NAMES_SHOWN: usize = 3;
@@ -80,14 +81,14 @@ impl<'a> Numbers<'a> {
         let all = topology.subtopologies.values();
         let sources = all.clone().flat_map(|subtopology| &subtopology.sources);
         let missing = sources.filter(|name| image.topic_named(name).is_none());
-        let missing: BTreeSet<&String> = missing.collect();
+        let missing: BTreeSet<&String> = missing.collect_tree();
         if !missing.is_empty() {
             let detail = format!("Source topics are missing: {}", summary(&missing));
             return Err(Fault::Topics(StreamsStatus::MissingSourceTopics, detail));
         }
         let internal = all.clone().flat_map(|subtopology| &subtopology.repartition_sources);
         let fixed = internal.filter(|topic| topic.partitions != 0).map(|topic| &topic.name);
-        let (fixed, decided) = (fixed.collect(), BTreeMap::new());
+        let (fixed, decided) = (fixed.collect_tree(), BTreeMap::new());
         let mut numbers = Self { topology, image, fixed, decided };
         numbers.decided = numbers.of_repartition_topics()?;
         for subtopology in all {
@@ -124,7 +125,7 @@ impl<'a> Numbers<'a> {
         let sources = || all().flat_map(|subtopology| &subtopology.repartition_sources);
         let fixed = sources().filter(|topic| topic.partitions != 0);
         let mut known: BTreeMap<&String, i32> =
-            fixed.map(|topic| (&topic.name, topic.partitions)).collect();
+            fixed.map(|topic| (&topic.name, topic.partitions)).collect_tree();
         loop {
             let (mut is_complete, mut has_progress) = (true, false);
             for subtopology in all() {
@@ -168,7 +169,8 @@ impl<'a> Numbers<'a> {
         let (internal, external): (BTreeMap<&String, i32>, BTreeMap<&String, i32>) =
             counts.partition(|(name, _)| self.decided.contains_key(name));
         let fixed = internal.iter().filter(|(name, _)| self.fixed.contains(*name));
-        let fixed: BTreeMap<&String, i32> = fixed.map(|(name, count)| (*name, *count)).collect();
+        let fixed: BTreeMap<&String, i32> =
+            fixed.map(|(name, count)| (*name, *count)).collect_tree();
         // Others have to follow those that cannot change.
         let leading = [&external, &fixed, &internal].into_iter().find(|it| !it.is_empty());
         let Some(leading) = leading else { return Ok(0) };
@@ -230,7 +232,7 @@ impl<'a> Numbers<'a> {
         configuration.missing.sort_by(|one, other| one.name.cmp(&other.name));
         configuration.missing.dedup_by(|one, other| one.name == other.name);
         if !configuration.missing.is_empty() {
-            let names = configuration.missing.iter().map(|topic| &topic.name).collect();
+            let names = configuration.missing.iter().map(|topic| &topic.name).collect_tree();
             let detail = format!("Internal topics are missing: {}", summary(&names));
             configuration.problem = Some((StreamsStatus::MissingInternalTopics, detail));
         }

@@ -13,6 +13,7 @@ use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::turn::Turn;
 use crate::coordinator::group::{GroupError, Refused};
 use crate::planted::{Bug, planted};
+use crate::types::CollectTree as _;
 
 impl StreamsHeartbeatRequest {
     /// Looks at what needs no group.
@@ -102,7 +103,7 @@ impl StreamsGroup {
         // Of more than it has the group need not know.
         let reported: Option<BTreeSet<Task>> = request
             .tasks()
-            .map(|tasks| tasks.filter(|task| before.since(task).is_some()).collect());
+            .map(|tasks| tasks.filter(|task| before.since(task).is_some()).collect_tree());
         self.reconcile(turn, draft, &id, reported.as_ref());
         turn.set_timer(
             Timer::Member(Arc::clone(&self.id), Arc::clone(&id)),

@@ -22,7 +22,7 @@ use crate::protocol::messages::group_records::{
     Subtopology as RecordedSubtopology, TargetTaskIds, TaskIds, TopicInfo,
 };
 use crate::protocol::{Array, DecodeError, Message as _};
-use crate::types::Timestamp;
+use crate::types::{CollectTree as _, Timestamp};
 
 /// The one setting that assignments depend on.
 const STANDBY_REPLICAS: &str = "num.standby.replicas";
@@ -170,7 +170,7 @@ fn read_profile(bytes: &[u8], version: i16) -> Result<Profile, DecodeError> {
         topology_epoch: value.topology_epoch,
         process_id: value.process_id.to_owned(),
         endpoint: value.user_endpoint.map(|it| (it.host.to_owned(), it.port)),
-        client_tags: tags.map(|tag| (tag.key.to_owned(), tag.value.to_owned())).collect(),
+        client_tags: tags.map(|tag| (tag.key.to_owned(), tag.value.to_owned())).collect_tree(),
     })
 }
 
@@ -202,7 +202,7 @@ fn read_target(bytes: &[u8], version: i16) -> Result<BTreeSet<Task>, DecodeError
             of.partitions.iter().map(move |partition| Task::new(role, &subtopology, partition))
         })
     });
-    Ok(tasks.collect())
+    Ok(tasks.collect_tree())
 }
 
 /// A subtopology, some of its tasks, and the epoch of each.
@@ -265,7 +265,7 @@ fn read_ownership(bytes: &[u8], version: i16) -> Result<Ownership, DecodeError> 
                 })
             })
         });
-        tasks.collect()
+        tasks.collect_tree()
     };
     Ok(Ownership {
         epoch: value.member_epoch,
@@ -372,7 +372,7 @@ fn read_topology(bytes: &[u8], version: i16) -> Result<Topology, DecodeError> {
         };
         (Arc::from(it.subtopology_id), subtopology)
     });
-    Ok(Topology { epoch: value.epoch, subtopologies: subtopologies.collect() })
+    Ok(Topology { epoch: value.epoch, subtopologies: subtopologies.collect_tree() })
 }
 
 fn owned_pairs<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(String, String)> {

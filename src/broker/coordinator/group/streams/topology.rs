@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::coordinator::group::{GroupError, Refused};
+use crate::types::CollectTree as _;
 
 /// Parts of one application: the numbers of partitions of one may follow from those of another, so
 /// time goes with the square.
@@ -84,7 +85,7 @@ impl Subtopology {
         let sources = group.sources.iter().filter_map(|at| self.sources.get(place(*at)));
         let internal = group.repartition_sources.iter();
         let internal = internal.filter_map(|at| self.repartition_sources.get(place(*at)));
-        sources.chain(internal.map(|topic| &topic.name)).collect()
+        sources.chain(internal.map(|topic| &topic.name)).collect_tree()
     }
 }
 
@@ -93,7 +94,7 @@ impl Topology {
         let all = self.subtopologies.values().flat_map(|subtopology| {
             subtopology.read().chain(subtopology.changelogs.iter().map(|topic| &topic.name))
         });
-        all.collect()
+        all.collect_tree()
     }
 
     /// Which subtopology reads each topic.
@@ -101,7 +102,7 @@ impl Topology {
         let all = self.subtopologies.iter().flat_map(|(id, subtopology)| {
             subtopology.read().map(|topic| (topic.clone(), Arc::clone(id)))
         });
-        all.collect()
+        all.collect_tree()
     }
 
     /// Looks at what needs no topics.

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Assignment, Partitions, partitions_of};
-use crate::types::{TopicPartition, Uuid};
+use crate::types::{CollectTree as _, TopicPartition, Uuid};
 
 /// Overlapping classes are looked at so many times: each time about halves what is left.
 const ROUNDS_MAX: usize = 16;
@@ -89,7 +89,7 @@ impl Class {
     /// Gives what nobody has to whoever has least.
     fn fill(&mut self, loads: &mut [usize]) {
         let mut members: BTreeSet<(usize, usize)> =
-            self.members.iter().map(|member| (loads[*member], *member)).collect();
+            self.members.iter().map(|member| (loads[*member], *member)).collect_tree();
         for partition in self.free.drain(..) {
             let (load, member) = members.pop_first().expect("somebody wants each topic");
             self.taken.entry(member).or_default().push(partition);
@@ -102,8 +102,8 @@ impl Class {
     /// many.
     fn balance(&mut self, loads: &mut [usize]) -> usize {
         let load = |member: usize, loads: &[usize]| (loads[member], member);
-        let mut all: BTreeSet<_> = self.members.iter().map(|it| load(*it, loads)).collect();
-        let mut givers: BTreeSet<_> = self.taken.keys().map(|it| load(*it, loads)).collect();
+        let mut all: BTreeSet<_> = self.members.iter().map(|it| load(*it, loads)).collect_tree();
+        let mut givers: BTreeSet<_> = self.taken.keys().map(|it| load(*it, loads)).collect_tree();
         let mut moves = 0;
         while let (Some(&most), Some(&least)) = (givers.last(), all.first())
             && most.0 > least.0 + 1
