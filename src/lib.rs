@@ -5,11 +5,11 @@
 //! Each crate imports the modules below it: `crate::log` means the same everywhere.
 
 pub mod cli;
-pub mod runtime;
 
 pub use millstream_base::*;
 pub use millstream_broker::*;
 pub use millstream_control::*;
+pub use millstream_server::*;
 pub use millstream_storage::*;
 pub use millstream_tools::*;
 pub use millstream_wire::*;

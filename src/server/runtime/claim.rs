@@ -144,7 +144,7 @@ fn open(
                     && error.kind() == io::ErrorKind::AddrInUse
                     && tried < PORTS_TRIED =>
             {
-                tracing::debug!(%address, "this port is taken: another one is tried");
+                tracing::debug!(target: "millstream::runtime::claim", %address, "this port is taken: another one is tried");
             }
             result => return result,
         }

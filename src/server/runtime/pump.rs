@@ -390,7 +390,7 @@ impl Pump {
         if now.instant >= self.next_complaint {
             self.next_complaint = now.instant.after(COMPLAINT);
             let connections = self.sockets.len();
-            tracing::warn!(connections, "no more connections for now: {why}");
+            tracing::warn!(target: "millstream::runtime::pump", connections, "no more connections for now: {why}");
         }
     }
 

@@ -98,6 +98,7 @@ fn open(path: &FileName, mode: OpenMode, create: bool, closer: &Closer) -> DiskR
             static TOLD: Once = Once::new();
             TOLD.call_once(|| {
                 tracing::warn!(
+                    target: "millstream::runtime::blocking",
                     path = &**path,
                     "the file system has no O_DIRECT: writes go through the page cache"
                 );

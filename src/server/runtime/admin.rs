@@ -75,7 +75,7 @@ impl Admin {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let serve = move || {
             let ended = runtime.block_on(accept(self.0, Arc::new(observer), leaders));
-            tracing::error!(error = %ended, "admin port closed");
+            tracing::error!(target: "millstream::runtime::admin", error = %ended, "admin port closed");
         };
         std::thread::Builder::new().name("admin".to_owned()).spawn(serve).map(drop)
     }

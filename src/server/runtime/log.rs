@@ -12,6 +12,11 @@ use crate::protocol::ApiKey;
 use crate::trace::{DisconnectedClient, Event, TransactionEvent};
 use crate::types::{ClientFault, Instant, ShardId};
 
+/// Users name the target in `RUST_LOG` and find it in each line, so it does not follow the crate's name.
+macro_rules! log {
+    ($level:ident, $($line:tt)+) => { tracing::$level!(target: "millstream::runtime::log", $($line)+) };
+}
+
 /// What was said this recently is not said again: some of it happens whenever a client asks.
 const REPEAT_AFTER: Duration = Duration::from_secs(60);
 /// So many lines are remembered.
@@ -90,7 +95,8 @@ fn disconnected(shard: u16, client: &DisconnectedClient, left_out: LeftOut) {
         api.map(|key| ApiKey::from_key(key).map_or_else(|| key.to_string(), |it| it.to_string()));
     let left_out_of_others = (left_out.others > 0).then_some(left_out.others);
     let left_out = (left_out.same > 0).then_some(left_out.same);
-    tracing::warn!(
+    log!(
+        warn,
         shard,
         %address,
         client_id,
@@ -107,30 +113,26 @@ fn transactions(shard: u16, event: &TransactionEvent, left_out: LeftOut) {
     let left_out = Some(left_out.same + left_out.others).filter(|count| *count > 0);
     match event {
         TransactionEvent::NoTopic { problem } => {
-            tracing::error!(
-                shard,
-                problem,
-                "no transactions: __transaction_state cannot be created"
-            );
+            log!(error, shard, problem, "no transactions: __transaction_state cannot be created");
         }
         TransactionEvent::NotLoaded { partition, problem } => {
-            tracing::error!(shard, partition = partition.get(), problem, "transactions not loaded");
+            log!(error, shard, partition = partition.get(), problem, "transactions not loaded");
         }
         TransactionEvent::RecordsIgnored { partition, problem } => {
             let partition = partition.get();
-            tracing::error!(shard, partition, problem, "records of transactions ignored");
+            log!(error, shard, partition, problem, "records of transactions ignored");
         }
         TransactionEvent::TimedOut { transactional_id, timeout_ms } => {
             let text = "transaction aborted: it exceeded the producer's transaction.timeout.ms";
-            tracing::warn!(shard, transactional_id, timeout_ms, left_out, "{text}");
+            log!(warn, shard, transactional_id, timeout_ms, left_out, "{text}");
         }
         TransactionEvent::MarkerFenced { transactional_id, partition } => {
             let text = "transaction marker refused: the partition has seen a newer epoch";
-            tracing::warn!(shard, transactional_id, partition, left_out, "{text}");
+            log!(warn, shard, transactional_id, partition, left_out, "{text}");
         }
         TransactionEvent::MemoryFull => {
             let remedy = "raise memory.bytes or lower transactional.id.expiration.ms";
-            tracing::warn!(shard, "transactional producers refused for lack of memory: {remedy}");
+            log!(warn, shard, "transactional producers refused for lack of memory: {remedy}");
         }
     }
 }
@@ -142,62 +144,62 @@ fn line(shard: ShardId, event: &Event, left_out: LeftOut) {
         Event::TopicNotCreated { topic, problem } => {
             let left_out = left_out.same + left_out.others;
             let left_out = (left_out > 0).then_some(left_out);
-            tracing::warn!(shard, topic, left_out, "topic not created on demand: {problem}");
+            log!(warn, shard, topic, left_out, "topic not created on demand: {problem}");
         }
         Event::TooManyConnections { address } => {
-            tracing::warn!(shard, %address, "connections refused: see max.connections.per.ip");
+            log!(warn, shard, %address, "connections refused: see max.connections.per.ip");
         }
         Event::ConnectionsWait => {
             let settings = "max.connections and max.connection.creation.rate";
-            tracing::warn!(shard, "connections wait to be served: see {settings}");
+            log!(warn, shard, "connections wait to be served: see {settings}");
         }
-        Event::ClockSetForward { by } => tracing::warn!(shard, ?by, "{CLOCK_SET_FORWARD}"),
+        Event::ClockSetForward { by } => log!(warn, shard, ?by, "{CLOCK_SET_FORWARD}"),
         Event::LogDamaged { directory, problem } => {
-            tracing::error!(shard, directory, problem, "log damaged");
+            log!(error, shard, directory, problem, "log damaged");
         }
         Event::NotCompacted { directory, problem, again: true } => {
-            tracing::warn!(shard, directory, problem, "not compacted now");
+            log!(warn, shard, directory, problem, "not compacted now");
         }
         Event::NotCompacted { directory, problem, again: false } => {
-            tracing::error!(shard, directory, problem, "not compacted until the next start");
+            log!(error, shard, directory, problem, "not compacted until the next start");
         }
         Event::GroupsLost { partition, problem } => {
-            tracing::error!(shard, partition = partition.get(), problem, "groups not loaded");
+            log!(error, shard, partition = partition.get(), problem, "groups not loaded");
         }
         Event::GroupRecordsIgnored { partition, problem } => {
             let partition = partition.get();
-            tracing::error!(shard, partition, problem, "records of groups ignored");
+            log!(error, shard, partition, problem, "records of groups ignored");
         }
         Event::NoOffsetsTopic { problem } => {
-            tracing::error!(shard, problem, "no groups: __consumer_offsets cannot be created");
+            log!(error, shard, problem, "no groups: __consumer_offsets cannot be created");
         }
         Event::Transactions(event) => transactions(shard, event, left_out),
         Event::AlterationsUnused { problem } => {
-            tracing::warn!(shard, problem, "not all settings altered by clients are used");
+            log!(warn, shard, problem, "not all settings altered by clients are used");
         }
-        Event::Moved { from, to } => tracing::info!(shard, from, to, "partition moved"),
+        Event::Moved { from, to } => log!(info, shard, from, to, "partition moved"),
         Event::NotMoved { directory, to, problem } => {
-            tracing::warn!(shard, directory, to, problem, "partition not moved, to be tried again");
+            log!(warn, shard, directory, to, problem, "partition not moved, to be tried again");
         }
         Event::StrayDirectory { from, to } => {
-            tracing::warn!(shard, from, to, "directory of no topic kept under another name");
+            log!(warn, shard, from, to, "directory of no topic kept under another name");
         }
         Event::SettingWithoutEffect { name, reason } => {
-            tracing::warn!(shard, "{name}: accepted, no effect: {reason}");
+            log!(warn, shard, "{name}: accepted, no effect: {reason}");
         }
-        Event::Recovered { partitions } => tracing::debug!(shard, partitions, "recovered"),
-        Event::Cluster(text) => tracing::info!(shard, "{text}"),
-        Event::ClusterProblem(text) => tracing::warn!(shard, "{text}"),
-        Event::Serving => tracing::debug!(shard, "serving"),
-        Event::Stopping => tracing::debug!(shard, "stopping"),
+        Event::Recovered { partitions } => log!(debug, shard, partitions, "recovered"),
+        Event::Cluster(text) => log!(info, shard, "{text}"),
+        Event::ClusterProblem(text) => log!(warn, shard, "{text}"),
+        Event::Serving => log!(debug, shard, "serving"),
+        Event::Stopping => log!(debug, shard, "stopping"),
         Event::DirectoryOffline { directory, partitions, problem } => {
-            tracing::error!(shard, directory, partitions, problem, "{DIRECTORY_OFFLINE}");
+            log!(error, shard, directory, partitions, problem, "{DIRECTORY_OFFLINE}");
         }
         Event::DeviceFull { directory, free_bytes } => {
-            tracing::warn!(shard, directory, free_bytes, "{DEVICE_FULL}");
+            log!(warn, shard, directory, free_bytes, "{DEVICE_FULL}");
         }
         Event::DeviceHasSpace { directory, free_bytes } => {
-            tracing::info!(shard, directory, free_bytes, "device has space again");
+            log!(info, shard, directory, free_bytes, "device has space again");
         }
     }
 }

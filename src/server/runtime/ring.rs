@@ -373,6 +373,7 @@ impl<T> Ring<T> {
             static TOLD: Once = Once::new();
             TOLD.call_once(|| {
                 tracing::warn!(
+                    target: "millstream::runtime::ring",
                     "the file system has no fallocate: space for records is reserved by writing \
                      zeros, so that they are written twice"
                 );
