@@ -174,22 +174,22 @@ impl Context<'_> {
         reply: Reply,
     ) -> Option<Answer> {
         let partition = self.store.partition(slot);
+        let end = if read_committed { partition.last_stable() } else { partition.high_watermark() };
+        // Newer records go to another leader: the consumer would wait here, or reset its position.
+        if offset >= end.offset && partition.replica.is_stranded() {
+            return Some(Answer::Read(Err(AskError::NotHere)));
+        }
         let checked = current
             .map_or(Ok(()), |current| check_leader(partition, current))
             .and_then(|()| check_last_fetched(partition, last_fetched, offset));
         if let Err(error) = checked {
             return Some(Answer::Read(Err(error)));
         }
-        let end = if read_committed { partition.last_stable() } else { partition.high_watermark() };
         if offset < partition.log.start_offset() || offset > partition.end().offset {
             return Some(Answer::Read(Err(AskError::OffsetOutOfRange(bounds(partition)))));
         }
         // Between the high watermark and the log end there is something, but not to be seen yet.
         if offset >= end.offset || (bytes_max == 0 && !first_whole) {
-            // The consumer would wait here for records that go to another leader.
-            if partition.replica.is_stranded() && offset >= end.offset {
-                return Some(Answer::Read(Err(AskError::NotHere)));
-            }
             return Some(Answer::Read(Ok(read_result(partition, Parts::new()))));
         }
         let id = partition.id;

@@ -44,6 +44,8 @@ pub struct PartitionInfo {
     pub index: i32,
     /// The leader's node id, -1 while there is none.
     pub leader: i32,
+    /// -1 from brokers that do not report it.
+    pub leader_epoch: i32,
     /// The node ids of all replicas, the preferred leader first.
     pub replicas: Vec<i32>,
     /// Those of them that are in sync.
@@ -57,6 +59,17 @@ impl TopicInfo {
         found.map_or(-1, |info| info.leader)
     }
 
+    /// Never returns to a deposed leader (KIP-320), whose shorter log would pass for a truncation.
+    pub(super) fn update(&mut self, mut reported: Self) {
+        let is_same_topic = self.id == reported.id && self.id != Uuid::ZERO;
+        for (known, reported) in self.partitions.iter().zip(&mut reported.partitions) {
+            if is_same_topic && (0..known.leader_epoch).contains(&reported.leader_epoch) {
+                reported.clone_from(known);
+            }
+        }
+        *self = reported;
+    }
+
     fn of(topic: &MetadataResponseTopic<'_>) -> Self {
         let mut partitions: Vec<PartitionInfo> = topic
             .partitions
@@ -64,6 +77,7 @@ impl TopicInfo {
             .map(|partition| PartitionInfo {
                 index: partition.partition_index,
                 leader: partition.leader_id,
+                leader_epoch: partition.leader_epoch,
                 replicas: partition.replica_nodes.iter().collect(),
                 in_sync_replicas: partition.isr_nodes.iter().collect(),
             })
@@ -293,8 +307,8 @@ impl Cluster {
     /// Looks for the leaders of a topic again. If that fails, the next request will too, and say why.
     pub(super) fn refresh(&mut self, topic: &mut TopicInfo) {
         self.ask_elsewhere();
-        if let Ok(newer) = self.topic(&topic.name, false) {
-            *topic = newer;
+        if let Ok(reported) = self.topic(&topic.name, false) {
+            topic.update(reported);
         }
     }
 
@@ -504,4 +518,32 @@ impl Cluster {
 
 pub(super) fn join(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stale_metadata_does_not_bring_back_a_deposed_leader() {
+        let topic = |id: u8, leaders: &[(i32, i32)]| {
+            let partition = |(index, &(leader, leader_epoch))| {
+                let (replicas, in_sync_replicas) = (Vec::new(), Vec::new());
+                PartitionInfo { index, leader, leader_epoch, replicas, in_sync_replicas }
+            };
+            let partitions = (0..).zip(leaders).map(partition).collect();
+            TopicInfo {
+                name: "events".to_owned(),
+                id: Uuid::from_bytes([id; 16]),
+                is_internal: false,
+                partitions,
+            }
+        };
+        let mut known = topic(1, &[(3, 5), (3, 5), (3, 5)]);
+        known.update(topic(1, &[(2, 4), (2, 6), (2, -1), (2, 0)]));
+        assert_eq!(known, topic(1, &[(3, 5), (2, 6), (2, -1), (2, 0)]));
+        let created_again = topic(2, &[(1, 0)]);
+        known.update(created_again.clone());
+        assert_eq!(known, created_again);
+    }
 }

@@ -183,6 +183,7 @@ mod tests {
 
     fn topic(name: &str, replicas: &[&[i32]]) -> TopicInfo {
         let info = |(index, replicas): (i32, &&[i32])| PartitionInfo {
+            leader_epoch: 0,
             index,
             leader: replicas[0],
             replicas: replicas.to_vec(),

@@ -78,6 +78,7 @@ def stranded_leader(cluster):
     with faults.cut_off(cluster, node):
         refused = codes.NOT_LEADER_OR_FOLLOWER
         cluster.wait("a refused fetch at the log end", lambda: admin.fetch(node, "events", 1).error_code == refused)
+        expect("the code beyond the log end", admin.fetch(node, "events", 9).error_code, refused)
         expect("the code for a record", admin.offer(node, "events", "refused").error_code, refused)
         expect("the code for old records", admin.fetch(node, "events").error_code, 0)
     expect("the records", admin.read(cluster, "events"), ["before"])

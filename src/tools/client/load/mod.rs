@@ -298,7 +298,7 @@ impl Run<'_> {
             Action::LearnTopology => {
                 self.cluster.ask_elsewhere();
                 for topic in &mut self.topics {
-                    *topic = self.cluster.topic(&topic.name, false)?;
+                    topic.update(self.cluster.topic(&topic.name, false)?);
                 }
                 let (topology, addresses): (_, Addresses) =
                     learn(self.cluster, &self.topics, self.workload, &self.transactional_ids)?;
