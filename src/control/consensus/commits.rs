@@ -97,7 +97,10 @@ impl Quorum {
             self.events.push_back(QuorumEvent::Committed { end: Offset::new(end), epoch, records });
         }
         drop(batches);
-        if self.commits.marked < self.commits.delivered && self.is_due(self.commits.mark_at) {
+        // A node that took damage to a voter change for a torn write would count an old majority.
+        let unmarked = self.commits.marked + 1..=self.commits.delivered;
+        let has_voters = self.log.voter_sets().iter().any(|(end, _)| unmarked.contains(end));
+        if has_voters || !unmarked.is_empty() && self.is_due(self.commits.mark_at) {
             self.mark_committed();
         }
         self.ask_for_snapshot();

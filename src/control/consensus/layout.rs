@@ -61,7 +61,7 @@ pub(super) fn encode_committed(offset: i64) -> Vec<u8> {
     format!("{offset:020} {:08x}\n", crc32c(&offset.to_be_bytes())).into_bytes()
 }
 
-/// The file is never synced, so it may hold anything after a power cut.
+/// The file is overwritten in place, so it may hold anything after a power cut.
 pub(super) fn decode_committed(bytes: &[u8]) -> Option<i64> {
     let offset = str::from_utf8(bytes.get(..20)?).ok()?.parse().ok()?;
     (encode_committed(offset) == bytes).then_some(offset)

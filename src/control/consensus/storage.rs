@@ -28,6 +28,8 @@ enum StorageStep {
     CutSegment(u64),
     SyncSegment,
     MarkCommitted(i64),
+    OpenMark,
+    SyncMark,
     OpenReserve,
     FillReserve,
 }
@@ -82,6 +84,7 @@ pub(super) struct QuorumStorage {
     is_in_flight: bool,
     retry_at: Option<Instant>,
     segment: Option<FileHandle>,
+    mark: Option<FileHandle>,
     reserve: Option<FileHandle>,
     reserve_bytes: u64,
     reserve_parts_left: u64,
@@ -110,6 +113,7 @@ impl QuorumStorage {
             is_in_flight: false,
             retry_at: None,
             segment: None,
+            mark: None,
             reserve: None,
             reserve_bytes,
             reserve_parts_left: 0,
@@ -189,7 +193,12 @@ impl QuorumStorage {
     }
 
     pub(super) fn mark_committed(&mut self, offset: i64) {
-        self.push(JobPurpose::Optional, vec![StorageStep::MarkCommitted(offset)]);
+        use StorageStep::{MarkCommitted, OpenMark, SyncMark, SyncRoot};
+        let steps = match self.mark {
+            Some(_) => vec![MarkCommitted(offset), SyncMark],
+            None => vec![MarkCommitted(offset), SyncRoot, OpenMark, SyncMark],
+        };
+        self.push(JobPurpose::Optional, steps);
     }
 
     /// Appends a batch that ends at `end`, and returns its position.
@@ -319,6 +328,13 @@ impl QuorumStorage {
                 let bytes = layout::encode_committed(*offset);
                 DiskOp::WriteAt { path: self.root.join(layout::COMMITTED_FILE), position: 0, bytes }
             }
+            StorageStep::OpenMark => {
+                let path = self.root.join(layout::COMMITTED_FILE);
+                DiskOp::Open { path, mode: OpenMode::Buffered, create: false }
+            }
+            StorageStep::SyncMark => {
+                DiskOp::Sync { file: self.mark.clone().expect("an earlier step has opened it") }
+            }
             StorageStep::OpenReserve => open(layout::RESERVE_FILE),
             StorageStep::FillReserve => {
                 DiskOp::Allocate { file: reserve(), position: 0, len: self.reserve_bytes }
@@ -337,6 +353,7 @@ impl QuorumStorage {
                 // Also an allocation that fails may have taken space.
                 (self.reserve, self.reserve_parts_left) = (Some(file), RESERVE_PARTS);
             }
+            (StorageStep::OpenMark, Ok(DiskDone::Opened { file, .. })) => self.mark = Some(file),
             (_, Ok(DiskDone::Opened { file, .. })) => self.segment = Some(file),
             (_, Ok(_)) | (StorageStep::Remove(_), Err(DiskError::NotFound)) => {}
             (_, Err(error)) => return self.refused(now, job, step, error),

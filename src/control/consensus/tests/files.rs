@@ -23,10 +23,13 @@ impl QuorumWorld {
 }
 
 #[test]
-fn a_commit_takes_one_sync_and_a_restart_six() {
+fn a_commit_takes_one_sync_its_mark_one_and_a_restart_six() {
     let mut world = cluster(0, 1, 0);
+    world.run(ms(50));
     world.nodes[0].syncs = 0;
     (0..5).for_each(|_| world.append());
+    world.run(ms(50));
+    assert_eq!(core::mem::take(&mut world.nodes[0].syncs), 1);
     world.run(ms(1000));
     assert_eq!(core::mem::take(&mut world.nodes[0].syncs), 1);
     world.kill(0);
@@ -125,6 +128,24 @@ fn a_voter_that_has_lost_records_does_not_elect_a_leader_without_them() {
         world.settle(ms(3000));
         world.kill(0);
         world.settle(ms(300));
+    }
+}
+
+#[test]
+fn a_founder_that_has_lost_the_other_voters_does_not_lead_alone() {
+    for seed in (0..20).step_by(2) {
+        let mut world = cluster(seed, 3, 0);
+        world.run(ms(20));
+        let founder = world.leader().unwrap();
+        let log = &world.quorum(founder).log;
+        let (end, _) = log.voter_sets().iter().find(|(_, set)| set.keys().count() == 2).unwrap();
+        let before = log.since(0).take_while(|batch| batch.point.end < *end);
+        let position = before.map(|batch| batch.bytes.len()).sum::<usize>() + 70;
+        world.cut_power(founder);
+        world.nodes[founder].flip(&segment_name(0), position);
+        world.start(founder);
+        world.settle(ms(5000));
+        assert!(world.nodes[founder].has_said("is damaged"), "seed {seed}");
     }
 }
 
