@@ -84,7 +84,8 @@ def produce_through_kill(cluster, names, victim, data, is_replicated):
         cluster.wait("a batch of each producer", all_wait)
         victim.kill()
 
-    blocked.drop([victim], f"tcp sport {faults.INTERNAL_PORT}")
+    # Resets pass: the blocked node may be the controller, which learns of the kill from a refused connection.
+    blocked.drop([victim], f"tcp sport {faults.INTERNAL_PORT} tcp flags & rst == 0")
     at_once(idempotent, write, kill)
     blocked.heal()
     cluster.settle()
