@@ -725,9 +725,13 @@ impl Store {
         }
     }
 
-    /// Whether an entry of `bytes` of the metadata log can be logged now; else in a later turn.
+    /// Whether `bytes` of metadata, or of a log start, can be logged now; else in a later turn.
     pub fn has_metadata_room(&mut self, bytes: usize) -> bool {
-        let has_room = self.wal.has_room(bytes, Urgency::MakesRoom);
+        // On a full device the entry may be the deletion that frees space.
+        let is_full =
+            self.wal.is_starved() || self.checkpointer.is_in_vain() || self.directories.are_full();
+        let has_room = self.wal.has_room(bytes, Urgency::MakesRoom)
+            && (is_full || self.wal.can_carry_after(bytes));
         // A shard without appends has no other reason for the checkpoint that frees its log.
         if !has_room && !self.waits_for_checkpoint() {
             self.wait_for(Lack::Checkpoint, bytes);

@@ -272,7 +272,7 @@ impl Store {
         let is_known = start <= self.partitions[slot as usize].durable_end().offset;
         if (self.bypass.has(slot) && !is_known)
             || self.is_truncating(slot)
-            || !self.wal.has_room(payload.len(), Urgency::MakesRoom)
+            || !self.has_metadata_room(payload.len())
         {
             return false;
         }

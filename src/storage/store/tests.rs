@@ -272,6 +272,31 @@ fn a_log_that_cannot_grow_takes_no_more_than_it_can_carry() {
 }
 
 #[test]
+fn a_flood_of_metadata_leaves_room_to_carry_old_blocks() {
+    for (count, bytes) in [(1, 200), (1, 40 * KIB), (30, 200), (30, 40 * KIB)] {
+        let mut world = World::new();
+        world.look_at_the_device(1 << 30);
+        for number in 0..count {
+            let slot = world.add_partition_with(number, settings());
+            world.append_with_patience(slot, 0, 3000).unwrap();
+        }
+        for entry in 0..1000 {
+            world.settle();
+            let has_room = (0..5).any(|_| {
+                let has_room = world.store.has_metadata_room(bytes);
+                if !has_room {
+                    world.store.set_metadata_generation(None);
+                    world.settle();
+                }
+                has_room
+            });
+            assert!(has_room, "entry {entry} of {bytes} bytes, {count} partitions");
+            let _ = world.store.log_metadata(&vec![7; bytes]);
+        }
+    }
+}
+
+#[test]
 fn appends_that_would_wait_for_space_on_the_device_are_refused_until_there_is_some() {
     let (mut world, slot) = full();
     assert!(!world.store.has_room(KIB), "it waits for a checkpoint");

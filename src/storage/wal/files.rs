@@ -229,6 +229,18 @@ impl Files {
         self.live.len() > 1 && !self.has_reserve(NO_SLOT, left.saturating_sub(bytes))
     }
 
+    /// Whether all blocks can still be carried after a commit of `bytes`, in these files or in further ones.
+    pub(super) fn can_carry_after(&self, bytes: u64) -> bool {
+        let left = self.live.back().map_or(0, |live| self.bytes_left(live));
+        let file_bytes = self.limits.file_bytes_max;
+        let further = self.bytes_max().saturating_sub(self.total_bytes()) / file_bytes;
+        // A commit that does not fit into the current file ends it.
+        let current = if left >= bytes { self.carries(left) } else { 0 };
+        let room = current + self.free_carries + further * self.carries(file_bytes);
+        let carried = self.carried_bytes + self.carried_since;
+        carried == 0 || room >= carried + bytes || self.has_place(bytes, Urgency::Ordinary)
+    }
+
     /// Whether `bytes` more, together with what earlier lives left, are above the cap: lives that end
     /// one soon after the other would leave a start more and more to replay.
     fn waits_for_earlier(&self, bytes: u64) -> bool {

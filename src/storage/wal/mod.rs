@@ -257,6 +257,16 @@ impl Wal {
         room
     }
 
+    /// Whether an entry with a payload of `bytes` leaves the room that a checkpoint needs to free files.
+    pub fn can_carry_after(&mut self, bytes: usize) -> bool {
+        let commit = self.commit_bytes(entry_bytes(bytes));
+        let can_carry = self.files.can_carry_after(commit);
+        if !can_carry {
+            self.wanted_bytes = self.wanted_bytes.max(commit);
+        }
+        can_carry
+    }
+
     /// Whether ordinary appends that do not fit into the open commit wait for the one under way.
     pub fn awaits_commit(&self) -> bool {
         self.stages.len() >= STAGES_MAX
