@@ -281,8 +281,10 @@ pub fn log_recovery(data: &[u8]) {
     directory.put("00000000000000000000.index", offsets);
     directory.put("00000000000000000000.timeindex", times);
     let position = Position::new(part(4) as u64);
+    let synced = Place { segment_base_offset: Offset::ZERO, position };
     let checkpoint = LogCheckpoint {
-        synced: Place { segment_base_offset: Offset::ZERO, position },
+        synced,
+        logged: synced,
         start_offset: Offset::new(i64::from(head[6])),
         end_offset: Offset::new(1000),
         largest: None,

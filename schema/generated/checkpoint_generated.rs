@@ -1355,6 +1355,8 @@ impl<'a> Partition<'a> {
   pub const VT_ENDED: ::flatbuffers::VOffsetT = 34;
   pub const VT_HIGH_WATERMARK: ::flatbuffers::VOffsetT = 36;
   pub const VT_TRUNCATION_SEQUENCE: ::flatbuffers::VOffsetT = 38;
+  pub const VT_LOGGED_SEGMENT_BASE_OFFSET: ::flatbuffers::VOffsetT = 40;
+  pub const VT_LOGGED_POSITION: ::flatbuffers::VOffsetT = 42;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1366,6 +1368,8 @@ impl<'a> Partition<'a> {
     args: &'args PartitionArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Partition<'bldr>> {
     let mut builder = PartitionBuilder::new(_fbb);
+    builder.add_logged_position(args.logged_position);
+    builder.add_logged_segment_base_offset(args.logged_segment_base_offset);
     builder.add_truncation_sequence(args.truncation_sequence);
     builder.add_high_watermark(args.high_watermark);
     builder.add_first_timestamp(args.first_timestamp);
@@ -1514,6 +1518,20 @@ impl<'a> Partition<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Partition::VT_TRUNCATION_SEQUENCE, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn logged_segment_base_offset(&self) -> i64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<i64>(Partition::VT_LOGGED_SEGMENT_BASE_OFFSET, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn logged_position(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Partition::VT_LOGGED_POSITION, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Partition<'_> {
@@ -1540,6 +1558,8 @@ impl ::flatbuffers::Verifiable for Partition<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, EndedTransaction>>>("ended", Self::VT_ENDED, false)?
      .visit_field::<i64>("high_watermark", Self::VT_HIGH_WATERMARK, false)?
      .visit_field::<u64>("truncation_sequence", Self::VT_TRUNCATION_SEQUENCE, false)?
+     .visit_field::<i64>("logged_segment_base_offset", Self::VT_LOGGED_SEGMENT_BASE_OFFSET, false)?
+     .visit_field::<u64>("logged_position", Self::VT_LOGGED_POSITION, false)?
      .finish();
     Ok(())
   }
@@ -1563,6 +1583,8 @@ pub struct PartitionArgs<'a> {
     pub ended: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, EndedTransaction>>>,
     pub high_watermark: i64,
     pub truncation_sequence: u64,
+    pub logged_segment_base_offset: i64,
+    pub logged_position: u64,
 }
 impl<'a> Default for PartitionArgs<'a> {
   #[inline]
@@ -1586,6 +1608,8 @@ impl<'a> Default for PartitionArgs<'a> {
       ended: None,
       high_watermark: -1,
       truncation_sequence: 0,
+      logged_segment_base_offset: 0,
+      logged_position: 0,
     }
   }
 }
@@ -1668,6 +1692,14 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PartitionBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Partition::VT_TRUNCATION_SEQUENCE, truncation_sequence, 0);
   }
   #[inline]
+  pub fn add_logged_segment_base_offset(&mut self, logged_segment_base_offset: i64) {
+    self.fbb_.push_slot::<i64>(Partition::VT_LOGGED_SEGMENT_BASE_OFFSET, logged_segment_base_offset, 0);
+  }
+  #[inline]
+  pub fn add_logged_position(&mut self, logged_position: u64) {
+    self.fbb_.push_slot::<u64>(Partition::VT_LOGGED_POSITION, logged_position, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PartitionBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     PartitionBuilder {
@@ -1703,6 +1735,8 @@ impl ::core::fmt::Debug for Partition<'_> {
       ds.field("ended", &self.ended());
       ds.field("high_watermark", &self.high_watermark());
       ds.field("truncation_sequence", &self.truncation_sequence());
+      ds.field("logged_segment_base_offset", &self.logged_segment_base_offset());
+      ds.field("logged_position", &self.logged_position());
       ds.finish()
   }
 }

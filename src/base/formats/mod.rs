@@ -29,9 +29,9 @@ pub use generated::checkpoint_file::checkpoint;
 pub use generated::metadata_file::metadata;
 pub use generated::wal_file::wal;
 
-/// The version of all of them, as each file names it. What only adds fields keeps it; what an earlier
-/// release would misread raises it, and `tests/released` gets data of the version before.
-pub const VERSION: u32 = 3;
+/// The version of all of them, as each file names it. Each change of a format raises it, and adds
+/// data to `tests/released`.
+pub const VERSION: u32 = 4;
 
 /// Whether this release reads files of `version`.
 pub fn is_readable(version: u32) -> bool {

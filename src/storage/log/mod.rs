@@ -378,7 +378,11 @@ impl Log {
             }),
         };
         let Self { start_offset, end_offset, .. } = *self;
-        LogCheckpoint { synced, start_offset, end_offset, largest, first_timestamp }
+        let active = self.active.as_ref().map(|it| (it.base(), it.size));
+        let newest = active.or_else(|| self.sealing.back().map(|it| (it.base(), it.size)));
+        let logged =
+            newest.map_or(synced, |(base, position)| Place { segment_base_offset: base, position });
+        LogCheckpoint { synced, logged, start_offset, end_offset, largest, first_timestamp }
     }
 
     /// What a checkpoint would keep of this log if all whole blocks were synced.
@@ -389,7 +393,7 @@ impl Log {
             Place { position: Position::new(round_down_to_block(end.position.get())), ..end };
         let largest = self.active.as_ref().and_then(Active::largest);
         let first_timestamp = self.active.as_ref().and_then(Active::first_timestamp);
-        LogCheckpoint { synced, start_offset, end_offset, largest, first_timestamp }
+        LogCheckpoint { synced, logged: end, start_offset, end_offset, largest, first_timestamp }
     }
 
     /// Notes that a durable checkpoint has [`Log::synced`] in the segment at `base`: the files of

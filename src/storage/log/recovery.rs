@@ -38,6 +38,8 @@ const TOKEN_CUT_SYNC: u32 = 10;
 pub struct LogCheckpoint {
     /// Everything before this place is durable in the segments.
     pub synced: Place,
+    /// The write-ahead log has the bytes from there up to this place.
+    pub logged: Place,
     pub start_offset: Offset,
     /// The log end, whose bytes the write-ahead log may have to complete.
     pub end_offset: Offset,
@@ -460,6 +462,8 @@ impl LogRecovery {
         for entry in std::mem::take(&mut self.entries) {
             log.replay(&entry, &self.settings, chunks, &mut uncovered)?;
         }
+        // Replay takes a rotten last commit for a torn one, but the checkpoint has counted its offsets.
+        uncovered.extend(self.checkpoint.map(|checkpoint| checkpoint.logged));
         covered(&log, &uncovered)?;
         Ok(log)
     }
@@ -551,6 +555,7 @@ mod tests {
         let largest = Some((Timestamp::new(500), Offset::new(9)));
         LogCheckpoint {
             synced,
+            logged: synced,
             start_offset: Offset::ZERO,
             end_offset: Offset::new(10),
             largest,
@@ -616,6 +621,15 @@ mod tests {
         }
         assert!(log.is_synced());
         assert_eq!(disk.lengths[LOG], 8192);
+    }
+
+    #[test]
+    #[should_panic(expected = "Gap")]
+    fn a_log_without_the_bytes_that_its_checkpoint_counts_on_is_not_served() {
+        let logged = Place { position: Position::new(8192 + 100), ..TWO_BLOCKS };
+        let checkpoint = LogCheckpoint { logged, ..synced_to(TWO_BLOCKS) };
+        let indexes = (&OffsetIndex::default(), &TimeIndex::default());
+        recovered(&mut AnsweringDisk::new(1 << 30), (checkpoint, Vec::new()), indexes);
     }
 
     /// `segment.ms` counts from the first batch, however often the broker was started since.

@@ -82,6 +82,8 @@ pub(super) fn encode(
             largest_timestamp_offset: offset.get(),
             end_offset: log.end_offset.get(),
             log_start_offset: log.start_offset.get(),
+            logged_segment_base_offset: log.logged.segment_base_offset.get(),
+            logged_position: log.logged.position.get(),
             epochs: Some(epochs),
             producers: Some(producers),
             first_dirty_offset: partition.first_dirty_offset.get(),
@@ -186,6 +188,10 @@ pub(super) fn decode(bytes: &[u8], now: Now) -> Option<PartitionRecord> {
             .unwrap_or(Offset::new(record.end_offset())),
         log: LogCheckpoint {
             synced,
+            logged: Place {
+                segment_base_offset: Offset::new(record.logged_segment_base_offset()),
+                position: Position::new(record.logged_position()),
+            },
             start_offset: Offset::new(record.log_start_offset()),
             end_offset: Offset::new(record.end_offset()),
             first_timestamp: Some(record.first_timestamp())

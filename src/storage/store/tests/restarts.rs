@@ -22,6 +22,7 @@ fn a_checkpoint_knows_since_when_a_segment_and_a_producer_are_there() {
     world.set_millis(9000);
     let record = record::decode(&bytes, world.now).unwrap();
     assert_eq!(record.log.first_timestamp, Some(Timestamp::new(500)));
+    assert_eq!(record.log.logged, world.store.partition(slot).log.end());
     let producers = record.producers.sorted();
     assert_eq!(producers[0].1.seen, Timestamp::new(800));
 }
