@@ -237,6 +237,10 @@ impl Quorum {
         match outcome {
             StorageOutcome::SnapshotWritten => self.snapshot_written(),
             StorageOutcome::SnapshotFailed(error) => self.snapshot_failed(error),
+            StorageOutcome::MarkFailed(error) => self.warn(format!(
+                "could not store the committed offset of {directory}: {error}; damage to the \
+                 newest records may go unnoticed"
+            )),
             StorageOutcome::Delayed(error) => self.warn(format!(
                 "could not write the metadata log in {directory}: {error}; trying again"
             )),

@@ -62,6 +62,7 @@ struct StorageJob {
 pub(super) enum StorageOutcome {
     SnapshotWritten,
     SnapshotFailed(DiskError),
+    MarkFailed(DiskError),
     /// The request will be repeated.
     Delayed(DiskError),
     Broken(DiskError),
@@ -384,6 +385,9 @@ impl QuorumStorage {
         step: usize,
         error: DiskError,
     ) -> Option<StorageOutcome> {
+        if matches!(job.steps[0], StorageStep::MarkCommitted(_)) {
+            return Some(StorageOutcome::MarkFailed(error));
+        }
         let borrows = error == DiskError::Full && self.may_borrow(&job);
         if !job.purpose.is_required() && !borrows {
             // First of all, since the partial file may hold the space that the next job needs.
