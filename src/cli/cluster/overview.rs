@@ -98,6 +98,13 @@ impl Overview {
         })
     }
 
+    /// Nodes that follow the metadata log, and are neither brokers nor voters.
+    pub(super) fn bare_observers(&self) -> impl Iterator<Item = i32> {
+        let observers = self.status.quorum.iter().flat_map(|quorum| &quorum.observers);
+        let running = observers.filter(|it| it.is_running()).map(|it| it.node);
+        running.filter(|id| self.status.nodes.iter().all(|node| node.id != *id))
+    }
+
     pub(super) fn single_replica_topics(&self) -> BTreeSet<&str> {
         let single = self.partitions.iter().filter(|(_, info)| info.replicas.len() == 1);
         single.map(|((topic, _), _)| topic.as_str()).collect()

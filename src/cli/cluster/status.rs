@@ -183,6 +183,12 @@ fn text(overview: &Overview) -> String {
              cluster remove-voter {node}`, then `millstream cluster add-voter {node}`\n"
         );
     }
+    for node in overview.bare_observers() {
+        text += &format!(
+            "\nnode {node} follows the metadata log, but is neither a broker nor a voter: if it is \
+             a controller, run `millstream cluster add-voter {node}`\n"
+        );
+    }
     let rows = ailing(overview, |nodes| Json::text(units::ids(nodes))).take(SHOWN_MAX);
     if let Some(table) = Json::list(rows).table() {
         text += &format!("\n{table}{}", more(overview.ailing.len()));

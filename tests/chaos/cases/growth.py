@@ -209,6 +209,19 @@ def replaced_node(cluster):
 
 
 @case("chaos")
+def spare_controller(cluster):
+    """The status names a controller that does not vote, and the command that makes it a voter."""
+    cluster.start(cluster.add(1, controllers=[1]))
+    spare = cluster.add(3, "controller", [1])
+    spare.settings["controller.quorum.auto.join.enable"] = "false"
+    spare.start()
+    cluster.wait("the hint", lambda: "cluster add-voter 3" in cluster.run("cluster", "status"), 0.5)
+    cluster.run("cluster", "add-voter", spare.id)
+    expect("the voters", sorted(cluster.voters()), [1, 3])
+    return compare_replicas(cluster)
+
+
+@case("chaos")
 def development_cluster(cluster):
     """`millstream cluster dev` runs three nodes, and one Ctrl-C ends them."""
     process = subprocess.Popen([BINARY, "cluster", "dev", "--nodes", "3"], cwd=cluster.folder, start_new_session=True)
