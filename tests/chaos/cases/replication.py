@@ -135,6 +135,31 @@ def eligible_leader(cluster):
 
 
 @case("chaos")
+def refused_commit(cluster):
+    """Below min.insync.replicas an offset commit gets an error on which clients retry."""
+    brokers = three_brokers(cluster, PATIENT | {"offsets.commit.timeout.ms": 1000})
+    admin.create(cluster, "events", [[1, 2, 3]])
+
+    def commit(offset):
+        topics = [{"name": "events", "partitions": [{"committed_offset": offset}]}]
+        response = admin.coordinator(cluster, "readers").call("OffsetCommit", 8, group_id="readers", topics=topics)
+        return response.topics[0].partitions[0].error_code
+
+    cluster.wait("a commit", lambda: commit(1) == 0)
+    cluster.settle()
+    coordinator = admin.coordinator(cluster, "readers")
+    others = [node for node in brokers if node is not coordinator]
+    for node in others:
+        node.kill()
+    cluster.wait_in_sync("events", [coordinator.id])
+    expect("the commit", commit(2), codes.COORDINATOR_NOT_AVAILABLE)
+    expect("the committed offsets", admin.committed(cluster, "readers"), {0: 1})
+    cluster.start(*others)
+    cluster.wait("a commit", lambda: commit(3) == 0)
+    return compare_replicas(cluster)
+
+
+@case("chaos")
 def long_absence(cluster):
     """While a broker is down, topics are replaced, trimmed and compacted; a new one starts from a snapshot."""
     settings = {"metadata.log.max.record.bytes.between.snapshots": 1000, "log.cleaner.backoff.ms": 200}

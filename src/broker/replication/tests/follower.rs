@@ -3,14 +3,14 @@
 use super::*;
 use crate::config::{BrokerSettings, Machine, Sources};
 use crate::log::LeaderEpochs;
+use crate::protocol::Call;
 use crate::protocol::messages::fetch::FetchRequest;
 use crate::record::{BatchBuilder, BatchOptions, NewRecord};
 use crate::types::Timestamp;
 
-/// The session epoch, the numbers of named and of forgotten partitions, and the wait of the next fetch.
-fn next_fetch(fetcher: &mut ReplicaFetcher, millis: u64) -> Option<(i32, usize, usize, i32)> {
+fn next_call(fetcher: &mut ReplicaFetcher, millis: u64, overrides: &[&str]) -> Option<Call> {
     let machine = Machine { memory_bytes: 1 << 30, cores: 1 };
-    let sources = Sources { file: None, overrides: &[], machine, strict: true };
+    let sources = Sources { file: None, overrides, machine, strict: true };
     let settings = &BrokerSettings::resolve(&sources).unwrap().settings.replication;
     let context = FetcherContext {
         now: at(millis),
@@ -19,7 +19,12 @@ fn next_fetch(fetcher: &mut ReplicaFetcher, millis: u64) -> Option<(i32, usize, 
         settings,
         memory_bytes: 1 << 20,
     };
-    let call = fetcher.next_call(&context, 1)?;
+    fetcher.next_call(&context, 1)
+}
+
+/// The session epoch, the numbers of named and of forgotten partitions, and the wait of the next fetch.
+fn next_fetch(fetcher: &mut ReplicaFetcher, millis: u64) -> Option<(i32, usize, usize, i32)> {
+    let call = next_call(fetcher, millis, &[])?;
     let request = FetchRequest::decode(call.newest().1, call.newest().0).unwrap();
     let named = request.topics.iter().map(|it| it.partitions.len()).sum();
     let forgotten = request.forgotten_topics_data.iter().map(|it| it.partitions.len()).sum();
@@ -59,6 +64,21 @@ fn the_next_fetch_waits_for_the_commit_and_names_only_what_has_changed() {
         next_fetch(&mut fetcher, 1001),
         Some((0, 1000, 0, 500)),
         "the leader keeps no session"
+    );
+}
+
+#[test]
+fn a_fetch_has_the_configured_limits() {
+    let mut fetcher = parked();
+    respond(&mut fetcher, 0);
+    let limits = ["min.bytes=10", "max.bytes=20", "response.max.bytes=30", "wait.max.ms=40"];
+    let limits = limits.map(|limit| format!("replica.fetch.{limit}"));
+    let call = next_call(&mut fetcher, 1001, &limits.each_ref().map(String::as_str)).unwrap();
+    let request = FetchRequest::decode(call.newest().1, call.newest().0).unwrap();
+    let first = request.topics.iter().flat_map(|it| it.partitions).next().unwrap();
+    assert_eq!(
+        (request.min_bytes, first.partition_max_bytes, request.max_bytes, request.max_wait_ms),
+        (10, 20, 30, 40)
     );
 }
 
