@@ -207,7 +207,12 @@ fn restart(id: TopicPartition, source: PartitionSource, now: Now) -> bool {
     directory.put("00000000000000000000.log", &[0; 8192]);
     let name = "topic-0".to_owned();
     let (settings, leader_epoch) = (
-        PartitionSettings { log: LOG_SETTINGS, durability: Durability::Disk, cleanup: CLEANUP },
+        PartitionSettings {
+            log: LOG_SETTINGS,
+            durability: Durability::Disk,
+            cleanup: CLEANUP,
+            is_internal: false,
+        },
         LeaderEpoch::new(0),
     );
     let has_directory = true;

@@ -103,6 +103,7 @@ impl TopicEntry {
             },
             durability: if memory { Durability::Memory } else { Durability::Disk },
             cleanup,
+            is_internal: self.is_internal(),
         }
     }
 

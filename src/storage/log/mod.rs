@@ -64,6 +64,7 @@ pub use self::time_index::TimeIndex;
 pub use self::transaction_index::AbortedTransaction;
 pub use self::truncation::{KeptBatches, SegmentMark, Shortening};
 pub use self::unsynced::Unsynced;
+pub(crate) use self::writer::RESERVATION_BYTES_MIN;
 
 /// Kafka's file for the topic's id.
 pub const METADATA_FILE: &str = "partition.metadata";
@@ -690,6 +691,14 @@ impl Log {
         {
             active.writer.reserve_ahead(&self.directory, active.size.get(), queue);
         }
+    }
+
+    /// As [`Log::reserve`], on a full device whose reserve other logs need too.
+    pub fn reserve_sparingly(&mut self, queue: &mut DiskQueue<'_>) {
+        if let Some(active) = &mut self.active {
+            active.writer.limit_reservation();
+        }
+        self.reserve(queue);
     }
 
     /// Its directory's parent and name, if it has come into being.

@@ -16,7 +16,7 @@ use crate::types::{Offset, Position};
 /// Writes of one segment at the same time.
 const WRITES_MAX: usize = 4;
 /// The first reservation of a segment's space; later ones double up to the largest.
-const RESERVATION_BYTES_MIN: u64 = 64 << 10;
+pub(crate) const RESERVATION_BYTES_MIN: u64 = 64 << 10;
 const RESERVATION_BYTES_MAX: u64 = 64 << 20;
 
 #[derive(Debug)]
@@ -313,7 +313,7 @@ impl SegmentWriter {
             (Step::Reserve, Err(DiskError::Full)) => {
                 self.reserving = None;
                 self.starved = true;
-                self.step_max = RESERVATION_BYTES_MIN;
+                self.limit_reservation();
             }
             (Step::Open, Err(DiskError::Full)) => {
                 self.file = FileState::Closed;
@@ -363,6 +363,11 @@ impl SegmentWriter {
     fn opened(&mut self, file: FileHandle) {
         self.allocated = round_down_to_block(self.kept);
         self.file = FileState::Open(file);
+    }
+
+    /// Makes the next reservation a small one.
+    pub(super) fn limit_reservation(&mut self) {
+        self.step_max = RESERVATION_BYTES_MIN;
     }
 
     /// Tries to reserve again after the device was full.

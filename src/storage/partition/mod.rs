@@ -45,6 +45,8 @@ pub struct PartitionSettings {
     pub durability: Durability,
     /// What is removed.
     pub cleanup: CleanupSettings,
+    /// It holds a coordinator's records, which a full device still takes for a while.
+    pub is_internal: bool,
 }
 
 /// An end of a log: the offset behind a batch, and the place behind it.

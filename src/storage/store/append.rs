@@ -95,7 +95,7 @@ pub(super) enum AppendClass {
 }
 
 /// Bytes of an append in the write-ahead log, with a block that may have to be carried along.
-const fn with_carried(bytes: usize) -> usize {
+pub(super) const fn with_carried(bytes: usize) -> usize {
     bytes + 2 * BLOCK_BYTES
 }
 
@@ -314,43 +314,6 @@ impl Store {
         }
     }
 
-    /// Refuses a batch, unless it ends a transaction and the write-ahead log's reserve has room for it.
-    fn append_to_full_device(
-        &mut self,
-        class: &AppendClass,
-        slot: u32,
-        batch: &Batch<'_>,
-        reply: Option<Reply>,
-        now: Now,
-    ) -> Outcome {
-        let producers = &mut self.partitions[slot as usize].producers;
-        let ends_transaction = match class {
-            AppendClass::Ordinary => {
-                producers.refused(batch.header, now);
-                false
-            }
-            AppendClass::Marker(_) | AppendClass::Follower { .. } => {
-                batch.header.attributes.is_control()
-                    && producers.has_open_transaction(batch.header.producer_id)
-            }
-            AppendClass::Decision => true,
-        };
-        let bytes = batch.header.total_bytes();
-        if !ends_transaction
-            || self.wal.is_refused()
-            || !self.wal.has_room(with_carried(bytes), Urgency::MakesRoom)
-        {
-            return Outcome::Answered(Err(AppendError::StorageFull));
-        }
-        // These few bytes may exceed the bound: no checkpoint frees memory on a full device.
-        self.make_memory(slot, bytes);
-        let bypasses = self.bypass.has(slot);
-        if !bypasses {
-            self.wal.keep_together(with_carried(bytes), Urgency::MakesRoom);
-        }
-        self.append_in_room(class, slot, batch, reply, bypasses, now)
-    }
-
     /// Whether `bytes` for a partition would wait for space on a device, which nothing here brings.
     pub(super) fn refuses(&mut self, slot: u32, bytes: usize) -> bool {
         let directory = self.partitions[slot as usize].log.log_directory();
@@ -519,7 +482,7 @@ impl Store {
         self.lacks_log(bytes).or_else(|| memory(self).then_some(Lack::Memory))
     }
 
-    fn append_in_room(
+    pub(super) fn append_in_room(
         &mut self,
         class: &AppendClass,
         slot: u32,

@@ -9,6 +9,7 @@ mod compaction;
 mod directories;
 mod figures;
 mod following;
+mod full;
 mod memory;
 mod moves;
 mod offline;

@@ -7,6 +7,7 @@ use core::time::Duration;
 use crate::io::{
     DiskDone, DiskError, DiskOp, DiskQueue, DiskResult, FileHandle, FileName, FreeSpace, OpenMode,
 };
+use crate::log::RESERVATION_BYTES_MIN;
 use crate::types::{Instant, ShardId};
 
 /// The name of a reserve's file, before the number of its shard.
@@ -18,6 +19,8 @@ const RESERVE_SHARE: u64 = 64;
 /// Bytes without space reserved for them may be this part of the free space: until the next look
 /// nobody takes the rest, though every shard counts like this.
 const FREE_SHARE: u64 = 256;
+/// Groups and transactions may use this part of the reserve on a full device.
+const LENT_SHARE: u64 = 4;
 
 const TOKEN_FREE: u32 = 0;
 const TOKEN_OPEN: u32 = 1;
@@ -41,6 +44,8 @@ pub(super) struct Space {
     wanted_back: bool,
     /// Bytes in memory for which no segment has space reserved.
     unreserved: u64,
+    /// Bytes admitted since the device became full.
+    lent: u64,
     /// Logs whose reservation failed.
     starved: Vec<u32>,
 }
@@ -78,6 +83,7 @@ impl Space {
             reserve: Reserve::Unknown,
             wanted_back: false,
             unreserved: 0,
+            lent: 0,
             starved: Vec::new(),
         }
     }
@@ -130,6 +136,18 @@ impl Space {
         let Some(free) = self.free else { return false };
         let most = self.reserve_of(free).max(free.free_bytes / FREE_SHARE);
         self.unreserved + bytes <= most.max(bytes)
+    }
+
+    /// Counts `bytes` against the share of the reserve that a full device lends, unless that is used up.
+    pub(super) fn lend(&mut self, bytes: u64, needs_reservation: bool) -> bool {
+        let Some(free) = self.free else { return false };
+        let share = self.reserve_of(free) / LENT_SHARE;
+        let cost = bytes + if needs_reservation { RESERVATION_BYTES_MIN } else { 0 };
+        // Another program may have taken a reserve that was given back.
+        let is_there = self.reserve == Reserve::Held || free.free_bytes >= share;
+        let is_lent = self.lent + cost <= share && (is_there || !needs_reservation);
+        self.lent += if is_lent { cost } else { 0 };
+        is_lent
     }
 
     /// A log's bytes without reserved space went from `before` to `after`.
@@ -191,6 +209,9 @@ impl Space {
                 if let Ok(DiskDone::Free(free)) = result {
                     self.is_replaced |= self.free.is_some_and(|it| it.directory != free.directory);
                     self.free = Some(free);
+                }
+                if !self.is_full() {
+                    self.lent = 0;
                 }
                 self.restock(queue);
                 return self.free.is_some_and(|free| free.free_bytes > 0);

@@ -201,6 +201,7 @@ fn settings() -> PartitionSettings {
             index_bytes_max: 1 << 16,
         },
         durability: Durability::Disk,
+        is_internal: false,
         cleanup: CleanupSettings {
             delete: false,
             compact: false,

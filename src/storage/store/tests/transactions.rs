@@ -65,3 +65,25 @@ fn checkpoints_stay_small_however_many_transactions_abort() {
     assert_eq!((state.log.end_offset.get(), state.aborted.len()), (8200, 4));
     assert_eq!(world.store.partition(slot).log.transaction_indexes(), [Offset::ZERO]);
 }
+
+#[test]
+fn coordinators_use_a_quarter_of_the_reserve_each_time_the_device_is_full() {
+    let mut world = World::new();
+    world.store.set_metadata_generation(None);
+    let ordinary = world.add_partition();
+    let internal =
+        world.add_partition_with(1, PartitionSettings { is_internal: true, ..settings() });
+    let (refused, mut sequence) = (Outcome::Answered(Err(AppendError::StorageFull)), 0);
+    for _ in 0..2 {
+        world.look_at_the_device(1 << 30);
+        world.look_at_the_device(0);
+        assert_eq!(world.append(ordinary, 0), refused);
+        let before = sequence;
+        for _ in 0..400 {
+            sequence += i32::from(world.append_of(1, internal, sequence, &[7; KIB]) != refused);
+            world.settle();
+        }
+        // The reserve has 1 MiB, and a new segment counts with its first reservation.
+        assert!((160..256).contains(&(sequence - before)), "{before} to {sequence}");
+    }
+}

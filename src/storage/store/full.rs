@@ -1,0 +1,62 @@
+//! Appends on a full device. Clients' records are refused; groups and transactions go on in the reserves.
+
+use super::append::{AppendClass, Lack, with_carried};
+use super::{AppendError, Batch, Outcome, Owner, Reply, Store};
+use crate::io::DiskQueue;
+use crate::types::Now;
+use crate::wal::Urgency;
+
+impl Store {
+    /// Appends or refuses at once: a batch that waited for space would hold back all others.
+    pub(super) fn append_to_full_device(
+        &mut self,
+        class: &AppendClass,
+        slot: u32,
+        batch: &Batch<'_>,
+        reply: Option<Reply>,
+        now: Now,
+    ) -> Outcome {
+        let (header, partition) = (batch.header, &self.partitions[slot as usize]);
+        let (bytes, is_marker) = (header.total_bytes(), header.attributes.is_control());
+        let may_borrow = is_marker || partition.settings.is_internal;
+        let ends_transaction = matches!(class, AppendClass::Decision)
+            || is_marker && partition.producers.has_open_transaction(header.producer_id);
+        let is_admitted = !self.wal.is_refused()
+            && match ends_transaction {
+                true => self.wal.has_room(with_carried(bytes), Urgency::MakesRoom),
+                false => may_borrow && self.borrow_reserve(slot, bytes),
+            };
+        if !is_admitted {
+            if matches!(class, AppendClass::Ordinary) {
+                self.partitions[slot as usize].producers.refused(header, now);
+            }
+            return Outcome::Answered(Err(AppendError::StorageFull));
+        }
+        // The few bytes that end a transaction may exceed the bound: no checkpoint may free memory.
+        self.make_memory(slot, bytes);
+        let bypasses = self.bypass.has(slot);
+        if !bypasses {
+            self.wal.keep_together(with_carried(bytes), Urgency::MakesRoom);
+        }
+        let outcome = self.append_in_room(class, slot, batch, reply, bypasses, now);
+        let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
+        self.partitions[slot as usize].log.reserve_sparingly(&mut queue);
+        outcome
+    }
+
+    /// Takes `bytes` of the device's reserve. The room for markers in the write-ahead log stays.
+    fn borrow_reserve(&mut self, slot: u32, bytes: usize) -> bool {
+        let lack = self.lacks_log(with_carried(bytes));
+        let lack = lack.or_else(|| (!self.make_memory(slot, bytes)).then_some(Lack::Memory));
+        if lack > Some(Lack::Commit) {
+            self.checkpointer.hurry();
+        }
+        let log = &self.partitions[slot as usize].log;
+        let lacks_space = log.reserved_ahead() < bytes as u64;
+        if lack.is_some() || self.log_lacks_space || lacks_space && log.is_starved() {
+            return false;
+        }
+        let needs_reservation = lacks_space && log.unreserved_bytes() == 0;
+        self.directories.space_of(log.log_directory()).lend(bytes as u64, needs_reservation)
+    }
+}
