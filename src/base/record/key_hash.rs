@@ -1,4 +1,18 @@
-//! The hash of a record's key by which Kafka's clients choose its partition.
+//! The hashes by which Kafka chooses the partition of a record's key, and of a coordinator's.
+
+use crate::types::PartitionIndex;
+
+/// The partition that holds a group or a transactional id: Java's hash of the name, without its
+/// sign, modulo the number of partitions (as `Utils.abs` of Kafka's clients has it).
+///
+/// # Panics
+/// When `partitions` is not positive.
+pub fn coordinator_partition(key: &str, partitions: i32) -> PartitionIndex {
+    let hash = key
+        .encode_utf16()
+        .fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
+    PartitionIndex::new(hash.checked_abs().unwrap_or(0) % partitions)
+}
 
 /// MurmurHash2 with Kafka's seed.
 pub fn murmur2(bytes: &[u8]) -> u32 {

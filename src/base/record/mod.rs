@@ -25,7 +25,7 @@ pub use control::{ControlKind, EndTransactionMarker};
 pub use crc::{Crc32c, crc32c, crc32c_with_new_start};
 pub use header::{Attributes, BatchHeader, HEADER_BYTES, HeaderError, Stamp, TimestampType};
 pub use iteration::{Header, Headers, Record, RecordError, Records};
-pub use key_hash::murmur2;
+pub use key_hash::{coordinator_partition, murmur2};
 pub use recompression::recompress;
 pub use skimming::{SkimError, Skimmed, Skimmer};
 pub use validation::{

@@ -6,7 +6,7 @@ pub mod group;
 pub(crate) mod re2;
 pub mod transaction;
 
-use crate::types::{PartitionIndex, ProducerEpoch, ProducerId};
+use crate::types::{ProducerEpoch, ProducerId};
 
 /// The records of one append are at most of this size, whatever the topic allows: what is larger
 /// could not be read back.
@@ -56,16 +56,4 @@ impl TransactionalProducer {
     pub const fn new(id: i64, epoch: i16) -> Self {
         Self { id: ProducerId::new(id), epoch: ProducerEpoch::new(epoch) }
     }
-}
-
-/// The partition that holds a group or a transactional id: Java's hash of the name, without its
-/// sign, modulo the number of partitions (as `Utils.abs` of Kafka's clients has it).
-///
-/// # Panics
-/// When `partitions` is not positive.
-pub fn partition_of(key: &str, partitions: i32) -> PartitionIndex {
-    let hash = key
-        .encode_utf16()
-        .fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
-    PartitionIndex::new(hash.checked_abs().unwrap_or(0) % partitions)
 }

@@ -5,8 +5,8 @@ use super::context::Context;
 use super::topics::Topics;
 use crate::config::BrokerSettings;
 use crate::controller::{Allowance, Answer, Command, CreateTopicError, NewTopic};
-use crate::coordinator::partition_of;
 use crate::metadata::{Image, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::record::coordinator_partition;
 use crate::trace::{Event, TransactionEvent};
 use crate::types::{PartitionIndex, TopicPartition};
 
@@ -32,7 +32,7 @@ impl CoordinatorKind {
     /// The partition that holds a group or a transactional id; none while there is no topic.
     pub fn partition_of(self, topics: &Topics, key: &str) -> Option<TopicPartition> {
         let topic = &topics.by_name(self.topic_name())?.topic;
-        let partition = partition_of(key, topic.partitions.len() as i32);
+        let partition = coordinator_partition(key, topic.partitions.len() as i32);
         Some(TopicPartition { topic: topic.id, partition })
     }
 

@@ -1,6 +1,6 @@
 //! Transactions as an operator sees them: at their coordinators and in partitions (KIP-664).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::coordinator::{Coordinated, find_coordinator};
 use super::groups::NamedPartition;
@@ -19,8 +19,10 @@ use crate::protocol::messages::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 use crate::protocol::{Array, ErrorCode};
-use crate::types::{Offset, Timestamp};
+use crate::record::coordinator_partition;
+use crate::types::{CollectTree as _, Offset, Timestamp};
 
+const STATE_TOPIC: &str = "__transaction_state";
 /// Ids in one request: 4 MiB if all have the greatest length.
 const DESCRIBED_MAX: usize = 128;
 
@@ -67,27 +69,79 @@ pub fn list(
     states: &[&str],
     producer_ids: &[i64],
 ) -> Result<Vec<TransactionInfo>, ClientError> {
-    let request = ListTransactionsRequest {
-        state_filters: Array::new(states),
-        producer_id_filters: Array::new(producer_ids),
-        duration_filter: -1,
-        transactional_id_pattern: None,
-    };
     let mut all = cluster.through_failover(|cluster| {
         let mut all = Vec::new();
         for broker in cluster.brokers()?.clone() {
-            let answer = cluster.ask_at_most(&broker.1, i16::MAX, &request)?;
-            let response: ListTransactionsResponse<'_> = answer.decode()?;
-            let what = || format!("could not list the transactions of broker {}", broker.0);
-            ClientError::check(response.error_code, what)?;
-            let ids = response.transaction_states.iter().map(|it| it.transactional_id);
-            all.extend(describe_at(cluster, &broker, &ids.collect::<Vec<_>>())?);
+            all.extend(list_at(cluster, &broker, states, producer_ids)?);
         }
         Ok(all)
     })?;
     all.retain(|info| states.is_empty() || states.contains(&info.state.as_str()));
     all.sort_by(|one, other| one.id.cmp(&other.id));
     Ok(all)
+}
+
+fn list_at(
+    cluster: &mut Cluster,
+    broker: &(i32, String),
+    states: &[&str],
+    producer_ids: &[i64],
+) -> Result<Vec<TransactionInfo>, ClientError> {
+    let request = ListTransactionsRequest {
+        state_filters: Array::new(states),
+        producer_id_filters: Array::new(producer_ids),
+        duration_filter: -1,
+        transactional_id_pattern: None,
+    };
+    let answer = cluster.ask_at_most(&broker.1, i16::MAX, &request)?;
+    let response: ListTransactionsResponse<'_> = answer.decode()?;
+    let what = || format!("could not list the transactions of broker {}", broker.0);
+    ClientError::check(response.error_code, what)?;
+    let ids = response.transaction_states.iter().map(|it| it.transactional_id);
+    describe_at(cluster, broker, &ids.collect::<Vec<_>>())
+}
+
+/// As [`list`], and fails unless every coordinator took part. A broker silently leaves out the partitions
+/// that it does not coordinate, so it is asked for an id of each, before and after its listing.
+fn list_completely(
+    cluster: &mut Cluster,
+    producer_ids: &[i64],
+) -> Result<Vec<TransactionInfo>, ClientError> {
+    let count = match cluster.topic(STATE_TOPIC, false) {
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => 0,
+        topic => topic?.partitions.len(),
+    };
+    let (mut missing, mut names) = (BTreeMap::new(), (0u64..).map(|it| format!("probe-{it}")));
+    while missing.len() < count {
+        let name = names.next().expect("they never end");
+        missing.insert(coordinator_partition(&name, count as i32), name);
+    }
+    let mut all = Vec::new();
+    for broker in cluster.brokers()?.clone() {
+        let probes: Vec<&str> = missing.values().map(String::as_str).collect();
+        let before = coordinated(cluster, &broker.1, &probes)?;
+        all.extend(list_at(cluster, &broker, &[], producer_ids)?);
+        let after = coordinated(cluster, &broker.1, &probes)?;
+        missing.retain(|_, name| !(before.contains(name) && after.contains(name)));
+    }
+    let Some(partition) = missing.keys().next() else { return Ok(all) };
+    let detail = format!("partition {partition} of {STATE_TOPIC} has no coordinator");
+    let code = ErrorCode::CoordinatorNotAvailable.code();
+    Err(ClientError::refused("could not tell which transactions hang", code, Some(&detail)))
+}
+
+/// Those of `ids` for which a broker answers as their coordinator.
+fn coordinated(
+    cluster: &mut Cluster,
+    address: &str,
+    ids: &[&str],
+) -> Result<BTreeSet<String>, ClientError> {
+    let request = DescribeTransactionsRequest { transactional_ids: Array::new(ids) };
+    let answer = cluster.ask_at_most(address, i16::MAX, &request)?;
+    let response: DescribeTransactionsResponse<'_> = answer.decode()?;
+    let served = [0, ErrorCode::TransactionalIdNotFound.code()];
+    let states = response.transaction_states.iter().filter(|it| served.contains(&it.error_code));
+    Ok(states.map(|it| it.transactional_id.to_owned()).collect_tree())
 }
 
 /// Describes a transactional id; none if it does not exist.
@@ -190,7 +244,7 @@ pub fn open_in(
 /// The open transactions in a topic that no coordinator will end.
 ///
 /// # Errors
-/// A broker does not answer.
+/// A broker or a coordinator does not answer.
 pub fn hanging_in(
     cluster: &mut Cluster,
     topic: &str,
@@ -200,7 +254,7 @@ pub fn hanging_in(
         return Ok(suspects);
     }
     let producer_ids: Vec<i64> = suspects.iter().map(|open| open.producer_id).collect();
-    let known = list(cluster, &[], &producer_ids)?;
+    let known = cluster.through_failover(|cluster| list_completely(cluster, &producer_ids))?;
     suspects.retain(|open| !known.iter().any(|info| info.covers(open)));
     // A coordinator forgets a partition after writing its marker, which may have happened meanwhile.
     let mut still_open = open_in(cluster, topic)?;

@@ -55,7 +55,7 @@ pub use self::streams::{
 };
 pub use super::{
     APPEND_BYTES_MAX, AppendFailure, AppendId, CoordinatorRecord, CoordinatorRecord as GroupRecord,
-    ReplyId, TransactionalProducer, partition_of,
+    ReplyId, TransactionalProducer,
 };
 
 use core::time::Duration;

@@ -232,13 +232,8 @@ impl TransactionEntry {
         request: ProducerRequest,
         reply: ReplyId,
     ) {
-        if let (ProducerRequest::End { producer, commit, protocol }, Some(decision)) = (&request, &self.decision)
-&& decision.request == (*producer, *commit, *protocol)
-&& self.committed_revision >= decision.revision
-// The revision after a decision completes it.
-&& self.revision <= decision.revision + 1
-        {
-            let response = TransactionResponse::Granted(decision.granted);
+        if let Some(granted) = self.repeated_decision(&request) {
+            let response = TransactionResponse::Granted(granted);
             return turn.out.push(TransactionEffect::Respond { reply, response });
         }
         let is_next = self.deferred.is_empty() || matches!(request, ProducerRequest::Verify { .. });
@@ -246,6 +241,17 @@ impl TransactionEntry {
             let until = turn.now.instant.after(BUSY_WAIT);
             self.deferred.push_back(DeferredRequest { reply, request, until });
         }
+    }
+
+    /// What an EndTxn was granted, if `request` repeats it and its decision is committed.
+    fn repeated_decision(&self, request: &ProducerRequest) -> Option<TransactionalProducer> {
+        let ProducerRequest::End { producer, commit, protocol } = *request else { return None };
+        let decision = self.decision.as_ref()?;
+        // The revision after a decision completes it.
+        let is_latest = self.revision <= decision.revision + 1;
+        let is_committed = self.committed_revision >= decision.revision;
+        (decision.request == (producer, commit, protocol) && is_committed && is_latest)
+            .then_some(decision.granted)
     }
 
     /// Returns false if the request has to wait.

@@ -3,7 +3,6 @@
 //! Writes follow the client's own metadata, which may be stale, so they reach deposed leaders. Reads follow
 //! the newest metadata: the protocol allows a deposed leader to answer them with old state.
 
-use crate::coordinator::partition_of;
 use crate::metadata::{Image, OFFSETS_TOPIC, PartitionState, TRANSACTIONS_TOPIC};
 use crate::prng::Prng;
 use crate::protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
@@ -17,6 +16,7 @@ use crate::protocol::messages::{
     write_txn_markers::WriteTxnMarkersRequest,
 };
 use crate::protocol::{ApiKey, Array, Message, RequestHeader, Writer, write_request};
+use crate::record::coordinator_partition;
 use crate::types::{NodeId, Uuid};
 
 /// Followers answer consumers from this version of Fetch on (KIP-392).
@@ -44,7 +44,7 @@ fn state_of<'a>(image: &'a Image, name: &str, id: Uuid, index: i32) -> Option<&'
 
 fn coordinator(image: &Image, topic: &str, key: &str) -> Option<NodeId> {
     let partitions = &image.topic_named(topic)?.partitions;
-    Some(partitions[partition_of(key, partitions.len() as i32).get() as usize].leader)
+    Some(partitions[coordinator_partition(key, partitions.len() as i32).get() as usize].leader)
 }
 
 impl<'a> FramedRequest<'a> {
