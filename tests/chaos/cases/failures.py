@@ -205,6 +205,34 @@ def restored_snapshot(cluster):
 
 
 @case("chaos")
+def restored_last_replica(cluster):
+    """In a cluster that grew from a standalone broker, a restored last in-sync replica gives way to an eligible one."""
+    cluster.settings |= PATIENT
+    first = cluster.add(1, controllers=[1])
+    member, first.settings = first.settings, first.OWN_SETTINGS | {"listeners": f"PLAINTEXT://{first.bootstrap}"}
+    first.start()
+    cluster.wait("the standalone broker", cluster.metadata)
+    first.stop()
+    first.settings = member
+    _, eligible, last = cluster.start(first, *(cluster.add(it, "broker", [1]) for it in (2, 3)))
+    admin.create(cluster, "events", [[3, 2]])
+    admin.write(cluster, "events", "old")
+    with faults.stopped(cluster, last):
+        back_up(last)
+    admin.write(cluster, "events", "new")
+    eligible.stop()
+    cluster.wait_in_sync("events", [3])
+    last.stop()
+    restore(last)
+    (last.data / "restored").touch()
+    last.start()
+    cluster.wait(f"{last} to serve", lambda: cluster.metadata(last))
+    cluster.start(eligible)
+    expect("the records", admin.read(cluster, "events"), ["old", "new"])
+    return compare_replicas(cluster)
+
+
+@case("chaos")
 def restored_compacted_replica(cluster):
     """A backup has a key whose tombstone has expired since: the replica is copied again, and the key stays deleted."""
     node = cluster.found({"log.cleaner.backoff.ms": 50, "checkpoint.interval.ms": 100})[2]

@@ -2,7 +2,8 @@
 
 use super::RecordEncoder;
 use crate::metadata::{
-    FEATURES, Image, KRAFT_VERSION, METADATA_VERSION, MetadataRecord, NO_LEADER,
+    ELIGIBLE_LEADERS_VERSION, FEATURES, Image, KRAFT_VERSION, METADATA_VERSION, MetadataRecord,
+    NO_LEADER,
 };
 use crate::planted::{Bug, planted};
 
@@ -41,6 +42,8 @@ impl Image {
         for feature in FEATURES {
             image.features.entry(feature.name.to_owned()).or_insert(feature.level_max);
         }
+        // Without it, the last in-sync replica would lead again after it has lost records.
+        image.features.insert(ELIGIBLE_LEADERS_VERSION.to_owned(), 1);
         for broker in image.brokers.values_mut() {
             broker.is_fenced = true;
         }

@@ -261,7 +261,7 @@ impl ClusterWorld<'_> {
 
     /// Whether further faults cannot make an emptied disk the last replica that may lead (KIP-966).
     fn keeps_two_copies(&self) -> bool {
-        self.layout.min_in_sync > 1 && self.layout.grows_from.is_none()
+        self.layout.min_in_sync > 1
     }
 
     fn break_connections(&mut self, prng: &mut Prng) {
