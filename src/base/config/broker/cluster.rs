@@ -33,6 +33,8 @@ pub struct ClusterSettings {
     pub controller_listener_names: Vec<String>,
     /// The name of the listener at which brokers reach each other.
     pub inter_broker_listener: String,
+    /// False on a node without the broker role whose file does not name that listener.
+    pub knows_inter_broker_listener: bool,
     pub voters: Vec<(NodeId, Address)>,
     /// If both this and `voters` are empty, a new node founds a cluster by itself.
     pub bootstrap_servers: Vec<Address>,
@@ -147,6 +149,8 @@ fn member(
         controller_listeners: advertised_controllers(listeners, own),
         controller_listener_names: listeners.controller_names.clone(),
         inter_broker_listener: inter_broker_listener(reader, &listeners.for_clients)?,
+        knows_inter_broker_listener: has_role(reader, "broker")?
+            || !reader.text(INTER_BROKER)?.is_empty(),
         voters,
         bootstrap_servers: bootstrap_servers(reader)?,
         cluster_id: None,

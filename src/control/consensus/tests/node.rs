@@ -36,6 +36,7 @@ pub(super) fn settings() -> ClusterSettings {
         controller_listeners: Vec::new(),
         controller_listener_names: vec!["CONTROLLER".to_owned()],
         inter_broker_listener: "PLAINTEXT".to_owned(),
+        knows_inter_broker_listener: true,
         voters: Vec::new(),
         bootstrap_servers: Vec::new(),
         cluster_id: None,

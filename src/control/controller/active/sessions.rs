@@ -15,13 +15,13 @@ use crate::types::{Address, BrokerEpoch, ConnectionId, Instant, NodeId, Now, Off
 /// Probes are repeated: a dying process may close its listener after its connections.
 const PROBE_PAUSE: Duration = Duration::from_millis(100);
 
-/// What became of an ApiVersions request on a new connection to a broker.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// What became of an ApiVersions request on a new connection to a broker, by rising signs of life.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ProbeResult {
-    Answered,
     /// Nothing listens on the port.
     Refused,
     Silent,
+    Answered,
 }
 
 /// A broker's heartbeat.
@@ -49,9 +49,27 @@ pub struct BrokerStanding {
 enum BrokerContact {
     Connected(ConnectionId),
     ProbeAt(Instant),
-    Probing(u64),
+    /// The probes have the tokens from `first` on, and `pending` of them have no result yet.
+    Probing {
+        first: u64,
+        count: u64,
+        pending: u64,
+        best: ProbeResult,
+    },
     /// The broker has no address to probe.
     Unknown,
+}
+
+impl BrokerContact {
+    /// The best result of all listeners, once the probe with this token has completed them.
+    fn take_result(&mut self, token: u64, result: ProbeResult) -> Option<ProbeResult> {
+        let Self::Probing { first, count, pending, best } = self else { return None };
+        if !(*first..*first + *count).contains(&token) {
+            return None;
+        }
+        (*pending, *best) = (*pending - 1, result.max(*best));
+        (*pending == 0).then_some(*best)
+    }
 }
 
 #[derive(Debug)]
@@ -152,7 +170,7 @@ impl ActiveController {
         session.is_challenged = true;
         match session.contact {
             BrokerContact::ProbeAt(_) => session.contact = BrokerContact::ProbeAt(now),
-            BrokerContact::Probing(_) => {}
+            BrokerContact::Probing { .. } => {}
             BrokerContact::Connected(_) | BrokerContact::Unknown => {
                 let text = format!("refused broker {id}: {}", ControlError::DuplicateBroker);
                 self.events.push(Event::ClusterProblem(text));
@@ -264,16 +282,23 @@ impl ActiveController {
                 continue;
             }
             let broker = &self.head.image().brokers[id];
-            let endpoint = broker.endpoint(&self.settings.inter_broker_listener);
-            session.contact = match endpoint.or(broker.endpoints.first()) {
-                Some(endpoint) => {
-                    // Random, so that a result for an earlier term of office matches nothing.
-                    let token = self.prng.next_u64() >> 32;
-                    let address = Address { host: endpoint.host.clone(), port: endpoint.port };
-                    self.probes.push((token, address));
-                    BrokerContact::Probing(token)
-                }
-                None => BrokerContact::Unknown,
+            let named = broker.endpoint(&self.settings.inter_broker_listener);
+            // A listener for clients may have an address, such as localhost, that is wrong here.
+            let named = named.filter(|_| self.settings.knows_inter_broker_listener);
+            let endpoints = named.map_or(&broker.endpoints[..], core::slice::from_ref);
+            // Random, so that a result for an earlier term of office matches nothing.
+            let (first, count) = (self.prng.next_u64() >> 32, endpoints.len() as u64);
+            let addresses =
+                endpoints.iter().map(|it| Address { host: it.host.clone(), port: it.port });
+            self.probes.extend((first..).zip(addresses));
+            session.contact = match count {
+                0 => BrokerContact::Unknown,
+                _ => BrokerContact::Probing {
+                    first,
+                    count,
+                    pending: count,
+                    best: ProbeResult::Refused,
+                },
             };
         }
     }
@@ -290,9 +315,10 @@ impl ActiveController {
         token: u64,
         result: ProbeResult,
     ) {
-        let found =
-            self.sessions.iter_mut().find(|it| it.1.contact == BrokerContact::Probing(token));
-        let Some((&id, session)) = found else { return };
+        let found = self.sessions.iter_mut().find_map(|(id, session)| {
+            session.contact.take_result(token, result).map(|result| (*id, session, result))
+        });
+        let Some((id, session, result)) = found else { return };
         match result {
             ProbeResult::Refused => self.end_session(id, "its listener refuses connections"),
             // A new process binds the port long before it answers.

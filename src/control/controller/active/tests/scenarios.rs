@@ -135,6 +135,26 @@ fn only_a_refused_probe_or_a_successor_ends_a_session_early() {
 }
 
 #[test]
+fn a_controller_that_does_not_know_the_inter_broker_listener_needs_all_listeners_to_refuse() {
+    let mut bench =
+        ControlBench::new(&["process.roles=controller", "listeners=CONTROLLER://127.0.0.1:2"]);
+    let internal = Endpoint { name: "INTERNAL".into(), host: "b".into(), port: 11 };
+    bench.start_as(1, |broker| {
+        broker.endpoints.push(internal);
+        broker.security_protocols.push(0);
+    });
+    bench.commit();
+    bench.fail_over(&[]);
+    bench.answer_probes(
+        |port| if port == 11 { ProbeResult::Answered } else { ProbeResult::Refused },
+    );
+    assert!(!bench.broker(1).is_fenced);
+    bench.pass(1, &[]);
+    bench.answer_probes(|_| ProbeResult::Refused);
+    assert!(bench.broker(1).is_fenced);
+}
+
+#[test]
 fn a_paused_controller_waits_for_heartbeats_before_it_fences() {
     let mut bench = ControlBench::with_brokers(2, &[]);
     bench.now.instant = bench.now.instant.after(Duration::from_secs(60));
