@@ -87,8 +87,13 @@ impl Context<'_> {
 
     /// Whether a request poses as a follower's on a listener for clients.
     pub(super) fn is_misplaced_replica(&self, replica_id: i32, frame: &Frame<'_>) -> bool {
+        replica_id >= 0 && self.is_on_client_listener(frame)
+    }
+
+    /// Whether a request to a node of a cluster came to a listener that brokers do not use.
+    pub(super) fn is_on_client_listener(&self, frame: &Frame<'_>) -> bool {
         let cluster = self.settings.cluster.as_ref();
-        replica_id >= 0 && cluster.is_some_and(|it| *it.inter_broker_listener != **frame.listener)
+        cluster.is_some_and(|it| *it.inter_broker_listener != **frame.listener)
     }
 
     /// Gives an input to a partition's leadership and carries out what follows: the high watermark, a proposal,

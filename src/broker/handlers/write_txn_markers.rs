@@ -1,5 +1,5 @@
 //! WriteTxnMarkers: appends the markers that end transactions. Other brokers' coordinators send it, and
-//! tools that abort a hanging transaction (KIP-664).
+//! tools that abort a hanging transaction (KIP-664). A listener for clients takes only those aborts.
 
 use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, CallingApi, CoordinatorRequest, QUESTIONS_MAX, Respond};
@@ -41,7 +41,9 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             coordinator_epoch: written.coordinator_epoch,
             transaction_version: written.transaction_version,
         };
+        let is_forbidden = marker.committed && ctx.is_on_client_listener(frame);
         let mut send = |name, index| match ctx.topics.partition(name, index) {
+            _ if is_forbidden => Some(ErrorCode::ClusterAuthorizationFailed),
             None => Some(ErrorCode::UnknownTopicOrPartition),
             _ if written.producer_id < 0 => Some(ErrorCode::InvalidRequest),
             _ if written.producer_epoch < 0 => Some(ErrorCode::InvalidProducerEpoch),
