@@ -19,6 +19,8 @@ mod inspect;
 mod records;
 #[path = "cli/strays.rs"]
 mod strays;
+#[path = "cli/terminal.rs"]
+mod terminal;
 #[path = "cli/topics.rs"]
 mod topics;
 #[path = "cli/transactions.rs"]

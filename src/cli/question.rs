@@ -15,6 +15,9 @@ pub(super) struct Consent {
 }
 
 impl Consent {
+    /// For commands whose `--execute` is the answer.
+    pub(super) const GIVEN: Self = Self { yes: true };
+
     /// Asks whether to go on; in a script the answer is yes.
     ///
     /// # Errors

@@ -8,6 +8,7 @@ use super::{check_partitions, with_remedy};
 use crate::cli::moves::{self, MoveOptions};
 use crate::cli::names::TopicsArg;
 use crate::cli::output::print;
+use crate::cli::question::Consent;
 use crate::cli::{Bootstrap, CliError, units};
 use crate::client::reassignments::{self, ReplicaMove};
 use crate::client::{Cluster, TopicInfo};
@@ -93,7 +94,8 @@ pub(super) fn run(args: &ReassignArgs) -> Result<(), CliError> {
             .map(|(partition, it)| ReplicaMove { partition, from: it.replicas, to: named.clone() })
             .collect()
     };
-    MoveOptions { dry_run: !args.execute, ..args.options }.carry_out(cluster, &planned)?;
+    let options = MoveOptions { dry_run: !args.execute, consent: Consent::GIVEN, ..args.options };
+    options.carry_out(cluster, &planned)?;
     if !args.execute && !planned.is_empty() {
         eprintln!("nothing was changed: --execute starts the moves");
     }
