@@ -125,6 +125,13 @@ def coordinator(cluster, key, key_type=0):
     return cluster[wire.checked(found).node_id]
 
 
+def commit(cluster, group, topic, offset, metadata=""):
+    """Commits an offset of the first partition, once. Returns the error code."""
+    topics = [{"name": topic, "partitions": [{"committed_offset": offset, "committed_metadata": metadata}]}]
+    response = coordinator(cluster, group).call("OffsetCommit", 8, group_id=group, topics=topics)
+    return response.topics[0].partitions[0].error_code
+
+
 def committed(cluster, group):
     """A group's offsets by partition."""
     response = wire.checked(coordinator(cluster, group).call("OffsetFetch", 7, group_id=group, topics=None))

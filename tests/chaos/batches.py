@@ -10,15 +10,16 @@ import crc32c
 from wire import read_varint, varint
 
 HEADER_BYTES = 61
-CONTROL = 0x20
+TRANSACTIONAL, CONTROL = 0x10, 0x20
 Batch = collections.namedtuple("Batch", "base end epoch bytes")
 
 
-def build(value):
-    """A batch of one record without a key and without a producer id."""
+def build(value, producer=None, age_ms=0):
+    """A batch of one record without a key. With a producer id it begins a transaction."""
     record = b"\0\0\0\x01" + varint(len(value) << 1) + value + b"\0"
-    now = int(time.time() * 1000)
-    body = struct.pack(">hiqqqhii", 0, 0, now, now, -1, -1, -1, 1) + varint(len(record) << 1) + record
+    now = int(time.time() * 1000) - age_ms
+    attributes, identity = (0, (-1, -1, -1)) if producer is None else (TRANSACTIONAL, (producer, 0, 0))
+    body = struct.pack(">hiqqqhii", attributes, 0, now, now, *identity, 1) + varint(len(record) << 1) + record
     return struct.pack(">qiibI", 0, len(body) + 9, -1, 2, crc32c.crc32c(body)) + body
 
 

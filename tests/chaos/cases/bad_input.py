@@ -142,6 +142,13 @@ def refuses_wrong_followers(cluster):
         return leader.call("Fetch", 17, topics=topics, replica_state=state, **options)
 
     expect_refusal("a follower's fetch on a client listener", lambda: fetch(2, -1))
+    for api, version, fields in (
+        ("ListOffsets", 7, {"replica_id": 2, "topics": [{"name": "events", "partitions": [{"timestamp": -1}]}]}),
+        ("OffsetForLeaderEpoch", 4, {"replica_id": 2, "topics": [{"topic": "events", "partitions": [{}]}]}),
+        ("AddPartitionsToTxn", 4, {}),
+    ):
+        wire.checked(leader.call(api, version, INTERNAL_PORT, **fields))
+        expect_refusal(f"a broker's {api} on a client listener", lambda: leader.call(api, version, **fields))
     expect_refusal("a fetch with an old broker epoch", lambda: fetch(2, 0, port=INTERNAL_PORT))
     expect_refusal("a fetch of an unknown broker", lambda: fetch(77, -1, port=INTERNAL_PORT))
 

@@ -209,6 +209,23 @@ def replaced_node(cluster):
 
 
 @case("chaos")
+def dead_node_removed(cluster):
+    """A dead node with replicas is drained at a throttled rate and removed, under traffic."""
+    dead = cluster.found()[2]
+    traffic = Traffic(cluster)
+    cluster.start(cluster.add(4))
+    dead.kill()
+    cluster.settle()
+    cluster.run("cluster", "drain", dead.id, "--throttle", "1MiB")
+    cluster.run("cluster", "remove-voter", dead.id)
+    cluster.run("cluster", "unregister", dead.id)
+    cluster.settle()
+    expect("the replicas", {frozenset(it.replica_nodes) for it in cluster.partitions().values()}, {frozenset([1, 2, 4])})
+    expect("the voters", sorted(cluster.voters()), [1, 2, 4])
+    return traffic.finish()
+
+
+@case("chaos")
 def spare_controller(cluster):
     """The status names a controller that does not vote, and the command that makes it a voter."""
     cluster.start(cluster.add(1, controllers=[1]))

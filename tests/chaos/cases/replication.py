@@ -94,8 +94,7 @@ def elect_uncleanly(cluster):
         cluster[2].start()
         expect("the leader", cluster.leader("automatic").id, 2)
         expect("the leader without an unclean election", cluster.partition("manual").leader_id, -1)
-        election = {"election_type": admin.UNCLEAN, "topic_partitions": [{"topic": "manual", "partitions": [0]}]}
-        cluster.ask("ElectLeaders", 2, [codes.ELECTION_NOT_NEEDED], **election)
+        expect("the election", cluster.run("cluster", "elect-leaders", "manual", "--unclean"), "elected 1 leader\n")
         for topic in topics:
             admin.write(cluster, topic, "elected")
     admin.elect_preferred(cluster)
@@ -137,13 +136,11 @@ def eligible_leader(cluster):
 @case("chaos")
 def refused_commit(cluster):
     """Below min.insync.replicas an offset commit gets an error on which clients retry."""
-    brokers = three_brokers(cluster, PATIENT | {"offsets.commit.timeout.ms": 1000})
+    brokers = three_brokers(cluster, PATIENT | {"min.insync.replicas": 2, "offsets.commit.timeout.ms": 1000})
     admin.create(cluster, "events", [[1, 2, 3]])
 
     def commit(offset):
-        topics = [{"name": "events", "partitions": [{"committed_offset": offset}]}]
-        response = admin.coordinator(cluster, "readers").call("OffsetCommit", 8, group_id="readers", topics=topics)
-        return response.topics[0].partitions[0].error_code
+        return admin.commit(cluster, "readers", "events", offset)
 
     cluster.wait("a commit", lambda: commit(1) == 0)
     cluster.settle()
@@ -214,4 +211,9 @@ def racks(cluster):
         response = node.call("Produce", 11, **admin.production("events", "misdirected"))
         expect(f"the error of {node}", wire.errors(response)[0][0], codes.NOT_LEADER_OR_FOLLOWER)
         expect(f"the hint of {node}", [(it.node_id, it.host) for it in response.node_endpoints], [(1, first.host)])
+        expect(f"the leader that {node} names", response.responses[0].partition_responses[0].current_leader.leader_id, 1)
+    topics = [{"topic_id": cluster.metadata(topic="events").topics[0].topic_id, "partitions": [{}]}]
+    fetched = cluster[4].call("Fetch", 17, topics=topics)
+    expect("the leader that a fetch names", fetched.responses[0].partitions[0].current_leader.leader_id, 1)
+    expect("its address", [it.host for it in fetched.node_endpoints], [first.host])
     return compare_replicas(cluster)
