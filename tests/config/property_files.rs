@@ -68,7 +68,7 @@ fn what_cannot_be_read_is_named_with_its_line() {
     let error = |text: &str| Properties::parse("server.properties", text).unwrap_err().to_string();
     assert_eq!(
         error("a=1\nb=\\u12g4\n"),
-        r"server.properties:2: \u without four hexadecimal digits behind it"
+        r"server.properties:2: \u without four hexadecimal digits after it"
     );
     assert_eq!(error("\\ud83d=1"), r"server.properties:1: \ud83d is one half of a pair");
     assert_eq!(error("a=\\ud83d\\u0041"), r"server.properties:1: \ud83d is one half of a pair");

@@ -159,7 +159,7 @@ fn listeners_that_cannot_be_are_explained() {
         ("A://:70000", "A://:70000: expected name://host:port"),
         ("A://:1,B://:1", "A and B have port 1: expected different ones"),
         ("A://:1,A://:2", "A comes twice: expected different names"),
-        ("CONTROLLER://:1", "expected a listener that clients are told of"),
+        ("CONTROLLER://:1", "expected a listener that is advertised to clients"),
     ] {
         let text = format!("{map}listeners={listeners}");
         assert_eq!(

@@ -133,7 +133,7 @@ pub(super) fn listeners(
         listeners.push(Listener { endpoint, protocol, advertised });
     }
     if is_broker && !listeners.iter().any(|listener| listener.advertised.is_some()) {
-        let problem = "expected a listener that clients are told of".to_owned();
+        let problem = "expected a listener that is advertised to clients".to_owned();
         return Err(reader.refuse_pair("listeners", CONTROLLERS, problem));
     }
     let names = protocols.controllers.clone();

@@ -253,5 +253,5 @@ fn unit(characters: &mut Chars<'_>) -> Result<u16, String> {
     complete
         .then(|| u16::from_str_radix(&digits, 16).ok())
         .flatten()
-        .ok_or_else(|| "\\u without four hexadecimal digits behind it".to_owned())
+        .ok_or_else(|| "\\u without four hexadecimal digits after it".to_owned())
 }

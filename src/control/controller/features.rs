@@ -44,20 +44,20 @@ impl fmt::Display for FeatureUpdateError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Duplicate(name) => write!(f, "the request names the feature {name} twice"),
-            Self::Unknown(name) => write!(f, "{name} is no feature of this version"),
+            Self::Unknown(name) => write!(f, "this release does not know the feature {name}"),
             Self::Level(reason) => f.write_str(reason),
             Self::Downgrade { name, present } => write!(
                 f,
                 "{name} is at level {present}: a lower one needs a request for a downgrade"
             ),
-            Self::Required(name) => write!(f, "no cluster is without {name}"),
-            Self::Kind(name) => write!(f, "{name}: there is no such kind of update"),
+            Self::Required(name) => write!(f, "the feature {name} cannot be disabled"),
+            Self::Kind(name) => write!(f, "unknown upgrade type for the feature {name}"),
         }
     }
 }
 
-/// Records for the features that the cluster has no level of yet, if every registered broker supports
-/// them. Registrations do not list features, so that is known only where `starting` is the only broker.
+/// Records for the features that a standalone broker has no level of yet. A cluster gets its levels
+/// when it is founded, and later by UpdateFeatures alone.
 pub(super) fn missing(image: &Image, starting: NodeId) -> impl Iterator<Item = MetadataRecord> {
     let is_supported = image.brokers.keys().all(|broker| *broker == starting);
     let missing =

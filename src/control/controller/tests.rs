@@ -531,8 +531,8 @@ fn features_have_levels_from_the_first_start_on() {
     assert_eq!(cluster.feature(name, level_max, false), Ok(()));
     for (name, level, words) in [
         (name, level_max + 1, "has no level"),
-        (name, 0, "no cluster is without"),
-        ("share.version", 1, "no feature of this version"),
+        (name, 0, "cannot be disabled"),
+        ("share.version", 1, "does not know the feature"),
     ] {
         let told = cluster.feature(name, level, true).unwrap_err();
         assert!(told.contains(words), "{name} {level}: {told}");

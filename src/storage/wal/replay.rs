@@ -385,7 +385,7 @@ impl Replay {
         self.position += at as u64;
         if let Some(next) = self.files.get(self.current + 1) {
             if next.first_lsn != self.expected {
-                return Err(self.corrupt("the next file begins behind it"));
+                return Err(self.corrupt("entries are missing before the next file"));
             }
             self.current += 1;
             self.position = BLOCK_BYTES as u64;

@@ -205,7 +205,7 @@ error_codes! {
     124 FencedStateEpoch "FENCED_STATE_EPOCH" never "The state belongs to another epoch."
     125 InvalidVoterKey "INVALID_VOTER_KEY" never "The voter's key is not that of the receiver."
     126 DuplicateVoter "DUPLICATE_VOTER" never "The node is a voter already."
-    127 VoterNotFound "VOTER_NOT_FOUND" never "The node is no voter."
+    127 VoterNotFound "VOTER_NOT_FOUND" never "The node is not a voter."
     128 InvalidRegularExpression "INVALID_REGULAR_EXPRESSION" never "The regular expression cannot be parsed."
     129 RebootstrapRequired "REBOOTSTRAP_REQUIRED" never "The client knows an outdated cluster: start over from its bootstrap servers."
     130 StreamsInvalidTopology "STREAMS_INVALID_TOPOLOGY" never "The topology cannot work."

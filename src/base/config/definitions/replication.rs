@@ -43,5 +43,5 @@ pub(super) static ROWS: &[Definition] = &[
         "How often the balance of leaders is looked at."),
     row("follower.fetch.last.tiered.offset.enable", Boolean, Some("false"), Any, ClusterWide,
         TIERED,
-        "Whether an empty follower starts behind what is in tiered storage."),
+        "Whether an empty follower starts after the records in tiered storage."),
 ];
