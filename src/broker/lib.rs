@@ -1,7 +1,6 @@
 //! A shard, and the requests that it serves.
 
 pub mod connection;
-pub mod coordinator;
 pub mod handlers;
 pub mod peers;
 pub mod replication;

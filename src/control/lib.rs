@@ -1,7 +1,8 @@
-//! The metadata of the cluster, its quorum and its controller.
+//! The state machines that decide: the metadata with its quorum and controller, and the coordinators.
 
 pub mod consensus;
 pub mod controller;
+pub mod coordinator;
 pub mod membership;
 pub mod metadata;
 

@@ -26,7 +26,7 @@ const OTHER_PROPERTIES: &str = "C Cc Cf Co Cs Lm Lo Lt M Mc Me Mn Nl No Pe Pf Pi
     Unknown Vai Yi";
 
 /// Compiles an expression that a whole name has to match, or says what is wrong with it.
-pub(crate) fn whole(expression: &str) -> Result<Regex, String> {
+pub fn whole(expression: &str) -> Result<Regex, String> {
     let translated = translated(expression)?;
     // By itself first: a parenthesis must not end the group that is put around it.
     compile(&translated)?;

@@ -3,7 +3,7 @@
 
 mod framing;
 pub mod group;
-pub(crate) mod re2;
+pub mod re2;
 pub mod transaction;
 
 use crate::types::{ProducerEpoch, ProducerId};
