@@ -142,7 +142,7 @@ pub(super) fn decide(
     let mut batch = Batch::new();
     let mut in_metrics = BTreeMap::<String, &str>::new();
     if topics.iter().any(|topic| collides(&topic.name)) {
-        let known = image.topics().map(|topic| &*topic.name).filter(|name| collides(name));
+        let known = image.topic_names().filter(|name| collides(name));
         in_metrics.extend(known.map(|name| (name_in_metrics(name), name)));
     }
     let mut directories = DirectoryChooser::of(image, policy);

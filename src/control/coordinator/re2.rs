@@ -25,7 +25,10 @@ const OTHER_PROPERTIES: &str = "C Cc Cf Co Cs Lm Lo Lt M Mc Me Mn Nl No Pe Pf Pi
     Tagalog Tagbanwa Tai_Le Tai_Tham Tai_Viet Tamil Telugu Thaana Thai Tibetan Tifinagh Ugaritic \
     Unknown Vai Yi";
 
-/// Compiles an expression that a whole name has to match, or says what is wrong with it.
+/// Compiles an expression that a whole name has to match.
+///
+/// # Errors
+/// What is wrong with the expression.
 pub fn whole(expression: &str) -> Result<Regex, String> {
     let translated = translated(expression)?;
     // By itself first: a parenthesis must not end the group that is put around it.

@@ -86,6 +86,8 @@ pub struct Lifecycle {
     reported: HeartbeatNews,
     /// The index of the broker's image whose directories the controller has been told.
     assigned: Option<u64>,
+    /// The last image in which the controller knew all directories. Only changes since then are searched.
+    fully_assigned: Option<Image>,
     refused_since: Option<Instant>,
     session_until: Instant,
     catch_up: CatchUp,
@@ -170,7 +172,12 @@ impl Lifecycle {
         {
             return None;
         }
-        requests::assign_directories(node, epoch, local)
+        let changed = local.topics_changed_from(self.fully_assigned.as_ref());
+        let call = requests::assign_directories(node, epoch, &changed);
+        if call.is_none() {
+            self.fully_assigned = Some(local.clone());
+        }
+        call
     }
 
     fn heartbeat(&mut self, now: Instant, facts: &NodeFacts<'_>) -> Option<Call> {

@@ -10,9 +10,16 @@ use crate::metadata::{
 use crate::types::{CollectTree as _, NodeId, PartitionIndex, Uuid};
 
 /// Removals are an entry of their own: a new topic may have the name of a removed one.
-pub fn removed_topics(local: &Image, cluster: &Image) -> Vec<MetadataRecord> {
-    let gone = local.topics().filter(|topic| cluster.topic(topic.id).is_none());
-    gone.map(|topic| MetadataRecord::TopicRemoval { id: topic.id }).collect()
+pub fn removed_topics(
+    local: &Image,
+    cluster: &Image,
+    previous: Option<&Image>,
+) -> Vec<MetadataRecord> {
+    // The broker's image has no topic that the previous projection lacked.
+    let suspects = previous.unwrap_or(local).topics_changed_from(previous.and(Some(cluster)));
+    let ids = suspects.iter().map(|topic| topic.id);
+    let gone = ids.filter(|id| local.topic(*id).is_some() && cluster.topic(*id).is_none());
+    gone.map(|id| MetadataRecord::TopicRemoval { id }).collect()
 }
 
 pub struct Projection<'a> {
@@ -74,11 +81,8 @@ impl Projection<'_> {
                 out.push(MetadataRecord::Quota { entity, name, value });
             }
         }
-        for topic in cluster.topics() {
-            let projected = previous.and_then(|image| image.topic(topic.id));
-            if !projected.is_some_and(|projected| Arc::ptr_eq(projected, topic)) {
-                self.topic(topic, &mut out);
-            }
+        for topic in cluster.topics_changed_from(previous) {
+            self.topic(topic, &mut out);
         }
         out
     }

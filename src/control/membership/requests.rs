@@ -1,9 +1,10 @@
 //! The requests of a node to the active controller.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::consensus::METADATA_TOPIC;
-use crate::metadata::{Broker, ControllerNode, Image};
+use crate::metadata::{Broker, ControllerNode, Topic};
 use crate::protocol::messages::assign_replicas_to_dirs::{
     AssignReplicasToDirsRequest, DirectoryData, PartitionData, TopicData,
 };
@@ -67,9 +68,12 @@ pub(super) fn register_controller(node: &ControllerNode) -> Call {
 }
 
 /// Reports replicas that are not in the directory that the controller knows; none if there are none.
-pub(super) fn assign_directories(node: NodeId, epoch: BrokerEpoch, local: &Image) -> Option<Call> {
-    let all =
-        local.topics().flat_map(|topic| (0..).zip(&topic.partitions).map(|it| (topic.id, it)));
+pub(super) fn assign_directories(
+    node: NodeId,
+    epoch: BrokerEpoch,
+    topics: &[&Arc<Topic>],
+) -> Option<Call> {
+    let all = topics.iter().flat_map(|topic| (0..).zip(&topic.partitions).map(|it| (topic.id, it)));
     let wrong = all.filter(|(_, (_, state))| {
         state.log_directory != Uuid::ZERO && state.log_directory != state.directory_of(node)
     });

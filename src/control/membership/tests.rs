@@ -62,7 +62,7 @@ fn records(
 
 /// Projects, and returns the directory and the generation of the local replica.
 fn project(local: &mut Image, cluster: &Image, chosen: Uuid, abandoned: &[Uuid]) -> (Uuid, u32) {
-    *local = with(local, removed_topics(local, cluster));
+    *local = with(local, removed_topics(local, cluster, None));
     *local = with(local, records(local, cluster, chosen, abandoned));
     assert_eq!(records(local, cluster, chosen, abandoned), [], "nothing is left to project");
     let state = &local.topic_named("t").unwrap().partitions[0];

@@ -11,10 +11,11 @@ use super::record::{
     LogIndex, MetadataEntry, MetadataRecord, PartitionState, SnapshotFault, decode_snapshot,
     encode_snapshot,
 };
+use super::topic_table::TopicTable;
 use super::{MILLSTREAM_REPLICATION, resource_type};
 use crate::config::Endpoint;
 use crate::types::{
-    ClusterId, LeaderEpoch, Map, NodeId, PartitionIndex, ProducerId, TopicPartition, Uuid,
+    ClusterId, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicPartition, Uuid,
 };
 
 /// The settings of one resource, by name.
@@ -58,8 +59,7 @@ pub struct Image {
     pub features: BTreeMap<String, i16>,
     /// The quotas of everybody who has some.
     pub quotas: Arc<BTreeMap<QuotaEntity, Quotas>>,
-    topics: Map<Uuid, Arc<Topic>>,
-    by_name: BTreeMap<Arc<str>, Uuid>,
+    topics: TopicTable,
     /// Settings of everything but topics.
     settings: BTreeMap<(i8, String), Arc<Settings>>,
     /// Kafka's records that are only passed on, such as ACLs and credentials. Cluster image only.
@@ -88,19 +88,18 @@ impl Image {
             removed: Arc::default(),
             features: BTreeMap::new(),
             quotas: Arc::default(),
-            topics: Map::default(),
-            by_name: BTreeMap::new(),
+            topics: TopicTable::new(),
             settings: BTreeMap::new(),
             kept: Arc::default(),
         }
     }
 
     pub fn topic(&self, id: Uuid) -> Option<&Arc<Topic>> {
-        self.topics.get(&id)
+        self.topics.get(id)
     }
 
     pub fn topic_named(&self, name: &str) -> Option<&Arc<Topic>> {
-        self.topics.get(self.by_name.get(name)?)
+        self.topics.get(self.topics.id_of(name)?)
     }
 
     /// What is known of a partition.
@@ -115,7 +114,7 @@ impl Image {
         index: i32,
     ) -> Option<(TopicPartition, &PartitionState)> {
         let id = TopicPartition {
-            topic: *self.by_name.get(topic)?,
+            topic: self.topics.id_of(topic)?,
             partition: PartitionIndex::new(index),
         };
         Some((id, self.partition(id)?))
@@ -123,17 +122,29 @@ impl Image {
 
     pub(super) fn partition_mut(&mut self, id: TopicPartition) -> Option<&mut PartitionState> {
         let index = usize::try_from(id.partition.get()).ok()?;
-        Arc::make_mut(self.topics.get_mut(&id.topic)?).partitions.get_mut(index)
+        Arc::make_mut(self.topics.get_mut(id.topic)?).partitions.get_mut(index)
     }
 
     pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
-        self.by_name.values().map(|id| &self.topics[id])
+        self.topics.starting_at(Bound::Unbounded)
     }
 
-    /// The topics behind a name, by name; all behind the empty one.
-    pub fn topics_after(&self, name: &str) -> impl Iterator<Item = &Arc<Topic>> {
-        let behind = (Bound::Excluded(name), Bound::Unbounded);
-        self.by_name.range::<str, _>(behind).map(|(_, id)| &self.topics[id])
+    pub fn topic_names(&self) -> impl Iterator<Item = &str> {
+        self.topics.names()
+    }
+
+    /// The topics that `other` lacks or may have in another state, by name; all without it. This is
+    /// quick if one image descends from the other.
+    pub fn topics_changed_from(&self, other: Option<&Self>) -> Vec<&Arc<Topic>> {
+        match other {
+            Some(other) => self.topics.not_in(&other.topics).into_values().collect(),
+            None => self.topics().collect(),
+        }
+    }
+
+    /// The topics whose names follow `name`, in that order.
+    pub fn topics_after<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Arc<Topic>> {
+        self.topics.starting_at(Bound::Excluded(name))
     }
 
     pub fn topic_count(&self) -> usize {
@@ -179,7 +190,7 @@ impl Image {
     /// How many partitions are in each log directory that has some.
     pub fn partitions_by_directory(&self) -> BTreeMap<Uuid, usize> {
         let mut counts = BTreeMap::new();
-        for state in self.topics.values().flat_map(|topic| &topic.partitions) {
+        for state in self.topics.unordered().flat_map(|topic| &topic.partitions) {
             *counts.entry(state.log_directory).or_default() += 1;
         }
         counts
@@ -282,26 +293,21 @@ impl Image {
     }
 
     pub(super) fn add_topic(&mut self, id: Uuid, name: &str) -> Result<(), &'static str> {
-        if id == Uuid::ZERO || self.topics.contains_key(&id) || self.by_name.contains_key(name) {
+        if id == Uuid::ZERO || self.topic(id).is_some() || self.topics.id_of(name).is_some() {
             return Err("creates a topic that exists");
         }
-        let name: Arc<str> = Arc::from(name);
-        let topic =
-            Topic { id, name: Arc::clone(&name), partitions: Vec::new(), settings: Arc::default() };
-        self.topics.insert(id, Arc::new(topic));
-        self.by_name.insert(name, id);
+        let (name, settings) = (Arc::from(name), Arc::default());
+        self.topics.insert(Topic { id, name, partitions: Vec::new(), settings });
         Ok(())
     }
 
     pub(super) fn remove_topic(&mut self, id: Uuid) {
-        if let Some(topic) = self.topics.remove(&id) {
-            self.by_name.remove(&topic.name);
-        }
+        self.topics.remove(id);
     }
 
     /// Takes equal topics from `other`, so that comparing pointers finds the changed ones.
     pub(super) fn share_topics(&mut self, other: &Self) {
-        for topic in self.topics.values_mut() {
+        for topic in self.topics.unordered_mut() {
             if let Some(same) = other.topic(topic.id).filter(|it| **it == *topic) {
                 *topic = Arc::clone(same);
             }
@@ -314,7 +320,7 @@ impl Image {
         partition: PartitionIndex,
         state: &PartitionState,
     ) -> Result<(), &'static str> {
-        let topic = self.topics.get_mut(&topic).ok_or("changes a topic that does not exist")?;
+        let topic = self.topics.get_mut(topic).ok_or("changes a topic that does not exist")?;
         let partitions = &mut Arc::make_mut(topic).partitions;
         let index = usize::try_from(partition.get()).map_err(|_| "has a negative partition")?;
         match index.cmp(&partitions.len()) {
@@ -333,7 +339,7 @@ impl Image {
         value: Option<&str>,
     ) -> Result<(), &'static str> {
         let settings = if resource_type == resource_type::TOPIC {
-            let id = self.by_name.get(resource).ok_or("sets up a topic that does not exist")?;
+            let id = self.topics.id_of(resource).ok_or("sets up a topic that does not exist")?;
             &mut Arc::make_mut(self.topics.get_mut(id).expect("both maps agree")).settings
         } else {
             self.settings.entry((resource_type, resource.to_owned())).or_default()
@@ -367,7 +373,7 @@ impl Image {
     }
 
     fn raise_epochs(&mut self, leader: NodeId) {
-        for topic in self.topics.values_mut() {
+        for topic in self.topics.unordered_mut() {
             for state in &mut Arc::make_mut(topic).partitions {
                 if state.leader == leader {
                     state.leader_epoch = LeaderEpoch::new(state.leader_epoch.get() + 1);

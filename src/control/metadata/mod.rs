@@ -8,6 +8,7 @@ mod node;
 mod quota;
 mod record;
 mod topic_name;
+mod topic_table;
 
 pub use self::feature::{
     ELIGIBLE_LEADERS_VERSION, FEATURES, Feature, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION,

@@ -233,12 +233,12 @@ impl Shard {
             let problem = "the cluster has ACLs, which this node does not enforce";
             self.effects.push(Effect::Log(Event::ClusterProblem(problem.to_owned())));
         }
-        let removals = removed_topics(&self.director().head, cluster);
+        let previous = self.membership().projected.clone();
+        let removals = removed_topics(&self.director().head, cluster, previous.as_deref());
         if !removals.is_empty() && !self.write_journal(removals, None) {
             return false;
         }
         let local = Arc::clone(&self.director().head);
-        let previous = self.membership().projected.clone();
         let boot = self.boot();
         let (directories, abandoned, first) =
             (boot.directory_states(), boot.abandoned(), boot.directory_id);
