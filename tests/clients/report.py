@@ -43,7 +43,8 @@ def drawn(broker, directory):
         raise Failed(f"{len(whole)} of {len(pictures)} pictures have anything in them")
     # The browser's window cannot be as narrow as a phone, but a frame can.
     phone, measure = directory / "phone.html", "document.title = this.contentDocument.documentElement.scrollWidth"
-    phone.write_text(f'<iframe width={PHONE_PIXELS} onload="{measure}" srcdoc="{html.escape(page.read_text())}"></iframe>')
+    content = html.escape(page.read_text())
+    phone.write_text(f'<iframe width={PHONE_PIXELS} onload="{measure}" srcdoc="{content}"></iframe>')
     if (width := int(re.search(r"<title>(\d+)<", shown(phone))[1])) > PHONE_PIXELS:
         raise Failed(f"the page is {width} pixels wide on a screen of {PHONE_PIXELS}")
     return f"{len(whole)} pictures"

@@ -220,7 +220,7 @@ def dead_node_removed(cluster):
     cluster.run("cluster", "remove-voter", dead.id)
     cluster.run("cluster", "unregister", dead.id)
     cluster.settle()
-    expect("the replicas", {frozenset(it.replica_nodes) for it in cluster.partitions().values()}, {frozenset([1, 2, 4])})
+    expect("the replicas", {tuple(sorted(it.replica_nodes)) for it in cluster.partitions().values()}, {(1, 2, 4)})
     expect("the voters", sorted(cluster.voters()), [1, 2, 4])
     return traffic.finish()
 

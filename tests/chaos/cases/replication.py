@@ -157,6 +157,35 @@ def refused_commit(cluster):
 
 
 @case("chaos")
+def patient_followers(cluster):
+    """A leader holds a fetch back until it has replica.fetch.min.bytes."""
+    limits = {"replica.fetch.min.bytes": 100_000, "replica.fetch.wait.max.ms": 20_000}
+    leader = three_brokers(cluster, PATIENT | limits)[0]
+    admin.create(cluster, "events", [[1, 2, 3]])
+
+    def is_held_back():
+        return admin.offer(leader, "events", "small", timeout_ms=2000).error_code == codes.REQUEST_TIMED_OUT
+
+    # Right after a change of the metadata, followers ask for short waits.
+    cluster.wait("a small record to wait", is_held_back, 0.5)
+    expect("a large record", admin.offer(leader, "events", "x" * 200_000).error_code, 0)
+    return compare_replicas(cluster)
+
+
+@case("chaos")
+def uncontrolled_shutdown(cluster):
+    """With controlled.shutdown.enable=false a broker stops without asking the controller."""
+    cluster.settings |= PATIENT
+    controller, asking, silent = cluster.add(9, "controller", [9]), *(cluster.add(it, "broker", [9]) for it in (1, 2))
+    silent.settings["controlled.shutdown.enable"] = "false"
+    cluster.start(controller, asking, silent)
+    for node, reason in ((silent, "its listener refuses"), (asking, "it is shutting down")):
+        node.stop()
+        cluster.wait(f"{node} to be fenced", lambda: controller.says(f"fenced broker {node.id}: {reason}"))
+    return "both brokers were fenced"
+
+
+@case("chaos")
 def long_absence(cluster):
     """While a broker is down, topics are replaced, trimmed and compacted; a new one starts from a snapshot."""
     settings = {"metadata.log.max.record.bytes.between.snapshots": 1000, "log.cleaner.backoff.ms": 200}
@@ -211,7 +240,8 @@ def racks(cluster):
         response = node.call("Produce", 11, **admin.production("events", "misdirected"))
         expect(f"the error of {node}", wire.errors(response)[0][0], codes.NOT_LEADER_OR_FOLLOWER)
         expect(f"the hint of {node}", [(it.node_id, it.host) for it in response.node_endpoints], [(1, first.host)])
-        expect(f"the leader that {node} names", response.responses[0].partition_responses[0].current_leader.leader_id, 1)
+        named = response.responses[0].partition_responses[0].current_leader
+        expect(f"the leader that {node} names", named.leader_id, 1)
     topics = [{"topic_id": cluster.metadata(topic="events").topics[0].topic_id, "partitions": [{}]}]
     fetched = cluster[4].call("Fetch", 17, topics=topics)
     expect("the leader that a fetch names", fetched.responses[0].partitions[0].current_leader.leader_id, 1)

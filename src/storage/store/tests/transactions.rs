@@ -53,6 +53,29 @@ fn every_open_transaction_can_end_on_a_full_device() {
 }
 
 #[test]
+fn a_new_leader_has_room_for_the_markers_of_transactions_that_it_has_copied() {
+    let mut world = World::new();
+    let slot = world.add_partition();
+    world.look_at_the_device(2 << 20);
+    for id in 0..100 {
+        let (mut header, body) = world.batch_of(id, 0, b"value");
+        header.attributes = header.attributes.with_transactional(true);
+        header.base_offset = world.store.partition(slot).end().offset;
+        let batch = Batch { header: &header, body: &body, log_append_time: None };
+        if world.store.append_as_follower(slot, &batch, world.now) != Outcome::Pending {
+            break;
+        }
+        world.settle();
+    }
+    let open = world.store.partition(slot).producers.open_transaction_count() as i64;
+    assert!((4..100).contains(&open), "{open}");
+    world.look_at_the_device(0);
+    for id in 0..open {
+        assert_eq!(world.abort(slot, id), Outcome::Pending, "{id} of {open}");
+    }
+}
+
+#[test]
 fn checkpoints_stay_small_however_many_transactions_abort() {
     let mut world = World::new();
     world.store.set_metadata_generation(None);

@@ -155,6 +155,21 @@ fn a_controller_that_does_not_know_the_inter_broker_listener_needs_all_listeners
 }
 
 #[test]
+fn leaders_stay_without_automatic_rebalancing() {
+    let settings = ["leader.imbalance.check.interval.seconds=1", "auto.leader.rebalance.enable="];
+    for (is_enabled, leader) in [(true, 1), (false, 2)] {
+        let mut bench =
+            ControlBench::with_brokers(2, &[settings[0], &format!("{}{is_enabled}", settings[1])]);
+        let id = bench.assign(&[1, 2]);
+        bench.kill(1);
+        bench.start(1, true);
+        bench.sync(id, &[1, 2]).unwrap();
+        bench.pass(3, &[1, 2]);
+        assert_eq!(bench.state(id).leader.get(), leader);
+    }
+}
+
+#[test]
 fn a_paused_controller_waits_for_heartbeats_before_it_fences() {
     let mut bench = ControlBench::with_brokers(2, &[]);
     bench.now.instant = bench.now.instant.after(Duration::from_secs(60));
