@@ -203,6 +203,14 @@ impl Log {
             .map_or(0, |active| active.writer.allocated().saturating_sub(active.size.get()))
     }
 
+    /// Whether the active segment has space for all its bytes and `more`. A closed file has none, since
+    /// opening it cuts its reservation off.
+    pub fn has_reserved(&self, more: u64) -> bool {
+        self.active.as_ref().is_some_and(|Active { writer, size, .. }| {
+            writer.file().is_some() && writer.allocated() >= size.get() + more
+        })
+    }
+
     /// Bytes appended for which no space is reserved in the file system yet.
     pub fn unreserved_bytes(&self) -> u64 {
         let active = self.active.as_ref().map(|active| (&active.writer, active.size));
@@ -693,12 +701,11 @@ impl Log {
         }
     }
 
-    /// As [`Log::reserve`], on a full device whose reserve other logs need too.
-    pub fn reserve_sparingly(&mut self, queue: &mut DiskQueue<'_>) {
+    /// Makes the next reservation a small one: other logs need the rest of a full device.
+    pub fn limit_reservations(&mut self) {
         if let Some(active) = &mut self.active {
             active.writer.limit_reservation();
         }
-        self.reserve(queue);
     }
 
     /// Its directory's parent and name, if it has come into being.

@@ -32,15 +32,18 @@ impl Store {
             }
             return Outcome::Answered(Err(AppendError::StorageFull));
         }
-        // The few bytes that end a transaction may exceed the bound: no checkpoint may free memory.
+        // The few bytes that end a transaction may exceed the bound, since checkpoints may be stuck.
         self.make_memory(slot, bytes);
         let bypasses = self.bypass.has(slot);
         if !bypasses {
             self.wal.keep_together(with_carried(bytes), Urgency::MakesRoom);
         }
         let outcome = self.append_in_room(class, slot, batch, reply, bypasses, now);
-        let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
-        self.partitions[slot as usize].log.reserve_sparingly(&mut queue);
+        let log = &mut self.partitions[slot as usize].log;
+        log.limit_reservations();
+        if !ends_transaction && !log.has_reserved(0) {
+            log.reserve(&mut DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests));
+        }
         outcome
     }
 
@@ -52,11 +55,9 @@ impl Store {
             self.checkpointer.hurry();
         }
         let log = &self.partitions[slot as usize].log;
-        let lacks_space = log.reserved_ahead() < bytes as u64;
-        if lack.is_some() || self.log_lacks_space || lacks_space && log.is_starved() {
-            return false;
-        }
-        let needs_reservation = lacks_space && log.unreserved_bytes() == 0;
-        self.directories.space_of(log.log_directory()).lend(bytes as u64, needs_reservation)
+        let space = self.directories.space_of(log.log_directory());
+        // Bytes that never reach their segment would keep every checkpoint, and a stop, waiting.
+        let has_space = log.has_reserved(bytes as u64) || !log.is_starved() && space.has_reserve();
+        lack.is_none() && !self.log_lacks_space && has_space && space.lend(slot, bytes as u64)
     }
 }

@@ -3,6 +3,7 @@
 //! set aside.
 
 use core::time::Duration;
+use std::collections::BTreeSet;
 
 use crate::io::{
     DiskDone, DiskError, DiskOp, DiskQueue, DiskResult, FileHandle, FileName, FreeSpace, OpenMode,
@@ -44,8 +45,9 @@ pub(super) struct Space {
     wanted_back: bool,
     /// Bytes in memory for which no segment has space reserved.
     unreserved: u64,
-    /// Bytes admitted since the device became full.
+    /// Bytes lent since the device became full, and the logs that got them.
     lent: u64,
+    borrowers: BTreeSet<u32>,
     /// Logs whose reservation failed.
     starved: Vec<u32>,
 }
@@ -84,6 +86,7 @@ impl Space {
             wanted_back: false,
             unreserved: 0,
             lent: 0,
+            borrowers: BTreeSet::new(),
             starved: Vec::new(),
         }
     }
@@ -138,15 +141,22 @@ impl Space {
         self.unreserved + bytes <= most.max(bytes)
     }
 
-    /// Counts `bytes` against the share of the reserve that a full device lends, unless that is used up.
-    pub(super) fn lend(&mut self, bytes: u64, needs_reservation: bool) -> bool {
-        let Some(free) = self.free else { return false };
-        let share = self.reserve_of(free) / LENT_SHARE;
-        let cost = bytes + if needs_reservation { RESERVATION_BYTES_MIN } else { 0 };
-        // Another program may have taken a reserve that was given back.
-        let is_there = self.reserve == Reserve::Held || free.free_bytes >= share;
-        let is_lent = self.lent + cost <= share && (is_there || !needs_reservation);
-        self.lent += if is_lent { cost } else { 0 };
+    /// Whether enough of the reserve is left to lend. Other programs may take one that was given back.
+    pub(super) fn has_reserve(&self) -> bool {
+        let is_free = |free: FreeSpace| free.free_bytes >= self.reserve_of(free) / LENT_SHARE;
+        self.reserve == Reserve::Held || self.free.is_some_and(is_free)
+    }
+
+    /// Counts a log's `bytes` against the share of the reserve that a full device lends, unless that is
+    /// used up. Each log also pays once for what it reserves ahead.
+    pub(super) fn lend(&mut self, slot: u32, bytes: u64) -> bool {
+        let share = self.free.map_or(0, |free| self.reserve_of(free) / LENT_SHARE);
+        let ahead = if self.borrowers.contains(&slot) { 0 } else { RESERVATION_BYTES_MIN * 3 / 2 };
+        let is_lent = self.lent + bytes + ahead <= share;
+        if is_lent {
+            self.lent += bytes + ahead;
+            self.borrowers.insert(slot);
+        }
         is_lent
     }
 
@@ -212,6 +222,7 @@ impl Space {
                 }
                 if !self.is_full() {
                     self.lent = 0;
+                    self.borrowers.clear();
                 }
                 self.restock(queue);
                 return self.free.is_some_and(|free| free.free_bytes > 0);

@@ -35,9 +35,14 @@ def wait_committed(cluster, topic, values):
     cluster.wait(f"{values}", lambda: admin.read(cluster, topic, "--isolation", "read_committed") == values)
 
 
+def is_refused(node, topic, index):
+    return admin.offer(node, topic, "x", index=index).error_code == codes.KAFKA_STORAGE_ERROR
+
+
 @case("chaos")
 def all_disks_full(cluster):
     """All three disks are full: records are refused, groups commit offsets, and an open transaction ends."""
+    cluster.settings |= PATIENT
     disks = [Disk(cluster, cluster.add(number)) for number in (1, 2, 3)]
     cluster.start(*cluster.nodes.values())
     admin.create(cluster, "events", [[1, 2, 3]])
@@ -48,15 +53,18 @@ def all_disks_full(cluster):
     for disk in disks:
         disk.fill()
     for index, node in enumerate(cluster.live()):
-        cluster.wait(f"{node} to be full", lambda: admin.offer(node, "probes", "x", index=index).error_code)
+        cluster.wait(f"{node} to be full", lambda: is_refused(node, "probes", index))
     # More than the first reservation of a segment.
     for offset in range(40):
         cluster.wait("a commit", lambda: admin.commit(cluster, "readers", "events", offset, "x" * 4000) == 0)
     commit(producer)
     wait_committed(cluster, "events", ["inside"])
-    expect("a record", admin.offer(cluster.leader("events"), "events", "x").error_code, codes.KAFKA_STORAGE_ERROR)
+    expect("a record is refused", is_refused(cluster.leader("events"), "events", 0), True)
+    # The stop of a node needs all that it has accepted in its segments.
+    cluster[3].stop()
     for disk in disks:
         disk.free()
+    cluster.start(cluster[3])
     admin.write(cluster, "events", "after")
     expect("the committed offsets", admin.committed(cluster, "readers"), {0: 39})
     return compare_replicas(cluster)

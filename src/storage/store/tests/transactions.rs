@@ -106,7 +106,40 @@ fn coordinators_use_a_quarter_of_the_reserve_each_time_the_device_is_full() {
             sequence += i32::from(world.append_of(1, internal, sequence, &[7; KIB]) != refused);
             world.settle();
         }
-        // The reserve has 1 MiB, and a new segment counts with its first reservation.
-        assert!((160..256).contains(&(sequence - before)), "{before} to {sequence}");
+        // The reserve has 1 MiB, and a log counts with what it reserves ahead.
+        assert!((140..160).contains(&(sequence - before)), "{before} to {sequence}");
     }
+}
+
+#[test]
+fn many_coordinators_reserve_no_more_than_their_share_of_a_full_device() {
+    let mut world = World::new();
+    world.store.set_metadata_generation(None);
+    let internal = PartitionSettings { is_internal: true, ..settings() };
+    let slots: Vec<u32> =
+        (0..20).map(|number| world.add_partition_with(number, internal)).collect();
+    world.look_at_the_device(1 << 30);
+    world.look_at_the_device(0);
+    for (sequence, slot) in (0..5).flat_map(|it| slots.iter().map(move |slot| (it, *slot))) {
+        world.append(slot, sequence);
+        world.settle();
+    }
+    let segments = world.disk.lengths.iter().filter(|(path, _)| path.ends_with(".log"));
+    let reserved: u64 = segments.map(|(_, len)| len).sum();
+    assert!((1..=256 << 10).contains(&reserved), "{reserved}");
+}
+
+#[test]
+fn without_a_reserve_a_full_device_refuses_records_that_their_segment_has_no_space_for() {
+    let mut world = World::new_store();
+    // Too little to set a reserve aside.
+    world.disk.free.free_bytes = 3 << 19;
+    world.store.open(world.now, vec![LogDirectory::only("data")]);
+    world.store.recover(&mut Recovery::new(Vec::new(), 0)).unwrap();
+    world.settle();
+    world.store.recovered(&[]);
+    let slot = world.add_partition_with(0, PartitionSettings { is_internal: true, ..settings() });
+    assert_eq!(world.append(slot, 0), Outcome::Pending);
+    world.look_at_the_device(0);
+    assert_eq!(world.append(slot, 1), Outcome::Answered(Err(AppendError::StorageFull)));
 }
