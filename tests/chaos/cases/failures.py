@@ -212,10 +212,13 @@ def restored_last_replica(cluster):
     member, first.settings = first.settings, first.OWN_SETTINGS | {"listeners": f"PLAINTEXT://{first.bootstrap}"}
     first.start()
     cluster.wait("the standalone broker", cluster.metadata)
+    admin.configure(cluster, admin.BROKER, first.id, {"min.insync.replicas": 2})
     first.stop()
     first.settings = member
     _, eligible, last = cluster.start(first, *(cluster.add(it, "broker", [1]) for it in (2, 3)))
-    admin.create(cluster, "events", [[3, 2]])
+    # The founder's min.insync.replicas applies to it.
+    cluster.ask("CreateTopics", 7, topics=[admin.new_topic("events", [[3, 2]])])
+    cluster.settle()
     admin.write(cluster, "events", "old")
     with faults.stopped(cluster, last):
         back_up(last)

@@ -2,8 +2,8 @@
 
 use super::RecordEncoder;
 use crate::metadata::{
-    ELIGIBLE_LEADERS_VERSION, FEATURES, Image, KRAFT_VERSION, METADATA_VERSION, MetadataRecord,
-    NO_LEADER,
+    ELIGIBLE_LEADERS_VERSION, FEATURES, IN_SYNC_MIN_SETTING, Image, KRAFT_VERSION,
+    METADATA_VERSION, MetadataRecord, NO_LEADER, resource_type,
 };
 use crate::planted::{Bug, planted};
 
@@ -42,8 +42,16 @@ impl Image {
         for feature in FEATURES {
             image.features.entry(feature.name.to_owned()).or_insert(feature.level_max);
         }
-        // Without it, the last in-sync replica would lead again after it has lost records.
+        // Without eligible leaders the last in-sync replica would lead again after it has lost records.
         image.features.insert(ELIGIBLE_LEADERS_VERSION.to_owned(), 1);
+        // They allow no `min.insync.replicas` of one broker, so the founder's becomes the cluster's.
+        for founder in self.brokers.keys() {
+            let own = self.settings(resource_type::BROKER, &founder.to_string());
+            if let Some(value) = own.and_then(|it| it.get(IN_SYNC_MIN_SETTING)) {
+                let set = image.set(resource_type::BROKER, "", IN_SYNC_MIN_SETTING, Some(value));
+                set.expect("only a topic has to exist for its settings");
+            }
+        }
         for broker in image.brokers.values_mut() {
             broker.is_fenced = true;
         }
