@@ -75,6 +75,29 @@ fn damage_is_named() {
     assert!(fault.contains("has 20 bytes"), "{fault}");
 }
 
+#[test]
+fn a_rotten_commit_that_a_checkpoint_relies_on_is_named() {
+    let mut broker = Broker::start_with(&["--set", "checkpoint.interval.ms=100"]);
+    let (data, value) = (broker.data(), b"acknowledged");
+    broker.produce(&["t"], value);
+    let recovery = || {
+        let output = finish(millstream(&["inspect", data.to_str().unwrap(), "--json"]), b"");
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        report["partitions"][0]["recovery"].clone()
+    };
+    assert!((0..5000).any(|_| recovery()["checkpoint_end_offset"] == 1));
+    broker.kill();
+    assert!(recovery()["fault"].is_null());
+    for (path, mut bytes) in content(&data.join("wal")) {
+        if let Some(at) = bytes.windows(value.len()).position(|it| it == value) {
+            bytes[at] ^= 1;
+            fs::write(path, bytes).unwrap();
+        }
+    }
+    let fault = recovery()["fault"].to_string();
+    assert!(fault.contains("the write-ahead log lacks bytes"), "{fault}");
+}
+
 /// Any byte of any small file may be anything: a message, never a panic.
 #[test]
 fn no_damage_makes_it_panic() {

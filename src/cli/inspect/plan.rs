@@ -49,6 +49,9 @@ impl Plan {
         };
         plan.follow(&entries, record);
         plan.compare(files);
+        if let Some(record) = record {
+            plan.reach(&entries, record.log.logged);
+        }
         plan
     }
 
@@ -88,6 +91,20 @@ impl Plan {
             self.first_replayed.get_or_insert(header.base_offset);
             sequence = meta.sequence;
             self.end_offset = header.next_offset();
+        }
+    }
+
+    /// The checkpoint relies on the bytes before `logged`, which a rotten last commit may have held.
+    fn reach(&mut self, entries: &[&ReplayedEntry], logged: Place) {
+        let ends = entries.iter().map(|ReplayedEntry { meta, payload, .. }| Place {
+            segment_base_offset: meta.segment_base_offset,
+            position: meta.position.plus(payload.len() as u64),
+        });
+        if logged.position.get() > 0 && ends.fold(self.believed, Place::max) < logged {
+            let Place { segment_base_offset: base, position } = logged;
+            self.fail(format!(
+                "the write-ahead log lacks bytes before {position} of the segment {base}"
+            ));
         }
     }
 
