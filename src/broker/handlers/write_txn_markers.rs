@@ -1,5 +1,5 @@
 //! WriteTxnMarkers: appends the markers that end transactions. Other brokers' coordinators send it, and
-//! tools that abort a hanging transaction (KIP-664). A listener for clients takes only those aborts.
+//! tools that abort a hanging transaction (KIP-664). In a cluster, commits need the inter-broker listener.
 
 use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, CallingApi, CoordinatorRequest, QUESTIONS_MAX, Respond};

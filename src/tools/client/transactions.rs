@@ -107,18 +107,21 @@ fn list_completely(
     cluster: &mut Cluster,
     producer_ids: &[i64],
 ) -> Result<Vec<TransactionInfo>, ClientError> {
-    let count = match cluster.topic(STATE_TOPIC, false) {
-        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => 0,
-        topic => topic?.partitions.len(),
+    let partitions = match cluster.topic(STATE_TOPIC, false) {
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Vec::new(),
+        topic => topic?.partitions,
     };
+    let count = partitions.len();
     let (mut missing, mut names) = (BTreeMap::new(), (0u64..).map(|it| format!("probe-{it}")));
     while missing.len() < count {
         let name = names.next().expect("they never end");
-        missing.insert(coordinator_partition(&name, count as i32), name);
+        missing.insert(coordinator_partition(&name, count as i32).get(), name);
     }
     let mut all = Vec::new();
     for broker in cluster.brokers()?.clone() {
-        let probes: Vec<&str> = missing.values().map(String::as_str).collect();
+        // A broker that does not know the topic yet calls every id unknown.
+        let led = partitions.iter().filter(|it| it.leader == broker.0);
+        let probes: Vec<&str> = led.filter_map(|it| Some(&**missing.get(&it.index)?)).collect();
         let before = coordinated(cluster, &broker.1, &probes)?;
         all.extend(list_at(cluster, &broker, &[], producer_ids)?);
         let after = coordinated(cluster, &broker.1, &probes)?;
