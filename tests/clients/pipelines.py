@@ -3,6 +3,7 @@ the middle. Their results must be as if it had not been."""
 
 import collections
 import re
+import signal
 import subprocess
 import time
 
@@ -60,7 +61,13 @@ class Program:
 
     def terminate(self):
         self.process.terminate()
-        self.process.wait(TIMEOUT_SECONDS)
+        try:
+            self.process.wait(TIMEOUT_SECONDS)
+        except subprocess.TimeoutExpired:
+            # The JVM prints the stacks of its threads.
+            self.process.send_signal(signal.SIGQUIT)
+            time.sleep(2)
+            raise Failed(f"did not end after SIGTERM: {self.said()[-30_000:]}") from None
 
     def kill(self):
         self.process.kill()
