@@ -4,12 +4,16 @@ use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
 
 use millstream_base::planted::{Bug, plant};
 use millstream_sim::sim::{self, FIRST_CLUSTER_SEED, Narrator, RunReport, Violation};
 
 /// Faults planned per seed.
 const FAULTS: u32 = 20;
+/// The longest runs take seconds. One that takes this long is in a loop within one event.
+const STUCK: Duration = Duration::from_secs(300);
 /// What a broken invariant of the broker counts as.
 pub(crate) const ASSERTION: &str = "assertion";
 /// What the simulated disk is asked for and no disk promises.
@@ -73,6 +77,15 @@ impl Case {
     }
 
     pub(crate) fn run(&self) -> Result<RunReport, Violation> {
+        // Simulated time cannot end such a loop. The watchdog leaves when the sender is dropped.
+        let (_running, ended) = mpsc::channel::<()>();
+        let case = self.clone();
+        std::thread::spawn(move || {
+            if ended.recv_timeout(STUCK) == Err(RecvTimeoutError::Timeout) {
+                println!("seed {}: the run does not end: {case:?}", case.seed);
+                std::process::exit(1);
+            }
+        });
         self.narrate(None)
     }
 
