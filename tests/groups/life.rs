@@ -179,6 +179,17 @@ impl Life {
         self.call(|groups, now, out| groups.appended(now, id, Err(failure), out));
     }
 
+    /// Every append fails at once, as on a full disk. The shard does nothing else until that ends.
+    pub fn fail_all(&mut self) {
+        for _ in 0..self.appends.len() as u64 + 2 * self.replies {
+            if self.appends.is_empty() {
+                return;
+            }
+            self.fail(0, AppendFailure::Unavailable);
+        }
+        assert!(self.appends.is_empty(), "each failed append causes another");
+    }
+
     /// A topic is there, or has grown.
     pub fn topic(&mut self, name: &str, partitions: i32) {
         let is_new = self.cluster.topic(name, partitions);

@@ -236,7 +236,9 @@ impl World {
 
     fn fail(&mut self) {
         let count = self.life.appends.len() as u64;
-        if count > 0 {
+        if self.prng.percent(20) {
+            self.life.fail_all();
+        } else if count > 0 {
             let which = self.prng.below(count) as usize;
             let failures = [AppendFailure::Unavailable, AppendFailure::TooLarge];
             self.life.fail(which, failures[self.prng.below(2) as usize]);

@@ -201,7 +201,9 @@ impl World {
 
     fn fail(&mut self) {
         let count = self.life.appends.len() as u64;
-        if count > 0 {
+        if self.prng.percent(50) {
+            self.life.fail_all();
+        } else if count > 0 {
             let which = self.prng.below(count) as usize;
             self.life.fail(which, AppendFailure::Unavailable);
         }

@@ -99,6 +99,7 @@ impl World {
                 self.life.wait(millis, |_| ());
             }
             90 if !self.life.appends.is_empty() => self.life.fail(0, AppendFailure::Unavailable),
+            91 if self.prng.percent(30) => self.life.fail_all(),
             91 => self.restart(),
             92 | 93 if self.threads.len() < 6 => self.bear(),
             94 if self.threads.len() > 1 => {

@@ -36,6 +36,8 @@ pub(super) struct Draft {
     pub(super) answers: Vec<(ReplyId, Response)>,
     /// The members have to gather for the classic protocol when this is durable.
     pub(super) rebalances: bool,
+    /// It converts the group for the first request that waits behind it.
+    pub(super) converts: bool,
 }
 
 impl Draft {
@@ -43,6 +45,10 @@ impl Draft {
         self.bytes += record.key.len() + record.value.as_ref().map_or(0, Vec::len);
         self.records.push(record);
         self.undo.extend(undo);
+    }
+
+    pub(super) fn record_count(&self) -> usize {
+        self.records.len()
     }
 
     /// Whether no more should come into the same append.
@@ -57,6 +63,7 @@ pub(super) struct Changing {
     pub(super) undo: Vec<Undo>,
     answers: Vec<(ReplyId, Response)>,
     rebalances: bool,
+    converts: bool,
     /// Requests that came meanwhile.
     held: VecDeque<(Request, ReplyId)>,
     /// It takes too long: nobody waits for it any more.
@@ -105,12 +112,12 @@ impl Group {
         draft: Draft,
         held: VecDeque<(Request, ReplyId)>,
     ) -> VecDeque<(Request, ReplyId)> {
-        let Draft { records, undo, answers, rebalances, .. } = draft;
+        let Draft { records, undo, answers, rebalances, converts, .. } = draft;
         if records.is_empty() {
             answers.into_iter().for_each(|(reply, response)| turn.respond(reply, response));
             return held;
         }
-        let changing = Changing { undo, answers, rebalances, held, is_late: false };
+        let changing = Changing { undo, answers, rebalances, converts, held, is_late: false };
         self.changing = Some(Box::new(changing));
         turn.append(Vec::new(), records, Purpose::Change { group: Arc::clone(&self.id) });
         VecDeque::new()
@@ -122,7 +129,13 @@ impl Group {
         turn: &mut Turn<'_>,
         result: Result<(), AppendFailure>,
     ) -> VecDeque<(Request, ReplyId)> {
-        let changing = *self.changing.take().expect("an append ends once");
+        let mut changing = *self.changing.take().expect("an append ends once");
+        // Served again, the request would cause the same append, and a full log refuses that at once.
+        if let (Err(failure), true) = (result, changing.converts)
+            && let Some((request, reply)) = changing.held.pop_front()
+        {
+            changing.answers.push((reply, request.refused(failure.of_group())));
+        }
         // One of several requests may be too large, and the others are not to blame.
         let is_shared = changing.answers.len() > 1;
         for (reply, response) in changing.answers {

@@ -81,9 +81,11 @@ impl Groups {
         while !draft.is_full()
             && let Some((request, reply)) = requests.pop_front()
         {
+            let records = draft.record_count();
             match group.answer_member(&mut turn, &mut draft, &request) {
                 Some(response) => draft.answers.push((reply, response)),
                 None => {
+                    draft.converts = draft.record_count() > records;
                     requests.push_front((request, reply));
                     break;
                 }
