@@ -23,6 +23,7 @@ impl World {
                     broker.shards[usize::from(shard)] = None;
                 }
                 if self.exits == self.shards {
+                    self.disks.abandon();
                     self.gone();
                 }
                 Ok(())
