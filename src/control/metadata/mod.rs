@@ -17,7 +17,9 @@ pub use self::feature::{
 };
 pub use self::image::{ApplyError, Image, Topic};
 pub use self::kafka::{Loader, RecordEncoder, metadata_level};
-pub use self::node::{Broker, ControllerNode, DirectoryState, FeatureRanges, UNASSIGNED_DIRECTORY};
+pub use self::node::{
+    Broker, ControllerNode, DirectoryState, FeatureRanges, RESTORED_EPOCH, UNASSIGNED_DIRECTORY,
+};
 pub use self::quota::{QuotaEntity, QuotaValue, Quotas};
 pub use self::record::{
     LogIndex, MetadataEntry, MetadataRecord, NO_LEADER, PartitionState, SnapshotFault,

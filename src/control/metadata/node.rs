@@ -11,6 +11,10 @@ pub type FeatureRanges = BTreeMap<String, (i16, i16)>;
 /// Stands for the directory of a replica whose broker has not reported one yet (KIP-858).
 pub const UNASSIGNED_DIRECTORY: Uuid = Uuid::from_halves(0, 1);
 
+/// The previous epoch with which a broker registers if it was restored from a backup. Controllers
+/// that do not know this value take it for an unclean stop, like any epoch that does not match.
+pub const RESTORED_EPOCH: BrokerEpoch = BrokerEpoch::new(-2);
+
 /// A registered broker. The journal stores the fields up to `log_directories`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Broker {

@@ -11,7 +11,9 @@ use crate::handlers::ClusterView;
 use crate::membership::{
     Lifecycle, LifecycleNotice, NodeFacts, Projection, forgotten_history, removed_topics,
 };
-use crate::metadata::{Broker, ControllerNode, FeatureRanges, Image, MetadataRecord};
+use crate::metadata::{
+    Broker, ControllerNode, FeatureRanges, Image, MetadataRecord, RESTORED_EPOCH,
+};
 use crate::peers::Lane;
 use crate::planted::{Bug, planted};
 use crate::protocol::CallResult;
@@ -135,9 +137,10 @@ impl Shard {
     /// too, if everything that it acknowledged was on disk and has been found again.
     fn previous_epoch(&mut self) -> BrokerEpoch {
         let boot = self.boot();
-        let is_restored = boot.is_restored() && !planted(Bug::TrustRestoredDisk);
-        let (is_clean, is_whole) =
-            (boot.clean, !boot.has_lost_records && !is_restored && boot.offline.is_empty());
+        if boot.is_restored() && !planted(Bug::TrustRestoredDisk) {
+            return RESTORED_EPOCH;
+        }
+        let (is_clean, is_whole) = (boot.clean, !boot.has_lost_records && boot.offline.is_empty());
         let (image, topics) = (&self.parts.image, &self.parts.topics);
         let mut entries = image.topics().filter_map(|topic| topics.by_id(topic.id));
         let uses_memory = entries.any(|entry| {

@@ -6,6 +6,7 @@
 
 mod election;
 mod error;
+mod lost_replicas;
 mod partitions;
 mod reassignment;
 mod registration;

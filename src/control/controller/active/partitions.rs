@@ -1,6 +1,6 @@
 //! Changes of partitions: after a change of brokers or settings, and on request.
 
-use super::election::{PartitionRules, without};
+use super::election::PartitionRules;
 use super::{ActiveController, ControlError};
 use crate::metadata::{NO_LEADER, PartitionState, metadata_level};
 use crate::planted::{Bug, planted};
@@ -61,7 +61,7 @@ impl ActiveController {
         Ok((PartitionRules::new(image, topic, self.defaults), state))
     }
 
-    fn name_of(&self, id: TopicPartition) -> String {
+    pub(super) fn name_of(&self, id: TopicPartition) -> String {
         format!("{}-{}", self.head().topic(id.topic).map_or("", |it| &it.name), id.partition)
     }
 
@@ -201,28 +201,7 @@ impl ActiveController {
         // make the other replicas delete all that they have.
         let is_empty =
             !registered.has_online_directory(old) && registered.has_online_directory(directory);
-        let mut was_awaited = false;
-        if is_empty && state.replicas.len() > 1 {
-            for list in [
-                &mut next.in_sync_replicas,
-                &mut next.eligible_leaders,
-                &mut next.last_known_eligible,
-            ] {
-                was_awaited |= list.contains(&broker);
-                list.retain(|replica| *replica != broker);
-            }
-        }
-        if was_awaited && next.in_sync_replicas.is_empty() {
-            next.last_known_eligible.extend(next.eligible_leaders.first());
-            next.last_known_eligible.truncate(1);
-        }
-        let is_lost =
-            was_awaited && next.in_sync_replicas.is_empty() && next.last_known_eligible.is_empty();
-        if is_lost {
-            // An unclean election takes the first replica that is online.
-            let order = [without(&state.replicas, &[broker]), vec![broker]].concat();
-            rules.set_replicas(&mut next, order);
-        }
+        let is_lost = is_empty && rules.distrust(&mut next, broker);
         let next = rules.settle(&next, next.clone());
         self.write_partition(id, &next);
         if is_lost && next.leader == NO_LEADER {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{ActiveController, ControlError};
 use crate::config::Endpoint;
 use crate::metadata::{
-    Broker, ControllerNode, Image, METADATA_VERSION, RecordEncoder, metadata_level,
+    Broker, ControllerNode, Image, METADATA_VERSION, RESTORED_EPOCH, RecordEncoder, metadata_level,
 };
 use crate::planted::{Bug, planted};
 use crate::trace::Event;
@@ -90,7 +90,7 @@ impl ActiveController {
     }
 
     /// Registers a broker and returns its epoch. `broker.epoch` is that of its previous run if it
-    /// has lost no record since, else -1.
+    /// has lost no record since, [`RESTORED_EPOCH`] if it comes from a backup, else -1.
     ///
     /// # Errors
     /// Why the broker may not join. After [`ControlError::DuplicateBroker`] a retry can succeed.
@@ -122,6 +122,9 @@ impl ActiveController {
                 let old_epoch = known.map(|known| known.epoch);
                 self.displace(now.instant, id, broker.incarnation)?;
                 self.warn_of_emptied_disk(&broker);
+                if broker.epoch == RESTORED_EPOCH {
+                    self.distrust_restored(id);
+                }
                 if old_epoch != Some(broker.epoch) && !planted(Bug::ControllerTrustsUncleanRestart)
                 {
                     self.settle_partitions(Some(id));

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::metadata::{ControllerNode, OFFSETS_TOPIC, STREAMS_VERSION, TRANSACTIONS_TOPIC};
+use crate::metadata::{
+    ControllerNode, OFFSETS_TOPIC, RESTORED_EPOCH, STREAMS_VERSION, TRANSACTIONS_TOPIC,
+};
 use crate::types::LeaderEpoch;
 
 const TWO_IN_SYNC: &[&str] = &["min.insync.replicas=2"];
@@ -238,6 +240,29 @@ fn an_emptied_last_replica_does_not_erase_the_others() {
         assert_eq!(bench.show(id), "21/-1//");
         bench.controller.elect(id, ElectionKind::Unclean).unwrap();
         assert_eq!(bench.show(id), "21/2/2/");
+    }
+}
+
+#[test]
+fn a_restored_last_replica_does_not_cut_the_others() {
+    for level in [0, 1] {
+        let mut bench = ControlBench::with_brokers(3, &[]);
+        bench.set_feature(ELIGIBLE_LEADERS_VERSION, level).unwrap();
+        let id = bench.assign(&[3, 1, 2]);
+        bench.create("single", 3, 1).unwrap();
+        (1..=3).for_each(|id| bench.kill(id));
+        bench.start_as(3, |it| it.epoch = RESTORED_EPOCH);
+        [1, 2].into_iter().for_each(|id| bench.start(id, true));
+        assert_eq!(bench.show(id), "123/-1//");
+        assert!(bench.partitions("single").iter().all(|it| it.leader == it.replicas[0]));
+        // The mark is gone at the next start, and the next controller has only the records.
+        bench.kill(3);
+        bench.commit();
+        bench.fail_over(&[]);
+        bench.start(3, true);
+        assert_eq!(bench.show(id), "123/-1//");
+        bench.controller.elect(id, ElectionKind::Unclean).unwrap();
+        assert_eq!(bench.show(id), "123/1/1/");
     }
 }
 
