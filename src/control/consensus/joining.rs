@@ -28,6 +28,7 @@ pub(super) struct VoterStanding {
     /// leader without them.
     pub(super) needs_repair: bool,
     pub(super) is_restored: bool,
+    is_held: bool,
     /// Set until it is known that no other process runs on a copy of this directory.
     pub(super) may_be_copy: bool,
     /// A voter with this node's id that was not found at its address.
@@ -62,6 +63,12 @@ impl Quorum {
     /// Says that the files come from a backup. Call this before any input.
     pub fn distrust_log(&mut self) {
         self.standing.is_restored = true;
+    }
+
+    /// While held, a node does not add itself as a new voter. A node whose broker is refused ends, and
+    /// would leave the quorum with an absent voter.
+    pub fn hold_joining(&mut self, is_held: bool) {
+        self.standing.is_held = is_held;
     }
 
     /// One of two voters has to vote, or there is no leader to fetch from. The other has every commit.
@@ -184,6 +191,7 @@ impl Quorum {
             }
             _ if is_removed || !self.settings.auto_join => return self.report_observer(),
             Some(entry) => (CallPurpose::RemoveNamesake, self.remove_call(entry.key)),
+            None if self.standing.is_held => return,
             None => (CallPurpose::AddSelf, self.add_call()),
         };
         if self.can_call(purpose, &leader) {

@@ -12,6 +12,7 @@ mod delete_topics;
 mod features;
 mod move_partitions;
 mod placement;
+mod reachability;
 mod start;
 mod striping;
 #[cfg(test)]
@@ -36,6 +37,7 @@ pub use self::delete_topics::{DeleteTopicError, DeletedTopic, TopicReference};
 pub use self::features::{FeatureUpdate, FeatureUpdateError};
 pub use self::move_partitions::{MovePartitionError, PartitionMoves};
 pub use self::placement::{Candidate, DirectoryChooser, InvalidAssignment};
+pub use self::reachability::Reachability;
 pub use crate::metadata::{FEATURES, Feature, GROUP_VERSION, STREAMS_VERSION, supported_features};
 
 /// Producer ids handed to a shard at a time, as Kafka hands them to brokers.

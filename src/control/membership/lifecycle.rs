@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use super::refusal::{MARGIN, RegistrationRefusal};
 use super::requests;
 use crate::metadata::{Broker, ControllerNode, Image, METADATA_VERSION};
 use crate::protocol::messages::assign_replicas_to_dirs::AssignReplicasToDirsResponse;
@@ -22,8 +23,6 @@ const FIRST_CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const SHUTDOWN_POLL: Duration = Duration::from_millis(20);
 /// A stopping broker gives its controlled shutdown up when no controller has answered for this long.
 const SHUTDOWN_SILENCE_MAX: Duration = Duration::from_secs(3);
-/// Added to session timeouts before a wait for the controller is given up.
-const MARGIN: Duration = Duration::from_secs(5);
 /// The first `metadata.version` with registered controllers, and with log directories.
 const CONTROLLERS_FROM: i16 = 15;
 const DIRECTORIES_FROM: i16 = 17;
@@ -43,6 +42,8 @@ pub struct NodeFacts<'a> {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LifecycleNotice {
+    /// The node waits, and nothing is wrong.
+    Progress(String),
     /// The node keeps trying.
     Problem(String),
     /// The node has to end.
@@ -89,6 +90,7 @@ pub struct Lifecycle {
     /// The last image in which the controller knew all directories. Only changes since then are searched.
     fully_assigned: Option<Image>,
     refused_since: Option<Instant>,
+    has_told_wait: bool,
     session_until: Instant,
     catch_up: CatchUp,
     last_heartbeat: Instant,
@@ -215,7 +217,12 @@ impl Lifecycle {
         Some(Call::new(0..=2, &request))
     }
 
-    pub fn answered(&mut self, now: Instant, result: CallResult<'_>) -> Option<LifecycleNotice> {
+    pub fn answered(
+        &mut self,
+        now: Instant,
+        result: CallResult<'_>,
+        cluster: &Image,
+    ) -> Option<LifecycleNotice> {
         let (api, sent) = self.pending.take()?;
         let code = result.and_then(|it| {
             self.take_response(now, api, sent, it).map_err(|_| CallFailure::Unsupported)
@@ -243,7 +250,7 @@ impl Lifecycle {
                 return None;
             }
             Ok(code) if api == ApiKey::BrokerRegistration => {
-                return self.registration_refused(now, code);
+                return self.registration_refused(now, code, cluster);
             }
             Ok(code) => format!("the controller refused {api}: {}", code.name()),
             Err(failure) => format!("{api} did not reach the controller: {failure}"),
@@ -296,34 +303,22 @@ impl Lifecycle {
         })
     }
 
-    /// The session of a killed predecessor has to expire first. A node that is still refused after
-    /// that ends: waiting on, it would take the other node's place during a restart.
-    fn registration_refused(&mut self, now: Instant, code: ErrorCode) -> Option<LifecycleNotice> {
-        let remedy = match code {
-            ErrorCode::DuplicateBrokerRegistration => {
-                "another process has a session with this node.id; give each node its own"
+    fn registration_refused(
+        &mut self,
+        now: Instant,
+        code: ErrorCode,
+        cluster: &Image,
+    ) -> Option<LifecycleNotice> {
+        let lasted = now.since(*self.refused_since.get_or_insert(now));
+        let (broker, session_timeout) = (self.broker.as_ref()?, self.session_timeout);
+        match (RegistrationRefusal { code, broker, cluster, lasted, session_timeout }).notice() {
+            fatal @ LifecycleNotice::Fatal(_) => Some(fatal),
+            _ if self.retry_after < RETRY_MAX => None,
+            LifecycleNotice::Progress(_) if core::mem::replace(&mut self.has_told_wait, true) => {
+                None
             }
-            ErrorCode::InconsistentClusterId => {
-                "log.dirs belongs to another cluster; start with an empty directory"
-            }
-            ErrorCode::UnsupportedVersion => {
-                "the cluster has a feature level that this release lacks; see `kafka-features describe`"
-            }
-            ErrorCode::InvalidRegistration => {
-                "a log directory may be a copy of another node's; start with an empty directory"
-            }
-            _ => "the log of the active controller has the reason",
-        };
-        let node = self.broker.as_ref()?.id;
-        let text =
-            format!("the controller refused to register broker {node} ({}): {remedy}", code.name());
-        let refused_for = now.since(*self.refused_since.get_or_insert(now));
-        if code == ErrorCode::InconsistentClusterId
-            || refused_for > 2 * self.session_timeout + MARGIN
-        {
-            return Some(LifecycleNotice::Fatal(text));
+            notice => Some(notice),
         }
-        (self.retry_after == RETRY_MAX).then_some(LifecycleNotice::Problem(text))
     }
 
     /// A call must not keep a broker from its next heartbeat until the session is over.

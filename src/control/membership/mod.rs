@@ -4,6 +4,7 @@
 mod history;
 mod lifecycle;
 mod projection;
+mod refusal;
 mod requests;
 #[cfg(test)]
 mod tests;

@@ -138,9 +138,33 @@ fn answer<'a>(
     seconds: u64,
     response: &impl Message<'a>,
 ) -> Option<LifecycleNotice> {
+    answer_in(&Image::new(Uuid::ZERO), lifecycle, seconds, response)
+}
+
+fn answer_in<'a>(
+    cluster: &Image,
+    lifecycle: &mut Lifecycle,
+    seconds: u64,
+    response: &impl Message<'a>,
+) -> Option<LifecycleNotice> {
     let mut writer = Writer::default();
     response.encode(0, &mut writer).unwrap();
-    lifecycle.answered(second(seconds), Ok(CallResponse { version: 0, body: writer.bytes() }))
+    let response = CallResponse { version: 0, body: writer.bytes() };
+    lifecycle.answered(second(seconds), Ok(response), cluster)
+}
+
+/// The notices of a broker that is refused once a second, each with its second, until it ends.
+fn refusals(cluster: &Image, code: ErrorCode) -> Vec<(u64, LifecycleNotice)> {
+    let (it, mut notices) = (&mut lifecycle(), Vec::new());
+    let response = BrokerRegistrationResponse { error_code: code.code(), ..Default::default() };
+    for seconds in 0..60 {
+        next_call(it, seconds, 0).unwrap();
+        notices.extend(answer_in(cluster, it, seconds, &response).map(|it| (seconds, it)));
+        if let Some((_, LifecycleNotice::Fatal(_))) = notices.last() {
+            break;
+        }
+    }
+    notices
 }
 
 #[test]
@@ -188,6 +212,26 @@ fn a_node_that_is_too_old_for_its_cluster_says_so() {
         answer(it, seconds, &BrokerRegistrationResponse { error_code, ..Default::default() })
     });
     assert!(matches!(notice, Some(LifecycleNotice::Problem(it)) if it.contains("feature level")));
+}
+
+#[test]
+fn a_refusal_for_a_feature_names_the_feature_and_the_cure() {
+    let mut cluster = Image::new(Uuid::ZERO);
+    cluster.features.insert("share.version".to_owned(), 1);
+    let [(0, LifecycleNotice::Fatal(text))] =
+        &refusals(&cluster, ErrorCode::UnsupportedVersion)[..]
+    else {
+        panic!("the broker does not end at once")
+    };
+    assert!(text.contains("downgrade --feature share.version=0"), "{text}");
+}
+
+#[test]
+fn a_restart_is_not_blamed_on_a_doubled_node_id_while_the_old_session_may_last() {
+    let notices = refusals(&cluster(TOPIC, &[1], &[1]), ErrorCode::DuplicateBrokerRegistration);
+    assert!(matches!(&notices[0].1, LifecycleNotice::Progress(it) if it.contains("power cut")));
+    assert!(matches!(&notices[1], (15, LifecycleNotice::Problem(it)) if it.contains("node.id")));
+    assert!(matches!(notices.last(), Some((24, LifecycleNotice::Fatal(_)))));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! What the cluster consists of: an immutable image, and the records that lead from one image to the
 //! next. Every node that applies the same records has the same image.
 
+mod admission;
 mod feature;
 mod image;
 mod kafka;
@@ -10,6 +11,7 @@ mod record;
 mod topic_name;
 mod topic_table;
 
+pub use self::admission::add_listeners_advice;
 pub use self::feature::{
     ELIGIBLE_LEADERS_VERSION, FEATURES, Feature, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION,
     MILLSTREAM_REPLICATION, STREAMS_VERSION, TRANSACTION_VERSION, known_features,

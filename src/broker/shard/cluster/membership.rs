@@ -41,6 +41,7 @@ pub(super) struct Membership {
     /// Set once the cluster is known to continue the stored history. No call is made before.
     may_register: bool,
     was_registered: bool,
+    has_met_acls: bool,
     /// The cluster image that the journal has.
     projected: Option<Arc<Image>>,
     /// The journal entry that the shards have yet to apply, and the metadata offset that it stands for.
@@ -97,6 +98,7 @@ impl Shard {
             has_controller: false,
             may_register: false,
             was_registered: false,
+            has_met_acls: false,
             projected: None,
             publishing: Some((stored, Offset::new(0))),
             applied: Offset::new(0),
@@ -157,12 +159,36 @@ impl Shard {
         if self.stopping || stage.is_none_or(|stage| stage == MemberStage::Leaving) {
             return;
         }
+        self.check_acls(now);
+        if self.stopping {
+            return;
+        }
         self.check_history();
         self.follow_cluster_image(now);
         self.publish_view(now);
         self.call_controller(now);
         if self.membership().lifecycle.shutdown_deadline().is_some_and(|at| at <= now.instant) {
             self.leave_quorum(now);
+        }
+    }
+
+    /// A broker would serve topics that ACLs close, so it does not start, or hands over and ends.
+    fn check_acls(&mut self, now: Now) {
+        let is_broker = self.parts.settings.cluster.as_ref().is_some_and(|it| it.is_broker);
+        let is_starting = self.membership().stage == MemberStage::Starting;
+        // ACLs in an older part of the log may have been deleted since.
+        let is_current = self.membership().may_register || self.node().quorum.is_caught_up();
+        if !is_current || !self.node().loader.image().has_acls() || self.membership().has_met_acls {
+            return;
+        }
+        self.membership().has_met_acls = true;
+        if !is_broker {
+            let problem = "the cluster has ACLs, which this controller does not enforce";
+            self.effects.push(Effect::Log(Event::ClusterProblem(problem.to_owned())));
+        } else if is_starting {
+            self.leave_quorum(now);
+        } else {
+            self.leave_cluster(now);
         }
     }
 
@@ -200,6 +226,7 @@ impl Shard {
         // An image without this run's registration may be older than the journal.
         if member.lifecycle.is_registered_in(cluster) {
             member.was_registered = true;
+            node.quorum.hold_joining(false);
         } else if member.was_registered && !is_broker {
             // A registration of a controller only describes it: the quorum knows voters by their directories.
         } else if member.stage != MemberStage::Starting {
@@ -232,10 +259,6 @@ impl Shard {
 
     /// Writes the difference to the journal; false if there is no room for it.
     fn project(&mut self, cluster: &Image) -> bool {
-        if cluster.has_acls() {
-            let problem = "the cluster has ACLs, which this node does not enforce";
-            self.effects.push(Effect::Log(Event::ClusterProblem(problem.to_owned())));
-        }
         let previous = self.membership().projected.clone();
         let removals = removed_topics(&self.director().head, cluster, previous.as_deref());
         if !removals.is_empty() && !self.write_journal(removals, None) {
@@ -301,8 +324,16 @@ impl Shard {
             self.membership().stage = MemberStage::Serving;
             self.send_to_all(|| Message::Serve);
             self.warn_of_overridden_minimum();
+            self.warn_of_shared_address();
             self.remove_restored_marker();
         }
+    }
+
+    fn warn_of_shared_address(&mut self) {
+        let image = &self.parts.image;
+        let own = image.brokers.get(&self.parts.identity.node);
+        let problem = own.and_then(|own| image.shared_address(own, Broker::is_active));
+        self.effects.extend(problem.map(|it| Effect::Log(Event::ClusterProblem(it))));
     }
 
     /// With eligible leader replicas, the cluster has one default that wins over every file.
@@ -349,7 +380,11 @@ impl Shard {
     }
 
     pub(super) fn lifecycle_answered(&mut self, now: Now, result: CallResult<'_>) {
-        match self.membership().lifecycle.answered(now.instant, result) {
+        let cluster = Arc::clone(self.node().loader.image());
+        match self.membership().lifecycle.answered(now.instant, result, &cluster) {
+            Some(LifecycleNotice::Progress(text)) => {
+                self.effects.push(Effect::Log(Event::Cluster(text)))
+            }
             Some(LifecycleNotice::Problem(text)) => {
                 self.effects.push(Effect::Log(Event::ClusterProblem(text)))
             }
@@ -380,6 +415,14 @@ impl Shard {
 
     fn leave_quorum(&mut self, now: Now) {
         self.membership().stage = MemberStage::Leaving;
+        let is_broker = self.parts.settings.cluster.as_ref().is_some_and(|it| it.is_broker);
+        if is_broker && self.membership().has_met_acls {
+            self.stopping = true;
+            return self.fail(
+                "the cluster has ACLs, which this broker cannot enforce: every client could read and \
+                 write its topics. Keep them on Kafka brokers, or remove all ACLs with kafka-acls.sh",
+            );
+        }
         self.node().quorum.stop(now);
     }
 }

@@ -1,12 +1,13 @@
 //! The first shard as the host of the metadata quorum and, while it leads that, of the controller.
 
 use core::time::Duration;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::listener::ControllerRequests;
 use super::membership::Membership;
 use crate::consensus::{InheritedImage, Quorum, QuorumConfig, QuorumEvent};
-use crate::controller::{ActiveController, ProbeResult};
+use crate::controller::{ActiveController, ProbeResult, Reachability};
 use crate::io::{DiskQueue, DiskResult};
 use crate::metadata::{Image, Loader};
 use crate::peers::Lane;
@@ -14,7 +15,7 @@ use crate::protocol::messages::api_versions::ApiVersionsRequest;
 use crate::protocol::{Call, CallFailure, CallResult};
 use crate::shard::{Effect, Message, Shard};
 use crate::store::Owner;
-use crate::types::{Instant, Now, Offset, Uuid};
+use crate::types::{Address, Instant, Now, Offset, Uuid};
 
 /// The part of [`Owner::Outside`] for the metadata log.
 pub(in crate::shard) const QUORUM_DISK: u32 = 3;
@@ -28,6 +29,9 @@ pub(in crate::shard) struct ClusterNode {
     /// The epoch of the last batch that the loader has applied.
     applied_epoch: i32,
     pub(super) active: Option<ActiveController>,
+    reachability: Reachability,
+    /// The active controller's probes in flight whose address has answered before.
+    telling_probes: BTreeSet<u64>,
     pub(super) incarnation: Uuid,
     pub(super) requests: ControllerRequests,
     /// Begins when the partitions are recovered.
@@ -39,6 +43,7 @@ impl ClusterNode {
         let deadlines = [
             self.quorum.deadline(),
             self.active.as_ref().and_then(ActiveController::deadline),
+            self.reachability.deadline(),
             self.membership.as_ref().and_then(Membership::deadline),
             self.requests.has_due(self.loader.applied()).then_some(Instant::new(0)),
         ];
@@ -83,7 +88,7 @@ impl Shard {
             epoch: i32::try_from(image.at.term + 1).expect("one term for each start"),
             records: image.founding_records(),
         });
-        let cluster_id = stored.map(|image| image.cluster_id);
+        let (cluster_id, is_broker) = (stored.map(|image| image.cluster_id), settings.is_broker);
         let config = QuorumConfig {
             node: self.parts.identity.node,
             directory_id: self.boot().directory_id,
@@ -98,6 +103,7 @@ impl Shard {
         if stored.is_some_and(|image| image.is_member) {
             quorum.forbid_founding();
         }
+        quorum.hold_joining(is_broker);
         if self.boot().is_restored() {
             quorum.distrust_log();
         }
@@ -106,6 +112,8 @@ impl Shard {
             loader: Loader::new(cluster_id.unwrap_or_default()),
             applied_epoch: 0,
             active: None,
+            reachability: Reachability::default(),
+            telling_probes: BTreeSet::new(),
             incarnation: Uuid::from_random(|| self.parts.prng.next_u64()),
             requests: ControllerRequests::default(),
             membership: None,
@@ -133,6 +141,7 @@ impl Shard {
         }
         self.node().quorum.tick(now);
         self.take_quorum_events(now);
+        self.try_addresses(now);
     }
 
     fn take_quorum_events(&mut self, now: Now) {
@@ -187,7 +196,7 @@ impl Shard {
             }
             QuorumEvent::Resigned => {
                 node.active = None;
-                self.hang_up(|lane, _| matches!(lane, Lane::Probe(_)));
+                self.hang_up(|lane, _| matches!(lane, Lane::Probe(it) if !Reachability::owns(it)));
                 self.drop_uncommitted_responses(now);
             }
             QuorumEvent::WantsSnapshot if node.loader.is_in_transaction() => {}
@@ -212,18 +221,40 @@ impl Shard {
         }
         self.effects.extend(active.take_events().into_iter().map(Effect::Log));
         for (probe, address) in active.take_probes() {
-            let call = Call::new(0..=0, &ApiVersionsRequest::default());
-            self.call(now, Lane::Probe(probe), &address, call, PROBE_TIMEOUT, probe);
+            let node = self.node();
+            node.telling_probes.extend(node.reachability.has_answered(&address).then_some(probe));
+            self.probe(now, probe, &address);
         }
+    }
+
+    fn try_addresses(&mut self, now: Now) {
+        let settings = self.parts.settings.cluster.as_ref().filter(|it| it.is_controller);
+        let (Some(node), Some(settings)) = (&mut self.node, settings) else { return };
+        let own = self.parts.identity.node;
+        node.reachability.follow(now.instant, node.loader.image(), own, settings);
+        for (probe, address) in node.reachability.due_probes(now.instant) {
+            self.probe(now, probe, &address);
+        }
+    }
+
+    fn probe(&mut self, now: Now, probe: u64, address: &Address) {
+        let call = Call::new(0..=0, &ApiVersionsRequest::default());
+        self.call(now, Lane::Probe(probe), address, call, PROBE_TIMEOUT, probe);
     }
 
     pub(super) fn probe_answered(&mut self, now: Now, probe: u64, result: CallResult<'_>) {
         self.hang_up(|lane, _| lane == Lane::Probe(probe));
+        let is_telling = self.node().telling_probes.remove(&probe);
         let result = match result {
             Ok(_) => ProbeResult::Answered,
-            Err(CallFailure::Refused) => ProbeResult::Refused,
+            Err(CallFailure::Refused) if is_telling => ProbeResult::Refused,
+            Err(CallFailure::Refused) => ProbeResult::NeverReached,
             Err(_) => ProbeResult::Silent,
         };
+        if Reachability::owns(probe) {
+            let warning = self.node().reachability.probed(now.instant, probe, result);
+            return self.effects.extend(warning.map(Effect::Log));
+        }
         if let Some(controller) = self.node.as_mut().and_then(|node| node.controller()) {
             controller.probed(now, &self.parts.settings, probe, result);
             self.carry_out_decisions(now);

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use super::{ActiveController, ControlError};
 use crate::config::Endpoint;
 use crate::metadata::{
-    Broker, ControllerNode, Image, METADATA_VERSION, RESTORED_EPOCH, RecordEncoder, metadata_level,
+    Broker, ControllerNode, Image, METADATA_VERSION, RESTORED_EPOCH, RecordEncoder,
+    add_listeners_advice, metadata_level,
 };
 use crate::planted::{Bug, planted};
 use crate::trace::Event;
@@ -64,16 +65,7 @@ fn check_features(image: &Image, broker: &Broker) -> Result<(), ControlError> {
     if !broker.features.contains_key(METADATA_VERSION) {
         return invalid("it names no levels of metadata.version");
     }
-    for name in image.features.keys().chain(broker.features.keys()) {
-        let (min, max) = broker.features.get(name).copied().unwrap_or_default();
-        let level = image.feature_level(name);
-        if !(min..=max).contains(&level) {
-            return Err(ControlError::Unsupported(format!(
-                "the cluster has {name:.100}={level}, and the broker supports {min} to {max}"
-            )));
-        }
-    }
-    Ok(())
+    image.unsupported_feature(broker).map(ControlError::Unsupported).map_or(Ok(()), Err)
 }
 
 impl ActiveController {
@@ -122,6 +114,7 @@ impl ActiveController {
                 let old_epoch = known.map(|known| known.epoch);
                 self.displace(now.instant, id, broker.incarnation)?;
                 self.warn_of_emptied_disk(&broker);
+                self.warn_of_listeners(&broker);
                 if broker.epoch == RESTORED_EPOCH {
                     self.distrust_restored(id);
                 }
@@ -172,7 +165,28 @@ impl ActiveController {
         if self.level() >= metadata_level::DIRECTORIES {
             check_directories(image, broker)?;
         }
+        // A known broker may have the only replica of some partition.
+        let (own, settings) = (&self.settings.inter_broker_listener, &self.settings);
+        if settings.knows_inter_broker_listener
+            && !image.brokers.contains_key(&broker.id)
+            && image.lacking_listeners(broker).contains(&own.as_str())
+        {
+            return invalid(add_listeners_advice(&[own]));
+        }
         check_features(image, broker)
+    }
+
+    fn warn_of_listeners(&mut self, broker: &Broker) {
+        let (image, id) = (self.head.image(), broker.id);
+        let shared = image.shared_address(broker, |other| self.sessions.contains_key(&other.id));
+        let mut lacking = image.lacking_listeners(broker);
+        if self.settings.knows_inter_broker_listener {
+            lacking.retain(|name| *name == self.settings.inter_broker_listener);
+        }
+        let lacking = (!lacking.is_empty()).then(|| {
+            format!("broker {id} may be unable to replicate: {}", add_listeners_advice(&lacking))
+        });
+        self.events.extend(shared.into_iter().chain(lacking).map(Event::ClusterProblem));
     }
 
     /// # Errors

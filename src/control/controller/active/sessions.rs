@@ -1,12 +1,13 @@
 //! Heartbeats, fencing and controlled shutdown. Sessions exist in the active controller only.
 //!
 //! A broker without a heartbeat connection is probed. Fencing a running broker by mistake costs
-//! elections and no committed record, so a refused connection is evidence enough.
+//! elections and no committed record, so a refusal from an address that has answered before is evidence enough.
 
 use core::time::Duration;
 
 use super::{ActiveController, ControlError};
 use crate::config::BrokerSettings;
+use crate::controller::reachability::probed_addresses;
 use crate::metadata::{Broker, MILLSTREAM_REPLICATION, metadata_level};
 use crate::planted::{Bug, planted};
 use crate::trace::Event;
@@ -18,7 +19,9 @@ const PROBE_PAUSE: Duration = Duration::from_millis(100);
 /// What became of an ApiVersions request on a new connection to a broker, by rising signs of life.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ProbeResult {
-    /// Nothing listens on the port.
+    /// Refused by an address that has never answered this controller, which proves nothing.
+    NeverReached,
+    /// Nothing listens on the port any more.
     Refused,
     Silent,
     Answered,
@@ -80,6 +83,10 @@ pub(super) struct BrokerSession {
     contact: BrokerContact,
     /// Another incarnation has asked for this id since the last sign of life.
     is_challenged: bool,
+    /// The last incarnation that asked for this id, and whether the registered one was heard since.
+    rival: Option<(Uuid, bool)>,
+    /// Until then a new controller waits for the first heartbeat, whatever its probes find.
+    awaited_until: Option<Instant>,
     last_applied: Offset,
     /// The last record that moved leaderships away for the broker's shutdown.
     handed_over: Option<Offset>,
@@ -91,11 +98,19 @@ impl BrokerSession {
         committed.is_some_and(|end| end < self.response_at)
     }
 
+    /// An address that once answered may be behind a firewall by now. The broker of a voter is not
+    /// waited for, since its end may be the cause of the election.
+    fn is_awaited(&self, now: Instant, is_voter: bool) -> bool {
+        !is_voter && self.awaited_until.is_some_and(|until| now < until)
+    }
+
     fn new(expires: Instant, contact: BrokerContact) -> Self {
         Self {
             expires,
             contact,
             is_challenged: false,
+            rival: None,
+            awaited_until: None,
             response_at: Offset::ZERO,
             last_applied: Offset::new(-1),
             handed_over: None,
@@ -111,8 +126,9 @@ impl ActiveController {
         }
         let expires = now.after(self.settings.session_timeout);
         for broker in self.head.image().brokers.values().filter(|broker| !broker.is_fenced) {
-            self.sessions
-                .insert(broker.id, BrokerSession::new(expires, BrokerContact::ProbeAt(now)));
+            let mut session = BrokerSession::new(expires, BrokerContact::ProbeAt(now));
+            session.awaited_until = Some(now.after(self.settings.session_timeout / 3));
+            self.sessions.insert(broker.id, session);
         }
         self.start_probes(now);
     }
@@ -128,6 +144,8 @@ impl ActiveController {
         let session = self.sessions.entry(id).or_insert(BrokerSession::new(expires, contact));
         (session.expires, session.contact, session.is_challenged) = (expires, contact, false);
         session.response_at = self.next_offset;
+        session.awaited_until = None;
+        session.rival.iter_mut().for_each(|(_, was_heard)| *was_heard = true);
         session
     }
 
@@ -168,12 +186,22 @@ impl ActiveController {
             return Ok(());
         };
         session.is_challenged = true;
-        match session.contact {
-            BrokerContact::ProbeAt(_) => session.contact = BrokerContact::ProbeAt(now),
-            BrokerContact::Probing { .. } => {}
-            BrokerContact::Connected(_) | BrokerContact::Unknown => {
+        if let BrokerContact::ProbeAt(due) = &mut session.contact {
+            *due = now;
+        }
+        // After a power cut the old connection seems open. Only a heartbeat proves a second process.
+        match session.rival {
+            Some((rival, true)) if rival == incarnation => {
                 let text = format!("refused broker {id}: {}", ControlError::DuplicateBroker);
                 self.events.push(Event::ClusterProblem(text));
+            }
+            Some((rival, false)) if rival == incarnation => {}
+            _ => {
+                session.rival = Some((incarnation, false));
+                self.events.push(Event::Cluster(format!(
+                    "a new process registers as broker {id}: it waits until the session of the \
+                     previous one has ended"
+                )));
             }
         }
         self.start_probes(now);
@@ -281,15 +309,9 @@ impl ActiveController {
             if !matches!(session.contact, BrokerContact::ProbeAt(due) if due <= now) {
                 continue;
             }
-            let broker = &self.head.image().brokers[id];
-            let named = broker.endpoint(&self.settings.inter_broker_listener);
-            // A listener for clients may have an address, such as localhost, that is wrong here.
-            let named = named.filter(|_| self.settings.knows_inter_broker_listener);
-            let endpoints = named.map_or(&broker.endpoints[..], core::slice::from_ref);
+            let addresses = probed_addresses(&self.head.image().brokers[id], &self.settings);
             // Random, so that a result for an earlier term of office matches nothing.
-            let (first, count) = (self.prng.next_u64() >> 32, endpoints.len() as u64);
-            let addresses =
-                endpoints.iter().map(|it| Address { host: it.host.clone(), port: it.port });
+            let (first, count) = (self.prng.next_u64() >> 32, addresses.len() as u64);
             self.probes.extend((first..).zip(addresses));
             session.contact = match count {
                 0 => BrokerContact::Unknown,
@@ -297,7 +319,7 @@ impl ActiveController {
                     first,
                     count,
                     pending: count,
-                    best: ProbeResult::Refused,
+                    best: ProbeResult::NeverReached,
                 },
             };
         }
@@ -320,16 +342,17 @@ impl ActiveController {
         });
         let Some((id, session, result)) = found else { return };
         match result {
-            ProbeResult::Refused => self.end_session(id, "its listener refuses connections"),
+            ProbeResult::Refused if !session.is_awaited(now.instant, self.voters.contains(&id)) => {
+                return self.end_session(id, "its listener refuses connections");
+            }
             // A new process binds the port long before it answers.
             ProbeResult::Silent if session.is_challenged => {
-                self.end_session(id, "it has restarted")
+                return self.end_session(id, "it has restarted");
             }
-            ProbeResult::Silent | ProbeResult::Answered => {
-                session.is_challenged = false;
-                session.contact = BrokerContact::ProbeAt(now.instant.after(PROBE_PAUSE));
-            }
+            _ => {}
         }
+        session.is_challenged = false;
+        session.contact = BrokerContact::ProbeAt(now.instant.after(PROBE_PAUSE));
     }
 
     pub(super) fn tick_sessions(&mut self, now: Instant) {

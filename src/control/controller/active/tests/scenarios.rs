@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
+use crate::controller::Reachability;
 use crate::metadata::{
     ControllerNode, OFFSETS_TOPIC, RESTORED_EPOCH, STREAMS_VERSION, TRANSACTIONS_TOPIC,
 };
@@ -46,6 +47,15 @@ impl ControlBench {
         let target = nodes(target);
         let result = self.controller.reassign(id, (!target.is_empty()).then_some(&target), true);
         result.map_or_else(|error| error.to_string(), |()| self.show(id))
+    }
+
+    /// The warnings since the last call.
+    fn problems(&mut self) -> String {
+        let texts = self.controller.take_events().into_iter().filter_map(|event| match event {
+            Event::ClusterProblem(text) => Some(text),
+            _ => None,
+        });
+        texts.collect()
     }
 
     fn partitions(&self, topic: &str) -> &[PartitionState] {
@@ -127,6 +137,7 @@ fn only_a_refused_probe_or_a_successor_ends_a_session_early() {
     bench.register(&successor).unwrap();
     bench.commit();
     bench.fail_over(&[]);
+    bench.controller.set_quorum(bench.committed.applied(), &nodes(&[2, 3, 9]));
     // A heartbeat outdates the probe.
     bench.beat(3, |_| ());
     bench.answer_probes(|_| ProbeResult::Refused);
@@ -151,9 +162,81 @@ fn a_controller_that_does_not_know_the_inter_broker_listener_needs_all_listeners
         |port| if port == 11 { ProbeResult::Answered } else { ProbeResult::Refused },
     );
     assert!(!bench.broker(1).is_fenced);
-    bench.pass(1, &[]);
-    bench.answer_probes(|_| ProbeResult::Refused);
+    bench.pass(3, &[]);
+    bench.answer_probes(
+        |port| if port == 11 { ProbeResult::Refused } else { ProbeResult::NeverReached },
+    );
     assert!(bench.broker(1).is_fenced);
+}
+
+#[test]
+fn a_new_controller_that_cannot_call_its_brokers_waits_for_their_heartbeats() {
+    for (result, seconds) in [(ProbeResult::NeverReached, 8), (ProbeResult::Refused, 2)] {
+        let mut bench = ControlBench::with_brokers(2, &[]);
+        bench.commit();
+        bench.fail_over(&[]);
+        for _ in 0..seconds {
+            bench.pass(1, &[]);
+            bench.answer_probes(|_| result);
+        }
+        assert_eq!([1, 2].map(|id| bench.broker(id).is_fenced), [false, false]);
+        bench.pass(1, &[1]);
+        bench.answer_probes(|_| result);
+        assert_eq!([1, 2].map(|id| bench.broker(id).is_fenced), [false, true]);
+    }
+}
+
+#[test]
+fn an_address_is_tried_until_it_has_answered_once() {
+    let mut bench = ControlBench::with_brokers(2, &[]);
+    let (mut reachability, mut probes, mut warnings) =
+        (Reachability::default(), [0, 0], Vec::new());
+    let settings = bench.settings.cluster.clone().unwrap();
+    let mut pass = |bench: &mut ControlBench, seconds, running| {
+        for _ in 0..seconds {
+            bench.pass(1, running);
+            let now = bench.now.instant;
+            reachability.follow(now, bench.controller.head(), NodeId::new(9), &settings);
+            for (token, Address { port, .. }) in reachability.due_probes(now) {
+                probes[usize::from(port) - 1] += 1;
+                let result = [ProbeResult::Answered, ProbeResult::Refused][usize::from(port) - 1];
+                warnings.extend(reachability.probed(now, token, result));
+            }
+        }
+    };
+    pass(&mut bench, 100, &[1, 2]);
+    bench.kill(2);
+    pass(&mut bench, 100, &[1]);
+    assert_eq!((probes, reachability.deadline()), ([1, 11], None));
+    let has_answered = |port| reachability.has_answered(&Address { host: "b".into(), port });
+    assert_eq!([1, 2].map(has_answered), [true, false]);
+    assert!(matches!(&warnings[..], [Event::ClusterProblem(it)] if it.contains("broker 2 at b:2")));
+}
+
+#[test]
+fn only_a_heartbeat_of_the_old_process_proves_a_doubled_node_id() {
+    let mut bench = ControlBench::with_brokers(1, &[]);
+    let rival = bench.process(1);
+    for (running, is_blamed) in [(&[][..], false), (&[], false), (&[1], true)] {
+        bench.pass(1, running);
+        assert_eq!(bench.register(&rival), Err(ControlError::DuplicateBroker));
+        assert_eq!(bench.problems().contains("same node.id"), is_blamed);
+    }
+}
+
+#[test]
+fn a_new_broker_needs_the_inter_broker_listener_and_an_address_of_its_own() {
+    let mut bench = ControlBench::with_brokers(1, &[]);
+    let rename = |it: &mut Broker| it.endpoints[0].name = "OTHER".into();
+    let mut newcomer = bench.process(2);
+    rename(&mut newcomer);
+    assert!(bench.register(&newcomer).unwrap_err().to_string().contains("listener PLAINTEXT"));
+    bench.start_as(2, |it| it.endpoints[0].port = 1);
+    assert!(bench.problems().contains("brokers 1 and 2 advertise the same address, b:1"));
+    // A broker that an earlier release has admitted keeps starting.
+    bench.kill(2);
+    bench.start_as(2, rename);
+    assert!(bench.problems().contains("broker 2 may be unable to replicate"));
 }
 
 #[test]

@@ -1,0 +1,87 @@
+//! What a broker does when the controller refuses its registration.
+
+use core::time::Duration;
+
+use super::LifecycleNotice;
+use crate::metadata::{Broker, Image, add_listeners_advice};
+use crate::protocol::ErrorCode;
+
+/// Added to session timeouts before a wait for the controller is given up.
+pub(super) const MARGIN: Duration = Duration::from_secs(5);
+
+pub(super) struct RegistrationRefusal<'a> {
+    pub(super) code: ErrorCode,
+    pub(super) broker: &'a Broker,
+    pub(super) cluster: &'a Image,
+    /// The time since the first refusal by this controller.
+    pub(super) lasted: Duration,
+    pub(super) session_timeout: Duration,
+}
+
+impl RegistrationRefusal<'_> {
+    /// The session of a killed predecessor has to expire first. A node that is still refused after
+    /// that ends: waiting on, it would take the other node's place during a restart.
+    pub(super) fn notice(&self) -> LifecycleNotice {
+        let id = self.broker.id;
+        if self.may_be_restart() {
+            return LifecycleNotice::Progress(format!(
+                "broker {id} waits up to {:?} (broker.session.timeout.ms) for the session of its \
+                 previous run, which did not close its connections, as after a power cut",
+                self.session_timeout
+            ));
+        }
+        let cause = self.lasting_cause();
+        let ends = cause.is_some() || self.lasted > 2 * self.session_timeout + MARGIN;
+        let text = format!(
+            "the controller refused to register broker {id} ({}): {}",
+            self.code.name(),
+            cause.as_deref().unwrap_or(self.likely_cause())
+        );
+        if ends { LifecycleNotice::Fatal(text) } else { LifecycleNotice::Problem(text) }
+    }
+
+    /// The registered process had this one's disk or addresses, and its session may yet expire.
+    fn may_be_restart(&self) -> bool {
+        let own = self.broker;
+        let is_same = |known: &Broker| {
+            known.endpoints == own.endpoints
+                || known.online_directories().any(|id| own.online_directories().any(|it| it == id))
+        };
+        self.code == ErrorCode::DuplicateBrokerRegistration
+            && self.lasted <= self.session_timeout + MARGIN
+            && self.cluster.brokers.get(&own.id).is_some_and(is_same)
+    }
+
+    /// A cause that waiting does not remove.
+    fn lasting_cause(&self) -> Option<String> {
+        let (cluster, own) = (self.cluster, self.broker);
+        match self.code {
+            ErrorCode::InconsistentClusterId => {
+                Some("log.dirs belongs to another cluster; start with an empty directory".into())
+            }
+            ErrorCode::UnsupportedVersion => cluster.unsupported_feature(own),
+            ErrorCode::InvalidRegistration if !cluster.brokers.contains_key(&own.id) => {
+                let mut taken = cluster.brokers.values().flat_map(Broker::online_directories);
+                let is_copy = taken.any(|id| own.online_directories().any(|it| it == id));
+                let lacking = cluster.lacking_listeners(own);
+                (!is_copy && !lacking.is_empty()).then(|| add_listeners_advice(&lacking))
+            }
+            _ => None,
+        }
+    }
+
+    fn likely_cause(&self) -> &'static str {
+        match self.code {
+            ErrorCode::DuplicateBrokerRegistration => {
+                "another process has a session with this node.id; give each node its own"
+            }
+            ErrorCode::UnsupportedVersion => {
+                "the cluster has a feature level that this release lacks; see `kafka-features describe`"
+            }
+            ErrorCode::InvalidRegistration => {
+                "a log directory may be a copy of another node's; start with an empty directory"
+            }
+            _ => "the log of the active controller has the reason",
+        }
+    }
+}

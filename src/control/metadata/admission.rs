@@ -1,0 +1,71 @@
+//! Whether a broker fits its cluster. The response to a registration has no field for a reason, so the
+//! controller and the refused broker both derive it from their images.
+
+use super::{Broker, Image, METADATA_VERSION};
+use crate::config::Endpoint;
+
+impl Image {
+    /// Names a feature whose level in the cluster the broker does not support, and the cure.
+    pub fn unsupported_feature(&self, broker: &Broker) -> Option<String> {
+        self.features.keys().chain(broker.features.keys()).find_map(|name| {
+            let (min, max) = broker.features.get(name).copied().unwrap_or_default();
+            let level = self.feature_level(name);
+            let tool = "kafka-features.sh --bootstrap-controller HOST:PORT";
+            let cure = if level < min {
+                format!("raise it with `{tool} upgrade --feature {name:.100}={min}`")
+            } else if level <= max {
+                return None;
+            } else if name == METADATA_VERSION {
+                "run a newer release on the broker".to_owned()
+            } else {
+                format!(
+                    "run a release that supports it, or lower it with `{tool} downgrade --feature \
+                     {name:.100}={max}`"
+                )
+            };
+            Some(format!(
+                "the cluster has {name:.100}={level}, and the broker supports {min} to {max}: {cure}"
+            ))
+        })
+    }
+
+    /// The listeners that a broker lacks although all others have them. Followers could not fetch from
+    /// the broker if one of them is the inter-broker listener.
+    pub fn lacking_listeners(&self, broker: &Broker) -> Vec<&str> {
+        let others = || self.brokers.values().filter(|other| other.id != broker.id);
+        let names = others().take(1).flat_map(|first| &first.endpoints).map(|it| it.name.as_str());
+        let common = names.filter(|name| others().all(|other| other.endpoint(name).is_some()));
+        common.filter(|name| broker.endpoint(name).is_none()).collect()
+    }
+
+    /// Names an address that the broker shares with one of the `running` ones, and the cure.
+    pub fn shared_address(
+        &self,
+        broker: &Broker,
+        running: impl Fn(&Broker) -> bool,
+    ) -> Option<String> {
+        let mut others = self.brokers.values().filter(|it| it.id != broker.id && running(it));
+        others.find_map(|other| {
+            let is_shared = |own: &&Endpoint| {
+                other.endpoints.iter().any(|it| it.host == own.host && it.port == own.port)
+            };
+            let Endpoint { name, host, port } = broker.endpoints.iter().find(is_shared)?;
+            Some(format!(
+                "brokers {} and {} advertise the same address, {host:.255}:{port} of listener \
+                 {name:.100}, so requests reach the wrong broker: give each broker its own address in \
+                 advertised.listeners",
+                other.id, broker.id
+            ))
+        })
+    }
+}
+
+/// The cure for the listeners of [`Image::lacking_listeners`].
+pub fn add_listeners_advice(names: &[&str]) -> String {
+    format!(
+        "all other brokers have the listener {:.300}, and this one does not: give it their listeners, \
+         listener.security.protocol.map and inter.broker.listener.name, as the greeting of a running \
+         node does in its --join command",
+        names.join(", ")
+    )
+}
