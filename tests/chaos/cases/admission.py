@@ -26,7 +26,7 @@ def restore_last_replica(cluster, first, second, last):
         node.start()
         cluster.wait(f"{node} to serve", lambda node=node: cluster.metadata(node))
     expect("the leader", cluster.partition("restored").leader_id, -1)
-    cluster.run("cluster", "elect-leaders", "--unclean", "--execute")
+    cluster.run("cluster", "elect-leaders", "--unclean", "--yes")
     cluster.settle()
     expect("the records", admin.read(cluster, "restored"), ["old", "new"])
 
