@@ -131,6 +131,17 @@ pub enum Event {
         from: String,
         to: String,
     },
+    /// Segments that the broker did not write were moved out of a partition's directory.
+    StraySegments {
+        from: String,
+        to: String,
+    },
+    /// The operator has declared a log directory's disk replaced.
+    DirectoryReplaced {
+        directory: String,
+        /// The partitions that begin again, empty.
+        partitions: usize,
+    },
     /// A client gave a setting a value, which does nothing.
     SettingWithoutEffect {
         /// The setting.

@@ -1,9 +1,14 @@
 //! The first shard's look at the first log directory: whose it is, how the last life ended, and what is
 //! left of it.
 
+mod amendment;
+mod survey;
+
 use core::fmt;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use self::survey::Survey;
 use super::directories::{FoundDirectory, Others};
 use super::meta_properties::{META_BYTES_MAX, META_PROPERTIES, MetaProperties};
 use super::strays::Strays;
@@ -14,7 +19,7 @@ use crate::io::{
 };
 use crate::metadata::{DirectoryState, Image, SnapshotFault};
 use crate::planted::{Bug, planted};
-use crate::store::{DELETED_SUFFIX, Owner};
+use crate::store::{DELETED_SUFFIX, Owner, Sources, clean_marker, has_kafka_run};
 use crate::types::{ClusterId, Now, ShardId, Uuid};
 use crate::wal::UNFINISHED_SUFFIX;
 
@@ -41,7 +46,7 @@ pub(super) enum Asked {
     RenameMeta,
     MakeWal,
     MakeMetadata,
-    RemoveMarker,
+    ReadMarker,
     SyncRoot,
     ListWal,
     ListMetadata,
@@ -56,8 +61,8 @@ pub(super) enum Asked {
     SyncWals,
     /// Whose a directory is that no topic of today has.
     ReadOwner,
-    RenameStray,
-    SyncStrays,
+    /// One of the changes that precede the recovery.
+    SetAside,
     /// Nobody waits for it.
     Tidy,
     /// The directory of the write-ahead logs, where there is no `meta.properties`.
@@ -65,14 +70,14 @@ pub(super) enum Asked {
     RemoveRestored,
 }
 
-const ASKED: [Asked; 24] = [
+const ASKED: [Asked; 23] = [
     Asked::ListRoot,
     Asked::ReadMeta,
     Asked::WriteMeta,
     Asked::RenameMeta,
     Asked::MakeWal,
     Asked::MakeMetadata,
-    Asked::RemoveMarker,
+    Asked::ReadMarker,
     Asked::SyncRoot,
     Asked::ListWal,
     Asked::ListMetadata,
@@ -85,8 +90,7 @@ const ASKED: [Asked; 24] = [
     Asked::RenameWal,
     Asked::SyncWals,
     Asked::ReadOwner,
-    Asked::RenameStray,
-    Asked::SyncStrays,
+    Asked::SetAside,
     Asked::Tidy,
     Asked::ListUnowned,
     Asked::RemoveRestored,
@@ -107,6 +111,8 @@ pub(super) struct Boot {
     pub(super) directory_id: Uuid,
     /// The last life ended as it should.
     pub(super) clean: bool,
+    /// It also had all its log directories, so no segment has a torn tail.
+    is_closed: bool,
     /// Recovery may have missed acknowledged records.
     pub(super) has_lost_records: bool,
     /// The paths in `log.dirs` beside the first.
@@ -120,6 +126,9 @@ pub(super) struct Boot {
     /// The newest one that is damaged.
     pub(super) damaged: Option<DamagedSnapshot>,
     pub(super) image: Option<Image>,
+    pub(super) survey: Survey,
+    /// What the start goes on with once the snapshot of an amended image is durable.
+    pub(super) amended: Option<(Arc<Image>, Sources)>,
     pub(super) strays: Strays,
 }
 
@@ -148,6 +157,10 @@ fn snapshot_index(name: &str) -> Option<u64> {
     let digits = name.strip_suffix(SNAPSHOT_SUFFIX)?;
     let plain = digits.len() == INDEX_DIGITS && digits.bytes().all(|it| it.is_ascii_digit());
     plain.then(|| digits.parse().ok())?
+}
+
+fn wal_id_named(name: &str) -> Option<u64> {
+    u64::from_str_radix(name, 16).ok().filter(|_| name.len() == 16)
 }
 
 /// The topic and the partition whose directory has this name.
@@ -182,6 +195,10 @@ impl Boot {
         self.offline.iter().filter(|it| !is_named(it)).map(|it| it.id).collect()
     }
 
+    pub(super) fn has_offline(&self) -> bool {
+        !self.offline.is_empty() || !self.failed.is_empty()
+    }
+
     pub(super) fn is_restored(&self) -> bool {
         self.has(RESTORED_MARKER)
     }
@@ -192,11 +209,20 @@ impl Boot {
 
     /// A partition's directory where no broker of ours can have made one: the write-ahead log is
     /// there before the first partition.
-    fn partition_of_others(&self) -> Option<String> {
-        let is_partition = |name: &&str| partition_named(name).is_some();
-        let directories = self.entries.iter().filter(|entry| entry.kind == EntryKind::Directory);
-        let mut names = directories.map(|entry| entry.name.as_str());
-        if self.has(WAL) { None } else { names.find(is_partition).map(str::to_owned) }
+    fn partition_of_others(&self, root: &FileName, is_formatted: bool) -> Option<FileName> {
+        let is_partition = |entry: &&DirectoryEntry| {
+            entry.kind == EntryKind::Directory && partition_named(&entry.name).is_some()
+        };
+        // Beside an unformatted first directory, the others rather point to a disk that is not mounted.
+        let others = self.others.readable().filter(|_| is_formatted || self.has_kafka_run());
+        let all = std::iter::once((self.directory_id, root, &self.entries[..])).chain(others);
+        all.filter(|_| !self.has(WAL)).find_map(|(_, path, entries)| {
+            Some(path.join(&entries.iter().find(is_partition)?.name))
+        })
+    }
+
+    fn has_kafka_run(&self) -> bool {
+        has_kafka_run(&self.entries) || self.others.readable().any(|it| has_kafka_run(it.2))
     }
 }
 
@@ -226,7 +252,9 @@ impl Shard {
     }
 
     pub(super) fn boot_answered(&mut self, now: Now, token: u32, result: DiskResult) {
-        let asked = ASKED[token as usize];
+        let Some(&asked) = ASKED.get(token as usize) else {
+            return self.survey_answered(now, token, result);
+        };
         let done = match (asked, result) {
             (Asked::Tidy, _) => return,
             (Asked::RemoveRestored, _) => {
@@ -234,8 +262,10 @@ impl Shard {
             }
             (_, Ok(done)) => done,
             (Asked::ReadSnapshot, Err(error)) => return self.snapshot_unreadable(error),
-            (Asked::ReadOwner, Err(_)) => DiskDone::Bytes(Vec::new()),
-            (Asked::WriteSnapshot | Asked::RenameSnapshot, Err(DiskError::Full)) => {
+            (Asked::ReadOwner | Asked::ReadMarker, Err(_)) => DiskDone::Bytes(Vec::new()),
+            (Asked::WriteSnapshot | Asked::RenameSnapshot, Err(DiskError::Full))
+                if self.boot().amended.is_none() =>
+            {
                 return self.snapshot_refused(now);
             }
             (_, Err(error)) => return self.boot_failed(asked, error),
@@ -255,8 +285,9 @@ impl Shard {
                 let path = self.root().join(METADATA);
                 self.ask_outside(Asked::MakeMetadata, DiskOp::CreateDirectory { path });
             }
-            (Asked::MakeMetadata, _) => self.remove_marker(),
-            (Asked::RemoveMarker, _) => {
+            (Asked::MakeMetadata, _) => self.read_marker(),
+            (Asked::ReadMarker, DiskDone::Bytes(bytes)) => {
+                self.boot().is_closed = bytes == clean_marker(self.parts.identity.node, false);
                 let path = self.root();
                 self.ask_outside(Asked::SyncRoot, DiskOp::SyncDirectory { path });
             }
@@ -279,8 +310,7 @@ impl Shard {
             (Asked::RenameWal, _) => self.wal_renamed(),
             (Asked::SyncWals, _) => self.remove_wals(),
             (Asked::ReadOwner, DiskDone::Bytes(bytes)) => self.owner_read(&bytes),
-            (Asked::RenameStray, _) => self.stray_renamed(),
-            (Asked::SyncStrays, _) => self.sync_strays(),
+            (Asked::SetAside, _) => self.continue_strays(),
             (Asked::WriteMarker, _) => {
                 let path = self.root();
                 self.ask_outside(Asked::SyncMarker, DiskOp::SyncDirectory { path });
@@ -314,11 +344,20 @@ impl Shard {
         } else if boot.has(METADATA_DIRECTORY) && boot.has(WAL) {
             return self.refuse_member_directory();
         }
-        if let Some(name) = self.boot().partition_of_others() {
+        if let Some(path) = self.boot().partition_of_others(&root, is_formatted) {
+            let remedy = match self.boot().has_kafka_run() {
+                true => {
+                    "Apache Kafka has written them, and this release cannot take over Kafka's \
+                         partitions: go on with Kafka, or start with empty log directories"
+                }
+                false => {
+                    "They are the files of another broker, such as Apache Kafka, or the directory \
+                          \"wal\" is lost: put it back, or start with empty log directories"
+                }
+            };
             return self.fail(format_args!(
-                "{root} has the directory {name} of a partition, but no write-ahead log: these are \
-                 the files of another broker, such as Apache Kafka, or the directory \"{WAL}\" is \
-                 lost; put it back, or start with an empty directory"
+                "{path} has the files of a partition, but none of the log directories has its \
+                 write-ahead logs. Nothing was changed. {remedy}"
             ));
         }
         if !self.boot().has(WAL)
@@ -388,14 +427,17 @@ impl Shard {
         self.ask_outside(Asked::MakeWal, DiskOp::CreateDirectory { path });
     }
 
-    /// The marker goes before anything is appended, so that it never stands beside newer data.
-    fn remove_marker(&mut self) {
+    /// The marker stays until the survey has passed: a refused start must not look like a crash to the next.
+    fn read_marker(&mut self) {
         let root = self.root();
         let clean = self.boot().has(CLEAN_MARKER);
         self.boot().clean = clean;
         if clean {
             let path = root.join(CLEAN_MARKER);
-            self.ask_outside(Asked::RemoveMarker, DiskOp::Remove { path });
+            self.ask_outside(
+                Asked::ReadMarker,
+                DiskOp::ReadFile { path, bytes_max: META_BYTES_MAX },
+            );
         } else {
             self.ask_outside(Asked::SyncRoot, DiskOp::SyncDirectory { path: root });
         }
@@ -412,16 +454,16 @@ impl Shard {
     fn wal_listed(&mut self, entries: &[DirectoryEntry]) {
         let parent = self.root().join(WAL);
         let is_waste = |name: &str| {
-            [DELETED_SUFFIX, UNFINISHED_SUFFIX].iter().any(|suffix| name.ends_with(suffix))
+            let mut suffixes = [DELETED_SUFFIX, UNFINISHED_SUFFIX].into_iter();
+            suffixes.any(|suffix| name.strip_suffix(suffix).and_then(wal_id_named).is_some())
         };
         for entry in entries.iter().filter(|entry| is_waste(&entry.name)) {
             let path = parent.join(&entry.name);
             self.ask_outside(Asked::Tidy, DiskOp::RemoveDirectory { path });
         }
         let wals = entries.iter().filter_map(|entry| {
-            let wal_id = u64::from_str_radix(&entry.name, 16).ok()?;
-            (entry.kind == EntryKind::Directory && entry.name.len() == 16)
-                .then(|| (wal_id, parent.join(&entry.name)))
+            let wal_id = wal_id_named(&entry.name)?;
+            (entry.kind == EntryKind::Directory).then(|| (wal_id, parent.join(&entry.name)))
         });
         self.boot().wals = wals.collect();
         let path = self.root().join(METADATA);

@@ -11,12 +11,13 @@ use crate::controller::{self, Answer, Command, Decision};
 use crate::formats::VERSION;
 use crate::handlers::{Identity, owner};
 use crate::io::{DiskOp, FileName};
+use crate::membership::stray_marks;
 use crate::metadata::{Broker, Image, LogIndex, MetadataEntry, MetadataRecord, resource_type};
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
-use crate::store::{Reply, Sources};
+use crate::store::{Reply, Sources, clean_marker};
 use crate::trace::Event;
-use crate::types::{BrokerEpoch, CollectTree as _, Lsn, NodeId, Now, ShardId, Uuid};
+use crate::types::{BrokerEpoch, CollectTree as _, Lsn, Now, ShardId, TopicPartition, Uuid};
 use crate::wal::{Replayed, ReplayedEntry};
 
 /// Entries after which a snapshot is written.
@@ -140,7 +141,7 @@ impl Director {
                 MetadataRecord::LeaderEpochs { .. } => {
                     changed.extend(after.topics().map(|topic| topic.id));
                 }
-                _ => {}
+                other => changed.extend(Image::stray_mark_of(other).map(|(id, _)| id.topic)),
             }
         }
         changed.sort_unstable();
@@ -220,6 +221,28 @@ impl Shard {
         director.snapshot.logged.push_back((index, logged.generation));
         self.metadata_needs();
         true
+    }
+
+    /// Marks the `forgotten` replicas as strays. False until their shards have sealed them.
+    pub(super) fn mark_strays(&mut self, forgotten: &[TopicPartition]) -> bool {
+        let director = self.director();
+        let is_done = director.drains_missing == 0 && !director.boot.has_offline();
+        let marks = stray_marks(&director.head, forgotten, director.term, is_done);
+        // Marks that are only obsolete can wait for room.
+        let is_written = marks.is_empty() || self.write_journal(marks, None);
+        let director = self.director();
+        forgotten.is_empty() || (is_written && director.applied_index == director.head.at.index)
+    }
+
+    /// Changes the image by an entry that only the next snapshot makes durable.
+    pub(super) fn apply_before_recovery(&mut self, records: Vec<MetadataRecord>) -> Arc<Image> {
+        let director = self.director();
+        let at = LogIndex { term: director.term, index: director.head.at.index + 1 };
+        let image = director.head.apply(&MetadataEntry { at, records });
+        director.head = Arc::new(image.expect("the records change what the image has"));
+        director.decided = Arc::clone(&director.head);
+        director.applied_index = at.index;
+        Arc::clone(&director.head)
     }
 
     fn decide(&mut self, command: &Command) -> Decision {
@@ -352,8 +375,10 @@ impl Shard {
         if image.is_member && !self.parts.cluster.is_member {
             return self.refuse_member_directory();
         }
-        self.start_quorum(now, Some(&image));
-        self.settle_directories(image, sources);
+        match self.check_directories() {
+            Ok(()) => self.survey(now, image, sources),
+            Err(problem) => self.fail(problem),
+        }
     }
 
     /// The image of the last snapshot, with what the write-ahead logs have behind it.
@@ -525,7 +550,9 @@ impl Shard {
         self.metadata_needs();
         self.forget_earlier_lives();
         let director = self.director();
-        if std::mem::take(&mut director.snapshot.wanted) {
+        if let Some((image, sources)) = director.boot.amended.take() {
+            self.clear_strays(image, sources);
+        } else if std::mem::take(&mut director.snapshot.wanted) {
             self.write_snapshot();
         } else if director.stopping {
             self.parts.store.stop(now);
@@ -585,9 +612,8 @@ impl Shard {
         let director = self.director();
         director.stops_missing -= 1;
         if director.stops_missing == 0 {
-            let node: NodeId = director.identity.node;
+            let bytes = clean_marker(director.identity.node, director.boot.has_offline());
             let path = self.root().join(CLEAN_MARKER);
-            let bytes = format!("node.id={node}\n").into_bytes();
             self.ask_outside(Asked::WriteMarker, DiskOp::WriteFile { path, bytes });
         }
     }

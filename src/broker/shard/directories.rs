@@ -23,6 +23,9 @@ use crate::types::{CollectTree as _, NodeId, Now, ShardId, Uuid};
 pub(super) const OUTSIDE: u32 = 2;
 /// The file whose lock says that a directory is in use, as in the first.
 const LOCK: &str = ".lock";
+/// The operator creates it on a new disk that takes the place of a lost one. An empty directory alone may
+/// be the mount point of a disk that is not mounted.
+const REPLACED_MARKER: &str = "replaced";
 
 /// A log directory, and what it had in it when the broker started.
 #[derive(Clone, Debug)]
@@ -50,6 +53,8 @@ struct Place {
     properties: Option<MetaProperties>,
     /// The broker makes it.
     is_new: bool,
+    /// The id of the lost directory that had this path.
+    replaces: Option<Uuid>,
     /// Why it cannot be used.
     problem: Option<DiskError>,
     /// What is still to be done before it can be.
@@ -75,6 +80,7 @@ impl Others {
             entries: None,
             properties: None,
             is_new: false,
+            replaces: None,
             problem: None,
             steps: VecDeque::new(),
             lock: None,
@@ -85,6 +91,47 @@ impl Others {
     /// One that belongs to a broker.
     pub(super) fn owned(&self) -> Option<&FileName> {
         self.places.iter().find(|place| place.properties.is_some()).map(|place| &place.path)
+    }
+
+    /// The id, the path and the entries of each one that belongs to a broker.
+    pub(super) fn readable(&self) -> impl Iterator<Item = (Uuid, &FileName, &[DirectoryEntry])> {
+        self.places.iter().filter_map(|place| {
+            Some((place.properties?.directory_id, &place.path, place.entries.as_deref()?))
+        })
+    }
+
+    /// The ids of lost directories, each with the directory that takes its place.
+    pub(super) fn replacements(&self) -> Vec<(Uuid, DirectoryState)> {
+        let replacement = |place: &Place| {
+            let (id, path) = (place.properties?.directory_id, place.path.to_string());
+            Some((place.replaces?, DirectoryState { id, path, is_online: true }))
+        };
+        self.places.iter().filter_map(replacement).collect()
+    }
+
+    /// The steps that remove the operator's markers, so that none can count for a later loss.
+    pub(super) fn marker_removals(&self) -> Vec<DiskOp> {
+        let marked =
+            self.places.iter().filter(|it| it.has(REPLACED_MARKER) && it.problem.is_none());
+        let steps = |Place { path, .. }: &Place| {
+            let marker = path.join(REPLACED_MARKER);
+            [DiskOp::Remove { path: marker }, DiskOp::SyncDirectory { path: path.clone() }]
+        };
+        marked.flat_map(steps).collect()
+    }
+
+    /// Whether the operator has put a new disk at the path of the `lost` directory. It has an id already,
+    /// but none of the `known` ones, if a start has ended half way.
+    fn replace(&mut self, lost: &DirectoryState, known: &[DirectoryState]) -> bool {
+        let is_known = |it: MetaProperties| known.iter().any(|known| known.id == it.directory_id);
+        let place = self.places.iter_mut().find(|place| {
+            *place.path == *lost.path
+                && place.has(REPLACED_MARKER)
+                && place.problem.is_none()
+                && place.replaces.is_none()
+                && !place.properties.is_some_and(is_known)
+        });
+        place.map(|place| place.replaces = Some(lost.id)).is_some()
     }
 
     /// Checks that what was found belongs together, and to the broker.
@@ -114,13 +161,21 @@ impl Others {
     /// is not the directory.
     fn take_missing(&mut self, path: &str) -> String {
         let is_there = |place: &mut Place| place.properties.is_none() && &*place.path == path;
-        match self.places.extract_if(.., is_there).next() {
-            None => "it is not named in log.dirs any more".to_owned(),
+        let problem = match self.places.extract_if(.., is_there).next() {
+            None => return "it is not named in log.dirs any more".to_owned(),
             Some(Place { problem: Some(error), .. }) => error.to_string(),
             Some(Place { entries: None, .. }) => "it is missing: mount its disk".to_owned(),
             Some(_) => format!("it has no {META_PROPERTIES}: mount its disk"),
-        }
+        };
+        with_replacement_step(&problem, path)
     }
+}
+
+fn with_replacement_step(problem: &str, path: &str) -> String {
+    format!(
+        "{problem}. If a new, empty disk takes its place, run `touch {path}/{REPLACED_MARKER}` and \
+         restart the broker"
+    )
 }
 
 impl Place {
@@ -200,7 +255,7 @@ impl Place {
 
     /// The disk has refused something. One that has partitions goes offline, and the broker on.
     fn refused(&mut self, error: DiskError) -> Result<(), String> {
-        if self.is_new || error == DiskError::InUse {
+        if self.is_new || self.replaces.is_some() || error == DiskError::InUse {
             return Err(self.cannot_be_used(error));
         }
         self.problem = Some(error);
@@ -254,18 +309,25 @@ impl Shard {
         }
     }
 
+    /// # Errors
+    /// A log directory belongs to another broker, or is a copy.
+    pub(super) fn check_directories(&mut self) -> Result<(), String> {
+        let (first, node) = (self.first_properties(), self.parts.identity.node);
+        self.others().check(first, node)
+    }
+
+    fn first_properties(&mut self) -> MetaProperties {
+        let (node, boot) = (Some(self.parts.identity.node), self.boot());
+        MetaProperties { cluster_id: boot.cluster_id, node, directory_id: boot.directory_id }
+    }
+
     /// Decides, now that the metadata are known, which directories are the broker's, which are new, and
     /// which are missing. What is missing is not made again: its partitions wait for it.
     pub(super) fn settle_directories(&mut self, image: Arc<Image>, sources: Sources) {
-        let (node, boot) = (self.parts.identity.node, self.boot());
-        let (cluster_id, directory_id) = (boot.cluster_id, boot.directory_id);
-        let first = MetaProperties { cluster_id, node: Some(node), directory_id };
-        if let Err(problem) = boot.others.check(first, node) {
-            return self.fail(problem);
-        }
+        let (first, node) = (self.first_properties(), self.parts.identity.node);
         let counts = image.partitions_by_directory();
         let known = image.brokers.get(&node).map_or(&[][..], |broker| &broker.log_directories);
-        for directory in known.iter().filter(|it| it.id != directory_id) {
+        for directory in known.iter().filter(|it| it.id != first.directory_id) {
             let mut found = self.others().places.iter().filter_map(|place| place.properties);
             let is_found = found.any(|found| found.directory_id == directory.id);
             let is_missing = !is_found && !planted(Bug::MakeMissingDirectory);
@@ -274,6 +336,9 @@ impl Shard {
             // One without partitions may be left out, or be made again.
             let partitions = counts.get(&directory.id).copied().unwrap_or(0);
             if !is_missing || (partitions == 0 && !is_broken) {
+                continue;
+            }
+            if self.others().replace(directory, known) {
                 continue;
             }
             let problem = self.others().take_missing(&directory.path);
@@ -325,7 +390,7 @@ impl Shard {
         for (id, path, error) in problems {
             self.tell_offline(&path, counts.get(&id).copied().unwrap_or(0), error.to_string());
         }
-        self.clear_strays(image, sources);
+        self.amend_image(image, sources);
     }
 
     fn tell_offline(&mut self, directory: &str, partitions: usize, problem: String) {
@@ -343,7 +408,7 @@ impl Shard {
     ) {
         let LogDirectory { id, path, .. } = directory;
         let partitions = self.parts.image.partitions_by_directory().get(id).copied().unwrap_or(0);
-        self.tell_offline(path, partitions, error.to_string());
+        self.tell_offline(path, partitions, with_replacement_step(&error.to_string(), path));
         self.uncoordinate_lost(now);
         self.send(ShardId::FIRST, Message::DirectoryFailed { id: *id });
     }

@@ -16,8 +16,9 @@ impl Shard {
         self.leave_directories(now, &image);
         self.end_move(now, &image);
         for id in changed {
-            if image.topic(*id).is_none() {
-                self.drop_topic(now, *id);
+            match image.topic(*id) {
+                None => self.drop_topic(now, *id),
+                Some(topic) => self.drop_partitions_beyond(now, topic),
             }
         }
         let before = &self.parts.topics;
@@ -43,6 +44,7 @@ impl Shard {
             }
             self.uncoordinate_lost(now);
         }
+        self.seal_strays(now, &before);
         self.tell_coordinators(topics_created, configured);
         self.unacknowledged.push(index);
         if self.serving {
@@ -101,9 +103,38 @@ impl Shard {
         }
     }
 
+    /// Restored controllers may know a topic with fewer partitions.
+    fn drop_partitions_beyond(&mut self, now: Now, topic: &Topic) {
+        let Some(before) = self.parts.image.topic(topic.id) else { return };
+        for id in partitions_of(before).skip(topic.partitions.len()) {
+            self.drop_replica(now, id);
+        }
+    }
+
     fn drop_replica(&mut self, now: Now, id: TopicPartition) {
         self.drop_role(id);
-        self.parts.store.remove(id, now);
+        match self.is_stray(id) {
+            true => self.parts.store.set_aside(id, now),
+            false => self.parts.store.remove(id, now),
+        }
+    }
+
+    /// Whether this run has marked the replica that the store has.
+    fn is_stray(&self, id: TopicPartition) -> bool {
+        let (image, store) = (&self.parts.image, &self.parts.store);
+        let mark = |slot| Some((image.at.term, store.partition(slot).generation));
+        store.slot(id).is_some_and(|slot| image.stray_mark(id) == mark(slot))
+    }
+
+    /// Seals the replicas that are marked since the image `before`.
+    fn seal_strays(&mut self, now: Now, before: &Image) {
+        let image = Arc::clone(&self.parts.image);
+        for (id, mark) in image.stray_marks() {
+            if before.stray_mark(id) != Some(mark) && self.is_stray(id) {
+                self.drop_role(id);
+                self.parts.store.seal_stray(id, now);
+            }
+        }
     }
 
     fn take_topic(&mut self, now: Now, topic: &Arc<Topic>) {

@@ -1,140 +1,209 @@
-//! Directories of partitions that the metadata does not know. The power may go between a topic's
-//! deletion and the renaming of its directories: under their old names a new topic of the same
-//! name would take them for its own. Or it goes while a partition is in two log directories, because
-//! it is being moved: the one that the metadata names counts, and the other is removed.
+//! The start's last step before the recovery: files that belong to no partition get out of the way.
+//!
+//! The power may go between a topic's deletion and the renaming of its directories, or while a moving
+//! partition is in two log directories. Such leftovers are removed. All other directories that the metadata
+//! does not know, and the segments that the survey has found, are kept under names that end in `-stray`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::boot::{Asked, Boot, partition_named};
+use super::boot::{Asked, Boot, CLEAN_MARKER, partition_named};
 use super::{Effect, FoundDirectory, Shard};
 use crate::io::{DiskOp, FileName};
-use crate::log::LogDirectory;
+use crate::log::{Finding, LogDirectory, METADATA_BYTES_MAX, METADATA_FILE, topic_id_in};
 use crate::metadata::Image;
-use crate::store::{DELETED_SUFFIX, FUTURE_SUFFIX, Sources, name_aside};
+use crate::store::{
+    DELETED_SUFFIX, FUTURE_SUFFIX, STRAY_SUFFIX, Sources, is_name_aside, name_aside,
+};
 use crate::trace::Event;
-use crate::types::Uuid;
+use crate::types::{PartitionIndex, TopicPartition, Uuid};
 
-/// Behind the name of a directory that no topic is known to have had: its files are kept.
-const STRAY_SUFFIX: &str = "-stray";
-/// `partition.metadata` has two short lines.
-const METADATA_BYTES_MAX: u64 = 1 << 10;
+/// A directory that has to leave its name.
+#[derive(Debug)]
+struct Unowned {
+    parent: FileName,
+    name: String,
+    /// Set if the broker's own earlier run may have left it there.
+    may_be_leftover: bool,
+}
 
-/// What is known of them. The start goes on when the last has another name, durably.
+#[derive(Debug)]
+enum StrayStep {
+    Disk(DiskOp),
+    Log(Event),
+}
+
+/// The start goes on when all steps are done.
 #[derive(Debug, Default)]
 pub(super) struct Strays {
-    /// Log directory and name, not looked at yet; the last is being looked at.
-    names: Vec<(FileName, String)>,
+    /// The last one is being looked at.
+    unowned: Vec<Unowned>,
+    /// Taken one at a time.
+    steps: VecDeque<StrayStep>,
     /// Log directories in which names have changed.
     parents: BTreeSet<FileName>,
+    /// The steps that come last.
+    marker_removals: Vec<DiskOp>,
     /// Renamed ones that are removed.
     deleted: Vec<FileName>,
     /// What the start goes on with.
     rest: Option<(Arc<Image>, Sources)>,
 }
 
-/// Whether a partition of the topic `id` has its directory, called `name`, where the metadata says, or this
-/// node has given up the replica that had it.
-fn is_superseded(image: &Image, directories: &[FoundDirectory], id: Uuid, name: &str) -> bool {
-    let Some((topic, partition)) = partition_named(name) else { return false };
-    let topic = image.topic(id).filter(|known| &*known.name == topic);
-    let state = topic.and_then(|topic| topic.partitions.get(partition as usize));
-    let is_home = |found: &&FoundDirectory| {
-        state.is_some_and(|state| state.log_directory == found.directory.id)
+/// Whether the directory `name` of the topic `topic` is the leftover of a deletion or of a move.
+/// `is_in_known` is false for a log directory that the last run did not have.
+fn is_waste(
+    image: &Image,
+    directories: &[FoundDirectory],
+    (topic, name): (Uuid, &str),
+    is_in_known: bool,
+) -> bool {
+    let Some((topic_name, index)) = partition_named(name) else { return false };
+    let id = TopicPartition { topic, partition: PartitionIndex::new(index as i32) };
+    if image.stray_mark(id).is_some() {
+        return false;
+    }
+    let is_named = image.topic(topic).is_some_and(|known| &*known.name == topic_name);
+    // Each move, and each replica that this node gives up, raises the move epoch.
+    let Some(state) = image.partition(id).filter(|it| is_named && is_in_known && it.move_epoch > 0)
+    else {
+        return image.removed.contains(&topic);
     };
-    let given_up = state.filter(|state| state.replica_generation > 0);
-    match directories.iter().find(is_home) {
-        Some(home) => home.names.contains(name) || given_up.is_some(),
-        None => given_up.is_some_and(|state| state.log_directory == Uuid::ZERO),
+    let is_given_up = state.replica_generation > 0;
+    match directories.iter().find(|found| found.directory.id == state.log_directory) {
+        Some(home) => home.names.contains(name) || is_given_up,
+        None => is_given_up && state.log_directory == Uuid::ZERO,
     }
 }
 
+fn is_unowned(image: &Image, directory: &LogDirectory, name: &str) -> bool {
+    partition_named(name).is_some_and(|(topic, partition)| {
+        let state = image.topic_named(topic).and_then(|it| it.partitions.get(partition as usize));
+        state.is_none_or(|state| state.log_directory != directory.id)
+    })
+}
+
 impl Shard {
-    /// Removes what is left of deleted partitions, gives such directories other names, and then
-    /// recovers.
     pub(super) fn clear_strays(&mut self, image: Arc<Image>, sources: Sources) {
-        let found = self.boot().directories.iter();
-        let left = found.flat_map(|FoundDirectory { directory, names }| {
-            let is_left = |name: &&String| {
-                [DELETED_SUFFIX, FUTURE_SUFFIX].iter().any(|suffix| name.ends_with(suffix))
-            };
-            let left = names.iter().filter(is_left);
-            left.map(|name| directory.path.join(name))
-        });
-        for path in left.collect::<Vec<_>>() {
+        let (root, boot) = (self.root(), self.boot());
+        let mut strays =
+            Strays { marker_removals: boot.others.marker_removals(), ..Strays::default() };
+        if boot.clean {
+            // It goes before anything is appended, so that it never stands beside newer data.
+            let remove = DiskOp::Remove { path: root.join(CLEAN_MARKER) };
+            strays.marker_removals.extend([remove, DiskOp::SyncDirectory { path: root }]);
+        }
+        for FoundDirectory { directory, names } in &boot.directories {
+            for name in names {
+                if [DELETED_SUFFIX, FUTURE_SUFFIX].iter().any(|suffix| is_name_aside(name, suffix))
+                {
+                    strays.deleted.push(directory.path.join(name));
+                } else if is_unowned(&image, directory, name) {
+                    let (parent, name) = (directory.path.clone(), name.clone());
+                    strays.unowned.push(Unowned { parent, name, may_be_leftover: true });
+                }
+            }
+        }
+        // Their space may be needed for the steps that follow.
+        for path in std::mem::take(&mut strays.deleted) {
             self.ask_outside(Asked::Tidy, DiskOp::RemoveDirectory { path });
         }
-        let is_stray = |directory: &LogDirectory, name: &str| {
-            partition_named(name).is_some_and(|(topic, partition)| {
-                let topic = image.topic_named(topic);
-                let state = topic.and_then(|topic| topic.partitions.get(partition as usize));
-                state.is_none_or(|state| state.log_directory != directory.id)
-            })
+        self.boot().strays = strays;
+        self.take_findings(&sources);
+        self.boot().strays.rest = Some((image, sources));
+        self.continue_strays();
+    }
+
+    fn take_findings(&mut self, sources: &Sources) {
+        for (partition, finding) in std::mem::take(&mut self.boot().survey.findings) {
+            let (parent, name) = (partition.parent, partition.name);
+            let mut directories = self.boot().directories.iter_mut();
+            // The log directory may have failed since the survey.
+            let Some(home) = directories.find(|it| it.directory.path == parent) else { continue };
+            if let Finding::StraySegments(files) = finding {
+                self.plan_segments(&parent, &name, &files);
+                continue;
+            }
+            home.names.remove(&name);
+            // A new topic gets its first checkpoint only after the directory of its predecessor is renamed.
+            let is_new = sources.partitions.get(&partition.id).is_none_or(|it| it.is_empty());
+            let may_be_leftover = is_new && finding == Finding::StrayDirectory;
+            self.boot().strays.unowned.push(Unowned { parent, name, may_be_leftover });
+        }
+    }
+
+    /// The files leave the partition's directory, which a move or a deletion would remove with them.
+    fn plan_segments(&mut self, parent: &FileName, name: &str, files: &[String]) {
+        let (from, to) = (parent.join(name), self.path_aside(parent, name, STRAY_SUFFIX));
+        let sync = |path: &FileName| StrayStep::Disk(DiskOp::SyncDirectory { path: path.clone() });
+        let rename = |file: &String| {
+            StrayStep::Disk(DiskOp::Rename { from: from.join(file), to: to.join(file) })
         };
-        let boot = self.boot();
-        let mut names = Vec::new();
-        for FoundDirectory { directory, names: found } in &boot.directories {
-            let strays = found.iter().filter(|name| is_stray(directory, name));
-            names.extend(strays.map(|name| (directory.path.clone(), name.clone())));
-        }
-        if names.is_empty() {
-            return self.send_recovery(&image, sources);
-        }
-        boot.strays = Strays { names, rest: Some((image, sources)), ..Strays::default() };
-        self.read_owner();
+        let steps = &mut self.boot().strays.steps;
+        steps.extend([StrayStep::Disk(DiskOp::CreateDirectory { path: to.clone() }), sync(parent)]);
+        // Newest first: what an interrupted start leaves is then still a stray to the next one.
+        steps.extend(files.iter().rev().map(rename));
+        let event = Event::StraySegments { from: from.to_string(), to: to.to_string() };
+        steps.extend([StrayStep::Log(event), sync(&to), sync(&from)]);
     }
 
-    fn read_owner(&mut self) {
-        let Some((parent, name)) = self.boot().strays.names.last() else {
-            return self.sync_strays();
-        };
-        let path = parent.join(name).join(crate::log::METADATA_FILE);
-        self.ask_outside(
-            Asked::ReadOwner,
-            DiskOp::ReadFile { path, bytes_max: METADATA_BYTES_MAX },
-        );
+    fn path_aside(&mut self, parent: &FileName, name: &str, suffix: &str) -> FileName {
+        let unique = Uuid::from_random(|| self.parts.prng.next_u64());
+        parent.join(&name_aside(name, &unique.to_string(), suffix))
     }
 
-    /// The content of the directory's `partition.metadata`, empty when there is none.
-    pub(super) fn owner_read(&mut self, bytes: &[u8]) {
-        let text = String::from_utf8_lossy(bytes);
-        let id = text.lines().find_map(|line| line.strip_prefix("topic_id: "));
-        let id: Option<Uuid> = id.and_then(|id| id.trim().parse().ok());
-        let prng = &mut self.parts.prng;
-        let unique = Uuid::from_random(|| prng.next_u64());
-        let Boot { strays, directories, .. } = self.boot();
-        let (parent, name) = strays.names.last().expect("its owner was asked for");
-        let (image, _) = strays.rest.as_ref().expect("the start waits");
-        let is_waste =
-            |id| image.removed.contains(&id) || is_superseded(image, directories, id, name);
-        let suffix = if id.is_some_and(is_waste) { DELETED_SUFFIX } else { STRAY_SUFFIX };
-        let aside = name_aside(name, &unique.to_string(), suffix);
-        let (from, to) = (parent.join(name), parent.join(&aside));
-        if suffix == DELETED_SUFFIX {
-            strays.deleted.push(to.clone());
-        } else {
-            let event = Event::StrayDirectory { from: from.to_string(), to: to.to_string() };
-            self.effects.push(Effect::Log(event));
+    pub(super) fn continue_strays(&mut self) {
+        while let Some(step) = self.boot().strays.steps.pop_front() {
+            match step {
+                StrayStep::Disk(op) => return self.ask_outside(Asked::SetAside, op),
+                StrayStep::Log(event) => self.effects.push(Effect::Log(event)),
+            }
         }
-        self.ask_outside(Asked::RenameStray, DiskOp::Rename { from, to });
-    }
-
-    pub(super) fn stray_renamed(&mut self) {
         let strays = &mut self.boot().strays;
-        strays.parents.extend(strays.names.pop().map(|(parent, _)| parent));
-        self.read_owner();
-    }
-
-    /// Makes the new names durable, log directory by log directory.
-    pub(super) fn sync_strays(&mut self) {
-        if let Some(path) = self.boot().strays.parents.pop_first() {
-            return self.ask_outside(Asked::SyncStrays, DiskOp::SyncDirectory { path });
+        if let Some(Unowned { parent, name, .. }) = strays.unowned.last() {
+            let path = parent.join(name).join(METADATA_FILE);
+            let read = DiskOp::ReadFile { path, bytes_max: METADATA_BYTES_MAX };
+            return self.ask_outside(Asked::ReadOwner, read);
         }
-        let Strays { deleted, rest, .. } = std::mem::take(&mut self.boot().strays);
+        let syncs = std::mem::take(&mut strays.parents).into_iter();
+        let syncs = syncs.map(|path| DiskOp::SyncDirectory { path });
+        strays.steps.extend(syncs.chain(strays.marker_removals.drain(..)).map(StrayStep::Disk));
+        if !strays.steps.is_empty() {
+            return self.continue_strays();
+        }
+        let Strays { deleted, rest, .. } = std::mem::take(strays);
         for path in deleted {
             self.ask_outside(Asked::Tidy, DiskOp::RemoveDirectory { path });
         }
         let (image, sources) = rest.expect("the start waits");
         self.send_recovery(&image, sources);
+    }
+
+    /// The content of the directory's `partition.metadata`, empty when there is none.
+    pub(super) fn owner_read(&mut self, bytes: &[u8]) {
+        let node = self.parts.identity.node;
+        let Boot { strays, directories, .. } = self.boot();
+        let Unowned { parent, name, may_be_leftover } = strays.unowned.pop().expect("it was read");
+        let (image, _) = strays.rest.as_ref().expect("the start waits");
+        let found = directories.iter().find(|it| it.directory.path == parent);
+        let mut known = image.brokers.get(&node).into_iter().flat_map(|it| &it.log_directories);
+        let is_in_known = known.any(|known| Some(known.id) == found.map(|it| it.directory.id));
+        let topic = topic_id_in(bytes).filter(|_| may_be_leftover);
+        let is_waste =
+            topic.is_some_and(|it| is_waste(image, directories, (it, &name), is_in_known));
+        let suffix = if is_waste { DELETED_SUFFIX } else { STRAY_SUFFIX };
+        let (from, to) = (parent.join(&name), self.path_aside(&parent, &name, suffix));
+        let strays = &mut self.boot().strays;
+        strays
+            .steps
+            .push_back(StrayStep::Disk(DiskOp::Rename { from: from.clone(), to: to.clone() }));
+        if is_waste {
+            strays.deleted.push(to);
+        } else {
+            let event = Event::StrayDirectory { from: from.to_string(), to: to.to_string() };
+            strays.steps.push_back(StrayStep::Log(event));
+        }
+        strays.parents.insert(parent);
+        self.continue_strays();
     }
 }

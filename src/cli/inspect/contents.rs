@@ -1,5 +1,6 @@
 //! What a data directory holds besides segments: ids, metadata, write-ahead logs.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 
 use rustix::fs::{FlockOperation, flock};
@@ -9,9 +10,10 @@ use super::disk;
 use crate::cli::CliError;
 use crate::cli::json::Json;
 use crate::io::{DiskError, FileName};
+use crate::log::Finding;
 use crate::metadata::{Image, MetadataEntry};
-use crate::store::Sources;
-use crate::types::{ClusterId, Instant, Now, Timestamp, Uuid};
+use crate::store::{LastUse, PartitionSource, Sources, clean_marker, refuse_partitions_of_kafka};
+use crate::types::{ClusterId, Instant, NodeId, Now, Timestamp, TopicPartition, Uuid};
 use crate::wal::{EntryKind as LogEntryKind, Replayed, ReplayedEntry};
 
 pub(super) const META_PROPERTIES: &str = "meta.properties";
@@ -40,6 +42,8 @@ pub(super) struct Contents {
     logs: Vec<WriteAheadLog>,
     /// What the write-ahead logs hold, by partition.
     pub(super) sources: Sources,
+    /// The partitions whose files do not fit, each with the reason if that ends a start.
+    pub(super) findings: BTreeMap<TopicPartition, (Finding, Option<String>)>,
     /// What the user should know.
     pub(super) warnings: Vec<String>,
 }
@@ -64,9 +68,11 @@ impl Contents {
             snapshots: 0,
             logs: Vec::new(),
             sources: Sources::default(),
+            findings: BTreeMap::new(),
             warnings: Vec::new(),
         };
-        if has(LOCK) && is_locked(&root.join(LOCK)) {
+        let is_running = has(LOCK) && is_locked(&root.join(LOCK));
+        if is_running {
             contents.warnings.push(format!(
                 "a broker is running on {root}: its files change while they are read"
             ));
@@ -79,7 +85,50 @@ impl Contents {
         let missing = contents.directories.missing();
         let missing = missing.map(|path| format!("the log directory {path} is missing"));
         contents.warnings.extend(missing.collect::<Vec<_>>());
+        // The files of a running broker are ahead of the write-ahead log that was read before them.
+        if !is_running && contents.logs.iter().all(|log| log.summary.is_ok()) {
+            contents.survey(root);
+        }
         Ok(contents)
+    }
+
+    fn survey(&mut self, root: &FileName) {
+        let node = self.property("node.id").and_then(|id| id.parse().ok()).map(NodeId::new);
+        let marker = disk::read_file(&root.join(CLEAN_MARKER), SMALL_FILE_BYTES_MAX).ok();
+        let is_closed = node.is_some_and(|node| marker == Some(clean_marker(node, false)));
+        let Some(image) = &self.image else { return };
+        let lacks_logs = self.logs.is_empty() && !image.is_member;
+        let is_local = |topic: &str, index| image.has_local_replica(topic, index);
+        for directory in self.directories.found().filter(|it| it.has_kafka_run) {
+            let names = directory.names.iter().map(String::as_str);
+            let refusal = refuse_partitions_of_kafka(&directory.path, names, is_local);
+            self.warnings.extend(refusal.map(|reason| format!("a start would fail: {reason}")));
+        }
+        for topic in image.topics() {
+            for (id, state) in topic.states() {
+                let Some(home) = self.directories.get(state.log_directory) else { continue };
+                let is_closed = is_closed && !image.is_offline(state);
+                let last_use = LastUse { is_closed, has_kafka_run: home.has_kafka_run, lacks_logs };
+                let mut empty = PartitionSource::default();
+                empty.keep_generation(id, state.replica_generation);
+                let source = self.sources.partitions.get(&id).unwrap_or(&empty);
+                let path = home.path.join(&format!("{}-{}", topic.name, id.partition));
+                let finding = disk::survey(source.survey(path.clone(), topic.id, last_use));
+                let refusal = last_use.refusal(&path, &finding);
+                self.warnings.push(match (&refusal, &finding) {
+                    (Some(reason), _) => format!("a start would fail: {reason}"),
+                    (_, Finding::Fits) => continue,
+                    (_, Finding::StraySegments(files)) => {
+                        format!(
+                            "a start would set aside these files of {path}: {}",
+                            files.join(", ")
+                        )
+                    }
+                    _ => format!("a start would set aside {path}"),
+                });
+                self.findings.insert(id, (finding, refusal));
+            }
+        }
     }
 
     fn property(&self, name: &str) -> Option<&str> {

@@ -7,6 +7,7 @@ use super::disk;
 use crate::cli::json::Json;
 use crate::io::{EntryKind, FileName};
 use crate::metadata::Image;
+use crate::store::has_kafka_run;
 use crate::types::Uuid;
 
 const PROPERTIES_BYTES_MAX: u64 = 64 << 10;
@@ -17,6 +18,7 @@ pub(super) struct Directory {
     pub(super) path: FileName,
     /// The names of directories in it.
     pub(super) names: BTreeSet<String>,
+    pub(super) has_kafka_run: bool,
 }
 
 /// The log directories, by id. Those that are missing have none.
@@ -73,6 +75,8 @@ fn id_of(path: &FileName) -> Option<Uuid> {
 
 fn read(path: &FileName) -> Option<Directory> {
     let entries = disk::list(path).ok()?;
+    let has_kafka_run = has_kafka_run(&entries);
     let directories = entries.into_iter().filter(|entry| entry.kind == EntryKind::Directory);
-    Some(Directory { path: path.clone(), names: directories.map(|entry| entry.name).collect() })
+    let names = directories.map(|entry| entry.name).collect();
+    Some(Directory { path: path.clone(), names, has_kafka_run })
 }

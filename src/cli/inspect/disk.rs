@@ -9,6 +9,7 @@ use crate::io::{
     DirectoryEntry, DiskDone, DiskError, DiskOp, DiskQueue, DiskResult, EntryKind, FileHandle,
     FileName, MemoryRange, OpenFile,
 };
+use crate::log::{Finding, LogSurvey};
 use crate::wal::{Replay, Replayed};
 
 /// "Read-only file system", for everything that would change something.
@@ -40,6 +41,14 @@ pub(super) fn replay(directory: &FileName) -> Result<Replayed, String> {
         }
     }
     Err(format!("could not read {directory} to its end"))
+}
+
+/// Surveys one partition, as a start would.
+pub(super) fn survey(mut machine: LogSurvey) -> Finding {
+    while let Some(op) = machine.ask() {
+        machine.completed(perform(op));
+    }
+    machine.finding()
 }
 
 /// Lists a directory by name.

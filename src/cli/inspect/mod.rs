@@ -155,7 +155,7 @@ fn partition(
     let directory = PathBuf::from(&**parent).join(name);
     let files = file_lengths(&directory)?;
     let source = id.and_then(|id| contents.sources.partitions.get(&id));
-    let plan = Plan::of(source, &files);
+    let plan = Plan::of(source, &files, id.and_then(|id| contents.findings.get(&id)));
     let mut transactions = TransactionScan::new(&directory, &files);
     let has_states = split_name(name).is_some_and(|(topic, _)| topic == TRANSACTIONS_TOPIC);
     let mut decoded = (args.records && has_states).then(Vec::new);

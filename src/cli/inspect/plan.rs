@@ -3,7 +3,7 @@
 
 use crate::cli::json::Json;
 use crate::io::BLOCK_BYTES;
-use crate::log::{FileKind, Place};
+use crate::log::{FileKind, Finding, Place, file_name};
 use crate::record::BatchHeader;
 use crate::store::{PartitionRecord, PartitionSource};
 use crate::types::{Offset, PartitionSequence, Position};
@@ -24,15 +24,37 @@ pub(super) struct Plan {
     first_replayed: Option<Offset>,
     ignored_bytes: u64,
     removed_files: usize,
+    files_set_aside: usize,
     fault: Option<String>,
 }
 
 impl Plan {
+    /// `found` is the survey's finding, with the reason if that ends a start.
     pub(super) fn of(
         source: Option<&PartitionSource>,
         files: &[((Offset, FileKind), u64)],
+        found: Option<&(Finding, Option<String>)>,
     ) -> Self {
-        let Some(source) = source else { return Self::default() };
+        let mut kept = files.to_vec();
+        match found {
+            Some((Finding::StraySegments(names), None)) => {
+                kept.retain(|((base, kind), _)| !names.contains(&file_name(*base, *kind)));
+            }
+            Some((Finding::StrayDirectory | Finding::GivenUp, None)) => kept.clear(),
+            _ => {}
+        }
+        let source = source.filter(|_| !matches!(found, Some((Finding::GivenUp, _))));
+        let mut plan = source.map_or_else(Self::default, |source| Self::recovery(source, &kept));
+        plan.files_set_aside = files.len() - kept.len();
+        plan.known |= found.is_some();
+        if let Some((_, Some(reason))) = found {
+            (plan.ignored_bytes, plan.removed_files) = (0, 0);
+            plan.fail(reason.clone());
+        }
+        plan
+    }
+
+    fn recovery(source: &PartitionSource, files: &[((Offset, FileKind), u64)]) -> Self {
         let mut entries: Vec<&ReplayedEntry> = source.entries.iter().collect();
         entries.sort_by_key(|entry| (entry.meta.sequence, entry.meta.position));
         let first = entries.first().map(|entry| entry.meta.segment_base_offset);
@@ -167,6 +189,7 @@ impl Plan {
             ("end_offset", self.end_offset.get().into()),
             ("file_bytes_ignored", self.ignored_bytes.into()),
             ("files_removed", self.removed_files.into()),
+            ("files_set_aside", self.files_set_aside.into()),
             ("fault", self.fault.as_ref().map_or(Json::Null, Json::text)),
         ])
     }

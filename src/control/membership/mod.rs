@@ -1,6 +1,7 @@
 //! A node's side of its membership in a cluster: it registers, keeps its session, and derives the image
 //! of its broker from the cluster image. Performs no I/O.
 
+mod forgotten;
 mod history;
 mod lifecycle;
 mod projection;
@@ -9,6 +10,7 @@ mod requests;
 #[cfg(test)]
 mod tests;
 
+pub use self::forgotten::{forgotten_replicas, stray_marks};
 pub use self::history::forgotten_history;
 pub use self::lifecycle::{Lifecycle, LifecycleNotice, NodeFacts};
 pub use self::projection::{Projection, removed_topics};

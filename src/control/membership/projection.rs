@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::metadata::{
     Broker, DirectoryState, Image, MetadataRecord, PartitionState, Topic, resource_type,
 };
-use crate::types::{CollectTree as _, NodeId, PartitionIndex, Uuid};
+use crate::types::{CollectTree as _, NodeId, PartitionIndex, TopicPartition, Uuid};
 
 /// Removals are an entry of their own: a new topic may have the name of a removed one.
 pub fn removed_topics(
@@ -110,11 +110,20 @@ impl Projection<'_> {
         let mut states = known.iter().flat_map(|known| &known.partitions);
         for (partition, decided) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
             let before = states.next();
-            let state = self.partition(before.unwrap_or(&PartitionState::default()), decided);
+            let id = TopicPartition { topic: topic.id, partition };
+            // The write-ahead log may still have entries of a stray with the same id.
+            let replica_generation = self.local.stray_mark(id).map_or(0, |(_, marked)| marked + 1);
+            let new = PartitionState { replica_generation, ..PartitionState::default() };
+            let state = self.partition(before.unwrap_or(&new), decided);
             if before != Some(&state) {
                 out.push(MetadataRecord::Partition { topic: topic.id, partition, state });
             }
         }
+        let surplus = topic.partitions.len()..known.map_or(0, |known| known.partitions.len());
+        out.extend(surplus.rev().map(|index| {
+            let partition = PartitionIndex::new(index as i32);
+            Image::partition_removal_record(TopicPartition { topic: topic.id, partition })
+        }));
     }
 
     fn partition(&mut self, before: &PartitionState, decided: &PartitionState) -> PartitionState {

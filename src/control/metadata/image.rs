@@ -8,8 +8,8 @@ use super::kafka::KeptKey;
 use super::node::{Broker, ControllerNode};
 use super::quota::{QuotaEntity, QuotaValue, Quotas};
 use super::record::{
-    LogIndex, MetadataEntry, MetadataRecord, PartitionState, SnapshotFault, decode_snapshot,
-    encode_snapshot,
+    LogIndex, MetadataEntry, MetadataRecord, NO_LEADER, PartitionState, SnapshotFault,
+    decode_snapshot, encode_snapshot,
 };
 use super::topic_table::TopicTable;
 use super::{MILLSTREAM_REPLICATION, resource_type};
@@ -20,6 +20,15 @@ use crate::types::{
 
 /// The settings of one resource, by name.
 pub(super) type Settings = BTreeMap<String, String>;
+
+/// The resource type of the settings that hold stray marks. Kafka has no such type, and earlier releases
+/// drop these settings with their first projection.
+const STRAY_MARK: i8 = -1;
+/// The partition epoch of a record that removes the last partition of a topic from the broker's image.
+const REMOVED_EPOCH: i32 = -1;
+
+/// The term of the journal in which a replica was marked as a stray, and the replica's generation.
+type StrayMark = (u64, u32);
 
 /// A topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -62,6 +71,8 @@ pub struct Image {
     topics: TopicTable,
     /// Settings of everything but topics.
     settings: BTreeMap<(i8, String), Arc<Settings>>,
+    /// Replicas whose files are kept when they are removed. Broker's image only.
+    strays: Arc<BTreeMap<TopicPartition, StrayMark>>,
     /// Kafka's records that are only passed on, such as ACLs and credentials. Cluster image only.
     pub(super) kept: Arc<BTreeMap<KeptKey, Vec<u8>>>,
 }
@@ -90,6 +101,7 @@ impl Image {
             quotas: Arc::default(),
             topics: TopicTable::new(),
             settings: BTreeMap::new(),
+            strays: Arc::default(),
             kept: Arc::default(),
         }
     }
@@ -118,6 +130,12 @@ impl Image {
             partition: PartitionIndex::new(index),
         };
         Some((id, self.partition(id)?))
+    }
+
+    /// Whether the broker's image has a directory for the partition.
+    pub fn has_local_replica(&self, topic: &str, index: i32) -> bool {
+        self.partition_named(topic, index)
+            .is_some_and(|(_, state)| state.log_directory != Uuid::ZERO)
     }
 
     pub(super) fn partition_mut(&mut self, id: TopicPartition) -> Option<&mut PartitionState> {
@@ -223,6 +241,47 @@ impl Image {
         self.settings_of(resource_type).eq(other.settings_of(resource_type))
     }
 
+    pub fn stray_mark(&self, id: TopicPartition) -> Option<StrayMark> {
+        self.strays.get(&id).copied()
+    }
+
+    pub fn stray_marks(&self) -> impl Iterator<Item = (TopicPartition, StrayMark)> {
+        self.strays.iter().map(|(id, mark)| (*id, *mark))
+    }
+
+    /// The record that sets or removes a mark.
+    pub fn stray_mark_record(id: TopicPartition, mark: Option<StrayMark>) -> MetadataRecord {
+        MetadataRecord::Setting {
+            resource_type: STRAY_MARK,
+            resource: id.topic.to_string(),
+            name: id.partition.to_string(),
+            value: mark.map(|(term, generation)| format!("{term} {generation}")),
+        }
+    }
+
+    /// The inverse of [`Image::stray_mark_record`].
+    pub fn stray_mark_of(record: &MetadataRecord) -> Option<(TopicPartition, Option<StrayMark>)> {
+        let MetadataRecord::Setting { resource_type: STRAY_MARK, resource, name, value } = record
+        else {
+            return None;
+        };
+        let (topic, partition) = (resource.parse().ok()?, PartitionIndex::new(name.parse().ok()?));
+        let numbers = value.as_deref().and_then(|value| value.split_once(' '));
+        let mark =
+            numbers.and_then(|(term, generation)| term.parse().ok().zip(generation.parse().ok()));
+        Some((TopicPartition { topic, partition }, mark))
+    }
+
+    /// The record that removes a topic's last partition. Earlier releases read it as one without replicas.
+    pub fn partition_removal_record(id: TopicPartition) -> MetadataRecord {
+        let state = PartitionState {
+            leader: NO_LEADER,
+            partition_epoch: REMOVED_EPOCH,
+            ..PartitionState::default()
+        };
+        MetadataRecord::Partition { topic: id.topic, partition: id.partition, state }
+    }
+
     /// The image after an entry.
     ///
     /// # Errors
@@ -249,6 +308,14 @@ impl Image {
             MetadataRecord::TopicRemoval { id } => {
                 self.remove_topic(*id);
                 Arc::make_mut(&mut self.removed).insert(*id);
+                Ok(())
+            }
+            MetadataRecord::Setting { resource_type: STRAY_MARK, .. } => {
+                let (id, mark) = Self::stray_mark_of(record).ok_or("marks no partition")?;
+                match mark {
+                    Some(mark) => Arc::make_mut(&mut self.strays).insert(id, mark),
+                    None => Arc::make_mut(&mut self.strays).remove(&id),
+                };
                 Ok(())
             }
             MetadataRecord::Setting { resource_type, resource, name, value } => {
@@ -323,7 +390,9 @@ impl Image {
         let topic = self.topics.get_mut(topic).ok_or("changes a topic that does not exist")?;
         let partitions = &mut Arc::make_mut(topic).partitions;
         let index = usize::try_from(partition.get()).map_err(|_| "has a negative partition")?;
+        let is_removal = state.partition_epoch == REMOVED_EPOCH && state.replicas.is_empty();
         match index.cmp(&partitions.len()) {
+            _ if is_removal && index + 1 == partitions.len() => partitions.truncate(index),
             core::cmp::Ordering::Less => partitions[index] = state.clone(),
             core::cmp::Ordering::Equal => partitions.push(state.clone()),
             core::cmp::Ordering::Greater => return Err("skips a partition"),
@@ -428,6 +497,8 @@ impl Image {
             }));
         }
         records.extend(self.removed.iter().map(|id| MetadataRecord::TopicRemoval { id: *id }));
+        records
+            .extend(self.stray_marks().map(|(id, mark)| Self::stray_mark_record(id, Some(mark))));
         let features = self.features.iter();
         records.extend(
             features

@@ -23,6 +23,8 @@ const REPEAT_AFTER: Duration = Duration::from_secs(60);
 const REMEMBERED: usize = 64;
 const DIRECTORY_OFFLINE: &str =
     "log directory offline: its partitions are not served until a start finds it in order";
+const DIRECTORY_REPLACED: &str = "log directory replaced: its partitions begin empty";
+const STRAY_SEGMENTS: &str = "segments that this broker did not write were set aside";
 const DEVICE_FULL: &str = "device full: produce to its partitions is refused until it has space";
 const CLOCK_SET_FORWARD: &str = "the clock was set forward: for an hour, nothing is old enough to be deleted by the new time alone";
 
@@ -154,15 +156,6 @@ fn line(shard: ShardId, event: &Event, left_out: LeftOut) {
             log!(warn, shard, "connections wait to be served: see {settings}");
         }
         Event::ClockSetForward { by } => log!(warn, shard, ?by, "{CLOCK_SET_FORWARD}"),
-        Event::LogDamaged { directory, problem } => {
-            log!(error, shard, directory, problem, "log damaged");
-        }
-        Event::NotCompacted { directory, problem, again: true } => {
-            log!(warn, shard, directory, problem, "not compacted now");
-        }
-        Event::NotCompacted { directory, problem, again: false } => {
-            log!(error, shard, directory, problem, "not compacted until the next start");
-        }
         Event::GroupsLost { partition, problem } => {
             log!(error, shard, partition = partition.get(), problem, "groups not loaded");
         }
@@ -177,13 +170,6 @@ fn line(shard: ShardId, event: &Event, left_out: LeftOut) {
         Event::AlterationsUnused { problem } => {
             log!(warn, shard, problem, "not all settings altered by clients are used");
         }
-        Event::Moved { from, to } => log!(info, shard, from, to, "partition moved"),
-        Event::NotMoved { directory, to, problem } => {
-            log!(warn, shard, directory, to, problem, "partition not moved, to be tried again");
-        }
-        Event::StrayDirectory { from, to } => {
-            log!(warn, shard, from, to, "directory of no topic kept under another name");
-        }
         Event::SettingWithoutEffect { name, reason } => {
             log!(warn, shard, "{name}: accepted, no effect: {reason}");
         }
@@ -192,6 +178,41 @@ fn line(shard: ShardId, event: &Event, left_out: LeftOut) {
         Event::ClusterProblem(text) => log!(warn, shard, "{text}"),
         Event::Serving => log!(debug, shard, "serving"),
         Event::Stopping => log!(debug, shard, "stopping"),
+        Event::LogDamaged { .. }
+        | Event::NotCompacted { .. }
+        | Event::Moved { .. }
+        | Event::NotMoved { .. }
+        | Event::StrayDirectory { .. }
+        | Event::StraySegments { .. }
+        | Event::DirectoryReplaced { .. }
+        | Event::DirectoryOffline { .. }
+        | Event::DeviceFull { .. }
+        | Event::DeviceHasSpace { .. } => storage(shard, event),
+    }
+}
+
+fn storage(shard: u16, event: &Event) {
+    match event {
+        Event::LogDamaged { directory, problem } => {
+            log!(error, shard, directory, problem, "log damaged");
+        }
+        Event::NotCompacted { directory, problem, again: true } => {
+            log!(warn, shard, directory, problem, "not compacted now");
+        }
+        Event::NotCompacted { directory, problem, again: false } => {
+            log!(error, shard, directory, problem, "not compacted until the next start");
+        }
+        Event::Moved { from, to } => log!(info, shard, from, to, "partition moved"),
+        Event::NotMoved { directory, to, problem } => {
+            log!(warn, shard, directory, to, problem, "partition not moved, to be tried again");
+        }
+        Event::StrayDirectory { from, to } => {
+            log!(warn, shard, from, to, "directory of no topic kept under another name");
+        }
+        Event::StraySegments { from, to } => log!(warn, shard, from, to, "{STRAY_SEGMENTS}"),
+        Event::DirectoryReplaced { directory, partitions } => {
+            log!(warn, shard, directory, partitions, "{DIRECTORY_REPLACED}");
+        }
         Event::DirectoryOffline { directory, partitions, problem } => {
             log!(error, shard, directory, partitions, problem, "{DIRECTORY_OFFLINE}");
         }
@@ -201,6 +222,7 @@ fn line(shard: ShardId, event: &Event, left_out: LeftOut) {
         Event::DeviceHasSpace { directory, free_bytes } => {
             log!(info, shard, directory, free_bytes, "device has space again");
         }
+        other => unreachable!("{other:?} is not about storage"),
     }
 }
 

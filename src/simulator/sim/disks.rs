@@ -176,6 +176,12 @@ impl Disks {
         self.perform(DiskOp::SyncDirectory { path });
     }
 
+    /// The answer to a request of the operator, if it succeeds.
+    pub(super) fn attempt(&mut self, op: DiskOp) -> Option<DiskDone> {
+        let (number, _) = self.submit(op);
+        self.complete(number).ok()
+    }
+
     /// Copies a directory with all that it holds to other disks, as a backup does.
     pub(super) fn copy_to(&mut self, target: &mut Self, directory: &FileName) {
         let DiskDone::Listed(entries) = self.perform(DiskOp::List { path: directory.clone() })

@@ -49,6 +49,7 @@ pub struct RunReport {
     pub refused_starts: u64,
     /// Index files of other content that were found beside segments.
     pub foreign_indexes: u64,
+    pub foreign_segments: u64,
     /// Starts that ended at a damaged metadata snapshot.
     pub damaged_snapshots: u64,
     /// Segments that compaction replaced.
@@ -104,6 +105,7 @@ impl RunReport {
             ("starts on a full disk", self.full_starts),
             ("directories that went offline", self.offline),
             ("foreign indexes", self.foreign_indexes),
+            ("foreign segments", self.foreign_segments),
             ("starts at a damaged snapshot", self.damaged_snapshots),
             ("segments compacted", self.compacted),
             ("partitions moved", self.moved),
@@ -143,6 +145,7 @@ impl RunReport {
         self.cuts_in_truncation += other.cuts_in_truncation;
         self.fail_stops += other.fail_stops;
         self.foreign_indexes += other.foreign_indexes;
+        self.foreign_segments += other.foreign_segments;
         self.damaged_snapshots += other.damaged_snapshots;
         self.compacted += other.compacted;
         self.moved += other.moved;

@@ -20,6 +20,7 @@ mod retention;
 mod scan;
 mod scrub;
 mod segment;
+mod survey;
 mod swap;
 mod tail;
 mod time_index;
@@ -59,6 +60,9 @@ pub use self::retention::{Expired, Lack, Removed, RetentionLimits};
 pub use self::scan::SegmentScan;
 pub use self::scrub::{LogScrub, ScrubTarget, ScrubWant};
 pub use self::segment::{FileKind, SealedSegment, file_name, parse_file_name};
+pub use self::survey::{
+    Finding, Leftovers, LogSurvey, METADATA_BYTES_MAX, Misfit, SET_ASIDE_MARKER, topic_id_in,
+};
 pub use self::tail::Ranges;
 pub use self::time_index::TimeIndex;
 pub use self::transaction_index::AbortedTransaction;
@@ -134,6 +138,9 @@ pub struct Log {
     durable_end: Place,
     /// Transactions aborted in the segment of [`Log::synced`] and in later ones.
     aborted: Vec<AbortedTransaction>,
+    /// See [`Log::hold_until_first_commit`].
+    awaits_first_commit: bool,
+    appended_bytes: u64,
 }
 
 impl Log {
@@ -162,7 +169,25 @@ impl Log {
             starved: false,
             durable_end: Place::default(),
             aborted: Vec::new(),
+            awaits_first_commit: false,
+            appended_bytes: 0,
         }
+    }
+
+    /// Writes no segment until [`Log::release`] says that the write-ahead log has the first batch. A start
+    /// then knows that batches in a partition of which it has no trace are not its own.
+    pub fn hold_until_first_commit(&mut self) {
+        self.awaits_first_commit = true;
+    }
+
+    #[inline]
+    pub fn awaits_first_commit(&self) -> bool {
+        self.awaits_first_commit
+    }
+
+    /// The bytes appended since this process started. Replayed batches do not count.
+    pub fn appended_bytes(&self) -> u64 {
+        self.appended_bytes
     }
 
     pub fn directory(&self) -> &FileName {
@@ -296,6 +321,7 @@ impl Log {
             self.roll(place.segment_base_offset, snapshot, chunks);
         }
         assert_eq!(place, self.end());
+        self.appended_bytes += header.total_bytes() as u64;
         let filled = self.append_bytes(header, head, body, settings, chunks);
         if filled {
             let busy = now.since(self.last_fill) < BUSY;
@@ -501,6 +527,7 @@ impl Log {
 
     /// Lets writes go on.
     pub fn release(&mut self, queue: &mut DiskQueue<'_>) {
+        self.awaits_first_commit &= self.end_offset == Offset::ZERO;
         let active = self.active.iter_mut().map(|active| &mut active.writer);
         let sealing = self.sealing.iter_mut().map(|sealing| &mut sealing.writer);
         active.chain(sealing).for_each(SegmentWriter::release);
@@ -525,6 +552,9 @@ impl Log {
     }
 
     /// Asks for whatever can be done now. To be called when a chunk was filled.
+    ///
+    /// A segment is written only once everything before it is durable, in the write-ahead log or in sealed
+    /// segments. So a crash leaves no segment after a gap, and a start knows that such a one is not its own.
     pub fn pump(&mut self, queue: &mut DiskQueue<'_>) {
         if self.active.is_none() && self.sealing.is_empty() {
             return;
@@ -538,8 +568,12 @@ impl Log {
         if self.directory_state != Directory::Present {
             return;
         }
+        let mut may_write = !self.awaits_first_commit;
         for sealing in &mut self.sealing {
             let end = sealing.size.get();
+            sealing.writer.allow_writes(may_write);
+            may_write = self.durable_end
+                >= Place { segment_base_offset: sealing.base(), position: sealing.size };
             sealing.writer.pump(&self.directory, &self.tail, end, queue);
             if sealing.is_writing_data() {
                 // All of it may have been written before the segment ended.
@@ -547,6 +581,7 @@ impl Log {
             }
         }
         if let Some(active) = &mut self.active {
+            active.writer.allow_writes(may_write);
             active.writer.pump(&self.directory, &self.tail, active.size.get(), queue);
             let place = Place { segment_base_offset: active.base(), ..Place::default() };
             let durable = self.durable_end.max(place);
@@ -689,6 +724,13 @@ impl Log {
         let sealing = sealing.expect("writers live until their requests are answered");
         sealing.writer.set_named_at(created);
         sealing.writer.completed(token, result, queue)
+    }
+
+    /// The new name of a file that had the name of a new segment, once for each.
+    pub fn take_stray(&mut self) -> Option<FileName> {
+        let sealing = self.sealing.iter_mut().map(|sealing| &mut sealing.writer);
+        let active = self.active.iter_mut().map(|active| &mut active.writer);
+        sealing.chain(active).find_map(SegmentWriter::take_stray)
     }
 
     /// Reserves space for appends to come.

@@ -2,7 +2,8 @@
 //! behind it what the write-ahead log holds.
 //!
 //! Bytes of the active segment behind the checkpointed position are never believed, even if they
-//! look right: they are cut off and written again from the write-ahead log.
+//! look right: they are cut off and written again from the write-ahead log. The survey (`survey.rs`) has
+//! made sure before that they are the broker's own.
 
 use core::fmt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,6 +50,13 @@ pub struct LogCheckpoint {
     pub first_timestamp: Option<Timestamp>,
 }
 
+impl LogCheckpoint {
+    /// Whether it relies on any segment. A follower's log may begin at any offset before it has one.
+    pub(super) fn needs_directory(&self) -> bool {
+        self.synced.position > Position::ZERO || self.synced.segment_base_offset > self.start_offset
+    }
+}
+
 /// Bytes that the write-ahead log holds of a log.
 #[derive(Clone, Debug)]
 pub struct ReplayedBytes {
@@ -60,7 +68,7 @@ pub struct ReplayedBytes {
 }
 
 impl ReplayedBytes {
-    fn end(&self) -> Position {
+    pub(super) fn end(&self) -> Position {
         self.place.position.plus(self.bytes.len() as u64)
     }
 }
@@ -116,7 +124,10 @@ pub struct LogRecovery {
     log: Log,
     checkpoint: Option<LogCheckpoint>,
     entries: Vec<ReplayedBytes>,
-    removals: Vec<String>,
+    /// Segments that go, oldest first.
+    stale_segments: Vec<String>,
+    /// Files were removed since the directory was synced.
+    has_removed: bool,
     removing: usize,
     offsets: Option<OffsetIndex>,
     times: Option<TimeIndex>,
@@ -147,7 +158,8 @@ impl LogRecovery {
             log,
             checkpoint,
             entries,
-            removals: Vec::new(),
+            stale_segments: Vec::new(),
+            has_removed: false,
             removing: 0,
             offsets: None,
             times: None,
@@ -236,13 +248,8 @@ impl LogRecovery {
     }
 
     fn without_directory(&mut self) -> Result<(), RecoveryError> {
-        let synced = self.synced();
-        // A follower's log may begin at any offset before it has a directory.
-        let start =
-            |it: LogCheckpoint| Place { segment_base_offset: it.start_offset, ..Place::default() };
-        if synced.position > Position::ZERO || self.checkpoint.is_some_and(|it| synced > start(it))
-        {
-            return Err(RecoveryError::SegmentLost(synced));
+        if self.checkpoint.is_some_and(|it| it.needs_directory()) {
+            return Err(RecoveryError::SegmentLost(self.synced()));
         }
         self.offsets = Some(OffsetIndex::default());
         self.times = Some(TimeIndex::default());
@@ -263,16 +270,18 @@ impl LogRecovery {
         self.log.names.created = 1;
         let synced = self.synced();
         let active = synced.segment_base_offset;
-        let mut logs = BTreeMap::new();
+        let (mut logs, mut stale) = (BTreeMap::new(), Vec::new());
         for entry in entries.iter().filter(|entry| entry.kind == EntryKind::File) {
             let Some((base, kind)) = parse_file_name(&entry.name) else { continue };
             // A snapshot is named after the segment that follows it.
             let newest =
                 if kind == FileKind::ProducerSnapshot { self.newest_base() } else { active };
             let is_aborted = kind == FileKind::TransactionIndex;
-            let is_data = is_aborted || (kind == FileKind::Log && self.checkpoint.is_some());
+            let is_data = is_aborted || kind == FileKind::Log;
             if base > newest || (is_data && base == active && synced.position == Position::ZERO) {
-                self.removals.push(entry.name.clone());
+                let list =
+                    if kind == FileKind::Log { &mut self.stale_segments } else { &mut stale };
+                list.push(entry.name.clone());
             } else if is_aborted {
                 self.transaction_indexes.insert(base);
             } else if kind == FileKind::Log {
@@ -291,11 +300,8 @@ impl LogRecovery {
             let segment = SealedSegment::new(base, end, Position::new(size));
             self.log.sealed.push_back(SealedSegment { aborted, ..segment });
         }
-        for name in &self.removals {
-            let path = self.log.directory.join(name);
-            queue.push(TOKEN_REMOVE, DiskOp::Remove { path });
-        }
-        self.removing = self.removals.len();
+        stale.extend(self.stale_segments.pop());
+        stale.iter().for_each(|name| self.remove(name, queue));
         for (kind, token) in
             [(FileKind::OffsetIndex, TOKEN_OFFSETS), (FileKind::TimeIndex, TOKEN_TIMES)]
         {
@@ -303,6 +309,12 @@ impl LogRecovery {
             queue.push(token, DiskOp::ReadFile { path, bytes_max: INDEX_BYTES_MAX });
         }
         Ok(())
+    }
+
+    fn remove(&mut self, name: &str, queue: &mut DiskQueue<'_>) {
+        queue.push(TOKEN_REMOVE, DiskOp::Remove { path: self.log.directory.join(name) });
+        self.removing += 1;
+        self.has_removed = true;
     }
 
     /// Bytes behind the checkpoint are not believed, whatever the file has there.
@@ -390,10 +402,16 @@ impl LogRecovery {
             queue.push(TOKEN_SWAP, op);
             return Ok(None);
         }
-        if self.removing == 0 && !std::mem::take(&mut self.removals).is_empty() {
+        if self.removing == 0 && std::mem::take(&mut self.has_removed) {
             // A truncated segment must not come back among those that are written from now on.
             self.removing += 1;
             queue.push(TOKEN_NAMES, DiskOp::SyncDirectory { path: self.log.directory.clone() });
+        }
+        // Newest first, and each durably: the next survey would take a segment after a gap for a stray.
+        if self.removing == 0
+            && let Some(name) = self.stale_segments.pop()
+        {
+            self.remove(&name, queue);
         }
         self.shorten_indexes(queue);
         if self.offsets.is_none() || self.times.is_none() || self.removing > 0 || self.opened {
@@ -432,6 +450,8 @@ impl LogRecovery {
         let Place { segment_base_offset: base, position } = self.synced();
         log.start_offset = self.checkpoint.map_or(Offset::ZERO, |it| it.start_offset);
         log.end_offset = base;
+        log.awaits_first_commit &= self.entries.is_empty()
+            && self.checkpoint.is_none_or(|it| it.end_offset == Offset::ZERO);
         log.checkpointed = self.checkpoint.map_or(Offset::ZERO, |_| base);
         // Entries of earlier segments begin no new one: the next append does, at the same offset.
         let begun = self.entries.iter().any(|it| it.place.segment_base_offset >= base);

@@ -30,9 +30,11 @@ pub(super) enum Step {
     Load,
     /// Remove a file of a segment before the log start.
     Remove,
+    /// Rename a file that has the name of a new segment.
+    SetAside,
 }
 
-const STEPS: [Step; 13] = [
+const STEPS: [Step; 14] = [
     Step::CreateDirectory,
     Step::Open,
     Step::Cut,
@@ -46,6 +48,7 @@ const STEPS: [Step; 13] = [
     Step::SaveIndex,
     Step::Load,
     Step::Remove,
+    Step::SetAside,
 ];
 
 /// A step, the segment writer it concerns, and a number of its own.

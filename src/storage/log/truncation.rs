@@ -97,6 +97,7 @@ impl Log {
         (self.active, self.stopped, self.durable_end) = (None, Some(cut), cut);
         self.checkpointed = self.checkpointed.min(base);
         self.layout += 1;
+        self.awaits_first_commit = false;
         let mut steps = VecDeque::from([FileStep::List]);
         if size > Position::ZERO {
             let (mut segment, indexes) = indexer.finish(base, self.end_offset, size);

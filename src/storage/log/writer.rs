@@ -23,6 +23,8 @@ const RESERVATION_BYTES_MAX: u64 = 64 << 20;
 enum FileState {
     /// Nothing is known of the file yet.
     Closed,
+    /// A file of this length has the name of the new segment, and the broker did not write it.
+    Occupied(u64),
     /// A request is under way that everything else waits for.
     Preparing,
     Open(FileHandle),
@@ -74,6 +76,12 @@ pub(super) struct SegmentWriter {
     is_longer: bool,
     /// Nothing is written while this is set: see [`SegmentWriter::hold`].
     held: bool,
+    /// The segment has no file of its own yet.
+    is_new: bool,
+    /// Where the file goes that occupied its name.
+    stray: Option<FileName>,
+    /// Without this the file is opened and gets its space, but no bytes.
+    may_write: bool,
     /// The file's name is durable once the directory's names up to this count are.
     named_at: Option<u32>,
 }
@@ -103,6 +111,9 @@ impl SegmentWriter {
             kept: synced,
             is_longer: false,
             held: false,
+            is_new: synced == 0,
+            stray: None,
+            may_write: true,
             named_at: None,
         }
     }
@@ -117,6 +128,10 @@ impl SegmentWriter {
     /// The write-ahead log has what [`SegmentWriter::hold`] waited for.
     pub(super) fn release(&mut self) {
         self.held = false;
+    }
+
+    pub(super) fn allow_writes(&mut self, may_write: bool) {
+        self.may_write = may_write;
     }
 
     /// Notes how long the file was found.
@@ -208,11 +223,14 @@ impl SegmentWriter {
         }
         match &self.file {
             FileState::Closed if self.starved => {}
-            FileState::Closed => self.open(directory, queue),
+            FileState::Closed | FileState::Occupied(_) => self.open(directory, queue),
             FileState::Preparing => {}
             FileState::Open(file) => {
                 let file = file.clone();
                 self.reserve(&file, target.max(end), queue);
+                if !self.may_write {
+                    return;
+                }
                 if is_refused && !self.starved {
                     self.write_refused(&file, tail, queue);
                 }
@@ -315,6 +333,10 @@ impl SegmentWriter {
                 self.starved = true;
                 self.limit_reservation();
             }
+            (Step::Open, Ok(DiskDone::Opened { len, .. })) if self.is_new && len > 0 => {
+                (self.file, self.named_at) = (FileState::Occupied(len), None);
+            }
+            (Step::SetAside, Ok(_)) => (self.file, self.named_at) = (FileState::Closed, None),
             (Step::Open, Err(DiskError::Full)) => {
                 self.file = FileState::Closed;
                 self.starved = true;
@@ -363,6 +385,7 @@ impl SegmentWriter {
     fn opened(&mut self, file: FileHandle) {
         self.allocated = round_down_to_block(self.kept);
         self.file = FileState::Open(file);
+        self.is_new = false;
     }
 
     /// Makes the next reservation a small one.
@@ -377,12 +400,25 @@ impl SegmentWriter {
 
     /// Opens the file, if it is closed.
     pub(super) fn open(&mut self, directory: &FileName, queue: &mut DiskQueue<'_>) {
-        if matches!(self.file, FileState::Closed) {
-            let path = directory.join(&file_name(self.base_offset, FileKind::Log));
-            let open = DiskOp::Open { path, mode: OpenMode::Direct, create: true };
-            queue.push(self.token(Step::Open), open);
-            self.file = FileState::Preparing;
+        let path = || directory.join(&file_name(self.base_offset, FileKind::Log));
+        match self.file {
+            FileState::Closed => {
+                let open = DiskOp::Open { path: path(), mode: OpenMode::Direct, create: true };
+                queue.push(self.token(Step::Open), open);
+            }
+            FileState::Occupied(len) => {
+                let (from, to) = (path(), FileName::new(&format!("{}.{len:x}-stray", path())));
+                self.stray = Some(to.clone());
+                queue.push(self.token(Step::SetAside), DiskOp::Rename { from, to });
+            }
+            FileState::Preparing | FileState::Open(_) => return,
         }
+        self.file = FileState::Preparing;
+    }
+
+    /// The new name of a file that was put into the partition's directory while the broker ran.
+    pub(super) fn take_stray(&mut self) -> Option<FileName> {
+        self.stray.take()
     }
 
     /// Closes the file if nothing unsynced could be lost by that.
@@ -432,6 +468,17 @@ mod tests {
         let reserved = [0; 3].map(|_| reserve(&mut writer, &mut disk, false).unwrap());
         assert!(reserved[0] <= 2 * RESERVATION_BYTES_MIN, "{reserved:?}");
         assert!(reserved.is_sorted() && reserved[0] < reserved[2], "{reserved:?}");
+    }
+
+    #[test]
+    fn a_file_with_the_name_of_a_new_segment_is_kept() {
+        let mut disk = AnsweringDisk::new(1 << 40);
+        let path = format!("t-0/{}", file_name(Offset::ZERO, FileKind::Log));
+        disk.lengths.insert(path.clone(), 0x77);
+        let mut writer = SegmentWriter::new(Offset::ZERO, 0, 0);
+        assert!((0..2).any(|_| reserve(&mut writer, &mut disk, false).is_some()));
+        assert_eq!(disk.lengths[&*writer.take_stray().unwrap()], 0x77);
+        assert_eq!(disk.lengths[&path], writer.allocated());
     }
 
     #[test]

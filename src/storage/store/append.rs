@@ -673,7 +673,8 @@ impl Store {
             let Commit { slot, end, answer, releases, .. } = commit;
             let partition = &mut self.partitions[slot as usize];
             let is_online = self.directories.is_online(partition.log.log_directory());
-            if releases && is_online && !planted(Bug::ForgetRelease) {
+            let releases = releases && !planted(Bug::ForgetRelease);
+            if (releases || partition.log.awaits_first_commit()) && is_online {
                 let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
                 partition.log.release(&mut queue);
             }

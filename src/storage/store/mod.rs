@@ -25,6 +25,8 @@ mod scrubbing;
 mod space;
 mod start;
 mod stored;
+mod strays;
+mod survey;
 mod transactions;
 mod truncation;
 
@@ -66,12 +68,14 @@ pub use self::moves::FUTURE_SUFFIX;
 pub use self::owner::Owner;
 pub use self::reading::{ReadAnswer, ReadDone, ReadFailure, ReadOutcome};
 pub use self::record::PartitionRecord;
-pub use self::removal::{DELETED_SUFFIX, name_aside};
+pub use self::removal::{DELETED_SUFFIX, is_name_aside, name_aside};
 pub use self::retention::{DeleteError, Deletion};
 pub use self::space::RESERVE_PREFIX;
 pub use self::start::{
     DamagedRecord, PartitionSource, Recovery, RecoveryFault, Returning, Sources,
 };
+pub use self::strays::STRAY_SUFFIX;
+pub use self::survey::{LastUse, clean_marker, has_kafka_run, refuse_partitions_of_kafka};
 pub use crate::partition::Marker;
 
 /// Where an answer goes: an item of an operation of some shard.
@@ -395,6 +399,7 @@ impl Store {
         if !self.truncations.is_empty() {
             self.continue_truncations(now);
         }
+        self.continue_sealing();
         self.tick_checkpoint(now);
         let told = !planted(Bug::ForgetRoom);
         let waits = self.room_wanted.is_some();
@@ -482,12 +487,7 @@ impl Store {
             Owner::Space(index) => self.space_completed(index as usize, token, result)?,
             Owner::Archive => self.archive_completed(token, result)?,
             Owner::Move(_) => self.move_completed(result, now)?,
-            Owner::Removal(key) => {
-                self.removals.completed(key, token, result, &mut queue);
-                if !self.is_removing() {
-                    self.events.push(StoreEvent::Removed);
-                }
-            }
+            Owner::Removal(key) => self.removal_completed(key, token, result)?,
             Owner::Replay(_) | Owner::Recovery(_) | Owner::Outside(_) => {
                 unreachable!("{owner:?} is not the store's")
             }
@@ -515,6 +515,10 @@ impl Store {
         let index = partition.log.log_directory().index;
         if let Err(error) = result {
             return self.directory_failed(index, error);
+        }
+        if let Some(to) = partition.log.take_stray() {
+            let (from, to) = (partition.log.directory().to_string(), to.to_string());
+            self.events.push(StoreEvent::Log(Event::StraySegments { from, to }));
         }
         let (after, starved) = (partition.log.unreserved_bytes(), partition.log.is_starved());
         let (space, mut queue) = self.directories.space(index, &mut self.requests);

@@ -3,10 +3,11 @@
 
 use slab::Slab;
 
-use super::{AppendError, Owner, Store, StoreEvent};
+use super::{AppendError, Owner, STRAY_SUFFIX, Store, StoreEvent, StoreFault};
 use crate::io::{DiskError, DiskOp, DiskQueue, DiskResult, FileName};
 use crate::partition::Partition;
-use crate::types::{Lsn, Now, TopicPartition};
+use crate::trace::Event;
+use crate::types::{Lsn, Now, TopicPartition, Uuid};
 
 /// What a deleted partition's directory is called until it is gone, behind the topic's id.
 pub const DELETED_SUFFIX: &str = "-delete";
@@ -29,6 +30,16 @@ pub fn name_aside(name: &str, unique: &str, suffix: &str) -> String {
     format!("{}-{partition}{behind}", topic.get(..left).unwrap_or(topic))
 }
 
+/// Whether [`name_aside`] may have made this name. An operator's `backup-to-delete` is not one.
+pub fn is_name_aside(name: &str, suffix: &str) -> bool {
+    let parts = name.strip_suffix(suffix).and_then(|rest| rest.rsplit_once('.'));
+    parts.is_some_and(|(original, unique)| {
+        let is_id =
+            unique.parse::<Uuid>().is_ok() || unique.bytes().all(|it| it.is_ascii_hexdigit());
+        is_id && original.rsplit_once('-').is_some_and(|(_, index)| index.parse::<u32>().is_ok())
+    })
+}
+
 #[derive(Debug)]
 struct Removal {
     parent: FileName,
@@ -36,54 +47,83 @@ struct Removal {
     renamed: FileName,
     /// The name is free, for good.
     is_free: bool,
+    /// The index of the log directory, if the files are kept as a stray.
+    stray_in: Option<usize>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Removals {
     /// Partitions whose logs still have requests under way, or entries up to these numbers on
     /// their way into the write-ahead log: until then nobody else gets their slots.
-    closing: Vec<(u32, Lsn)>,
+    /// The flag is set for strays.
+    closing: Vec<(u32, Lsn, bool)>,
+    /// See [`Store::seal_stray`].
+    pub(super) sealing: Vec<TopicPartition>,
     under_way: Slab<Removal>,
 }
 
-impl Removals {
+impl Store {
     /// Takes an answer. What cannot be removed now is removed at the next start.
-    pub(super) fn completed(
+    pub(super) fn removal_completed(
         &mut self,
         key: u32,
         token: u32,
         result: DiskResult,
-        queue: &mut DiskQueue<'_>,
-    ) {
-        let removal = &mut self.under_way[key as usize];
-        match (token, result) {
+    ) -> Result<(), StoreFault> {
+        let mut queue = DiskQueue::new(Owner::Removal(key).encode(), &mut self.requests);
+        let removal = &mut self.removals.under_way[key as usize];
+        match (token, result, removal.stray_in) {
             // A longer name may need space, and the next partition of this name must not find the files.
-            (TOKEN_RENAME, Err(DiskError::Full)) => {
+            (TOKEN_RENAME, Err(DiskError::Full), None) => {
                 let path = removal.original.clone();
                 queue.push(TOKEN_REMOVE_IN_PLACE, DiskOp::RemoveDirectory { path });
             }
-            (TOKEN_RENAME | TOKEN_REMOVE_IN_PLACE, Ok(_)) => {
+            (TOKEN_RENAME | TOKEN_REMOVE_IN_PLACE, Ok(_), _) => {
                 queue.push(TOKEN_SYNC, DiskOp::SyncDirectory { path: removal.parent.clone() });
             }
-            (TOKEN_SYNC, Ok(_)) => {
+            (TOKEN_SYNC, Ok(_), None) => {
                 removal.is_free = true;
                 queue.push(TOKEN_REMOVE, DiskOp::RemoveDirectory { path: removal.renamed.clone() });
             }
-            _ => drop(self.under_way.remove(key as usize)),
+            (_, result, stray_in) => {
+                let Removal { original, renamed, .. } =
+                    self.removals.under_way.remove(key as usize);
+                match (result, stray_in) {
+                    (_, None) | (Err(DiskError::NotFound), _) => {}
+                    (Ok(_), Some(_)) => {
+                        let (from, to) = (original.to_string(), renamed.to_string());
+                        self.events.push(StoreEvent::Log(Event::StrayDirectory { from, to }));
+                    }
+                    // The next partition of this name would overwrite the files.
+                    (Err(error), Some(index)) => self.directory_failed(index, error)?,
+                }
+            }
         }
+        if !self.is_removing() {
+            self.events.push(StoreEvent::Removed);
+        }
+        Ok(())
     }
-}
 
-impl Store {
     /// Whether names of deleted partitions are still taken.
     pub fn is_removing(&self) -> bool {
         let renaming = self.removals.under_way.iter().any(|(_, removal)| !removal.is_free);
-        renaming || !self.removals.closing.is_empty() || self.moves.is_ending()
+        let Removals { closing, sealing, .. } = &self.removals;
+        renaming || !closing.is_empty() || !sealing.is_empty() || self.moves.is_ending()
     }
 
     /// Deletes a partition. Before this, the metadata say durably that its topic is deleted, or that its
     /// generation has ended.
     pub fn remove(&mut self, id: TopicPartition, now: Now) {
+        self.close(id, false, now);
+    }
+
+    /// As [`Store::remove`], but the directory stays under another name. [`Store::seal_stray`] comes first.
+    pub fn set_aside(&mut self, id: TopicPartition, now: Now) {
+        self.close(id, true, now);
+    }
+
+    fn close(&mut self, id: TopicPartition, is_stray: bool, now: Now) {
         let Some(slot) = self.slot(id) else { return };
         if self.roles.is_member {
             // A later replica of the partition must not get them.
@@ -91,7 +131,7 @@ impl Store {
         }
         self.retire(slot);
         self.checkpointer.removed(slot);
-        self.removals.closing.push((slot, self.wal.last_lsn()));
+        self.removals.closing.push((slot, self.wal.last_lsn(), is_stray));
         self.continue_removals();
         self.continue_checkpoint(now);
     }
@@ -128,10 +168,10 @@ impl Store {
             return;
         }
         let closing = std::mem::take(&mut self.removals.closing);
-        for (slot, lsn) in closing {
+        for (slot, lsn, is_stray) in closing {
             let committed = self.wal.durable_lsn() >= lsn;
             if self.outstanding(slot) > 0 || !committed {
-                self.removals.closing.push((slot, lsn));
+                self.removals.closing.push((slot, lsn, is_stray));
                 continue;
             }
             let partition = self.drop_partition(slot);
@@ -139,16 +179,37 @@ impl Store {
                 self.events.push(StoreEvent::Removed);
                 continue;
             };
-            self.remove_directory(parent, &name, &partition.id.topic.to_string());
+            if is_stray {
+                let (unique, index) =
+                    (self.moves.unique(self.wal.id()), partition.log.log_directory().index);
+                self.rename_directory(parent, &name, &unique, Some(index));
+            } else {
+                self.remove_directory(parent, &name, &partition.id.topic.to_string());
+            }
         }
     }
 
     /// Removes a partition's directory, which is called something `unique` meanwhile.
     pub(super) fn remove_directory(&mut self, parent: FileName, name: &str, unique: &str) {
-        let (from, to) =
-            (parent.join(name), parent.join(&name_aside(name, unique, DELETED_SUFFIX)));
-        let removal =
-            Removal { parent, original: from.clone(), renamed: to.clone(), is_free: false };
+        self.rename_directory(parent, name, unique, None);
+    }
+
+    fn rename_directory(
+        &mut self,
+        parent: FileName,
+        name: &str,
+        unique: &str,
+        stray_in: Option<usize>,
+    ) {
+        let suffix = if stray_in.is_some() { STRAY_SUFFIX } else { DELETED_SUFFIX };
+        let (from, to) = (parent.join(name), parent.join(&name_aside(name, unique, suffix)));
+        let removal = Removal {
+            parent,
+            original: from.clone(),
+            renamed: to.clone(),
+            is_free: false,
+            stray_in,
+        };
         let key = u32::try_from(self.removals.under_way.insert(removal)).expect("few");
         let mut queue = DiskQueue::new(Owner::Removal(key).encode(), &mut self.requests);
         queue.push(TOKEN_RENAME, DiskOp::Rename { from, to });
@@ -158,6 +219,16 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_names_that_the_broker_makes_are_waste() {
+        for unique in ["1f", &Uuid::from_halves(u64::MAX, 7).to_string()] {
+            assert!(is_name_aside(&name_aside("a.b-7", unique, DELETED_SUFFIX), DELETED_SUFFIX));
+        }
+        for name in ["to-delete", "t-0-delete", "t-0.old-delete", "t.1f-delete", "t-0.1f-stray"] {
+            assert!(!is_name_aside(name, DELETED_SUFFIX), "{name}");
+        }
+    }
 
     #[test]
     fn the_longest_topic_has_a_name_aside() {

@@ -246,9 +246,7 @@ impl Store {
                 continue;
             }
             // Files of which no write-ahead log knows: that log may have been removed.
-            let PartitionSource { record_bytes, entries, .. } = &returning.source;
-            self.may_have_lost |=
-                returning.has_directory && record_bytes.is_none() && entries.is_empty();
+            self.may_have_lost |= returning.has_directory && returning.source.is_empty();
             sort(&mut returning.source.entries);
             let directory = log.directory().clone();
             let checkpoint = returning.source.record.as_ref().map(|record| record.log);
@@ -316,7 +314,9 @@ impl Store {
     /// When there is no such log directory.
     pub fn new_log(&self, log_directory: Uuid, id: TopicPartition, name: &str) -> Log {
         let directory = self.log_directory(log_directory).expect("partitions go where one is");
-        Log::new(directory, name, partition_metadata(id.topic))
+        let mut log = Log::new(directory, name, partition_metadata(id.topic));
+        log.hold_until_first_commit();
+        log
     }
 
     /// Ends the recovery: every partition is back. Notes in the new write-ahead log, in front of
@@ -349,7 +349,7 @@ fn sort(entries: &mut [ReplayedEntry]) {
     entries.sort_by_key(|entry| (entry.meta.sequence, entry.meta.kind == last));
 }
 
-fn replayed_bytes(entry: &ReplayedEntry) -> Option<ReplayedBytes> {
+pub(super) fn replayed_bytes(entry: &ReplayedEntry) -> Option<ReplayedBytes> {
     let EntryMeta { kind, segment_base_offset, position, .. } = entry.meta;
     let place = crate::log::Place { segment_base_offset, position };
     let bytes = entry.payload.clone();

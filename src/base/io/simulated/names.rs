@@ -112,11 +112,16 @@ impl Names {
 
     pub(super) fn rename(&mut self, from: &str, to: &str) -> Result<(), DiskError> {
         let ((source, old), (target, new)) = (self.place(from)?, self.place(to)?);
-        assert_eq!(source, target, "only renames within a directory are simulated");
-        if !self.directories[&source].entries.contains_key(old) {
-            return Err(DiskError::NotFound);
+        let node = *self.directories[&source].entries.get(old).ok_or(DiskError::NotFound)?;
+        if source == target {
+            self.change(source, Change::Renamed(old.to_owned(), new.to_owned()));
+            return Ok(());
         }
-        self.change(source, Change::Renamed(old.to_owned(), new.to_owned()));
+        // A power cut may leave both names, but never neither.
+        let directory = self.directories.get_mut(&target).expect("found");
+        directory.entries.insert(new.to_owned(), node);
+        directory.durable.insert(new.to_owned(), node);
+        self.change(source, Change::Removed(old.to_owned()));
         Ok(())
     }
 

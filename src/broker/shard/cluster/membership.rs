@@ -9,7 +9,8 @@ use crate::config::Durability;
 use crate::controller::{DirectoryChooser, supported_features};
 use crate::handlers::ClusterView;
 use crate::membership::{
-    Lifecycle, LifecycleNotice, NodeFacts, Projection, forgotten_history, removed_topics,
+    Lifecycle, LifecycleNotice, NodeFacts, Projection, forgotten_history, forgotten_replicas,
+    removed_topics,
 };
 use crate::metadata::{
     Broker, ControllerNode, FeatureRanges, Image, MetadataRecord, RESTORED_EPOCH,
@@ -192,7 +193,7 @@ impl Shard {
         }
     }
 
-    /// The first projection deletes the topics that the cluster lacks. The check comes before the
+    /// The first projection sets aside the topics that the cluster lacks. The check comes before the
     /// registration, which would make the next start pass it.
     fn check_history(&mut self) {
         if self.membership().may_register || !self.node().quorum.is_caught_up() {
@@ -249,6 +250,7 @@ impl Shard {
             self.membership().retry_at = Some(now.instant.after(ROOM_RETRY));
             return;
         }
+        self.node().loader.forget_removals();
         let index = self.director().head.at.index;
         let member = self.membership();
         (member.projected, member.publishing) = (Some(cluster), Some((index, end)));
@@ -260,6 +262,11 @@ impl Shard {
     /// Writes the difference to the journal; false if there is no room for it.
     fn project(&mut self, cluster: &Image) -> bool {
         let previous = self.membership().projected.clone();
+        let (node, stored) = (self.parts.identity.node, Arc::clone(&self.director().head));
+        let forgotten = forgotten_replicas(node, &stored, &self.node().loader, previous.as_deref());
+        if !self.mark_strays(&forgotten) {
+            return false;
+        }
         let removals = removed_topics(&self.director().head, cluster, previous.as_deref());
         if !removals.is_empty() && !self.write_journal(removals, None) {
             return false;

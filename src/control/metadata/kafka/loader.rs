@@ -1,11 +1,13 @@
 //! Builds the cluster image from snapshots and batches of the metadata log.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::record_type;
 use super::replay::{FramedRecord, Replayed};
 use crate::metadata::{Image, KRAFT_VERSION, LogIndex};
-use crate::types::{ClusterId, Offset};
+use crate::protocol::messages::metadata_records::{PartitionChangeRecord, RemoveTopicRecord};
+use crate::types::{ClusterId, NodeId, Offset, PartitionIndex, TopicPartition, Uuid};
 
 /// Replays record values. It copies the image and each changed topic only while others share them.
 #[derive(Clone, Debug)]
@@ -14,13 +16,55 @@ pub struct Loader {
     /// The image with the records of an open metadata transaction (KIP-868).
     transaction: Option<Arc<Image>>,
     applied: Offset,
+    removals: ReplayedRemovals,
+}
+
+/// What replayed records have removed. A snapshot cannot tell that from what was never there.
+#[derive(Clone, Debug, Default)]
+struct ReplayedRemovals {
+    topics: BTreeSet<Uuid>,
+    /// The last partition epoch that had the replica.
+    replicas: BTreeMap<(TopicPartition, NodeId), i32>,
+}
+
+impl ReplayedRemovals {
+    /// Takes a record before it is applied to `image`.
+    fn note(&mut self, image: &Image, record: FramedRecord<'_>) -> Replayed {
+        if record.record_type == record_type::REMOVE_TOPIC {
+            self.topics.insert(record.decode::<RemoveTopicRecord>()?.topic_id);
+        } else if record.record_type == record_type::PARTITION_CHANGE {
+            let change: PartitionChangeRecord<'_> = record.decode()?;
+            let partition = PartitionIndex::new(change.partition_id);
+            let id = TopicPartition { topic: change.topic_id, partition };
+            let Some(after) = change.replicas else { return Ok(()) };
+            let Some(before) = image.partition(id) else { return Ok(()) };
+            let gone =
+                before.replicas.iter().filter(|node| after.iter().all(|it| it != node.get()));
+            self.replicas.extend(gone.map(|node| ((id, *node), before.partition_epoch)));
+        }
+        Ok(())
+    }
 }
 
 impl Loader {
     pub fn new(cluster_id: impl Into<ClusterId>) -> Self {
         let mut image = Image::new(cluster_id);
         image.is_member = true;
-        Self { image: Arc::new(image), transaction: None, applied: Offset::ZERO }
+        let removals = ReplayedRemovals::default();
+        Self { image: Arc::new(image), transaction: None, applied: Offset::ZERO, removals }
+    }
+
+    /// Whether a replayed record has removed the replica that `node` had in `partition_epoch`.
+    pub fn has_removed(&self, id: TopicPartition, node: NodeId, partition_epoch: i32) -> bool {
+        self.removals.topics.contains(&id.topic)
+            || self.removals.replicas.get(&(id, node)).is_some_and(|last| *last >= partition_epoch)
+    }
+
+    /// To be called once the broker has acted on the image.
+    pub fn forget_removals(&mut self) {
+        if self.transaction.is_none() {
+            self.removals = ReplayedRemovals::default();
+        }
     }
 
     /// Its `at` names the end of the last batch that changed it.
@@ -60,6 +104,7 @@ impl Loader {
         next.set_kraft_version(self.image.feature_level(KRAFT_VERSION));
         next.apply(end, epoch, records)?;
         Arc::make_mut(&mut next.image).share_topics(&self.image);
+        next.removals = core::mem::take(&mut self.removals);
         *self = next;
         Ok(())
     }
@@ -100,6 +145,7 @@ impl Loader {
             record_type::ABORT_TRANSACTION => drop(self.transaction.take().ok_or(NOT_OPEN)?),
             _ => {
                 let image = Arc::make_mut(self.transaction.as_mut().unwrap_or(&mut self.image));
+                self.removals.note(image, record)?;
                 image.replay(record)?;
                 image.at = at;
             }

@@ -39,7 +39,7 @@ impl<'a> FramedRecord<'a> {
         Ok(Self { record_type, version, body: reader.rest(), value })
     }
 
-    fn decode<M: Message<'a>>(self) -> Replayed<M> {
+    pub(super) fn decode<M: Message<'a>>(self) -> Replayed<M> {
         if !M::VERSIONS.contains(&self.version) {
             return Err("has a version that this release does not know: upgrade this node");
         }

@@ -346,6 +346,12 @@ impl ClusterWorld<'_> {
             Wish::Other(Effect::Connect { connection, address }) => {
                 self.connect_shard(place, connection, &address);
             }
+            Wish::Other(Effect::Log(crate::trace::Event::StraySegments { from, .. }))
+                if self.nodes[place.node].disks.counts().syncs_failed == 0 =>
+            {
+                self.model
+                    .broken("recovery", format!("{place} set its own segments aside: {from}"));
+            }
             Wish::Other(Effect::Log(event)) => self.tell(|_| format!("{place}: {event:?}")),
             Wish::Other(_) => {}
         }

@@ -263,6 +263,7 @@ impl World {
         if prng.percent(5) {
             self.report.foreign_indexes += self.disks.plant_indexes(&mut prng);
         }
+        self.plant_segment();
         self.restore_snapshot();
         if !self.winding_down && prng.percent(10) {
             self.rot = self.disks.disk(FIRST).rot_snapshot(&mut prng);

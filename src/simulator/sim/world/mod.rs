@@ -1,6 +1,7 @@
 //! The world of one run: a broker, its disk, clients, and time that only moves when something
 //! happens. Everything follows from the seed.
 
+mod foreign;
 mod lives;
 mod network;
 mod replicas;
@@ -25,7 +26,7 @@ use crate::handlers::Job;
 use crate::io::simulated::Rot;
 use crate::prng::Prng;
 use crate::record::crc32c;
-use crate::shard::{Exit, Input, Message};
+use crate::shard::{Effect, Exit, Input, Message};
 use crate::types::{Instant, Now, ShardId, Timestamp};
 
 pub use self::replicas::FIRST_REPLICATED_SEED;
@@ -138,6 +139,7 @@ pub(super) struct World {
     recovery_steps: Option<u32>,
     /// The metadata snapshot that is damaged.
     rot: Option<Rot>,
+    foreign: foreign::ForeignSegments,
     /// Requests that a full disk had refused when the broker began to start.
     refused_before: u64,
     stopping: bool,
@@ -198,6 +200,7 @@ impl World {
             coming: None,
             recovery_steps: None,
             rot: None,
+            foreign: foreign::ForeignSegments::default(),
             refused_before: 0,
             stopping: false,
             served: 0,
@@ -380,6 +383,7 @@ impl World {
         self.report.count_clients(&self.model);
         self.report.disk = self.disks.counts();
         let (before, starts) = self.read_all()?;
+        self.check_foreign_segments().map_err(Violation::of("recovery"))?;
         let (again, starts_again) = self.read_all()?;
         check::recovery::check(&before, &again).map_err(Violation::of("recovery"))?;
         if starts != starts_again {
@@ -544,6 +548,7 @@ impl World {
                     self.listening[usize::from(shard)] = true;
                 }
                 Wish::Exit { shard, exit } => exits.push((shard, exit)),
+                Wish::Other(Effect::Log(event)) => self.note_stray(&event),
                 Wish::Other(_) => {}
             }
         }

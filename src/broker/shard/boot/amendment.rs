@@ -1,0 +1,78 @@
+//! Partitions that the operator has given up: those of a replaced disk, and those with the file
+//! `set-aside`. They begin again as empty replicas of the next generation.
+//!
+//! No write-ahead log is open yet, so the change becomes durable as a snapshot. The operator's files go
+//! only after that; a crash in between repeats the change.
+
+use std::sync::Arc;
+
+use crate::log::Finding;
+use crate::metadata::{DirectoryState, Image, MetadataRecord, PartitionState};
+use crate::shard::{Effect, Shard};
+use crate::store::Sources;
+use crate::trace::Event;
+use crate::types::{BrokerEpoch, LeaderEpoch, TopicPartition, Uuid};
+
+/// The record that makes a replica begin again in `log_directory`.
+fn begun_anew(image: &Image, id: TopicPartition, log_directory: Uuid) -> MetadataRecord {
+    let before = image.partition(id).expect("the image named it");
+    // A new epoch tells the clients of a standalone broker that their offsets are void.
+    let raise = i32::from(!image.is_member);
+    let state = PartitionState {
+        log_directory,
+        next_log_directory: None,
+        replica_generation: before.replica_generation + 1,
+        leader_epoch: LeaderEpoch::new(before.leader_epoch.get() + raise),
+        ..before.clone()
+    };
+    MetadataRecord::Partition { topic: id.topic, partition: id.partition, state }
+}
+
+impl Shard {
+    /// Goes on with the strays, once the image has what the operator gave up.
+    pub(in crate::shard) fn amend_image(&mut self, image: Arc<Image>, sources: Sources) {
+        let mut records = Vec::new();
+        for (partition, _) in
+            self.boot().survey.findings.iter().filter(|it| it.1 == Finding::GivenUp)
+        {
+            let state = image.partition(partition.id).expect("the image named it");
+            records.push(begun_anew(&image, partition.id, state.log_directory));
+        }
+        let replacements = self.boot().others.replacements();
+        for (old, new) in &replacements {
+            let before = records.len();
+            let states = image.topics().flat_map(|topic| topic.states());
+            let lost = states.filter(|(_, state)| state.log_directory == *old);
+            records.extend(lost.map(|(id, _)| begun_anew(&image, id, new.id)));
+            let (directory, partitions) = (new.path.clone(), records.len() - before);
+            self.effects.push(Effect::Log(Event::DirectoryReplaced { directory, partitions }));
+        }
+        if records.is_empty() && replacements.is_empty() {
+            return self.clear_strays(image, sources);
+        }
+        records.extend(self.amended_broker(&image, &replacements));
+        self.boot().has_lost_records = true;
+        let image = self.apply_before_recovery(records);
+        self.boot().amended = Some((image, sources));
+        self.write_snapshot();
+    }
+
+    fn amended_broker(
+        &mut self,
+        image: &Image,
+        replacements: &[(Uuid, DirectoryState)],
+    ) -> Option<MetadataRecord> {
+        let mut broker = image.brokers.get(&self.parts.identity.node)?.clone();
+        for directory in &mut broker.log_directories {
+            if let Some((_, new)) = replacements.iter().find(|(old, _)| *old == directory.id) {
+                directory.clone_from(new);
+            }
+        }
+        if image.is_member {
+            // The controller must not trust the empty replicas, even if this run ends before it registers.
+            broker.epoch = BrokerEpoch::new(-1);
+            broker.incarnation = Uuid::from_random(|| self.parts.prng.next_u64());
+        }
+        Some(MetadataRecord::Broker(broker))
+    }
+}

@@ -1,0 +1,59 @@
+//! Replicas that the cluster has forgotten. Restored or recovered controllers lack the newer topics,
+//! partitions and reassignments, and a snapshot of theirs looks like one after a deletion. So a replica is
+//! deleted only if this node has replayed the record that removes it. Otherwise it becomes a stray.
+//!
+//! That takes two entries of the journal. The first marks the replica, and its shard seals the log. The
+//! second removes it, and the mark turns the deletion into a rename, also after a crash.
+
+use crate::metadata::{Image, Loader, MetadataRecord};
+use crate::types::{NodeId, TopicPartition, Uuid};
+
+/// Keeps an entry far below its limit.
+const MARKS_PER_ENTRY_MAX: usize = 10_000;
+
+/// The local replicas that the loader's image lacks without a removal, in ascending order. `previous` is the
+/// cluster image that was projected last in this run.
+pub fn forgotten_replicas(
+    node: NodeId,
+    local: &Image,
+    loader: &Loader,
+    previous: Option<&Image>,
+) -> Vec<TopicPartition> {
+    let cluster = &**loader.image();
+    let suspects = previous.unwrap_or(local).topics_changed_from(previous.and(Some(cluster)));
+    let states = suspects.iter().filter_map(|it| local.topic(it.id)).flat_map(|it| it.states());
+    let forgotten = states.filter(|(id, state)| {
+        state.log_directory != Uuid::ZERO
+            && cluster.partition(*id).is_none_or(|decided| !decided.replicas.contains(&node))
+            && !loader.has_removed(*id, node, state.partition_epoch)
+    });
+    let mut forgotten: Vec<_> = forgotten.map(|(id, _)| id).collect();
+    forgotten.sort_unstable();
+    forgotten
+}
+
+/// The records that mark the `forgotten` replicas in the journal's `term`, and unmark those that the cluster
+/// knows again. The marks of earlier terms go if `are_earlier_done`: no directory or write-ahead log is left
+/// of their replicas.
+pub fn stray_marks(
+    local: &Image,
+    forgotten: &[TopicPartition],
+    term: u64,
+    are_earlier_done: bool,
+) -> Vec<MetadataRecord> {
+    let generation = |id| local.partition(id).map(|state| state.replica_generation);
+    let new = forgotten.iter().filter_map(|id| {
+        let mark = Some((term, generation(*id)?));
+        (local.stray_mark(*id) != mark).then(|| Image::stray_mark_record(*id, mark))
+    });
+    let obsolete = local.stray_marks().filter(|&(id, (marked_in, marked))| {
+        let is_over =
+            if marked_in == term { generation(id) == Some(marked) } else { are_earlier_done };
+        is_over && forgotten.binary_search(&id).is_err()
+    });
+    let obsolete = obsolete.map(|(id, _)| Image::stray_mark_record(id, None));
+    new.chain(obsolete).take(MARKS_PER_ENTRY_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests;

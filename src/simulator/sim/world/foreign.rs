@@ -1,0 +1,92 @@
+//! Between two runs of the broker, the operator may put a foreign segment into a partition. A start has to
+//! set that aside, and nothing that the broker wrote itself.
+
+use super::{FIRST_REPLICATED_SEED, World};
+use crate::io::{DiskDone, DiskOp, FileName};
+use crate::log::{FileKind, file_name};
+use crate::planted::{Bug, planted};
+use crate::prng::Prng;
+use crate::record::{BatchBuilder, BatchOptions, NewRecord};
+use crate::sim::client::TOPICS;
+use crate::sim::settings::directories;
+use crate::trace::Event;
+use crate::types::{Offset, Timestamp};
+
+/// Far beyond the end of any simulated log.
+const BASE: Offset = Offset::new(1 << 40);
+
+#[derive(Debug, Default)]
+pub(super) struct ForeignSegments {
+    /// The partition's directory that has got one. A run has at most one.
+    planted: Option<FileName>,
+}
+
+fn segment() -> Vec<u8> {
+    let mut builder = BatchBuilder::new(BatchOptions { base_offset: BASE, ..Default::default() });
+    let (timestamp, value) = (Timestamp::new(1), Some(&b"foreign"[..]));
+    builder.append(&NewRecord { timestamp, key: None, value, headers: &[] }).expect("it is small");
+    let mut bytes = Vec::new();
+    builder.finish(&mut bytes).expect("it has a record");
+    bytes
+}
+
+impl World {
+    fn names_in(&mut self, path: &FileName) -> Vec<String> {
+        match self.disks.attempt(DiskOp::List { path: path.clone() }) {
+            Some(DiskDone::Listed(entries)) => entries.into_iter().map(|it| it.name).collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// An unfinished truncation or move takes all files of its directory along, so those runs get none.
+    pub(super) fn plant_segment(&mut self) {
+        let seed = self.config.seed;
+        let [root] = &directories(seed)[..] else { return };
+        let is_due = Prng::new(!seed ^ u64::from(self.life) << 32).percent(10);
+        if !is_due || seed >= FIRST_REPLICATED_SEED || self.foreign.planted.is_some() {
+            return;
+        }
+        let root = FileName::new(root);
+        let directory = root.join(&format!("{}-0", TOPICS[0]));
+        let path = directory.join(&file_name(BASE, FileKind::Log));
+        let steps = [
+            DiskOp::WriteFile { path: path.clone(), bytes: segment() },
+            DiskOp::SyncDirectory { path: directory.clone() },
+            DiskOp::SyncDirectory { path: root },
+        ];
+        if steps.into_iter().all(|op| self.disks.attempt(op).is_some()) {
+            self.foreign.planted = Some(directory);
+            self.report.foreign_segments += 1;
+        } else {
+            self.disks.attempt(DiskOp::Remove { path });
+        }
+    }
+
+    /// After a failed sync, a power cut may bring back files that the broker took for removed.
+    pub(super) fn note_stray(&mut self, event: &Event) {
+        if let Event::StraySegments { from, .. } = event
+            && self.foreign.planted.as_deref() != Some(from)
+            && self.disks.counts().syncs_failed == 0
+            && !planted(Bug::ShortenUnsynced)
+        {
+            self.model.broken("recovery", format!("the broker set its own segments aside: {from}"));
+        }
+    }
+
+    pub(super) fn check_foreign_segments(&mut self) -> Result<(), String> {
+        let Some(directory) = self.foreign.planted.clone() else { return Ok(()) };
+        let root = directory.parent().expect("it is in a log directory");
+        let name = file_name(BASE, FileKind::Log);
+        let mut strays = self.names_in(&root).into_iter().filter(|it| it.ends_with("-stray"));
+        let is_kept = strays.any(|stray| {
+            let read =
+                DiskOp::ReadFile { path: root.join(&stray).join(&name), bytes_max: u64::MAX };
+            matches!(self.disks.attempt(read), Some(DiskDone::Bytes(bytes)) if bytes == segment())
+        });
+        if is_kept {
+            Ok(())
+        } else {
+            Err(format!("the foreign segment in {directory} was not kept"))
+        }
+    }
+}

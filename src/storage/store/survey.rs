@@ -1,0 +1,107 @@
+//! What a start expects of a partition's files, and what it does if they do not fit. The broker and
+//! `millstream inspect` both decide by this.
+
+use super::PartitionSource;
+use super::start::replayed_bytes;
+use crate::io::{DirectoryEntry, FileName};
+use crate::log::{Finding, Leftovers, LogSurvey, SET_ASIDE_MARKER};
+use crate::partition::first_sequence;
+use crate::types::{NodeId, Offset, Uuid};
+
+/// Apache Kafka keeps these in each log directory. This broker never writes them.
+const KAFKA_CHECKPOINTS: [&str; 2] =
+    ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"];
+/// The length of one that names no partition: a line with the version and one with the count.
+const EMPTY_CHECKPOINT_BYTES: u64 = 4;
+
+/// Whether Apache Kafka has had partitions in the log directory with these entries.
+pub fn has_kafka_run(entries: &[DirectoryEntry]) -> bool {
+    let is_checkpoint = |entry: &&DirectoryEntry| KAFKA_CHECKPOINTS.contains(&&*entry.name);
+    entries.iter().filter(is_checkpoint).any(|entry| entry.len > EMPTY_CHECKPOINT_BYTES)
+}
+
+/// Why the start ends if Kafka has added partitions to the log `directory`, which has these `names`. As
+/// strays they would be served empty once the cluster assigns them to this node.
+pub fn refuse_partitions_of_kafka<'a>(
+    directory: &FileName,
+    mut names: impl Iterator<Item = &'a str>,
+    is_local: impl Fn(&str, i32) -> bool,
+) -> Option<String> {
+    let added = names.find(|name| {
+        let (topic, index) = name.rsplit_once('-').unwrap_or_default();
+        topic != "__cluster_metadata" && index.parse().is_ok_and(|index| !is_local(topic, index))
+    })?;
+    let last_use = LastUse { has_kafka_run: true, ..LastUse::default() };
+    last_use.refusal(&directory.join(added), &Finding::StrayDirectory)
+}
+
+/// The content of the file `clean-shutdown`. An offline directory may still have the torn tails of a crash.
+pub fn clean_marker(node: NodeId, has_offline_directory: bool) -> Vec<u8> {
+    let offline = if has_offline_directory { "log.dirs.offline=true\n" } else { "" };
+    format!("node.id={node}\n{offline}").into_bytes()
+}
+
+/// What is known about the last use of a log directory.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LastUse {
+    /// A clean stop has cut all segments to their exact length.
+    pub is_closed: bool,
+    /// See [`has_kafka_run`].
+    pub has_kafka_run: bool,
+    /// A standalone broker has no write-ahead log at all, although it has partitions.
+    pub lacks_logs: bool,
+}
+
+impl LastUse {
+    /// Why the start ends over what was found in the partition's `directory`, and what to do.
+    pub fn refusal(self, directory: &str, finding: &Finding) -> Option<String> {
+        let problem = match finding {
+            Finding::Fits | Finding::GivenUp => return None,
+            Finding::Misfit(misfit) => misfit.to_string(),
+            _ if self.lacks_logs => "no write-ahead log knows its segments".to_owned(),
+            _ if self.has_kafka_run => "it has records that this broker did not write".to_owned(),
+            _ => return None,
+        };
+        let remedy = if self.has_kafka_run {
+            "Apache Kafka has run on this log directory, and this release cannot take over Kafka's \
+             partitions: go on with Kafka, or start with empty log directories"
+                .to_owned()
+        } else {
+            let lost = if self.lacks_logs { "content of the directory \"wal\"" } else { "files" };
+            format!(
+                "Put the broker's own {lost} back; or run `mkdir -p {directory} && touch \
+                 {directory}/{SET_ASIDE_MARKER}` to keep the directory as -stray and start the \
+                 partition empty"
+            )
+        };
+        Some(format!("{directory}: {problem}. Nothing was changed. {remedy}"))
+    }
+}
+
+impl PartitionSource {
+    /// Whether no checkpoint and no entry of the current generation exists.
+    pub fn is_empty(&self) -> bool {
+        self.record_bytes.is_none() && self.entries.is_empty()
+    }
+
+    /// The survey of the partition's `directory`. [`PartitionSource::keep_generation`] comes first.
+    pub fn survey(&self, directory: FileName, topic: Uuid, last_use: LastUse) -> LogSurvey {
+        let entries = || self.entries.iter().filter_map(replayed_bytes);
+        let (record, first) = (self.record.as_ref(), first_sequence(self.generation));
+        let was_truncated = record.is_some_and(|it| it.truncation_sequence > first);
+        let is_truncating = was_truncated
+            && record.is_some_and(|it| it.truncation_sequence == it.sequence)
+            && self.entries.iter().all(|it| Some(it.meta.sequence) <= record.map(|it| it.sequence));
+        let checkpoint = record.map(|record| record.log).unwrap_or_default();
+        let is_unwritten =
+            !was_truncated && checkpoint.end_offset == Offset::ZERO && entries().next().is_none();
+        let leftovers = if is_truncating || (self.generation > 0 && self.is_empty()) {
+            Leftovers::Anything
+        } else if last_use.is_closed || last_use.has_kafka_run || is_unwritten {
+            Leftovers::Nothing
+        } else {
+            Leftovers::Unacknowledged
+        };
+        LogSurvey::new((directory, topic), checkpoint, entries(), leftovers)
+    }
+}
