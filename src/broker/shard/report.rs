@@ -351,7 +351,7 @@ impl Shard {
         // The role at the time of a report counts for all bytes since the previous one.
         let mut appended_bytes = |partition: &Partition| {
             let (seen, led) = before.get(&partition.id).copied().unwrap_or_default();
-            let all = partition.end().bytes;
+            let all = partition.log.appended_bytes();
             let led = led + if partition.is_leader() { all.saturating_sub(seen) } else { 0 };
             self.led_bytes.insert(partition.id, (all, led));
             led
@@ -368,7 +368,7 @@ impl Shard {
                 size_bytes: partition.log.size_bytes(),
                 segments: partition.log.segments(),
                 appended_bytes: if is_alone {
-                    partition.end().bytes
+                    partition.log.appended_bytes()
                 } else {
                     appended_bytes(partition)
                 },
