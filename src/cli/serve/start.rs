@@ -64,6 +64,7 @@ impl Start {
                  it the first node with --cluster, or choose an empty directory with --data DIR"
             )));
         }
+        crate::runtime::Claim::check_metadata_log(&settings, &root).map_err(ServeError::Request)?;
         notices.extend(take_cluster_id(&mut settings, Path::new(&root)));
         let cores = match settings.cores {
             0 => machine::cores(),
@@ -144,10 +145,12 @@ fn take_cluster_id(settings: &mut BrokerSettings, root: &Path) -> Option<String>
 }
 
 /// The log directory with the write-ahead logs, wherever it stands among them, and the others. A new
-/// broker has them in the first.
+/// broker has them beside its metadata log, or else in the first.
 fn split(directories: &[String]) -> (String, Vec<String>) {
     let has_logs = |path: &&String| Path::new(path).join("wal").is_dir();
-    let root = directories.iter().find(has_logs).or(directories.first());
+    let has_metadata_log = |path: &&String| Path::new(path).join(METADATA_DIRECTORY).is_dir();
+    let root = directories.iter().find(has_logs);
+    let root = root.or_else(|| directories.iter().find(has_metadata_log)).or(directories.first());
     let root = root.expect("a broker has a directory").clone();
     let others = directories.iter().filter(|path| **path != root).cloned().collect();
     (root, others)

@@ -12,7 +12,8 @@ use rustix::fs::{FlockOperation, flock};
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::StartError;
-use crate::config::NetworkSettings;
+use crate::config::{BrokerSettings, NetworkSettings};
+use crate::consensus::METADATA_DIRECTORY;
 
 /// The file whose lock says that the directory is in use. It holds the number of the process.
 const LOCK: &str = ".lock";
@@ -91,6 +92,36 @@ impl Claim {
             bound.push(of_listener);
         }
         Ok(Self { lock, sockets: all, bound })
+    }
+
+    /// A node keeps its metadata log in `root`, whatever `metadata.log.dir` says. If Apache Kafka left it
+    /// elsewhere, the node would start without it, and a controller would found an empty cluster.
+    ///
+    /// # Errors
+    /// Where the metadata log is, and what to do.
+    pub fn check_metadata_log(settings: &BrokerSettings, root: &str) -> Result<(), String> {
+        let Some(elsewhere) = settings.metadata_log_directory() else { return Ok(()) };
+        let has = |directory: &str, name: &str| Path::new(directory).join(name).exists();
+        let is_standalone = settings.cluster.is_none() && has(root, "wal");
+        if has(root, METADATA_DIRECTORY) || is_standalone {
+            return Ok(());
+        }
+        let problem = if has(elsewhere, METADATA_DIRECTORY) {
+            "has this node's metadata log"
+        } else if has(root, "meta.properties")
+            && !has(root, "wal")
+            && !has(elsewhere, "meta.properties")
+        {
+            "is not formatted, although log.dirs is: its disk may not be mounted"
+        } else {
+            return Ok(());
+        };
+        Err(format!(
+            "metadata.log.dir={elsewhere} {problem}. This release reads the metadata log only from \
+             log.dirs, and would start without it. Nothing was changed. Add the directory with \
+             {METADATA_DIRECTORY} to log.dirs, or remove the setting and start with empty log \
+             directories"
+        ))
     }
 
     /// Where each listener listens, in their order: at least one address, all with one port, which the

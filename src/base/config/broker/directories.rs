@@ -40,6 +40,12 @@ fn is_same(one: &str, other: &str) -> bool {
 }
 
 impl BrokerSettings {
+    /// `metadata.log.dir`, where Apache Kafka would keep the metadata log.
+    pub fn metadata_log_directory(&self) -> Option<&str> {
+        let given = self.layers().given("metadata.log.dir");
+        given.map(|given| given.text.trim()).filter(|path| !path.is_empty())
+    }
+
     /// Whether new partitions stay away from the log directory with this path.
     pub fn is_cordoned(&self, path: &str) -> bool {
         self.cordoned_log_directories.iter().any(|it| it == ALL || is_same(it, path))
