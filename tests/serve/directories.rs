@@ -14,7 +14,9 @@ use millstream::protocol::messages::metadata::{
 };
 
 use rustix::fs::{FlockOperation, flock};
+use rustix::process::Signal;
 
+use crate::administration::produce;
 use crate::process::{Folder, refused, started};
 use crate::wire::{ask, create_topic, decode};
 
@@ -168,7 +170,7 @@ fn what_is_in_a_missing_directory_is_offline_until_it_is_back() {
         }
         assert_eq!(create_topic(broker.address(), &format!("u{round}"), 2, &[]), Ok(2));
         let errors = broker.stop_cleanly();
-        assert!(errors.contains("/b") && errors.contains("mount its disk"), "{errors}");
+        assert!(errors.contains("/b/replaced") && errors.contains("mount its disk"), "{errors}");
         assert!(!folder.has("b/meta.properties"));
         let _ = fs::create_dir(&path);
     }
@@ -180,4 +182,66 @@ fn what_is_in_a_missing_directory_is_offline_until_it_is_back() {
     assert_eq!(after, before);
     assert!(codes(broker.address(), "t").iter().all(|(code, _)| *code == 0));
     assert_eq!(broker.stop_cleanly(), "");
+}
+
+#[test]
+fn a_new_disk_takes_the_place_of_a_lost_one_with_one_start() {
+    let folder = Folder::new("replaced-directory");
+    let broker = started(&folder, &["--set", ALL]);
+    assert_eq!(create_topic(broker.address(), "t", 3, &[]), Ok(3));
+    assert_eq!(produce(broker.address(), "t", 3, 100), [0; 3]);
+    let before = directories(broker.address());
+    broker.stop_cleanly();
+    fs::rename(folder.path().join("b"), folder.path().join("old")).unwrap();
+    // The offline directory is listed with its path.
+    let broker = started(&folder, &["--set", ALL]);
+    let frame = ask(broker.address(), 5, &DescribeLogDirsRequest { topics: None });
+    let response: DescribeLogDirsResponse<'_> = decode(&frame, 5);
+    let offline = response.results.iter().filter(|it| it.error_code == STORAGE_ERROR);
+    assert_eq!(offline.map(|it| it.log_dir.ends_with("/b")).collect::<Vec<_>>(), [true]);
+    broker.stop_cleanly();
+
+    folder.write("b/replaced", "");
+    let broker = started(&folder, &["--set", ALL]);
+    assert_eq!(directories(broker.address()), before);
+    assert_eq!(produce(broker.address(), "t", 3, 100), [0; 3]);
+    assert!(!folder.has("b/replaced"));
+    assert!(broker.stop(Signal::KILL).errors.contains("log directory replaced"));
+
+    // The old disk has the only copy of its records.
+    let broker = started(&folder, &["--set", "log.dirs=a,b,c,old"]);
+    assert!(codes(broker.address(), "t").iter().all(|(code, _)| *code == 0));
+    let errors = broker.stop_cleanly();
+    assert!(errors.contains("/old/t-") && errors.contains("-stray"), "{errors}");
+}
+
+#[test]
+fn kafkas_partitions_and_metadata_log_in_other_directories_end_the_start() {
+    let folder = Folder::new("kafka-directories");
+    for (name, id) in [("a", 'A'), ("b", 'Q'), ("meta", 'g')] {
+        let id = format!("directory.id=MkU3OEVBNTcwNTJENDM2Q{id}");
+        let text = format!("version=1\nnode.id=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\n{id}\n");
+        folder.write(&format!("{name}/meta.properties"), &text);
+    }
+    let segment = "00000000000000000000.log";
+    let refusal = |setting: &str| {
+        let roles = "node.id=1\nprocess.roles=broker\ncontroller.listener.names=CONTROLLER";
+        let text = format!("{roles}\ncontroller.quorum.voters=2@127.0.0.1:1\n{setting}\n");
+        folder.write("node.properties", &text);
+        let errors = refused(&folder, &["--config", "node.properties"]);
+        assert!(errors.contains("Nothing was changed"), "{errors}");
+        assert!(!folder.has("a/wal") && !folder.has("b/wal"));
+        errors
+    };
+    folder.write(&format!("meta/__cluster_metadata-0/{segment}"), "");
+    assert!(refusal("log.dirs=a\nmetadata.log.dir=meta").contains("has this node's metadata log"));
+    assert!(refusal("log.dirs=a\nmetadata.log.dir=unmounted").contains("is not formatted"));
+
+    folder.write(&format!("a/__cluster_metadata-0/{segment}"), "");
+    folder.write(&format!("b/orders-0/{segment}"), "bytes");
+    // The metadata log in log.dirs counts, whatever the order and the setting are.
+    for setting in ["log.dirs=a,b", "log.dirs=b,a\nmetadata.log.dir=meta"] {
+        assert!(refusal(setting).contains("b/orders-0"));
+        assert_eq!(folder.read(&format!("b/orders-0/{segment}")), "bytes");
+    }
 }
