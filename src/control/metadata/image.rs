@@ -21,8 +21,7 @@ use crate::types::{
 /// The settings of one resource, by name.
 pub(super) type Settings = BTreeMap<String, String>;
 
-/// The resource type of the settings that hold stray marks. Kafka has no such type, and earlier releases
-/// drop these settings with their first projection.
+/// The resource type of the settings that hold stray marks. Kafka has no such type.
 const STRAY_MARK: i8 = -1;
 /// The partition epoch of a record that removes the last partition of a topic from the broker's image.
 const REMOVED_EPOCH: i32 = -1;
@@ -272,7 +271,7 @@ impl Image {
         Some((TopicPartition { topic, partition }, mark))
     }
 
-    /// The record that removes a topic's last partition. Earlier releases read it as one without replicas.
+    /// The record that removes a topic's last partition.
     pub fn partition_removal_record(id: TopicPartition) -> MetadataRecord {
         let state = PartitionState {
             leader: NO_LEADER,
