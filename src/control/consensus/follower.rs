@@ -87,7 +87,7 @@ impl Quorum {
         if !self.may_fetch() || (self.voters().is_only(self.own.key) && self.may_vote()) {
             return;
         }
-        let mut addresses = self.configured_peers();
+        let mut addresses = self.configured_addresses();
         addresses.extend(self.other_voters(|_| true).into_iter().map(|(_, address)| address));
         addresses.extend(self.standing.last_leader.clone());
         for address in addresses {

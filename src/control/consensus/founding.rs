@@ -3,8 +3,11 @@
 //! A node founds only if its settings name it, every other named controller says that it is empty,
 //! and none has a lower id. A majority would not do: emptied disks could found a second cluster.
 
+mod names;
+
 use std::collections::BTreeMap;
 
+use self::names::ServerNames;
 use super::batches::SnapshotContent;
 use super::calls::{CallPurpose, SentCall, decoded, error_of};
 use super::commits::SnapshotFile;
@@ -18,7 +21,7 @@ use crate::planted::{Bug, planted};
 use crate::protocol::messages::describe_cluster::{
     DescribeClusterRequest, DescribeClusterResponse,
 };
-use crate::protocol::{Call, CallResult, ErrorCode};
+use crate::protocol::{Call, CallFailure, CallResult, ErrorCode};
 use crate::types::{Address, ClusterId, Now, Uuid};
 
 const SETTINGS: &str = "controller.quorum.voters, controller.quorum.bootstrap.servers or --join";
@@ -34,6 +37,8 @@ enum Introduction {
     Member(ClusterId),
     /// A member of another cluster, with that cluster's id if it is known.
     Stranger(Option<ClusterId>),
+    /// The call has failed.
+    Absent(CallFailure),
     Problem(String),
 }
 
@@ -43,6 +48,7 @@ pub(super) struct FoundingState {
     pub(super) bootstrap_records: Vec<Vec<u8>>,
     is_forbidden: bool,
     answers: BTreeMap<Address, Introduction>,
+    names: ServerNames,
     /// Set once a controller of this node's cluster has answered in this run.
     pub(super) has_met_cluster: bool,
 }
@@ -95,7 +101,11 @@ impl Quorum {
     fn may_be_only_server(&self) -> bool {
         let [server] = &self.settings.bootstrap_servers[..] else { return false };
         let bound = self.settings.controller_listeners.iter().map(|listener| &listener.endpoint);
-        matches!(self.founding.answers.get(server), Some(Introduction::Problem(_)))
+        let has_failed = |at| {
+            let answer = self.founding.answers.get(at);
+            matches!(answer, Some(Introduction::Absent(_) | Introduction::Problem(_)))
+        };
+        self.founding.names.addresses(server).iter().all(has_failed)
             && self.own.endpoints.iter().chain(bound).any(|at| [0, server.port].contains(&at.port))
     }
 
@@ -103,7 +113,7 @@ impl Quorum {
     pub(super) fn introduce(&mut self) {
         let request =
             DescribeClusterRequest { endpoint_type: CONTROLLER_ENDPOINTS, ..Default::default() };
-        for address in self.configured_peers() {
+        for address in self.configured_addresses() {
             if self.can_call(CallPurpose::Introduction, &address) {
                 self.call(CallPurpose::Introduction, address, Call::new(1..=2, &request));
             }
@@ -115,8 +125,10 @@ impl Quorum {
         at: &Address,
         result: CallResult<'_>,
     ) -> Result<Introduction, String> {
-        let response: DescribeClusterResponse<'_> =
-            decoded(result).map_err(|failure| failure.to_string())?;
+        let response: DescribeClusterResponse<'_> = match result {
+            Ok(_) => decoded(result).map_err(|failure| failure.to_string())?,
+            Err(failure) => return Ok(Introduction::Absent(failure)),
+        };
         let key = only(response.brokers)
             .and_then(|node| Some(ReplicaKey::new(node.broker_id, node.rack?.parse().ok()?)));
         match error_of(response.error_code) {
@@ -160,6 +172,7 @@ impl Quorum {
             self.read_introduction(&call.address, result).unwrap_or_else(Introduction::Problem);
         let is_stranger = matches!(answer, Introduction::Stranger(_));
         self.founding.has_met_cluster |= matches!(answer, Introduction::Member(_));
+        self.note_rival(&answer);
         self.founding.answers.insert(call.address.clone(), answer);
         if !is_stranger {
             return;
@@ -187,7 +200,11 @@ impl Quorum {
         let peers = self.configured_peers();
         let is_stranger =
             |at: &Address| matches!(self.founding.answers.get(at), Some(Introduction::Stranger(_)));
-        !self.founding.has_met_cluster && !peers.is_empty() && peers.iter().all(is_stranger)
+        let leads_to_strangers = |at: &Address| {
+            let mut families = self.founding.names.families(at).into_iter();
+            is_stranger(at) || families.any(|all| !all.is_empty() && all.iter().all(is_stranger))
+        };
+        !self.founding.has_met_cluster && !peers.is_empty() && peers.iter().all(leads_to_strangers)
     }
 
     pub(super) fn refuse_strangers(&mut self) {
@@ -209,7 +226,7 @@ impl Quorum {
     }
 
     pub(super) fn discover(&mut self) {
-        let peers = self.configured_peers();
+        let peers = self.awaited_addresses();
         let answers: Vec<_> = peers.iter().map(|at| self.founding.answers.get(at)).collect();
         let existing = answers.iter().find_map(|answer| match answer {
             Some(Introduction::Member(id)) => Some(*id),
@@ -245,7 +262,7 @@ impl Quorum {
                 other => other.is_some() && planted(Bug::QuorumFoundsWithoutAll),
             };
             if answers.iter().all(gives_way) {
-                return self.settle_on(None);
+                return self.found_when_sure();
             }
         }
         self.introduce();
@@ -265,7 +282,9 @@ impl Quorum {
         let describe = |at: &Address| {
             let listed = self.settings.voters.iter().find(|(_, address)| address == at);
             let name = listed.map_or("the controller".to_owned(), |(id, _)| format!("node {id}"));
-            match self.founding.answers.get(at) {
+            let (answer, at) = (self.founding.answers.get(at), self.describe_address(at));
+            match answer {
+                Some(Introduction::Absent(failure)) => Some(format!("{name} at {at} ({failure})")),
                 Some(Introduction::Problem(problem)) => Some(format!("{name} at {at} ({problem})")),
                 Some(Introduction::Busy) => Some(format!("{name} at {at} (starting or stopping)")),
                 Some(_) => None,

@@ -1,0 +1,208 @@
+//! A bootstrap server's name may stand for several controllers, as that of a headless service does.
+//!
+//! Each of its addresses is asked. No answer shows that the records are complete, so a node founds
+//! through such a name only after its addresses have stayed the same for a while.
+
+use core::net::IpAddr;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Introduction;
+use crate::consensus::Quorum;
+use crate::consensus::voters::is_loopback;
+use crate::types::{Address, CollectTree as _, Instant, NodeId, Now};
+
+/// In units of `controller.quorum.fetch.timeout.ms`: 6 s, which outlasts a cache of 5 s.
+const STEADY_TIMEOUTS: u32 = 3;
+/// 36 s, for a node that finds fewer nodes than its settings suggest: some caches last 30 s.
+const DOUBTFUL_TIMEOUTS: u32 = 18;
+
+#[derive(Debug)]
+struct NameRecords {
+    /// Sorted.
+    ips: Vec<IpAddr>,
+    changed_at: Instant,
+    confirmed_at: Instant,
+}
+
+/// What lookups have shown of the names in `controller.quorum.bootstrap.servers`.
+#[derive(Debug, Default)]
+pub(super) struct ServerNames {
+    by_host: BTreeMap<String, NameRecords>,
+    /// When a node with a better claim to found last answered. Behind a load balancer, the next answer
+    /// at its address is another node's.
+    rival_at: Option<Instant>,
+    replication_factor: usize,
+}
+
+impl ServerNames {
+    /// The server itself, unless its name has several addresses.
+    pub(super) fn addresses(&self, server: &Address) -> Vec<Address> {
+        let all = self.families(server).concat();
+        if all.is_empty() { vec![server.clone()] } else { all }
+    }
+
+    /// The IPv4 and the IPv6 addresses of a name that has several.
+    pub(super) fn families(&self, server: &Address) -> [Vec<Address>; 2] {
+        let records = self.by_host.get(&server.host).filter(|it| it.ips.len() > 1);
+        [true, false].map(|is_v4| {
+            let ips = records.iter().flat_map(|it| &it.ips).filter(|ip| ip.is_ipv4() == is_v4);
+            ips.map(|ip| Address { host: ip.to_string(), port: server.port }).collect()
+        })
+    }
+}
+
+impl Quorum {
+    /// Takes the addresses that a lookup has found. The host calls this before it uses them for a call,
+    /// and looks the configured names up regularly while there is no leader.
+    pub fn resolved(&mut self, now: Now, host: &str, mut ips: Vec<IpAddr>) {
+        let servers = self.settings.bootstrap_servers.iter().filter(|at| at.host == host);
+        let servers: Vec<Address> = servers.cloned().collect();
+        if servers.is_empty() {
+            return;
+        }
+        self.begin_input(now);
+        ips.sort_unstable();
+        let names = &mut self.founding.names;
+        if let Some(records) = names.by_host.get_mut(host).filter(|it| it.ips == ips) {
+            records.confirmed_at = now.instant;
+            return;
+        }
+        for outdated in servers.iter().flat_map(|at| names.addresses(at)) {
+            self.founding.answers.remove(&outdated);
+            self.calls.problems.remove(&outdated);
+        }
+        let records = NameRecords { ips, changed_at: now.instant, confirmed_at: now.instant };
+        names.by_host.insert(host.to_owned(), records);
+    }
+
+    /// `default.replication.factor`, as a sign of how many nodes the cluster is going to have.
+    pub fn set_replication_factor(&mut self, factor: usize) {
+        self.founding.names.replication_factor = factor;
+    }
+
+    /// The controller that this node expects at an address.
+    pub fn controller_at(&self, address: &Address) -> Option<NodeId> {
+        let leader = self.leader().filter(|(_, at)| at == address).map(|(node, _)| node);
+        leader.or_else(|| {
+            let mut there =
+                self.voters().iter().filter(|it| self.addresses_of(it).contains(address));
+            there.next().filter(|_| there.next().is_none()).map(|it| it.key.node)
+        })
+    }
+
+    /// Whether each call should have a new connection: all that this node knows is one name with one
+    /// address, which may be a load balancer's.
+    pub fn is_sampling_names(&self) -> bool {
+        self.leader_id() < 0
+            && self.voters().is_empty()
+            && matches!(&self.configured_addresses()[..], [only] if self.may_grow(only))
+    }
+
+    fn may_grow(&self, server: &Address) -> bool {
+        !is_loopback(server) && self.founding.names.by_host.contains_key(&server.host)
+    }
+
+    /// [`Self::configured_peers`], with each address of a name that has several.
+    pub(in crate::consensus) fn configured_addresses(&self) -> Vec<Address> {
+        self.configured_peers().iter().flat_map(|at| self.server_addresses(at).concat()).collect()
+    }
+
+    /// By family. An entry of `controller.quorum.voters` is one node, however many addresses it has.
+    fn server_addresses(&self, at: &Address) -> [Vec<Address>; 2] {
+        let families = self.founding.names.families(at);
+        let is_voter = self.settings.voters.iter().any(|(_, voter)| voter == at);
+        match is_voter || families.iter().all(Vec::is_empty) {
+            true => [vec![at.clone()], Vec::new()],
+            false => families,
+        }
+    }
+
+    /// The addresses that have to answer before this node founds. Nodes with addresses of both families
+    /// often listen on one: the other's silence does not count if as many addresses have answered.
+    pub(super) fn awaited_addresses(&self) -> Vec<Address> {
+        let answer = |at: &Address| self.founding.answers.get(at);
+        let is_absent = |at: &Address| matches!(answer(at), Some(Introduction::Absent(_)));
+        let mut awaited = Vec::new();
+        for [v4, v6] in self.configured_peers().iter().map(|at| self.server_addresses(at)) {
+            for (family, other) in [(&v4, &v6), (&v6, &v4)] {
+                let is_covered = other.len() >= family.len()
+                    && other.iter().all(|at| answer(at).is_some() && !is_absent(at));
+                awaited.extend(family.iter().filter(|at| !(is_covered && is_absent(at))).cloned());
+            }
+        }
+        awaited
+    }
+
+    /// An address, with the name that it was found under.
+    pub(super) fn describe_address(&self, at: &Address) -> String {
+        let mut servers = self.settings.bootstrap_servers.iter();
+        match servers.find(|it| *it != at && self.founding.names.addresses(it).contains(at)) {
+            Some(server) => format!("{at}, an address of {}", server.host),
+            None => at.to_string(),
+        }
+    }
+
+    pub(super) fn note_rival(&mut self, answer: &Introduction) {
+        let is_rival = match answer {
+            Introduction::Empty(key) => key.node < self.own.key.node,
+            Introduction::Standalone(_) | Introduction::Busy => true,
+            _ => false,
+        };
+        if is_rival {
+            self.founding.names.rival_at = Some(self.now.instant);
+        }
+    }
+
+    fn empty_nodes(&self, addresses: &[Address]) -> BTreeSet<NodeId> {
+        let nodes = addresses.iter().filter_map(|at| match self.founding.answers.get(at) {
+            Some(Introduction::Empty(key)) => Some(key.node),
+            _ => None,
+        });
+        nodes.collect_tree()
+    }
+
+    /// A name that may have more nodes than it shows, and for how long its records have to stay the same.
+    /// Names of one node each, in a list of several nodes, are taken at their word.
+    fn unsteady_name(&self) -> Option<(Address, Duration)> {
+        let mut nodes = self.empty_nodes(&self.configured_addresses());
+        nodes.insert(self.own.key.node);
+        let names = &self.founding.names;
+        // Two names that lead to one node: one of them may be meant for a node that is not seen.
+        let listed = self.settings.bootstrap_servers.iter().filter(|at| !is_loopback(at));
+        let listed: BTreeSet<&Address> = listed.collect_tree();
+        let is_one_hidden = nodes.len() < listed.len();
+        let are_few =
+            is_one_hidden || (self.settings.is_broker && nodes.len() < names.replication_factor);
+        let timeouts = if are_few { DOUBTFUL_TIMEOUTS } else { STEADY_TIMEOUTS };
+        let wait = self.settings.fetch_timeout * timeouts;
+        let mut servers = self.configured_peers().into_iter().filter(|at| self.may_grow(at));
+        let server = servers.find(|at| {
+            let NameRecords { changed_at, confirmed_at, .. } = names.by_host[&at.host];
+            let since = changed_at.max(names.rival_at.unwrap_or_default());
+            let is_shared = nodes.len() == 1 || self.empty_nodes(&names.addresses(at)).len() > 1;
+            (is_shared || is_one_hidden) && confirmed_at < since.after(wait)
+        });
+        server.filter(|_| self.settings.voters.is_empty()).map(|server| (server, wait))
+    }
+
+    /// All addresses have answered, and none has a better claim than this node.
+    pub(super) fn found_when_sure(&mut self) {
+        let Some((server, wait)) = self.unsteady_name() else { return self.settle_on(None) };
+        self.introduce();
+        if self.is_report_due() {
+            let nodes = self.empty_nodes(&self.founding.names.addresses(&server));
+            let nodes: Vec<_> = nodes.into_iter().map(NodeId::get).collect();
+            self.inform(format!(
+                "{server} leads to the new controllers {nodes:?}, and more may follow: this node \
+                 founds the cluster when the name's addresses have stayed the same for {} s. To \
+                 found at once, list each controller by its advertised address in \
+                 controller.quorum.bootstrap.servers",
+                wait.as_secs()
+            ));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
