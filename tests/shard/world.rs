@@ -404,7 +404,7 @@ impl World {
                 }
                 Effect::Close(_) => self.closed = true,
                 Effect::Listen | Effect::Resume(_) | Effect::Log(_) | Effect::ClientMetrics(_) => {}
-                Effect::ListenForNodes | Effect::Connect { .. } => {}
+                Effect::ListenForNodes | Effect::Connect { .. } | Effect::Resolve(_) => {}
                 other => panic!("nothing asks for {other:?}"),
             }
         }

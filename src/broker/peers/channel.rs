@@ -1,21 +1,19 @@
-//! One connection to another node: ApiVersions first, then the calls in their order.
+//! One connection to another node: the handshake first, then the calls in their order.
 
-use core::ops::RangeInclusive;
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use super::{Completion, Lane, ReceivedFrame};
+use super::dialing::Dialing;
+use super::handshake::{Handshake, HandshakeStep, PeerCheck, ServedVersions};
+use super::{Completion, Lane, Peer, ReceivedFrame};
 use crate::connection::{LENGTH_BYTES, Outbox};
-use crate::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use crate::protocol::{
     ApiKey, Call, CallFailure, Link, LinkRequest, Message as _, RequestHeader, ResponseHeader,
     Writer,
 };
-use crate::types::{Address, ConnectionId, Instant};
+use crate::types::{ConnectionId, Instant};
 
 const CLIENT_ID: &str = "millstream-node";
-/// Every Kafka with a KRaft controller serves it.
-const API_VERSIONS_VERSION: i16 = 3;
 /// Below the default of `connections.max.idle.ms`, so that the caller closes first.
 const IDLE_MAX: Duration = Duration::from_secs(300);
 const BUFFER_BYTES_MIN: usize = 4 << 10;
@@ -33,14 +31,38 @@ struct PendingCall {
 }
 
 #[derive(Debug)]
+enum ChannelStage {
+    /// Waits for an address, or for the driver.
+    Connecting,
+    Greeting(Handshake),
+    Ready(ServedVersions, PeerCheck),
+}
+
+/// The end of a handshake, or of the connection's use.
+#[derive(Debug)]
+pub(super) enum ChannelNews {
+    Ready(PeerCheck),
+    WrongNode,
+    OtherListener(String),
+    /// The peer does not speak the protocol.
+    Broken,
+}
+
+#[derive(Debug)]
 pub(super) struct Channel {
     connection: ConnectionId,
     pub(super) lane: Lane,
-    pub(super) address: Address,
+    pub(super) peer: Peer,
+    pub(super) dialing: Dialing,
+    /// The connection is closed as soon as it has no call.
+    pub(super) is_retired: bool,
+    /// Takes no calls until it replaces the lane's connection.
+    pub(super) is_spare: bool,
+    /// Set while a spare connection may exist for this one.
+    pub(super) spare_tried_at: Option<Instant>,
     link: Link,
-    /// The peer's versions by API key, once it has named them.
-    served: Option<Vec<(i16, RangeInclusive<i16>)>>,
-    /// Calls that wait for `served`.
+    stage: ChannelStage,
+    /// Calls that wait for the handshake.
     unsent: VecDeque<(PendingCall, Call)>,
     sent: VecDeque<PendingCall>,
     pub(super) outbox: Outbox,
@@ -52,18 +74,17 @@ pub(super) struct Channel {
 }
 
 impl Channel {
-    pub(super) fn new(
-        connection: ConnectionId,
-        lane: Lane,
-        address: Address,
-        now: Instant,
-    ) -> Self {
+    pub(super) fn new(now: Instant, lane: Lane, peer: Peer) -> Self {
         Self {
-            connection,
+            connection: ConnectionId::new(0),
             lane,
-            address,
+            dialing: Dialing::new(now, peer.address.clone()),
+            peer,
+            is_retired: false,
+            is_spare: false,
+            spare_tried_at: None,
             link: Link::new(-1),
-            served: None,
+            stage: ChannelStage::Connecting,
             unsent: VecDeque::new(),
             sent: VecDeque::new(),
             outbox: Outbox::default(),
@@ -74,14 +95,25 @@ impl Channel {
         }
     }
 
+    /// Begins an attempt. No call has been sent, so all of them carry over.
+    pub(super) fn reset(&mut self, connection: ConnectionId) {
+        assert!(self.sent.is_empty(), "a call is sent at most once");
+        (self.connection, self.stage) = (connection, ChannelStage::Connecting);
+        (self.link, self.outbox, self.held_bytes) = (Link::new(-1), Outbox::default(), 0);
+    }
+
+    /// None until the handshake has ended.
+    pub(super) fn check(&self) -> Option<PeerCheck> {
+        match self.stage {
+            ChannelStage::Ready(_, check) => Some(check),
+            _ => None,
+        }
+    }
+
     pub(super) fn connected(&mut self, now: Instant) {
         self.link.opened();
-        let request = ApiVersionsRequest {
-            client_software_name: "millstream",
-            client_software_version: env!("CARGO_PKG_VERSION"),
-            ..Default::default()
-        };
-        let call = Call::new(API_VERSIONS_VERSION..=API_VERSIONS_VERSION, &request);
+        let (handshake, call) = Handshake::begin(self.lane, self.peer.identity);
+        self.stage = ChannelStage::Greeting(handshake);
         self.write(now, call.api(), call.newest());
     }
 
@@ -99,7 +131,7 @@ impl Channel {
     }
 
     fn send(&mut self, now: Instant, out: &mut VecDeque<Completion>) {
-        while let Some(served) = &self.served
+        while let ChannelStage::Ready(served, _) = &self.stage
             && let Some((pending, call)) = self.unsent.pop_front()
         {
             let versions = served.iter().find(|(key, _)| *key == pending.api.key());
@@ -147,51 +179,80 @@ impl Channel {
         &mut self.buffer[self.held_bytes..]
     }
 
-    /// Takes bytes that were read into the space; none if the peer does not speak the protocol.
+    /// Takes bytes that were read into the space.
     pub(super) fn received(
         &mut self,
         now: Instant,
         bytes: usize,
         out: &mut VecDeque<Completion>,
-    ) -> Option<()> {
+    ) -> Option<ChannelNews> {
         self.held_bytes += bytes;
         self.last_used = now;
+        let mut news = None;
         while let Some(length) = self.buffer[..self.held_bytes].first_chunk() {
             let length = usize::try_from(i32::from_be_bytes(*length)).ok();
-            let end = LENGTH_BYTES + length.filter(|it| *it <= FRAME_BYTES_MAX)?;
+            let Some(length) = length.filter(|it| *it <= FRAME_BYTES_MAX) else {
+                return Some(ChannelNews::Broken);
+            };
+            let end = LENGTH_BYTES + length;
             if end > self.held_bytes {
                 break;
             }
             let rest = self.buffer[end..self.held_bytes].to_vec();
             self.held_bytes = rest.len();
             let buffer = std::mem::replace(&mut self.buffer, rest);
-            self.take_frame(now, buffer, end, out)?;
+            let taken = match self.stage {
+                ChannelStage::Ready(..) => self.take_response(buffer, end, out),
+                _ => self.take_greeting(now, &buffer[LENGTH_BYTES..end], &mut news, out),
+            };
+            if taken.is_none() {
+                return Some(ChannelNews::Broken);
+            }
         }
-        Some(())
+        news
     }
 
-    fn take_frame(
+    fn take_response(
         &mut self,
-        now: Instant,
         buffer: Vec<u8>,
         end: usize,
         out: &mut VecDeque<Completion>,
     ) -> Option<()> {
-        let first = (ApiKey::ApiVersions, API_VERSIONS_VERSION);
-        let (api, version) = self.sent.front().map_or(first, |it| (it.api, it.version));
+        let &PendingCall { api, version, token, .. } = self.sent.front()?;
         let (header, body) =
             ResponseHeader::split_frame(&buffer[LENGTH_BYTES..end], api, version).ok()?;
         self.link.answered(header.correlation_id)?;
-        if let Some(PendingCall { token, .. }) = self.sent.pop_front() {
-            let body = end - body.len()..end;
-            let frame = ReceivedFrame { connection: self.connection, version, buffer, body };
-            out.push_back(Completion { lane: self.lane, token, outcome: Ok(frame) });
-            return Some(());
-        }
-        let response = ApiVersionsResponse::decode(body, version).ok();
-        let keys = response.filter(|it| it.error_code == 0)?.api_keys;
-        self.served =
-            Some(keys.iter().map(|it| (it.api_key, it.min_version..=it.max_version)).collect());
+        self.sent.pop_front();
+        let body = end - body.len()..end;
+        let frame = ReceivedFrame { connection: self.connection, version, buffer, body };
+        out.push_back(Completion { lane: self.lane, token, outcome: Ok(frame) });
+        Some(())
+    }
+
+    fn take_greeting(
+        &mut self,
+        now: Instant,
+        frame: &[u8],
+        news: &mut Option<ChannelNews>,
+        out: &mut VecDeque<Completion>,
+    ) -> Option<()> {
+        let ChannelStage::Greeting(handshake) = &mut self.stage else { return None };
+        let (api, version) = handshake.asked;
+        let (header, body) = ResponseHeader::split_frame(frame, api, version).ok()?;
+        self.link.answered(header.correlation_id)?;
+        (self.stage, *news) = match handshake.answered(body)? {
+            HandshakeStep::Ask(call) => {
+                self.write(now, call.api(), call.newest());
+                return Some(());
+            }
+            HandshakeStep::Done(served, check) => {
+                (ChannelStage::Ready(served, check), Some(ChannelNews::Ready(check)))
+            }
+            HandshakeStep::WrongNode => (ChannelStage::Connecting, Some(ChannelNews::WrongNode)),
+            HandshakeStep::OtherListener(name) => {
+                (ChannelStage::Connecting, Some(ChannelNews::OtherListener(name)))
+            }
+        };
         self.send(now, out);
         Some(())
     }
@@ -214,10 +275,32 @@ impl Channel {
         self.sent.len() + self.unsent.len()
     }
 
-    /// When the connection is to be closed.
+    pub(super) fn is_idle_for(&self, now: Instant, time: Duration) -> bool {
+        self.pending() == 0 && now.since(self.last_used) >= time
+    }
+
+    /// When a call times out, or a connection without calls is to be closed.
     pub(super) fn deadline(&self) -> Instant {
         let due = self.calls().map(|call| call.deadline).min();
-        due.unwrap_or_else(|| self.last_used.after(IDLE_MAX))
+        due.unwrap_or_else(|| match self.stage {
+            ChannelStage::Ready(..) => self.last_used.after(IDLE_MAX),
+            _ => self.dialing.gives_up_at,
+        })
+    }
+
+    /// Fails the unsent calls whose deadline `is_meant` selects.
+    pub(super) fn drop_unsent(
+        &mut self,
+        is_meant: impl Fn(Instant) -> bool,
+        failure: CallFailure,
+        out: &mut VecDeque<Completion>,
+    ) {
+        let lane = self.lane;
+        self.unsent.retain(|&(PendingCall { token, deadline, .. }, _)| {
+            let failed = || Completion { lane, token, outcome: Err(failure) };
+            out.extend(is_meant(deadline).then(failed));
+            !is_meant(deadline)
+        });
     }
 
     pub(super) fn fail(self, failure: CallFailure, out: &mut VecDeque<Completion>) {

@@ -2,16 +2,23 @@
 //! by a response or by a failure; callers retry and back off by themselves.
 
 mod channel;
+mod dialing;
+mod handshake;
+mod names;
 #[cfg(test)]
 mod tests;
 
+use core::net::SocketAddr;
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use self::channel::Channel;
+pub use self::handshake::{LISTENER_HINT, NODE_SOFTWARE};
+use self::names::NameCache;
+pub use self::names::NameLookup;
 use crate::connection::Outbox;
 use crate::protocol::{Call, CallFailure, CallResponse, CallResult};
-use crate::types::{Address, ConnectionId, Instant, NodeId};
+use crate::types::{Address, ClusterId, ConnectionId, Instant, NodeId};
 
 /// Drivers number accepted connections below this.
 const FIRST_CONNECTION: u64 = 1 << 48;
@@ -36,11 +43,40 @@ pub enum Lane {
     Verification(u8),
 }
 
-/// What the driver has to do.
+impl Lane {
+    /// The quorum's requests name their cluster and voter, and the quorum acts on a refusal. So they
+    /// are sent to a wrong node too, but its connection is not kept.
+    fn names_addressee(self) -> bool {
+        matches!(self, Self::Quorum(_))
+    }
+
+    fn needs_inter_broker_listener(self) -> bool {
+        matches!(self, Self::Fetcher(_) | Self::Repair | Self::Markers(_) | Self::Verification(_))
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PeerIdentity {
+    pub cluster: ClusterId,
+    pub node: NodeId,
+}
+
+/// The destination of a call.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Peer {
+    pub address: Address,
+    /// The node that has to answer there, if the caller knows it.
+    pub identity: Option<PeerIdentity>,
+}
+
+/// What the host has to do.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PeerEffect {
-    Connect(ConnectionId, Address),
+    /// Answered by [`Peers::resolved`].
+    Resolve(String),
+    Connect(ConnectionId, SocketAddr),
     Close(ConnectionId),
+    Problem(String),
 }
 
 /// The end of a call.
@@ -73,38 +109,42 @@ impl Completion {
 #[derive(Debug, Default)]
 pub struct Peers {
     channels: BTreeMap<ConnectionId, Channel>,
+    names: NameCache,
     opened: u64,
     completions: VecDeque<Completion>,
+    /// When the host next names the hosts to [`Peers::watch`].
+    pub watch_at: Instant,
     pub effects: Vec<PeerEffect>,
     /// Connections with new bytes to send.
     pub flushes: Vec<ConnectionId>,
 }
 
 impl Peers {
-    /// Sends a call, after connecting if necessary. A timeout closes the connection.
+    /// Sends a call, after connecting if necessary. The timeout of a sent call closes the connection.
     pub fn call(
         &mut self,
         now: Instant,
         lane: Lane,
-        to: &Address,
+        to: Peer,
         call: Call,
         timeout: Duration,
         token: u64,
     ) {
-        let connection = self.find(lane, to).unwrap_or_else(|| {
-            let connection = ConnectionId::new(FIRST_CONNECTION + self.opened);
-            self.opened += 1;
-            self.channels.insert(connection, Channel::new(connection, lane, to.clone(), now));
-            self.effects.push(PeerEffect::Connect(connection, to.clone()));
-            connection
-        });
+        let mut found = self.find(lane, &to.address);
+        // Several nodes can stand behind one address.
+        let is_other = |it: &mut ConnectionId| self.channels[it].peer.identity != to.identity;
+        if let Some(other) = found.take_if(|it| !lane.names_addressee() && is_other(it)) {
+            self.close(other, CallFailure::Closed);
+        }
+        let connection = found.unwrap_or_else(|| self.dial(now, Channel::new(now, lane, to)));
         let channel = self.channels.get_mut(&connection).expect("found or inserted");
         channel.call(now, call, now.after(timeout), token, &mut self.completions);
         self.flush(connection);
     }
 
     fn find(&self, lane: Lane, to: &Address) -> Option<ConnectionId> {
-        let found = self.channels.iter().find(|(_, it)| it.lane == lane && it.address == *to);
+        let mut all = self.channels.iter();
+        let found = all.find(|(_, it)| it.lane == lane && it.peer.address == *to && !it.is_spare);
         found.map(|(connection, _)| *connection)
     }
 
@@ -130,11 +170,40 @@ impl Peers {
         self.channels.get_mut(&connection).map(Channel::space)
     }
 
-    pub fn received(&mut self, now: Instant, connection: ConnectionId, bytes: usize) {
+    /// `listener_of` gives the registered address of a broker's listener.
+    pub fn received(
+        &mut self,
+        now: Instant,
+        connection: ConnectionId,
+        bytes: usize,
+        listener_of: impl FnOnce(NodeId, &str) -> Option<Address>,
+    ) {
         let Some(channel) = self.channels.get_mut(&connection) else { return };
-        match channel.received(now, bytes, &mut self.completions) {
-            Some(()) => self.flush(connection),
-            None => self.close(connection, CallFailure::Unsupported),
+        let news = channel.received(now, bytes, &mut self.completions);
+        if channel.pending() == 0 && channel.spare_tried_at.take().is_some() {
+            let lane = channel.lane;
+            self.close_spare(lane);
+        }
+        if let Some(news) = news {
+            self.take_news(now, connection, news, listener_of);
+        }
+        self.close_if_retired(connection);
+        self.flush(connection);
+    }
+
+    fn close_if_retired(&mut self, connection: ConnectionId) {
+        if self.channels.get(&connection).is_some_and(|it| it.is_retired && it.pending() == 0) {
+            self.close(connection, CallFailure::Closed);
+        }
+    }
+
+    /// Closes the connection of a response, so that the next call may reach another node.
+    pub fn retire(&mut self, completion: &Completion) {
+        if let Ok(frame) = &completion.outcome
+            && let Some(channel) = self.channels.get_mut(&frame.connection)
+        {
+            channel.is_retired = true;
+            self.close_if_retired(frame.connection);
         }
     }
 
@@ -149,31 +218,50 @@ impl Peers {
     }
 
     /// The driver has lost a connection, or could not make it.
-    pub fn failed(&mut self, connection: ConnectionId, failure: CallFailure) {
+    pub fn failed(&mut self, now: Instant, connection: ConnectionId, failure: CallFailure) {
         if let Some(channel) = self.channels.remove(&connection) {
-            channel.fail(failure, &mut self.completions);
+            self.lost(now, channel, failure);
         }
     }
 
     fn close(&mut self, connection: ConnectionId, failure: CallFailure) {
-        self.effects.push(PeerEffect::Close(connection));
-        self.failed(connection, failure);
+        if let Some(channel) = self.detach(connection) {
+            self.end(channel, failure);
+        }
     }
 
-    fn close_all(&mut self, failure: CallFailure, is_meant: impl Fn(&Channel) -> bool) {
-        while let Some((&connection, _)) = self.channels.iter().find(|(_, it)| is_meant(it)) {
-            self.close(connection, failure);
+    fn end(&mut self, channel: Channel, failure: CallFailure) {
+        if channel.spare_tried_at.is_some() {
+            self.close_spare(channel.lane);
         }
+        channel.fail(failure, &mut self.completions);
+    }
+
+    fn first(&self, is_meant: impl Fn(&Channel) -> bool) -> Option<ConnectionId> {
+        self.channels.iter().find(|(_, it)| is_meant(it)).map(|(connection, _)| *connection)
     }
 
     /// Closes connections; their calls fail with [`CallFailure::Closed`].
     pub fn hang_up(&mut self, is_meant: impl Fn(Lane, &Address) -> bool) {
-        self.close_all(CallFailure::Closed, |channel| is_meant(channel.lane, &channel.address));
+        while let Some(connection) = self.first(|it| is_meant(it.lane, &it.peer.address)) {
+            self.close(connection, CallFailure::Closed);
+        }
     }
 
-    /// Closes connections that are idle or have an overdue call.
+    /// Fails overdue calls, and closes connections that are idle or have not answered.
     pub fn tick(&mut self, now: Instant) {
-        self.close_all(CallFailure::TimedOut, |channel| channel.deadline() <= now);
+        while let Some(connection) = self.first(|channel| channel.deadline() <= now) {
+            let channel = self.channels.get_mut(&connection).expect("found");
+            let failure = match channel.dialing.at {
+                Some(_) => CallFailure::TimedOut,
+                None => CallFailure::Unreachable,
+            };
+            channel.drop_unsent(|deadline| deadline <= now, failure, &mut self.completions);
+            if channel.check().is_some() || channel.dialing.gives_up_at <= now {
+                let channel = self.detach(connection).expect("found");
+                self.lost(now, channel, failure);
+            }
+        }
     }
 
     pub fn deadline(&self) -> Option<Instant> {

@@ -1,3 +1,5 @@
+mod names;
+
 use super::*;
 use crate::protocol::messages::api_versions::{ApiVersion, ApiVersionsResponse};
 use crate::protocol::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
@@ -7,16 +9,21 @@ const NOW: Instant = Instant::new(0);
 const SECOND: Duration = Duration::from_secs(1);
 const CONNECTION: ConnectionId = ConnectionId::new(FIRST_CONNECTION);
 
+fn address(host: &str) -> Address {
+    Address { host: host.to_owned(), port: 9092 }
+}
+
 /// A connection with a call for each range of versions, to a peer that serves 0 to 2.
 fn calling(ranges: &[core::ops::RangeInclusive<i16>]) -> Peers {
     let mut peers = Peers::default();
     for (token, versions) in (0..).zip(ranges) {
         let call = Call::new(versions.clone(), &HeartbeatRequest::default());
-        peers.call(NOW, Lane::InSync, &Address::default(), call, SECOND, token);
+        let to = Peer { address: address("10.0.0.1"), identity: None };
+        peers.call(NOW, Lane::InSync, to, call, SECOND, token);
     }
     assert_eq!(
         std::mem::take(&mut peers.effects),
-        [PeerEffect::Connect(CONNECTION, Address::default())]
+        [PeerEffect::Connect(CONNECTION, ([10, 0, 0, 1], 9092).into())]
     );
     peers.connected(NOW, CONNECTION);
     let keys = [ApiVersion { api_key: ApiKey::Heartbeat.key(), min_version: 0, max_version: 2 }];
@@ -31,7 +38,7 @@ fn receive(peers: &mut Peers, mut bytes: &[u8], piece: usize) {
     while let Some(space) = peers.space(CONNECTION).filter(|_| !bytes.is_empty()) {
         let next = bytes.split_off(..piece.min(space.len()).min(bytes.len())).unwrap();
         space[..next.len()].copy_from_slice(next);
-        peers.received(NOW, CONNECTION, next.len());
+        peers.received(NOW, CONNECTION, next.len(), |_, _| None);
     }
 }
 
@@ -68,7 +75,7 @@ fn a_timeout_fails_each_call_of_the_connection_once() {
     let mut peers = calling(&[0..=4, 0..=4]);
     assert_eq!(peers.deadline(), Some(NOW.after(SECOND)));
     peers.tick(NOW.after(SECOND));
-    peers.failed(CONNECTION, CallFailure::Closed);
+    peers.failed(NOW, CONNECTION, CallFailure::Closed);
     assert_eq!(peers.effects, [PeerEffect::Close(CONNECTION)]);
     assert_eq!(outcomes(&mut peers), [0, 1].map(|token| (token, Err(CallFailure::TimedOut))));
     assert_eq!(peers.deadline(), None);

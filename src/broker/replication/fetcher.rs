@@ -16,7 +16,7 @@ use crate::planted::{Bug, planted};
 use crate::protocol::Call;
 use crate::types::{Instant, LeaderEpoch, Map, Offset, TopicPartition};
 
-/// A new partition waits this long for the response to a parked fetch; then the connection is closed.
+/// A new partition waits this long for the response to a parked fetch; then the connection is replaced.
 const PATIENCE: Duration = Duration::from_millis(3);
 /// The same for a call that should not be parked.
 const PATIENCE_FOR_SHORT_CALLS: Duration = Duration::from_secs(2);
@@ -77,6 +77,8 @@ struct CallInFlight {
     /// From then on a new partition may end it.
     interruptible_from: Instant,
     interrupt_at: Option<Instant>,
+    /// `interrupt_at` has passed, and the host waits for another connection.
+    is_overdue: bool,
 }
 
 #[derive(Debug, Default)]
@@ -189,7 +191,7 @@ impl ReplicaFetcher {
     /// When there is something to do without a response or a commit.
     pub fn deadline(&self) -> Option<Instant> {
         if let Some(call) = &self.in_flight {
-            return call.interrupt_at;
+            return call.interrupt_at.filter(|_| !call.is_overdue);
         }
         let retry = self.has_call().then_some(self.retry_at);
         self.paused.first().map(|(until, _)| *until).into_iter().chain(retry).min()
@@ -200,7 +202,15 @@ impl ReplicaFetcher {
         self.in_flight.is_none() && self.unsettled.is_empty() && !is_idle
     }
 
-    /// Gives up the call in flight if a new partition has waited for it. The host closes the connection.
+    /// Whether a new partition has waited for the call in flight. The host then opens another
+    /// connection, and calls [`Self::interrupt`] once that is ready.
+    pub fn wants_interrupt(&mut self, now: Instant) -> bool {
+        let Some(call) = &mut self.in_flight else { return false };
+        call.is_overdue = call.interrupt_at.is_some_and(|at| at <= now);
+        call.is_overdue
+    }
+
+    /// Gives up the call in flight if a new partition has waited for it.
     pub fn interrupt(&mut self, now: Instant) -> bool {
         let call = self.in_flight.take_if(|call| call.interrupt_at.is_some_and(|at| at <= now));
         call.map(|_| self.end_session()).is_some()
@@ -225,7 +235,13 @@ impl ReplicaFetcher {
         };
         let interruptible_from =
             if wait > EAGER_WAIT { now } else { now.after(PATIENCE_FOR_SHORT_CALLS) };
-        self.in_flight = Some(CallInFlight { kind, token, interruptible_from, interrupt_at: None });
+        self.in_flight = Some(CallInFlight {
+            kind,
+            token,
+            interruptible_from,
+            interrupt_at: None,
+            is_overdue: false,
+        });
         Some(call)
     }
 

@@ -1,9 +1,11 @@
 //! What a shard wants of the world.
 
+use core::net::SocketAddr;
+
 use crate::handlers::{Job, PushedMetrics};
 use crate::io::DiskRequest;
 use crate::trace::Event;
-use crate::types::{Address, ConnectionId, ShardId, Timestamp};
+use crate::types::{ConnectionId, ShardId, Timestamp};
 
 use super::message::Message;
 
@@ -11,7 +13,9 @@ use super::message::Message;
 #[derive(Debug)]
 pub enum Effect {
     /// Open a connection. [`Effect::Close`] may come before the answer.
-    Connect { connection: ConnectionId, address: Address },
+    Connect { connection: ConnectionId, address: SocketAddr },
+    /// Look a host name up. Every shard gets the result, as [`Input::Resolved`](super::Input::Resolved).
+    Resolve(String),
     /// Close a connection; nothing more is heard of it.
     Close(ConnectionId),
     /// Read from a connection again.

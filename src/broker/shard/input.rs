@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use crate::handlers::JobResult;
 use crate::io::DiskResult;
+use crate::peers::NameLookup;
+use crate::protocol::CallFailure;
 use crate::store::Reply;
 use crate::types::{ConnectionId, Offset, ShardId, TopicPartition};
 
@@ -28,9 +30,10 @@ pub enum Input {
     Connected(ConnectionId),
     NotConnected {
         connection: ConnectionId,
-        /// The host answered that nothing listens on the port.
-        is_refused: bool,
+        failure: CallFailure,
     },
+    /// A lookup of any shard has ended.
+    Resolved(Arc<NameLookup>),
     /// Bytes have been read into [`Shard::space`](super::Shard::space).
     Received {
         /// From whom.

@@ -58,7 +58,6 @@ use crate::metrics::Metrics;
 use crate::peers::Peers;
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
-use crate::protocol::CallFailure;
 use crate::quota::{Admission, Windows};
 use crate::store::{DirectorySpace, Owner, Store, StoreConfig, StoreEvent};
 use crate::trace::Event;
@@ -143,10 +142,12 @@ impl Parts {
         }
     }
 
-    /// A broker's listener of `inter.broker.listener.name`.
+    /// A broker's listener of `inter.broker.listener.name`, or else its first one. There it names the
+    /// listener at which it serves brokers.
     fn broker_address(&self, node: NodeId) -> Option<Address> {
         let listener = &self.settings.cluster.as_ref()?.inter_broker_listener;
-        let endpoint = self.image.endpoint(node, listener)?;
+        let broker = self.image.brokers.get(&node)?;
+        let endpoint = broker.endpoint(listener).or(broker.endpoints.first())?;
         Some(Address { host: endpoint.host.clone(), port: endpoint.port })
     }
 
@@ -303,11 +304,10 @@ impl Shard {
                 self.opened(now, connection, peer, listener)
             }
             Input::Connected(connection) => self.peer_connected(now, connection),
-            Input::NotConnected { connection, is_refused } => {
-                let failure =
-                    if is_refused { CallFailure::Refused } else { CallFailure::Unreachable };
-                self.peer_failed(now, connection, failure);
+            Input::NotConnected { connection, failure } => {
+                self.peer_failed(now, connection, failure)
             }
+            Input::Resolved(lookup) => self.name_resolved(now, &lookup),
             Input::Received { connection, bytes } => self.received(now, connection, bytes),
             Input::Sent { connection, bytes } => self.sent(now, connection, bytes),
             Input::Ended(connection) => self.connections.ended(connection, now.instant),

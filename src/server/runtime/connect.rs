@@ -1,34 +1,44 @@
-//! Opens a connection to another node. Resolving a name blocks, so this runs off the core.
+//! Looks names up, and opens connections to other nodes. Both block, so they run off the core.
 
 use std::io;
-use std::net::{TcpStream, ToSocketAddrs as _};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use crate::types::Address;
+use crate::protocol::CallFailure;
 
 /// Long enough for one lost SYN. A new attempt gets through sooner than the kernel's next retries.
 const TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// Tries each address of the host. The error is `ConnectionRefused` only if no address stayed silent:
-/// callers take it as proof that the process is gone.
-pub(super) fn connect(address: &Address) -> io::Result<OwnedFd> {
-    let mut failure = io::ErrorKind::HostUnreachable;
-    for address in (address.host.as_str(), address.port).to_socket_addrs()? {
-        let kind = match TcpStream::connect_timeout(&address, TIMEOUT) {
-            // With nothing on a local port, TCP can connect a socket to itself.
-            Ok(stream) if stream.local_addr()? == address => io::ErrorKind::ConnectionRefused,
-            Ok(stream) => {
-                stream.set_nodelay(true)?;
-                stream.set_nonblocking(true)?;
-                return Ok(stream.into());
-            }
-            Err(error) => error.kind(),
-        };
-        let says_more = matches!(kind, io::ErrorKind::ConnectionRefused | io::ErrorKind::TimedOut);
-        if says_more && failure != io::ErrorKind::TimedOut {
-            failure = kind;
+/// The distinct addresses of a host in the resolver's order, each with port 0.
+pub(super) fn look_up(host: &str) -> Result<Vec<SocketAddr>, String> {
+    let mut all = Vec::new();
+    for address in (host, 0).to_socket_addrs().map_err(|error| error.to_string())? {
+        if !all.contains(&address) {
+            all.push(address);
         }
     }
-    Err(failure.into())
+    if all.is_empty() { Err("the name has no address".to_owned()) } else { Ok(all) }
+}
+
+pub(super) fn connect(address: SocketAddr) -> Result<OwnedFd, CallFailure> {
+    open(address).map_err(|error| match error.kind() {
+        io::ErrorKind::ConnectionRefused => CallFailure::Refused,
+        io::ErrorKind::TimedOut => CallFailure::TimedOut,
+        _ if matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) => {
+            CallFailure::Exhausted
+        }
+        _ => CallFailure::Unreachable,
+    })
+}
+
+fn open(address: SocketAddr) -> io::Result<OwnedFd> {
+    let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
+    // With nothing on a local port, TCP can connect a socket to itself.
+    if stream.local_addr()? == address {
+        return Err(io::ErrorKind::ConnectionRefused.into());
+    }
+    stream.set_nodelay(true)?;
+    stream.set_nonblocking(true)?;
+    Ok(stream.into())
 }

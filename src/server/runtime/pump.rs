@@ -274,16 +274,14 @@ impl Pump {
                 match result {
                     // The shard has closed it meanwhile.
                     _ if self.core.shard.outbox(connection).is_none() => return,
-                    Ok(descriptor) => {
-                        self.watch(token, Socket::new(descriptor, false));
+                    Ok(socket) => {
+                        self.watch(token, socket);
                         Input::Connected(connection)
                     }
-                    Err(error) => {
-                        let is_refused = error.kind() == io::ErrorKind::ConnectionRefused;
-                        Input::NotConnected { connection, is_refused }
-                    }
+                    Err(failure) => Input::NotConnected { connection, failure },
                 }
             }
+            Done::Resolved(lookup) => Input::Resolved(lookup),
         };
         self.core.shard.handle(now, input);
     }
@@ -374,7 +372,7 @@ impl Pump {
             let _ = rustix::net::sockopt::set_tcp_nodelay(&descriptor, true);
             let token = self.next_connection;
             self.next_connection += 1;
-            self.watch(token, Socket::new(descriptor, true));
+            self.watch(token, Socket::accepted(descriptor));
             let connection = ConnectionId::new(token);
             let (peer, listener) =
                 (peer_of(address), Arc::clone(&self.core.listeners[index].listener));
@@ -545,8 +543,9 @@ impl Pump {
             }
             Effect::Compute(job) => self.core.door.order(Work::Job(job)),
             Effect::Connect { connection, address } => {
-                self.core.door.connect(connection.get(), address)
+                self.core.door.connect(connection.get(), address, &self.core.slots)
             }
+            Effect::Resolve(host) => self.core.door.resolve(host),
             Effect::ListenForNodes => self.listen(true),
             Effect::Listen => {
                 self.listen(false);

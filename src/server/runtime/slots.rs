@@ -1,9 +1,12 @@
 //! The connections that all cores together may have.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Other nodes may exceed the limit by one part in this many, so that clients cannot keep them out.
 const NODES_SHARE: usize = 16;
+/// The same for the connections that this node opens.
+const OUTGOING_SHARE: usize = 8;
 
 /// Counts connections against one limit. The kernel hands them to cores by a hash, so a fixed share for
 /// each core would be used up at one while others have room.
@@ -11,18 +14,45 @@ const NODES_SHARE: usize = 16;
 pub(super) struct Slots {
     max: usize,
     used: AtomicUsize,
+    /// Outgoing connections beyond `max`. They leave the share of incoming nodes alone.
+    reserve_used: AtomicUsize,
+}
+
+/// The slot of an outgoing connection, from before its socket exists until it is dropped.
+#[derive(Debug)]
+pub(super) struct OutgoingSlot {
+    slots: Arc<Slots>,
+    is_of_reserve: bool,
+}
+
+impl Drop for OutgoingSlot {
+    fn drop(&mut self) {
+        let Slots { used, reserve_used, .. } = &*self.slots;
+        let counter = if self.is_of_reserve { reserve_used } else { used };
+        counter.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+fn count_up(counter: &AtomicUsize, max: usize) -> bool {
+    let next = |used| (used < max).then_some(used + 1);
+    counter.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok()
 }
 
 impl Slots {
     pub(super) fn new(max: usize) -> Self {
-        Self { max, used: AtomicUsize::new(0) }
+        Self { max, used: AtomicUsize::new(0), reserve_used: AtomicUsize::new(0) }
     }
 
     /// Takes a slot, if one is free.
     pub(super) fn take(&self, is_for_node: bool) -> bool {
         let max = self.max + if is_for_node { self.max / NODES_SHARE } else { 0 };
-        let next = |used| (used < max).then_some(used + 1);
-        self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok()
+        count_up(&self.used, max)
+    }
+
+    pub(super) fn take_outgoing(self: &Arc<Self>) -> Option<OutgoingSlot> {
+        let is_of_reserve = !count_up(&self.used, self.max);
+        let is_taken = !is_of_reserve || count_up(&self.reserve_used, self.max / OUTGOING_SHARE);
+        is_taken.then(|| OutgoingSlot { slots: Arc::clone(self), is_of_reserve })
     }
 
     pub(super) fn give_back(&self) {
@@ -39,6 +69,19 @@ mod tests {
         let slots = Slots::new(32);
         let taken = |is_for_node| (0..100).filter(|_| slots.take(is_for_node)).count();
         assert_eq!((taken(false), taken(true)), (32, 2));
+    }
+
+    #[test]
+    fn outgoing_connections_count_and_clients_cannot_keep_them_out() {
+        let slots = Arc::new(Slots::new(32));
+        let taken = |is_for_node| (0..100).filter(|_| slots.take(is_for_node)).count();
+        let open = |count| (0..count).filter_map(|_| slots.take_outgoing()).collect::<Vec<_>>();
+        let early = open(10);
+        assert_eq!(taken(false), 22);
+        let late = open(100);
+        assert_eq!((late.len(), taken(true)), (4, 2));
+        drop((early, late));
+        assert_eq!((taken(false), open(100).len()), (8, 4));
     }
 
     #[test]

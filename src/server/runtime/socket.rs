@@ -1,19 +1,27 @@
-//! One client's socket: direct, non-blocking calls.
+//! One connection's socket: direct, non-blocking calls.
 
 use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
+use std::time::Duration;
 
 use rustix::io::Errno;
-use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, recv, sendmsg};
+use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, recv, sendmsg, sockopt};
 use smallvec::SmallVec;
 
 use super::cached_pages::PIECE_BYTES;
 use super::file::RuntimeFile;
+use super::slots::OutgoingSlot;
 use crate::connection::{Outbox, Piece};
 use crate::io::FileHandle;
 
 /// Pieces of memory sent by one call.
 const SLICES_MAX: usize = 64;
+/// TCP keepalive: the silence before the first probe, and the time between probes. It finds a peer that
+/// has vanished, and keeps the entries of firewalls and NAT for an idle connection.
+const KEEPALIVE_ACCEPTED: (Duration, Duration) =
+    (Duration::from_secs(120), Duration::from_secs(30));
+const KEEPALIVE_OPENED: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(5));
+const KEEPALIVE_PROBES: u32 = 4;
 
 /// What a call brought.
 #[derive(Debug)]
@@ -43,13 +51,41 @@ pub(super) struct Socket {
     pub(super) gone: bool,
     /// It is watched until it can be written to, or a file is being read for it.
     pub(super) blocked: bool,
-    /// It was accepted, and counts among the connections that `ulimit -n` allows.
+    /// It was accepted, and the core gives its slot back.
     pub(super) has_slot: bool,
+    _outgoing: Option<OutgoingSlot>,
 }
 
 impl Socket {
-    pub(super) fn new(descriptor: OwnedFd, has_slot: bool) -> Self {
-        Self { descriptor, ready: false, ended: false, gone: false, blocked: false, has_slot }
+    pub(super) fn accepted(descriptor: OwnedFd) -> Self {
+        Self::new(descriptor, KEEPALIVE_ACCEPTED, None)
+    }
+
+    /// A connection to another node.
+    pub(super) fn opened(descriptor: OwnedFd, slot: OutgoingSlot) -> Self {
+        Self::new(descriptor, KEEPALIVE_OPENED, Some(slot))
+    }
+
+    fn new(
+        descriptor: OwnedFd,
+        (idle, interval): (Duration, Duration),
+        outgoing: Option<OutgoingSlot>,
+    ) -> Self {
+        // A socket without keepalive still works.
+        let _ = sockopt::set_tcp_keepidle(&descriptor, idle)
+            .and_then(|()| sockopt::set_tcp_keepintvl(&descriptor, interval))
+            .and_then(|()| sockopt::set_tcp_keepcnt(&descriptor, KEEPALIVE_PROBES))
+            .and_then(|()| sockopt::set_socket_keepalive(&descriptor, true));
+        let has_slot = outgoing.is_none();
+        Self {
+            descriptor,
+            ready: false,
+            ended: false,
+            gone: false,
+            blocked: false,
+            has_slot,
+            _outgoing: outgoing,
+        }
     }
 
     pub(super) fn raw(&self) -> RawFd {

@@ -1,20 +1,24 @@
 //! Threads beside the cores, for what may wait or takes long: cold disk requests, jobs, and pages
 //! that have to come from the disk before they can be sent.
 
-use std::io;
-use std::os::fd::OwnedFd;
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
 use super::blocking::perform;
-use super::connect::connect;
+use super::connect::{connect, look_up};
 use super::file::{Closer, RuntimeFile};
+use super::slots::Slots;
+use super::socket::Socket;
 use super::wake::Waker;
 use crate::handlers::{Job, JobResult};
 use crate::io::{DiskOp, DiskResult, FileHandle};
+use crate::peers::NameLookup;
+use crate::protocol::CallFailure;
 use crate::store::Reply;
-use crate::types::{Address, TopicPartition};
+use crate::types::TopicPartition;
 
 /// Threads for all cores together, of each kind.
 const THREADS: usize = 4;
@@ -36,10 +40,30 @@ pub(super) enum Done {
     Disk { owner: u32, token: u32, result: DiskResult },
     Job { id: TopicPartition, reply: Reply, result: JobResult },
     Warm { connection: u64 },
-    Connected { connection: u64, result: io::Result<OwnedFd> },
+    Connected { connection: u64, result: Result<Socket, CallFailure> },
+    Resolved(Arc<NameLookup>),
 }
 
 type Order = (Work, Sender<Done>, Waker);
+
+/// The lookups of all cores. A name has one at a time, and every core gets its result: a core can then
+/// reach a node that it has never called, also while the name server is down.
+#[derive(Debug, Default)]
+struct Lookups {
+    pending: BTreeSet<String>,
+    cores: Vec<(Sender<Done>, Waker)>,
+}
+
+fn finish(lookups: &Mutex<Lookups>, lookup: NameLookup) {
+    let (mut lookups, lookup) =
+        (lookups.lock().expect("no thread panics with it"), Arc::new(lookup));
+    lookups.pending.remove(&lookup.host);
+    for (results, waker) in &lookups.cores {
+        if results.send(Done::Resolved(Arc::clone(&lookup))).is_ok() {
+            waker.wake();
+        }
+    }
+}
 
 /// All threads: those for the disk and for what is sent, and those that compute. Clients can order as
 /// much computation as they like, and the disk must not wait for that.
@@ -47,6 +71,7 @@ type Order = (Work, Sender<Done>, Waker);
 pub(super) struct Workers {
     disk: Sender<Order>,
     jobs: Sender<Order>,
+    lookups: Arc<Mutex<Lookups>>,
 }
 
 impl Workers {
@@ -64,12 +89,14 @@ impl Workers {
             }
             sender
         };
-        Self { disk: start("disk"), jobs: start("job") }
+        Self { disk: start("disk"), jobs: start("job"), lookups: Arc::default() }
     }
 
     /// One core's door to the threads.
     pub(super) fn door(&self, waker: Waker) -> Door {
         let (results, done) = channel();
+        let mut lookups = self.lookups.lock().expect("no thread panics with it");
+        lookups.cores.push((results.clone(), waker.clone()));
         Door { workers: self.clone(), results, done, found: None, waker }
     }
 }
@@ -120,15 +147,33 @@ impl Door {
     }
 
     /// Each attempt has a thread of its own: a silent host must not delay the way to the others.
-    pub(super) fn connect(&self, connection: u64, address: Address) {
+    pub(super) fn connect(&self, connection: u64, address: SocketAddr, slots: &Arc<Slots>) {
         let (results, waker) = (self.results.clone(), self.waker.clone());
-        let spawned = thread::Builder::new().name("connect".to_owned()).spawn(move || {
-            if results.send(Done::Connected { connection, result: connect(&address) }).is_ok() {
-                waker.wake();
-            }
+        let spawned = slots.take_outgoing().and_then(|slot| {
+            let attempt = move || {
+                let result = connect(address).map(|descriptor| Socket::opened(descriptor, slot));
+                if results.send(Done::Connected { connection, result }).is_ok() {
+                    waker.wake();
+                }
+            };
+            thread::Builder::new().name("connect".to_owned()).spawn(attempt).ok()
         });
-        if let Err(error) = spawned {
-            let _ = self.results.send(Done::Connected { connection, result: Err(error) });
+        if spawned.is_none() {
+            let result = Err(CallFailure::Exhausted);
+            let _ = self.results.send(Done::Connected { connection, result });
+        }
+    }
+
+    /// Each lookup has a thread of its own: a silent name server must delay neither disks nor other names.
+    pub(super) fn resolve(&self, host: String) {
+        let lookups = &self.workers.lookups;
+        if !lookups.lock().expect("no thread panics with it").pending.insert(host.clone()) {
+            return;
+        }
+        let (shared, name) = (Arc::clone(lookups), host.clone());
+        let run = move || finish(&shared, NameLookup { result: look_up(&name), host: name });
+        if let Err(error) = thread::Builder::new().name("lookup".to_owned()).spawn(run) {
+            finish(lookups, NameLookup { host, result: Err(error.to_string()) });
         }
     }
 

@@ -66,6 +66,12 @@ pub enum CallFailure {
     TimedOut,
     /// The peer serves none of the call's versions.
     Unsupported,
+    /// Another node answers at the address. It has not seen the call.
+    WrongNode,
+    /// The peer serves brokers at a listener that it has not registered.
+    WrongListener,
+    /// This node has no descriptor or thread for a further connection.
+    Exhausted,
 }
 
 impl fmt::Display for CallFailure {
@@ -76,6 +82,13 @@ impl fmt::Display for CallFailure {
             Self::Closed => "the connection was closed",
             Self::TimedOut => "no response in time",
             Self::Unsupported => "it does not serve this request: check its version and the port",
+            Self::WrongNode => "another node answers at its address",
+            Self::WrongListener => {
+                "its inter.broker.listener.name is not among its known listeners"
+            }
+            Self::Exhausted => {
+                "this node cannot open more connections: raise `ulimit -n` and `ulimit -u`"
+            }
         })
     }
 }

@@ -2,10 +2,11 @@
 
 use core::time::Duration;
 
-use crate::peers::{Lane, PeerEffect};
+use crate::peers::{Lane, Peer, PeerEffect};
 use crate::protocol::{Call, CallFailure};
 use crate::shard::{Effect, Shard};
-use crate::types::{Address, ConnectionId, Now};
+use crate::trace::Event;
+use crate::types::{Address, ConnectionId, NodeId, Now};
 
 const PARALLEL_LANES: u8 = 8;
 
@@ -20,8 +21,33 @@ impl Shard {
         timeout: Duration,
         token: u64,
     ) {
+        let peer = self.peer(to.clone(), self.node_behind(lane, to));
+        self.call_peer(now, lane, peer, call, timeout, token);
+    }
+
+    /// The same for a caller that knows the node.
+    pub(in crate::shard) fn call_peer(
+        &mut self,
+        now: Now,
+        lane: Lane,
+        to: Peer,
+        call: Call,
+        timeout: Duration,
+        token: u64,
+    ) {
         self.peers.call(now.instant, lane, to, call, timeout, token);
         self.take_peer_effects();
+    }
+
+    pub(in crate::shard) fn broker_peer(&self, broker: NodeId) -> Option<Peer> {
+        Some(self.peer(self.parts.broker_address(broker)?, Some(broker)))
+    }
+
+    /// See [`Peers::clear_lane`](crate::peers::Peers::clear_lane).
+    pub(in crate::shard) fn clear_lane(&mut self, now: Now, lane: Lane) -> bool {
+        let is_clear = self.peers.clear_lane(now.instant, lane);
+        self.take_peer_effects();
+        is_clear
     }
 
     /// Closes connections; their calls fail later in this turn or in the next.
@@ -35,11 +61,13 @@ impl Shard {
         (0..PARALLEL_LANES).map(kind).find(|lane| self.peers.pending(*lane, to) == 0)
     }
 
-    fn take_peer_effects(&mut self) {
+    pub(super) fn take_peer_effects(&mut self) {
         self.flushes.append(&mut self.peers.flushes);
         self.effects.extend(self.peers.effects.drain(..).map(|effect| match effect {
+            PeerEffect::Resolve(host) => Effect::Resolve(host),
             PeerEffect::Connect(connection, address) => Effect::Connect { connection, address },
             PeerEffect::Close(connection) => Effect::Close(connection),
+            PeerEffect::Problem(text) => Effect::Log(Event::ClusterProblem(text)),
         }));
     }
 
@@ -54,7 +82,11 @@ impl Shard {
         connection: ConnectionId,
         bytes: usize,
     ) {
-        self.peers.received(now.instant, connection, bytes);
+        let image = &self.parts.image;
+        self.peers.received(now.instant, connection, bytes, |broker, listener| {
+            let endpoint = image.endpoint(broker, listener)?;
+            Some(Address { host: endpoint.host.clone(), port: endpoint.port })
+        });
         self.complete_calls(now);
     }
 
@@ -64,7 +96,7 @@ impl Shard {
         connection: ConnectionId,
         failure: CallFailure,
     ) {
-        self.peers.failed(connection, failure);
+        self.peers.failed(now.instant, connection, failure);
         self.complete_calls(now);
     }
 
@@ -73,7 +105,12 @@ impl Shard {
         while let Some(completion) = self.peers.next_completion() {
             let (token, result) = (completion.token, completion.result());
             match completion.lane {
-                Lane::Quorum(_) => self.node().quorum.answered(now, token, result),
+                Lane::Quorum(_) => {
+                    self.node().quorum.answered(now, token, result);
+                    if self.node().quorum.is_sampling_names() {
+                        self.peers.retire(&completion);
+                    }
+                }
                 Lane::Heartbeat => self.lifecycle_answered(now, result),
                 Lane::Probe(_) => self.probe_answered(now, token, result),
                 Lane::Controller(_) => self.errand_answered(now, token, result),
@@ -86,5 +123,6 @@ impl Shard {
             }
             self.peers.recycle(completion);
         }
+        self.take_peer_effects();
     }
 }

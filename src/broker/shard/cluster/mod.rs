@@ -8,6 +8,7 @@ mod calls;
 mod forwarding;
 mod listener;
 mod membership;
+mod names;
 mod quorum;
 mod remote_transactions;
 
@@ -27,6 +28,7 @@ impl Shard {
         if self.node.is_some() && !self.stopping {
             self.drive_quorum(now);
             self.drive_membership(now);
+            self.watch_names(now);
         }
         self.drive_errands(now);
         self.send_remote_transactions(now);
@@ -38,6 +40,7 @@ impl Shard {
         let deadlines = [
             self.peers.deadline(),
             node.and_then(|node| node.deadline()),
+            node.map(|_| self.peers.watch_at),
             self.errands.deadline(&self.parts.cluster),
             self.remote_transactions.deadline(),
             self.replication_deadline(),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::coordinator::transaction::TransactionResponse;
 use crate::handlers::Answer;
 use crate::handlers::broker_calls::{self, RemoteSubject, Subjects};
-use crate::peers::Lane;
+use crate::peers::{Lane, Peer};
 use crate::planted::{Bug, planted};
 use crate::protocol::{CallResult, ErrorCode};
 use crate::shard::Shard;
@@ -103,24 +103,22 @@ impl Shard {
         true
     }
 
-    fn unfenced_address(&self, broker: NodeId) -> Option<Address> {
-        let listener = &self.parts.settings.cluster.as_ref()?.inter_broker_listener;
-        let endpoint =
-            self.parts.image.brokers.get(&broker).filter(|it| !it.is_fenced)?.endpoint(listener)?;
-        Some(Address { host: endpoint.host.clone(), port: endpoint.port })
+    fn unfenced_peer(&self, broker: NodeId) -> Option<Peer> {
+        self.parts.image.brokers.get(&broker).filter(|it| !it.is_fenced)?;
+        self.broker_peer(broker)
     }
 
     pub(super) fn send_remote_transactions(&mut self, now: Now) {
         self.remote_transactions.has_news = false;
         self.give_up_fenced_brokers();
         for (to, mut items) in std::mem::take(&mut self.remote_transactions.queued) {
-            let Some(address) = self.unfenced_address(to.broker) else {
+            let Some(peer) = self.unfenced_peer(to.broker) else {
                 items.into_iter().for_each(|item| self.remote_item_answered(now, &item, None));
                 continue;
             };
             let kind = if to.is_marker { Lane::Markers } else { Lane::Verification };
             while !items.is_empty()
-                && let Some(lane) = self.free_lane(kind, &address)
+                && let Some(lane) = self.free_lane(kind, &peer.address)
             {
                 let (subjects, taken) = take_request(&mut items);
                 let (call, timeout) = match to.is_marker {
@@ -129,8 +127,8 @@ impl Shard {
                 };
                 self.remote_transactions.next += 1;
                 let token = self.remote_transactions.next;
-                self.remote_transactions.sent.insert(token, (to, address.clone(), taken));
-                self.call(now, lane, &address, call, timeout, token);
+                self.remote_transactions.sent.insert(token, (to, peer.address.clone(), taken));
+                self.call_peer(now, lane, peer.clone(), call, timeout, token);
             }
             if !items.is_empty() {
                 self.remote_transactions.queued.entry(to).or_default().extend(items);

@@ -102,15 +102,15 @@ impl Shard {
             self.following.fetchers.range_mut((after, Bound::Unbounded)).next()
         {
             after = Bound::Excluded(leader);
-            let is_empty = fetcher.is_empty();
-            if is_empty || fetcher.interrupt(now.instant) {
+            if fetcher.is_empty() {
                 self.hang_up(|lane, _| lane == Lane::Fetcher(leader));
-            }
-            if is_empty {
                 self.following.fetchers.remove(&leader);
-            } else {
-                self.call_leader(now, leader);
+                continue;
             }
+            if fetcher.wants_interrupt(now.instant) && self.clear_lane(now, Lane::Fetcher(leader)) {
+                self.following.fetchers.entry(leader).or_default().interrupt(now.instant);
+            }
+            self.call_leader(now, leader);
         }
     }
 
@@ -126,7 +126,7 @@ impl Shard {
         let timeout = settings.socket_timeout + settings.fetch_wait_max;
         let Some(address) = host.parts.broker_address(leader) else {
             host.fetcher.answered(token);
-            return host.call_failed(&"it has no listener of inter.broker.listener.name");
+            return host.call_failed(&"it has not registered a listener");
         };
         self.following.last_token = token;
         self.call(now, Lane::Fetcher(leader), &address, call, timeout, token);

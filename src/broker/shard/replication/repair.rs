@@ -29,10 +29,10 @@ impl Shard {
             let mut others =
                 state.in_sync_replicas.iter().filter(|it| **it != self.parts.identity.node);
             let index = (attempt as usize).checked_rem(others.clone().count())?;
-            Some((self.parts.broker_address(*others.nth(index)?)?, state.leader_epoch))
+            Some((self.broker_peer(*others.nth(index)?)?, state.leader_epoch))
         });
-        let Some((address, epoch)) = source else { return self.parts.store.copy_arrived(&[]) };
-        self.call(now, Lane::Repair, &address, fetch_copy(id, epoch, offset), COPY_TIMEOUT, 0);
+        let Some((peer, epoch)) = source else { return self.parts.store.copy_arrived(&[]) };
+        self.call_peer(now, Lane::Repair, peer, fetch_copy(id, epoch, offset), COPY_TIMEOUT, 0);
     }
 
     pub(super) fn copy_answered(&mut self, result: CallResult<'_>) {

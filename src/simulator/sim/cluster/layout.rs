@@ -13,6 +13,8 @@ use crate::types::{Address, NodeId};
 pub(super) const CLIENT_PORT: u16 = 9092;
 pub(super) const CONTROLLER_PORT: u16 = 9093;
 const BROKER_PORT: u16 = 9094;
+/// A name with the addresses of all controllers.
+pub(super) const SHARED_NAME: &str = "controllers";
 const RACK_AWARE: &str =
     "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";
 /// The roles of the nodes: `b`roker, `c`ontroller, or `x` for both.
@@ -36,6 +38,9 @@ pub(super) struct ClusterLayout {
     pub(super) members: Vec<(&'static str, bool)>,
     pub(super) has_transactions: bool,
     has_broker_listener: bool,
+    /// Every second broker has not moved to that listener yet.
+    changes_broker_listener: bool,
+    has_shared_name: bool,
     has_racks: bool,
     segment_bytes: u64,
     common_settings: Vec<String>,
@@ -50,8 +55,8 @@ pub(super) fn node_index(id: NodeId) -> Option<usize> {
     usize::try_from(id.get() - 1).ok()
 }
 
-pub(super) fn node_at(address: &Address) -> Option<usize> {
-    node_index(NodeId::new(address.host.strip_prefix("node")?.parse().ok()?))
+pub(super) fn node_named(host: &str) -> Option<usize> {
+    node_index(NodeId::new(host.strip_prefix("node")?.parse().ok()?))
 }
 
 pub(super) fn listener_name(port: u16) -> &'static str {
@@ -89,6 +94,7 @@ impl ClusterLayout {
         ]);
         let directories = &["/data", "/b"][..1 + usize::from(prng.percent(20))];
         let combined = if prng.percent(50) { roles.find('x') } else { roles.rfind('x') };
+        let mut of_names = Prng::new(seed ^ 0x9a3e);
         let mut layout = Self {
             roles,
             grows_from: combined.filter(|_| prng.percent(15)),
@@ -102,6 +108,8 @@ impl ClusterLayout {
             members,
             has_transactions: has_transactions(seed),
             has_broker_listener: prng.percent(50),
+            changes_broker_listener: of_names.percent(30),
+            has_shared_name: of_names.percent(30) && roles.matches(['x', 'c']).count() > 2,
             has_racks: false,
             segment_bytes: 8 << 10 << prng.below(3),
             common_settings,
@@ -123,8 +131,12 @@ impl ClusterLayout {
             false => format!("node{id}:{CONTROLLER_PORT}"),
         });
         let key = if names_ids { "voters" } else { "bootstrap.servers" };
+        let controllers = match self.has_shared_name && !names_ids {
+            true => format!("{SHARED_NAME}:{CONTROLLER_PORT}"),
+            false => controllers.collect::<Vec<_>>().join(","),
+        };
         vec![
-            format!("controller.quorum.{key}={}", controllers.collect::<Vec<_>>().join(",")),
+            format!("controller.quorum.{key}={controllers}"),
             "controller.listener.names=CONTROLLER".to_owned(),
             "controller.quorum.election.timeout.ms=150".to_owned(),
             "controller.quorum.election.backoff.max.ms=150".to_owned(),
@@ -201,7 +213,10 @@ impl ClusterLayout {
             let protocols = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,BROKERS:PLAINTEXT";
             all.push(format!("process.roles={roles}"));
             all.push(format!("listener.security.protocol.map={protocols}"));
-            let between_brokers = identity.endpoints.last().map(|it| &it.name);
+            let lags = self.changes_broker_listener && node % 2 == 1;
+            let endpoints = &identity.endpoints;
+            let between_brokers = if lags { endpoints.first() } else { endpoints.last() };
+            let between_brokers = between_brokers.map(|it| &it.name);
             all.extend(between_brokers.map(|name| format!("inter.broker.listener.name={name}")));
             all.extend_from_slice(&self.cluster_settings);
         }

@@ -4,6 +4,7 @@ mod clients;
 mod ending;
 mod faults;
 mod layout;
+mod names;
 mod network;
 mod nodes;
 mod rot;
@@ -17,6 +18,7 @@ use self::clients::RoutedClient;
 use self::ending::Expectation;
 use self::faults::Repair;
 use self::layout::ClusterLayout;
+use self::names::{NameEvent, SimNames};
 use self::network::{SimNetwork, SocketId};
 use self::nodes::SimNode;
 use self::watch::Observations;
@@ -55,6 +57,7 @@ enum ClusterEvent {
     Job(ShardPlace, Box<Job>),
     /// The oldest packet that this socket has sent arrives.
     Packet(SocketId),
+    Name(NameEvent),
     WakeClient(usize),
     /// A client connects, sends its requests, or gives up on their responses.
     RouteClient(usize),
@@ -73,6 +76,7 @@ struct ClusterWorld<'a> {
     events: BTreeMap<(u64, u64), ClusterEvent>,
     nodes: Vec<SimNode>,
     network: SimNetwork,
+    names: SimNames,
     clients: Vec<RoutedClient>,
     model: Model,
     seen: Observations,
@@ -112,6 +116,7 @@ impl<'a> ClusterWorld<'a> {
         Self {
             nodes: (0..layout.nodes()).map(|node| SimNode::new(&layout, node, &mut prng)).collect(),
             network: SimNetwork::new(&mut prng),
+            names: SimNames::new(seed, layout.nodes()),
             model: Model {
                 cleanup: layout.cleanup,
                 has_replicas: true,
@@ -144,6 +149,7 @@ impl<'a> ClusterWorld<'a> {
             self.after(800 * MILLISECOND, ClusterEvent::Grow(node));
         }
         self.make_clients();
+        self.plan_name_trouble();
         // In the other runs the first faults hit the founding.
         if self.prng.percent(70) {
             self.expect(Expectation::Health, 0);
@@ -193,6 +199,7 @@ impl<'a> ClusterWorld<'a> {
                 self.give(place, Input::Computed { id, reply, result: job.run() });
             }
             ClusterEvent::Packet(from) => self.packet_arrives(from),
+            ClusterEvent::Name(event) => self.name_event(event),
             ClusterEvent::WakeClient(client) => self.wake_client(client),
             ClusterEvent::RouteClient(client) => self.route_client(client),
             ClusterEvent::Start(node) => self.start(node),

@@ -1,19 +1,20 @@
 //! TCP between the hosts of nodes and clients. A connection delivers in order or breaks; packets that meet
 //! a partition or a host without power wait, as if they were retransmitted.
 
+use core::net::SocketAddr;
 use std::collections::{BTreeSet, VecDeque};
 
-use super::layout::{CONTROLLER_PORT, listener_name, node_at};
+use super::layout::{CONTROLLER_PORT, listener_name};
 use super::nodes::ShardArrival;
 use super::routes::FramedRequest;
 use super::story::SentRequests;
 use super::{ClusterEvent, ClusterWorld, MILLISECOND, ShardPlace};
 use crate::prng::Prng;
-use crate::protocol::ApiKey;
+use crate::protocol::{ApiKey, CallFailure};
 use crate::record::crc32c;
 use crate::shard::Input;
 use crate::sim::broker::Wish;
-use crate::types::{Address, ConnectionId};
+use crate::types::ConnectionId;
 
 /// The connecting end is even, and its peer is the next number.
 pub(super) type SocketId = usize;
@@ -154,11 +155,9 @@ impl ClusterWorld<'_> {
         socket
     }
 
-    pub(super) fn connect_shard(&mut self, place: ShardPlace, id: ConnectionId, to: &Address) {
-        let Some(node) = node_at(to) else {
-            return self.model.violated(format!("{place} connects to {to}, which no node has"));
-        };
-        let socket = self.connect((place.node, SocketUser::Shard(place, id)), node, to.port);
+    pub(super) fn connect_shard(&mut self, place: ShardPlace, id: ConnectionId, to: SocketAddr) {
+        let Some(node) = self.reach(place, id, to) else { return };
+        let socket = self.connect((place.node, SocketUser::Shard(place, id)), node, to.port());
         self.core_at(place).expect("it has its turn").sockets.insert(id.get(), socket);
     }
 
@@ -215,6 +214,9 @@ impl ClusterWorld<'_> {
         let delays = self.network.obstacles_of(from).filter_map(|obstacle| obstacle.delay_nanos);
         let nanos = 20_000 + self.prng.below(self.network.latency_nanos_max + delays.sum::<u64>());
         let socket = &mut self.network.sockets[from];
+        let is_from_node =
+            matches!((&packet, socket.user), (SimPacket::Connect, SocketUser::Shard(..)));
+        let nanos = nanos + if is_from_node { self.names.connect_nanos() } else { 0 };
         socket.in_flight.push_back((self.now + nanos, packet));
         if !std::mem::replace(&mut socket.is_sending, true) {
             self.after(nanos, ClusterEvent::Packet(from));
@@ -336,9 +338,10 @@ impl ClusterWorld<'_> {
         let socket = &mut self.network.sockets[id];
         if socket.has_ended {
             socket.user = SocketUser::Nobody;
+            let failure = handshake.map_or(CallFailure::Unreachable, |_| CallFailure::Refused);
             let input = match socket.is_established {
                 true => Input::Closed(connection),
-                false => Input::NotConnected { connection, is_refused: handshake.is_some() },
+                false => Input::NotConnected { connection, failure },
             };
             self.core_at(place).expect("it has its turn").sockets.remove(&connection.get());
             self.handle(place, input, wishes);

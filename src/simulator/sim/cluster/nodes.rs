@@ -156,6 +156,7 @@ impl ClusterWorld<'_> {
             config.store.compaction.backoff *= 2 * CLUSTER_PACE as u32;
         }
         node.disks.begin_life();
+        self.names.starts(index);
         (node.starts, node.has_power) = (node.starts + 1, true);
         node.process = Some(SimProcess {
             broker: SimBroker::new(configs),
@@ -344,7 +345,7 @@ impl ClusterWorld<'_> {
             }
             Wish::Other(Effect::StopListening) => core.is_listening = false,
             Wish::Other(Effect::Connect { connection, address }) => {
-                self.connect_shard(place, connection, &address);
+                self.connect_shard(place, connection, address);
             }
             Wish::Other(Effect::Log(crate::trace::Event::StraySegments { from, .. }))
                 if self.nodes[place.node].disks.counts().syncs_failed == 0 =>
@@ -352,6 +353,7 @@ impl ClusterWorld<'_> {
                 self.model
                     .broken("recovery", format!("{place} set its own segments aside: {from}"));
             }
+            Wish::Other(Effect::Resolve(host)) => self.look_up(place, host),
             Wish::Other(Effect::Log(event)) => self.tell(|_| format!("{place}: {event:?}")),
             Wish::Other(_) => {}
         }

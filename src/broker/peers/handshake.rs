@@ -1,0 +1,173 @@
+//! The first requests of a connection: the peer's versions, and whether it is the expected node.
+//!
+//! ApiVersions 5 carries the expected cluster and node (KIP-1242). Kafka 4.3 lacks that version. It
+//! describes the settings of its own node id only, and names its cluster in DescribeCluster.
+
+use core::ops::RangeInclusive;
+
+use super::{Lane, PeerIdentity};
+use crate::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use crate::protocol::messages::describe_cluster::{
+    DescribeClusterRequest, DescribeClusterResponse,
+};
+use crate::protocol::messages::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
+};
+use crate::protocol::{ApiKey, Array, Call, ErrorCode, Message as _};
+
+/// The client software name of a node.
+pub const NODE_SOFTWARE: &str = "millstream";
+/// A broker that a node has reached at another listener than its inter-broker one lists a supported
+/// feature of this prefix and the name of that listener.
+pub const LISTENER_HINT: &str = "millstream.inter.broker.listener.";
+
+/// Every Kafka with a KRaft controller serves it.
+const PLAIN_VERSION: i16 = 3;
+const IDENTITY_VERSION: i16 = 5;
+const DESCRIBE_CONFIGS_VERSION: i16 = 4;
+const BROKER_RESOURCE: i8 = 4;
+
+/// A peer's versions by API key.
+pub(super) type ServedVersions = Vec<(i16, RangeInclusive<i16>)>;
+
+/// What a handshake has found out about the peer's identity.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum PeerCheck {
+    Unchecked,
+    Verified,
+    /// Another node, on a lane whose requests name their addressee.
+    Mismatched,
+}
+
+#[derive(Debug)]
+pub(super) enum HandshakeStep {
+    Ask(Call),
+    Done(ServedVersions, PeerCheck),
+    WrongNode,
+    /// The expected broker serves other brokers at the listener of this name.
+    OtherListener(String),
+}
+
+#[derive(Debug)]
+pub(super) struct Handshake {
+    lane: Lane,
+    expected: Option<PeerIdentity>,
+    /// The request in flight.
+    pub(super) asked: (ApiKey, i16),
+    served: ServedVersions,
+    check: PeerCheck,
+}
+
+fn versions_call(expected: Option<PeerIdentity>) -> Call {
+    let version = if expected.is_some() { IDENTITY_VERSION } else { PLAIN_VERSION };
+    let request = ApiVersionsRequest {
+        client_software_name: NODE_SOFTWARE,
+        client_software_version: env!("CARGO_PKG_VERSION"),
+        cluster_id: expected.as_ref().map(|it| it.cluster.as_str()),
+        node_id: expected.map_or(-1, |it| it.node.get()),
+    };
+    Call::new(version..=version, &request)
+}
+
+fn node_call(expected: PeerIdentity) -> Call {
+    let (node, keys) = (expected.node.to_string(), ["node.id"]);
+    let resources = [DescribeConfigsResource {
+        resource_type: BROKER_RESOURCE,
+        resource_name: &node,
+        configuration_keys: Some(Array::new(&keys)),
+    }];
+    let request =
+        DescribeConfigsRequest { resources: Array::new(&resources), ..Default::default() };
+    Call::new(DESCRIBE_CONFIGS_VERSION..=DESCRIBE_CONFIGS_VERSION, &request)
+}
+
+impl Handshake {
+    /// Returns the first request too.
+    pub(super) fn begin(lane: Lane, expected: Option<PeerIdentity>) -> (Self, Call) {
+        let call = versions_call(expected);
+        let asked = (call.api(), call.newest().0);
+        (Self { lane, expected, asked, served: Vec::new(), check: PeerCheck::Unchecked }, call)
+    }
+
+    /// Takes the response to the request in flight; none if the peer does not speak the protocol.
+    pub(super) fn answered(&mut self, body: &[u8]) -> Option<HandshakeStep> {
+        let step = match self.asked {
+            (ApiKey::ApiVersions, version) => self.versions_answered(body, version)?,
+            (ApiKey::DescribeConfigs, version) => {
+                let response = DescribeConfigsResponse::decode(body, version).ok()?;
+                self.node_answered(response.results.iter().next()?.error_code)
+            }
+            (_, version) => {
+                let response = DescribeClusterResponse::decode(body, version).ok()?;
+                let is_own = response.cluster_id == self.expected?.cluster.as_str();
+                match response.error_code == 0 && !is_own {
+                    true => HandshakeStep::WrongNode,
+                    false => self.done(),
+                }
+            }
+        };
+        if let HandshakeStep::Ask(call) = &step {
+            self.asked = (call.api(), call.newest().0);
+        }
+        Some(step)
+    }
+
+    fn versions_answered(&mut self, body: &[u8], version: i16) -> Option<HandshakeStep> {
+        // UNSUPPORTED_VERSION comes in version 0. Every version begins with the error code.
+        let error = ErrorCode::from_code(i16::from_be_bytes(*body.first_chunk()?))?;
+        let names_peer = version == IDENTITY_VERSION;
+        match error {
+            ErrorCode::None => {}
+            ErrorCode::UnsupportedVersion if names_peer => {
+                return Some(HandshakeStep::Ask(versions_call(None)));
+            }
+            ErrorCode::RebootstrapRequired if names_peer && self.lane.names_addressee() => {
+                self.check = PeerCheck::Mismatched;
+                return Some(HandshakeStep::Ask(versions_call(None)));
+            }
+            ErrorCode::RebootstrapRequired if names_peer => return Some(HandshakeStep::WrongNode),
+            _ => return None,
+        }
+        let response = ApiVersionsResponse::decode(body, version).ok()?;
+        let keys = response.api_keys.iter();
+        self.served = keys.map(|it| (it.api_key, it.min_version..=it.max_version)).collect();
+        if names_peer {
+            self.check = PeerCheck::Verified;
+            let mut features = response.supported_features.iter();
+            let hint = features.find_map(|it| it.name.strip_prefix(LISTENER_HINT));
+            return Some(match hint.filter(|_| self.lane.needs_inter_broker_listener()) {
+                Some(listener) => HandshakeStep::OtherListener(listener.to_owned()),
+                None => self.done(),
+            });
+        }
+        let can_ask = self.serves(ApiKey::DescribeConfigs, DESCRIBE_CONFIGS_VERSION);
+        Some(match self.expected.filter(|_| can_ask && !self.lane.names_addressee()) {
+            Some(expected) => HandshakeStep::Ask(node_call(expected)),
+            None => self.done(),
+        })
+    }
+
+    /// Any other error, such as a missing permission, leaves the peer unchecked.
+    fn node_answered(&mut self, error_code: i16) -> HandshakeStep {
+        if error_code == ErrorCode::InvalidRequest.code() {
+            return HandshakeStep::WrongNode;
+        }
+        if error_code == 0 {
+            self.check = PeerCheck::Verified;
+        }
+        // Only brokers serve Metadata. A controller's cluster is checked by the quorum's fetches.
+        let is_broker = self.served.iter().any(|(key, _)| *key == ApiKey::Metadata.key());
+        match is_broker && self.serves(ApiKey::DescribeCluster, 0) {
+            true => HandshakeStep::Ask(Call::new(0..=0, &DescribeClusterRequest::default())),
+            false => self.done(),
+        }
+    }
+
+    fn serves(&self, api: ApiKey, version: i16) -> bool {
+        self.served.iter().any(|(key, versions)| *key == api.key() && versions.contains(&version))
+    }
+
+    fn done(&mut self) -> HandshakeStep {
+        HandshakeStep::Done(core::mem::take(&mut self.served), self.check)
+    }
+}

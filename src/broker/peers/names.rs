@@ -1,0 +1,170 @@
+//! The addresses of host names. Lookups run beside the calls: a connection uses the known addresses at
+//! once, and waits for the name server only if the name has never had an address.
+
+use core::net::{IpAddr, SocketAddr};
+use core::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+
+use super::PeerEffect;
+use crate::types::{Address, Instant};
+
+/// A new connection has its name looked up again if the last lookup is older than this.
+const LOOKUP_PAUSE: Duration = Duration::from_millis(250);
+/// Names of registered nodes are looked up much more often, so only unused ones are dropped.
+const UNUSED_MAX: Duration = Duration::from_secs(3600);
+
+/// The result of a lookup.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NameLookup {
+    pub host: String,
+    /// At least one address, each with port 0; or the resolver's error.
+    pub result: Result<Vec<SocketAddr>, String>,
+}
+
+/// The addresses of one port of a host.
+#[derive(Debug)]
+struct Route {
+    /// The most promising first. Contains the name's addresses and `verified`.
+    order: Vec<SocketAddr>,
+    /// The last address at which the expected node answered. It outlasts a wrong record.
+    verified: Option<SocketAddr>,
+}
+
+#[derive(Debug, Default)]
+struct KnownName {
+    /// From the last lookup that succeeded.
+    found: Vec<SocketAddr>,
+    routes: BTreeMap<u16, Route>,
+    answered_at: Option<Instant>,
+    is_pending: bool,
+    is_failing: bool,
+    /// Changes when a node with this name restarts, and so may have moved.
+    generation: i64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct NameCache {
+    names: BTreeMap<String, KnownName>,
+}
+
+/// Keeps the scope of an IPv6 address.
+fn with_port(mut address: SocketAddr, port: u16) -> SocketAddr {
+    address.set_port(port);
+    address
+}
+
+impl NameCache {
+    /// Starts a lookup if the last one is at least `age_max` old, or of another `generation`.
+    pub(super) fn refresh(
+        &mut self,
+        now: Instant,
+        host: &str,
+        (generation, age_max): (Option<i64>, Duration),
+        out: &mut Vec<PeerEffect>,
+    ) {
+        if host.parse::<IpAddr>().is_ok() {
+            return;
+        }
+        let name = self.names.entry(host.to_owned()).or_default();
+        let generation = generation.unwrap_or(name.generation);
+        let is_old = name.answered_at.is_none_or(|at| now.since(at) >= age_max);
+        if !name.is_pending && (is_old || generation != name.generation) {
+            (name.is_pending, name.generation) = (true, generation);
+            out.push(PeerEffect::Resolve(host.to_owned()));
+        }
+    }
+
+    /// The addresses to try, in order. If there are none, a lookup is pending. Only a connection that
+    /// checks its peer may use an address that the name has lost.
+    pub(super) fn candidates(
+        &mut self,
+        now: Instant,
+        to: &Address,
+        checks_peer: bool,
+        out: &mut Vec<PeerEffect>,
+    ) -> VecDeque<SocketAddr> {
+        if let Ok(ip) = to.host.parse() {
+            return VecDeque::from([SocketAddr::new(ip, to.port)]);
+        }
+        let is_known = self.names.get(&to.host).is_some_and(|name| !name.found.is_empty());
+        let age_max = if is_known { LOOKUP_PAUSE } else { Duration::ZERO };
+        self.refresh(now, &to.host, (None, age_max), out);
+        let KnownName { found, routes, .. } = self.names.get_mut(&to.host).expect("refreshed");
+        let route =
+            routes.entry(to.port).or_insert_with(|| Route { order: found.clone(), verified: None });
+        let usable = route.order.iter().filter(|it| checks_peer || found.contains(it));
+        usable.map(|it| with_port(*it, to.port)).collect()
+    }
+
+    /// Whether a lookup has shown that the name no longer has this address.
+    pub(super) fn has_lost(&self, host: &str, address: SocketAddr) -> bool {
+        self.names.get(host).is_some_and(|name| !name.found.contains(&with_port(address, 0)))
+    }
+
+    /// A connection to `address` has become ready: later ones try it first.
+    pub(super) fn promote(&mut self, to: &Address, address: SocketAddr, is_verified: bool) {
+        let Some(KnownName { found, routes, .. }) = self.names.get_mut(&to.host) else { return };
+        let (Some(route), address) = (routes.get_mut(&to.port), with_port(address, 0)) else {
+            return;
+        };
+        if is_verified {
+            route.verified = Some(address);
+        }
+        route.order.retain(|it| *it != address);
+        route.order.insert(0, address);
+        route.order.retain(|it| found.contains(it) || route.verified == Some(*it));
+    }
+
+    /// An attempt at `address` has failed: later ones try it last.
+    pub(super) fn demote(&mut self, to: &Address, address: SocketAddr) {
+        let route = self.names.get_mut(&to.host).and_then(|name| name.routes.get_mut(&to.port));
+        if let Some(route) = route {
+            route.order.sort_by_key(|it| *it == with_port(address, 0));
+        }
+    }
+
+    /// Takes the result of a lookup that any shard has asked for. Returns whether the addresses changed.
+    pub(super) fn resolved(
+        &mut self,
+        now: Instant,
+        NameLookup { host, result }: &NameLookup,
+        out: &mut Vec<PeerEffect>,
+    ) -> bool {
+        let name = self.names.entry(host.clone()).or_default();
+        let was_asked = core::mem::take(&mut name.is_pending);
+        let was_failing = core::mem::replace(&mut name.is_failing, result.is_err());
+        name.answered_at = Some(now);
+        let has_changed = match result {
+            Ok(found) => name.take_addresses(found),
+            Err(error) => {
+                if was_asked && !was_failing && !name.found.is_empty() {
+                    out.push(PeerEffect::Problem(format!(
+                        "cannot look up the host {host}: {error}; this node keeps using its last \
+                         known addresses. Check the name server and the name's records"
+                    )));
+                }
+                false
+            }
+        };
+        self.names.retain(|_, name| {
+            name.is_pending || name.answered_at.is_some_and(|at| now.since(at) < UNUSED_MAX)
+        });
+        has_changed
+    }
+}
+
+impl KnownName {
+    /// New addresses come first. A name server that only rotates its records changes nothing.
+    fn take_addresses(&mut self, found: &[SocketAddr]) -> bool {
+        let new: Vec<_> = found.iter().copied().filter(|it| !self.found.contains(it)).collect();
+        if new.is_empty() && found.len() == self.found.len() {
+            return false;
+        }
+        for Route { order, verified } in self.routes.values_mut() {
+            order.retain(|it| !new.contains(it) && (found.contains(it) || *verified == Some(*it)));
+            order.splice(..0, new.iter().copied());
+        }
+        self.found = found.to_vec();
+        true
+    }
+}

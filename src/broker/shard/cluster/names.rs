@@ -1,0 +1,94 @@
+//! Which node an address stands for, and lookups ahead of the calls that need them.
+//!
+//! The first shard keeps the names of all nodes fresh, and every shard gets the results. So a failover
+//! or a new partition needs no name server.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use crate::config::Endpoint;
+use crate::peers::{Lane, NameLookup, Peer, PeerIdentity};
+use crate::shard::Shard;
+use crate::types::{Address, NodeId, Now};
+
+/// How often the registrations are searched for new names and for restarted nodes.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
+
+impl Shard {
+    pub(super) fn peer(&self, address: Address, node: Option<NodeId>) -> Peer {
+        let cluster = match &self.node {
+            Some(own) => own.quorum.cluster_id(),
+            None => Some(self.parts.image.cluster_id),
+        };
+        let identity = cluster.zip(node).map(|(cluster, node)| PeerIdentity { cluster, node });
+        Peer { address, identity }
+    }
+
+    /// The node that a call of `lane` expects at an address, if exactly one has that address.
+    pub(super) fn node_behind(&self, lane: Lane, to: &Address) -> Option<NodeId> {
+        match lane {
+            Lane::Fetcher(leader) => Some(leader),
+            Lane::Quorum(_) => self.quorum()?.controller_at(to),
+            Lane::Heartbeat | Lane::Controller(_) | Lane::InSync => {
+                let controller = self.parts.cluster.controller.as_ref();
+                controller.filter(|(_, address)| address == to).map(|(node, _)| *node)
+            }
+            Lane::Probe(_) | Lane::Repair | Lane::Markers(_) | Lane::Verification(_) => {
+                let node = self.node.as_ref();
+                let head = node.and_then(|node| node.active.as_ref()).map(|it| it.head());
+                let is_there = |at: &Endpoint| at.port == to.port && at.host == to.host;
+                let brokers = head.unwrap_or(&self.parts.image).brokers.values();
+                let mut there = brokers.filter(|it| it.endpoints.iter().any(is_there));
+                there.next().filter(|_| there.next().is_none()).map(|it| it.id)
+            }
+        }
+    }
+
+    pub(in crate::shard) fn name_resolved(&mut self, now: Now, lookup: &NameLookup) {
+        if let (Some(node), Ok(found)) = (&mut self.node, &lookup.result) {
+            let factor = self.parts.settings.topic_creation.replication_factor;
+            node.quorum.set_replication_factor(usize::try_from(factor).unwrap_or(1));
+            node.quorum.resolved(now, &lookup.host, found.iter().map(|it| it.ip()).collect());
+        }
+        self.peers.resolved(now.instant, lookup);
+        self.complete_calls(now);
+    }
+
+    pub(super) fn watch_names(&mut self, now: Now) {
+        if now.instant < self.peers.watch_at {
+            return;
+        }
+        self.peers.watch_at = now.instant.after(WATCH_INTERVAL);
+        let (Some(node), Some(settings)) = (&self.node, &self.parts.settings.cluster) else {
+            return;
+        };
+        // By host: a number that changes when one of its nodes restarts, and whether a controller has it.
+        let mut hosts = BTreeMap::<&str, (i64, bool)>::new();
+        let mut add = |host, generation: i64, is_controller: bool| {
+            let entry = hosts.entry(host).or_default();
+            *entry = (entry.0.wrapping_add(generation), entry.1 || is_controller);
+        };
+        let voters = settings.voters.iter().map(|(_, address)| address);
+        voters.chain(&settings.bootstrap_servers).for_each(|at| add(&at.host, 0, true));
+        let image = node.loader.image();
+        for controller in image.controllers.values() {
+            let generation = controller.incarnation.halves().0 as i64;
+            controller.endpoints.iter().for_each(|at| add(&at.host, generation, true));
+        }
+        for broker in image.brokers.values() {
+            let named = broker.endpoint(&settings.inter_broker_listener);
+            let named = named.filter(|_| settings.knows_inter_broker_listener);
+            let endpoints = named.map_or(&broker.endpoints[..], core::slice::from_ref);
+            endpoints.iter().for_each(|at| add(&at.host, broker.epoch.get(), false));
+        }
+        // Without a leader, the records of a controller's name may be what is missing.
+        let is_seeking = node.quorum.leader().is_none();
+        for (host, (generation, is_controller)) in hosts {
+            let age_max =
+                if is_seeking && is_controller { Duration::ZERO } else { LOOKUP_INTERVAL };
+            self.peers.watch(now.instant, host, generation, age_max);
+        }
+        self.take_peer_effects();
+    }
+}
