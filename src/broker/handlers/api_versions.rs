@@ -4,13 +4,15 @@
 //! ranges (KIP-511). Produce is advertised from version 0 although 0 to 2 are refused, because
 //! librdkafka looks for them before it compresses (KAFKA-18659). Before version 4, supported features
 //! whose lowest level is 0 are left out: Java's clients 3.3 to 3.7 refuse the whole response
-//! otherwise, and cannot connect (KAFKA-17492).
+//! otherwise, and cannot connect (KAFKA-17492). A node that has named this broker at a listener for
+//! clients is told the inter-broker listener, as a supported feature.
 
 use core::ops::RangeInclusive;
 
 use super::context::{Context, Frame, Handled};
 use super::table;
 use crate::metadata::{MILLSTREAM_REPLICATION, known_features};
+use crate::peers::{LISTENER_HINT, NODE_SOFTWARE};
 use crate::protocol::messages::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
@@ -42,7 +44,7 @@ pub(super) fn list(
 ) -> Handled {
     if table::handler(ApiKey::ApiVersions, frame.version).is_err() {
         let frame = Frame { version: 0, ..*frame };
-        return respond(ctx, &frame, apis, ErrorCode::UnsupportedVersion.code());
+        return respond(ctx, &frame, apis, ErrorCode::UnsupportedVersion.code(), None);
     }
     let Ok(request) = ApiVersionsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an ApiVersions request that cannot be decoded");
@@ -72,7 +74,17 @@ pub(super) fn list(
     } else {
         0
     };
-    respond(ctx, frame, apis, error_code)
+    let is_from_node = request.node_id >= 0 && request.client_software_name == NODE_SOFTWARE;
+    let hint = listener_hint(ctx, frame).filter(|_| is_from_node && error_code == 0);
+    respond(ctx, frame, apis, error_code, hint.as_deref())
+}
+
+fn listener_hint(ctx: &Context<'_>, frame: &Frame<'_>) -> Option<String> {
+    let cluster = ctx.settings.cluster.as_ref()?;
+    let mut for_nodes =
+        cluster.controller_listener_names.iter().chain([&cluster.inter_broker_listener]);
+    let is_for_clients = !for_nodes.any(|name| **name == **frame.listener);
+    is_for_clients.then(|| format!("{LISTENER_HINT}{}", cluster.inter_broker_listener))
 }
 
 /// Answers a request in a version that is not served.
@@ -85,6 +97,7 @@ fn respond(
     frame: &Frame<'_>,
     apis: impl Iterator<Item = (ApiKey, RangeInclusive<i16>)>,
     error_code: i16,
+    listener_hint: Option<&str>,
 ) -> Handled {
     let mut keys: Vec<ApiVersion> = apis
         .map(|(api, versions)| ApiVersion {
@@ -103,6 +116,11 @@ fn respond(
             min_version: feature.level_min,
             max_version: feature.level_max,
         })
+        .chain(listener_hint.map(|name| SupportedFeatureKey {
+            name,
+            min_version: 1,
+            max_version: 1,
+        }))
         .collect();
     let finalized: Vec<FinalizedFeatureKey<'_>> = image
         .features

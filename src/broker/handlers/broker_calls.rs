@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Asked;
+use crate::config::BrokerSettings;
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::TransactionError;
+use crate::metadata::{Broker, Image, MILLSTREAM_REPLICATION};
 use crate::protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic,
     AddPartitionsToTxnTransaction,
@@ -151,6 +153,21 @@ pub(crate) fn verification_error(code: Option<ErrorCode>) -> Option<TransactionE
         Some(ErrorCode::InvalidRequest) => TransactionError::InvalidId,
         _ => TransactionError::Unavailable,
     })
+}
+
+/// Whether a node of a cluster refuses the requests of brokers at `listener`.
+///
+/// Millstream brokers learn the inter-broker listener from ApiVersions. A Kafka broker calls the one of
+/// its own settings, which differs while that setting is changed node by node.
+pub(crate) fn refuses_brokers(settings: &BrokerSettings, image: &Image, listener: &str) -> bool {
+    // The journal does not store features, so a registration without any is of an unknown kind.
+    let is_kafka = |it: &Broker| {
+        !it.is_fenced
+            && !it.features.is_empty()
+            && !it.features.contains_key(MILLSTREAM_REPLICATION)
+    };
+    settings.cluster.as_ref().is_some_and(|it| it.inter_broker_listener != listener)
+        && !image.brokers.values().any(is_kafka)
 }
 
 /// Whether a request is of a kind that brokers send to each other.

@@ -92,8 +92,7 @@ impl Context<'_> {
 
     /// Whether a request to a node of a cluster came to a listener that brokers do not use.
     pub(super) fn is_on_client_listener(&self, frame: &Frame<'_>) -> bool {
-        let cluster = self.settings.cluster.as_ref();
-        cluster.is_some_and(|it| *it.inter_broker_listener != **frame.listener)
+        super::broker_calls::refuses_brokers(self.settings, self.image, frame.listener)
     }
 
     /// Gives an input to a partition's leadership and carries out what follows: the high watermark, a proposal,

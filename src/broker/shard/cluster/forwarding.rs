@@ -98,8 +98,8 @@ impl Shard {
         let looks = open.party == Party::Client
             && (asked.api != ApiKey::Fetch || !self.throttle.quotas.is_empty());
         if looks && handlers::broker_calls::is_from_broker(asked, body) {
-            let settings = self.parts.settings.cluster.as_ref();
-            if settings.is_some_and(|it| *it.inter_broker_listener == *open.listener) {
+            let (settings, image) = (&self.parts.settings, &self.parts.image);
+            if !handlers::broker_calls::refuses_brokers(settings, image, &open.listener) {
                 open.party = Party::Broker;
             } else if asked.api == ApiKey::AddPartitionsToTxn {
                 return Err((
