@@ -2,6 +2,7 @@
 
 mod encoder;
 mod loader;
+mod recovery;
 mod replay;
 mod snapshot;
 #[cfg(test)]

@@ -1,0 +1,105 @@
+//! The image with which a cluster continues after it has lost the majority of its controllers.
+
+use crate::metadata::{ELIGIBLE_LEADERS_VERSION, Image, NO_LEADER, PartitionState};
+use crate::types::{LeaderEpoch, NodeId, ProducerId};
+
+/// More changes of one partition than the lost metadata can plausibly have. Replicas and clients
+/// ignore a leader whose epoch is below one that they have seen.
+const EPOCH_LEAP: i32 = 1 << 20;
+/// More producer ids than the lost metadata can plausibly have handed out.
+const PRODUCER_ID_LEAP: i64 = 1 << 32;
+
+impl PartitionState {
+    /// The replicas that have all committed records, as far as this state is current.
+    pub fn complete_replicas(&self) -> Vec<NodeId> {
+        let is_complete = |replica: &NodeId| {
+            self.in_sync_replicas.contains(replica) || self.eligible_leaders.contains(replica)
+        };
+        self.replicas.iter().copied().filter(is_complete).collect()
+    }
+
+    /// Any complete replica may lead when it returns with its disk. Left in sync, the lost nodes
+    /// would be fenced last, and would then lead with empty disks.
+    fn await_survivors(&mut self, survivor: NodeId, tracks_eligible: bool) {
+        let mut complete = self.complete_replicas();
+        let fallbacks = self.last_known_eligible.iter().chain(&complete);
+        let mut known = [survivor, self.leader].into_iter().filter(|it| complete.contains(it));
+        let last = Vec::from_iter(known.next().or(fallbacks.copied().next()));
+        if tracks_eligible {
+            complete.sort_unstable();
+            (self.eligible_leaders, self.last_known_eligible) = (complete, last);
+            self.in_sync_replicas.clear();
+        } else {
+            self.in_sync_replicas = last;
+        }
+        self.leader = NO_LEADER;
+        self.leader_epoch = LeaderEpoch::new(self.leader_epoch.get().saturating_add(EPOCH_LEAP));
+        self.partition_epoch = self.partition_epoch.saturating_add(EPOCH_LEAP);
+    }
+}
+
+impl Image {
+    /// The first snapshot of the quorum that `survivor` recovers. All brokers are fenced, and no
+    /// partition has a leader.
+    pub fn recovery_records(&self, survivor: NodeId) -> Vec<Vec<u8>> {
+        let mut image = self.clone();
+        let tracks_eligible = self.feature_level(ELIGIBLE_LEADERS_VERSION) > 0;
+        for broker in image.brokers.values_mut() {
+            broker.is_fenced = true;
+        }
+        for (id, _) in self.topics().flat_map(|topic| topic.states()) {
+            let state = image.partition_mut(id).expect("the copy has the same partitions");
+            state.await_survivors(survivor, tracks_eligible);
+        }
+        let next = self.next_producer_id.get().saturating_add(PRODUCER_ID_LEAP);
+        image.next_producer_id = ProducerId::new(next);
+        image.kafka_records()
+    }
+
+    /// Whether this image has the registration and all replicas that `node` has in `before`.
+    pub fn keeps_broker_of(&self, before: &Self, node: NodeId) -> bool {
+        let epoch = |image: &Self| image.brokers.get(&node).map(|broker| broker.epoch);
+        let states = before.topics().flat_map(|topic| topic.states());
+        let mut replicas = states.filter(|(_, state)| state.replicas.contains(&node));
+        epoch(self) == epoch(before)
+            && replicas
+                .all(|(id, _)| self.partition(id).is_some_and(|it| it.replicas.contains(&node)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn nodes(ids: &[i32]) -> Vec<NodeId> {
+        ids.iter().copied().map(NodeId::new).collect()
+    }
+
+    #[test]
+    fn partitions_wait_for_a_complete_replica_and_prefer_the_survivor() {
+        // The in-sync and the eligible replicas; then those that may lead, and the last resort.
+        let cases: [[&[i32]; 4]; 4] = [
+            [&[1, 2, 3], &[], &[1, 2, 3], &[3]],
+            [&[2], &[3], &[2, 3], &[3]],
+            [&[1, 2], &[], &[1, 2], &[2]],
+            [&[], &[1], &[1], &[1]],
+        ];
+        for [in_sync, eligible, complete, last] in cases {
+            let before = PartitionState {
+                replicas: nodes(&[2, 3, 1]),
+                in_sync_replicas: nodes(in_sync),
+                eligible_leaders: nodes(eligible),
+                leader: if in_sync.is_empty() { NO_LEADER } else { NodeId::new(2) },
+                ..PartitionState::default()
+            };
+            let (mut state, mut without_eligible) = (before.clone(), before.clone());
+            state.await_survivors(NodeId::new(3), true);
+            assert_eq!((state.leader, state.in_sync_replicas), (NO_LEADER, Vec::new()));
+            assert_eq!(state.eligible_leaders, nodes(complete));
+            assert_eq!(state.last_known_eligible, nodes(last));
+            assert!(state.leader_epoch.get() > before.leader_epoch.get() + 1000);
+            without_eligible.await_survivors(NodeId::new(3), false);
+            assert_eq!(without_eligible.in_sync_replicas, nodes(last));
+        }
+    }
+}
