@@ -61,6 +61,7 @@ impl Quorum {
             ));
         }
         if let Some(partition) = metadata_partition!(response)
+            && !self.ends_as_superseded(&call.address, partition.leader_epoch)
             && partition.error_code != ErrorCode::InvalidVoterKey.code()
         {
             let hint =

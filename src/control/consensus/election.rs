@@ -129,7 +129,11 @@ impl Quorum {
             }
             [.., (_, latest)] => latest.contains(own),
         };
-        is_voter && self.may_vote() && self.storage.is_settled() && self.election.epoch < i32::MAX
+        is_voter
+            && self.may_vote()
+            && self.is_fit_to_lead()
+            && self.storage.is_settled()
+            && self.election.epoch < i32::MAX
     }
 
     fn new_ballot(&mut self) -> Ballot {
@@ -210,6 +214,7 @@ impl Quorum {
         let mut answer = VoteAnswer::Absent;
         if let Ok(response) = decoded::<VoteResponse<'_>>(result)
             && let Some(partition) = metadata_partition!(response)
+            && !self.ends_as_superseded(&call.address, partition.leader_epoch)
             && partition.error_code != ErrorCode::InvalidVoterKey.code()
         {
             let hint =

@@ -116,6 +116,12 @@ impl Quorum {
                     .to_owned(),
             );
         }
+        if self.log.end() > 0 {
+            parts.push(
+                "if most voters are lost for good, see `millstream cluster recover --help`"
+                    .to_owned(),
+            );
+        }
         self.warn(parts.join("; "));
     }
 
@@ -151,6 +157,7 @@ impl Quorum {
     /// `is_final` says that the peer certainly does not lead: it said so, or nothing listens.
     fn fetch_failed(&mut self, call: &SentCall, problem: String, is_final: bool) {
         self.calls.problems.insert(call.address.clone(), problem);
+        self.standing.possible_rivals.retain(|at| *at != call.address);
         let is_to_leader = call.is_current && call.purpose != CallPurpose::Seek;
         if is_final && is_to_leader {
             self.lose_leader();
@@ -190,6 +197,11 @@ impl Quorum {
         };
         let fetch::LeaderIdAndEpoch { leader_id, leader_epoch } = partition.current_leader;
         self.founding.has_met_cluster |= leader_epoch >= 0;
+        if self.ends_as_superseded(&call.address, leader_epoch)
+            || self.ends_as_rival(&call.address, leader_epoch, leader_id)
+        {
+            return;
+        }
         if partition.error_code != 0 {
             self.fetch_refused(call, error_of(partition.error_code));
             let hint = only(response.node_endpoints).and_then(|at| address(at.host, at.port));

@@ -12,6 +12,7 @@ use super::layout::ElectionState;
 use super::log::{LogPoint, MetadataLog};
 use super::recovery::QuorumRecovery;
 use super::storage::{QuorumStorage, StorageOutcome};
+use super::voter_list::VoterListWatch;
 use super::voters::{KRAFT_VERSIONS, QuorumVoter, ReplicaKey, VoterSet, endpoint};
 use super::{Quorum, QuorumPhase, QuorumRole};
 use crate::config::{ClusterSettings, Endpoint};
@@ -125,6 +126,8 @@ impl Quorum {
             root,
             founding: FoundingState::new(config.inherited),
             standing: VoterStanding::new(Uuid::from_random(|| prng.next_u64())),
+            fitness: None,
+            voter_list: VoterListWatch::default(),
             settings,
             prng,
             now,
@@ -299,6 +302,7 @@ impl Quorum {
                 self.seek_leader();
             }
         }
+        self.watch_voter_list();
     }
 
     fn flush(&mut self) {

@@ -39,7 +39,9 @@ pub(super) struct VoterStanding {
     pub(super) last_leader: Option<Address>,
     pub(super) reported_epoch: Option<i32>,
     pub(super) clock_warning_epoch: Option<i32>,
-    has_reported_observer: bool,
+    pub(super) has_reported_observer: bool,
+    /// The controllers that a recovered node has yet to ask before it leads.
+    pub(super) possible_rivals: Vec<Address>,
 }
 
 impl VoterStanding {
@@ -87,8 +89,19 @@ impl Quorum {
         }
     }
 
+    /// The operator has declared this log to be the cluster's, whatever it lacks.
+    pub(super) fn trust_recovered_log(&mut self) {
+        if core::mem::take(&mut self.standing.needs_repair) {
+            self.storage.set_flag(REPAIR_FILE, false);
+        }
+        self.standing.possible_rivals = self.configured_peers();
+        let node = self.own.key.node;
+        self.inform(format!("node {node} was recovered as the only voter of the metadata quorum"));
+    }
+
     pub(super) fn may_vote(&self) -> bool {
-        self.settings.is_controller && !self.standing.needs_repair && !self.standing.may_be_copy
+        let VoterStanding { needs_repair, may_be_copy, possible_rivals, .. } = &self.standing;
+        self.settings.is_controller && !needs_repair && !may_be_copy && possible_rivals.is_empty()
     }
 
     /// A pre-vote in epoch 0: it changes nothing, and only `voter` accepts it as its own.
@@ -194,7 +207,8 @@ impl Quorum {
             None if self.standing.is_held => return,
             None => (CallPurpose::AddSelf, self.add_call()),
         };
-        if self.can_call(purpose, &leader) {
+        let is_allowed = purpose == CallPurpose::UpdateSelf || self.may_add_itself();
+        if is_allowed && self.can_call(purpose, &leader) {
             self.call(purpose, leader, call);
         }
     }

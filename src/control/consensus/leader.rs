@@ -177,6 +177,9 @@ impl Quorum {
         if !self.voters().contains(own) && self.are_voters_committed() {
             return Some("it was removed from the voters");
         }
+        if !self.is_fit_to_lead() {
+            return Some("it does not support the cluster's feature levels");
+        }
         let heard_at = self.voters().reached(|key| match leadership.heard_at(key) {
             _ if key.names(own) => self.now.instant,
             heard_at => heard_at.unwrap_or(leadership.since),

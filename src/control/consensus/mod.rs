@@ -11,8 +11,10 @@ mod commits;
 mod describe;
 mod election;
 mod fetch_service;
+mod fitness;
 mod follower;
 mod founding;
+mod generations;
 mod interface;
 mod joining;
 mod layout;
@@ -22,14 +24,19 @@ mod recovery;
 mod requests;
 mod start;
 mod storage;
+mod survivor;
 mod voter_changes;
+mod voter_list;
 mod voters;
 
 use core::time::Duration;
 use std::collections::VecDeque;
 
+pub use fitness::VoterFitness;
+pub use generations::has_recovery_between;
 pub use interface::{InheritedImage, QuorumConfig, QuorumEvent};
 pub use layout::{METADATA_DIRECTORY, METADATA_TOPIC};
+pub use survivor::{BlockingDisk, SurvivingLog};
 
 use crate::config::{ClusterSettings, Endpoint};
 use crate::io::FileName;
@@ -94,6 +101,9 @@ pub struct Quorum {
     calls: calls::QuorumCalls,
     founding: founding::FoundingState,
     standing: joining::VoterStanding,
+    /// `None` under a host that does not read the records.
+    fitness: Option<VoterFitness>,
+    voter_list: voter_list::VoterListWatch,
     events: VecDeque<QuorumEvent>,
     /// Calls and responses that wait until the election state is durable.
     held: Vec<QuorumEvent>,

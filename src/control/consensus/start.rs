@@ -2,6 +2,7 @@
 
 use super::layout::{self, ElectionState};
 use super::recovery::QuorumRecovery;
+use super::voter_list::VoterListWatch;
 use super::{Quorum, QuorumEvent, QuorumPhase, QuorumRole};
 use crate::io::DiskResult;
 use crate::planted::{Bug, planted};
@@ -47,7 +48,7 @@ impl Quorum {
             ));
         }
         if !self.settings.is_controller {
-            return None;
+            return self.objection_to_recovery(found);
         }
         if found.has(layout::ELECTION_FILE) && found.election.is_none() {
             return Some(format!(
@@ -103,7 +104,11 @@ impl Quorum {
         if let Some((bytes, records)) = found.snapshot {
             self.start_from_snapshot(bytes, records);
         }
-        self.repair_restored_log();
+        if self.is_just_recovered() {
+            self.trust_recovered_log();
+        } else {
+            self.repair_restored_log();
+        }
         if !self.standing.needs_repair {
             self.commits.marked = found.committed;
         }
@@ -121,6 +126,7 @@ impl Quorum {
         }
         self.report_at = self.after(self.settings.fetch_timeout * 2);
         self.schedule_snapshot();
+        self.voter_list = VoterListWatch::new(self.voter_ids(), self.voter_list_deadline());
         self.suspect_copy();
         self.introduce();
         let is_alone = self.voters().is_only(self.own.key);

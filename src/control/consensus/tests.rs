@@ -5,6 +5,7 @@ mod faults;
 mod files;
 mod node;
 mod scenarios;
+mod survivors;
 mod world;
 
 use std::panic::catch_unwind;

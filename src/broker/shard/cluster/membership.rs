@@ -200,7 +200,8 @@ impl Shard {
             return;
         }
         let (id, stored) = (self.parts.identity.node, Arc::clone(&self.parts.image));
-        match forgotten_history(id, &stored, self.node().loader.image()) {
+        let is_expected = self.is_recovered_since(&stored);
+        match forgotten_history(id, &stored, self.node().loader.image()).filter(|_| !is_expected) {
             None => self.membership().may_register = true,
             Some(gap) => {
                 self.stopping = true;

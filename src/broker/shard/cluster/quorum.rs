@@ -6,16 +6,20 @@ use std::sync::Arc;
 
 use super::listener::ControllerRequests;
 use super::membership::Membership;
-use crate::consensus::{InheritedImage, Quorum, QuorumConfig, QuorumEvent};
-use crate::controller::{ActiveController, ProbeResult, Reachability};
+use crate::consensus::{
+    InheritedImage, Quorum, QuorumConfig, QuorumEvent, VoterFitness, has_recovery_between,
+};
+use crate::controller::{ActiveController, ProbeResult, Reachability, supported_features};
 use crate::io::{DiskQueue, DiskResult};
-use crate::metadata::{Image, Loader};
+use crate::metadata::{
+    ControllerNode, Image, Loader, METADATA_VERSION, MILLSTREAM_REPLICATION, metadata_level,
+};
 use crate::peers::Lane;
 use crate::protocol::messages::api_versions::ApiVersionsRequest;
 use crate::protocol::{Call, CallFailure, CallResult};
 use crate::shard::{Effect, Message, Shard};
 use crate::store::Owner;
-use crate::types::{Address, Instant, Now, Offset, Uuid};
+use crate::types::{Address, CollectTree as _, Instant, NodeId, Now, Offset, Uuid};
 
 /// The part of [`Owner::Outside`] for the metadata log.
 pub(in crate::shard) const QUORUM_DISK: u32 = 3;
@@ -28,6 +32,8 @@ pub(in crate::shard) struct ClusterNode {
     pub(super) loader: Loader,
     /// The epoch of the last batch that the loader has applied.
     applied_epoch: i32,
+    /// Set if the operator has set `controller.quorum.auto.join.enable`, and not left its default.
+    joins_any_leader: bool,
     pub(super) active: Option<ActiveController>,
     reachability: Reachability,
     /// The active controller's probes in flight whose address has answered before.
@@ -55,6 +61,54 @@ impl ClusterNode {
         let active = self.active.as_mut().filter(|_| self.quorum.is_leader())?;
         active.set_quorum(self.quorum.log_end(), &self.quorum.voter_ids());
         Some(active)
+    }
+
+    /// Tells the quorum what the image, which ends at `end`, means for this node as a voter.
+    fn report_fitness(&mut self, end: Offset) {
+        let (image, supported) = (self.loader.image(), supported_features());
+        let lacking = image.features.iter().find(|(name, level)| {
+            let feature = supported.iter().find(|it| it.name == *name);
+            feature.is_none_or(|it| !(it.level_min..=it.level_max).contains(level))
+        });
+        let lacking_feature = lacking.map(|(name, level)| (name.clone(), *level));
+        // Controllers do not register at these levels, and Kafka's do not change voters.
+        let is_early =
+            (1..metadata_level::CONTROLLERS).contains(&image.feature_level(METADATA_VERSION));
+        let kind = |it: &ControllerNode| (it.id, it.features.contains_key(MILLSTREAM_REPLICATION));
+        let is_millstream = (!self.joins_any_leader && !is_early)
+            .then(|| image.controllers.values().map(kind).collect_tree());
+        self.quorum.set_fitness(VoterFitness { end, lacking_feature, is_millstream });
+    }
+
+    fn took_records(&mut self, end: Offset, epoch: i32) {
+        self.loader.set_kraft_version(self.quorum.kraft_version());
+        self.applied_epoch = epoch;
+        self.report_fitness(end);
+    }
+
+    /// A running broker deletes the replicas that its cluster drops, whereas a start sets them
+    /// aside. So a broker restarts if a recovered quorum has forgotten some of its replicas.
+    fn load_snapshot(
+        &mut self,
+        own: NodeId,
+        (end, epoch): (Offset, i32),
+        records: &[Vec<u8>],
+    ) -> Result<(), String> {
+        let (before, applied) = (Arc::clone(self.loader.image()), self.loader.applied());
+        self.loader.load_snapshot(end, epoch, records)?;
+        self.took_records(end, epoch);
+        let has_run = before.brokers.get(&own).is_some_and(|it| it.incarnation == self.incarnation);
+        if has_run
+            && has_recovery_between(applied, end)
+            && !self.loader.image().keeps_broker_of(&before, own)
+        {
+            return Err(format!(
+                "the metadata quorum was recovered from a log that lacks the registration or some \
+                 replicas of broker {own}. Nothing was deleted: start this broker again, and it \
+                 joins the recovered cluster"
+            ));
+        }
+        Ok(())
     }
 }
 
@@ -111,6 +165,7 @@ impl Shard {
             quorum,
             loader: Loader::new(cluster_id.unwrap_or_default()),
             applied_epoch: 0,
+            joins_any_leader: self.parts.settings.is_set("controller.quorum.auto.join.enable"),
             active: None,
             reachability: Reachability::default(),
             telling_probes: BTreeSet::new(),
@@ -118,6 +173,15 @@ impl Shard {
             requests: ControllerRequests::default(),
             membership: None,
         }));
+        self.node().report_fitness(Offset::ZERO);
+    }
+
+    /// Whether the operator has recovered the quorum since this broker's registration in `stored`,
+    /// and so has accepted that the cluster forgets changes. Broker epochs are offsets.
+    pub(super) fn is_recovered_since(&mut self, stored: &Image) -> bool {
+        let (own, applied) =
+            (stored.brokers.get(&self.parts.identity.node), self.node().loader.applied());
+        own.is_some_and(|own| has_recovery_between(Offset::new(own.epoch.get()), applied))
     }
 
     pub(in crate::shard) fn quorum_disk_answered(
@@ -174,16 +238,15 @@ impl Shard {
                 self.write_meta(id);
             }
             QuorumEvent::Snapshot { end, epoch, records } => {
-                node.loader.load_snapshot(end, epoch, &records)?;
-                node.loader.set_kraft_version(node.quorum.kraft_version());
-                node.applied_epoch = epoch;
+                node.load_snapshot(self.parts.identity.node, (end, epoch), &records)?;
             }
             QuorumEvent::Committed { end, epoch, records } => {
                 node.loader.apply(end, epoch, &records)?;
                 node.active.iter_mut().for_each(|active| active.committed(now, end));
-                node.loader.set_kraft_version(node.quorum.kraft_version());
-                node.applied_epoch = epoch;
+                node.took_records(end, epoch);
             }
+            // The quorum resigns in its next tick.
+            QuorumEvent::Elected if !node.quorum.is_fit_to_lead() => {}
             QuorumEvent::Elected => {
                 let (end, bootstrap) = (node.quorum.log_end(), node.quorum.bootstrap_records());
                 let (settings, prng) = (&self.parts.settings, self.parts.prng.fork());

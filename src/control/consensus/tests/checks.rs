@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::node::QuorumNode;
 use crate::consensus::batches::{SnapshotContent, inspect};
+use crate::consensus::generations::{has_recovery_between, is_recovery_point};
 use crate::consensus::log::LogPoint;
 use crate::consensus::requests::only;
 use crate::consensus::voters::{ReplicaKey, VoterSet};
@@ -13,7 +14,7 @@ use crate::protocol::messages::vote::{self, VoteRequest, VoteResponse};
 use crate::protocol::{ApiKey, Call, Message};
 use crate::record::crc32c;
 use crate::trace::Event;
-use crate::types::{ClusterId, Instant, NodeId, Uuid};
+use crate::types::{ClusterId, Instant, NodeId, Offset, Uuid};
 
 #[derive(Debug, Default)]
 pub(super) struct QuorumLedger {
@@ -237,11 +238,17 @@ impl QuorumLedger {
         let Some(file) = snapshot.filter(|file| file.id != node.run.snapshot) else { return };
         assert!(start == file.id || start == node.run.snapshot, "the log starts at a snapshot");
         node.run.snapshot = file.id;
+        if is_recovery_point(file.id.end) {
+            return;
+        }
         // An inherited snapshot lies before all batches.
         if let Some((end, (epoch, _))) = self.batches.range(..=file.id.end).next_back() {
             assert_eq!(file.id, LogPoint { epoch: *epoch, end: *end }, "snapshots are committed");
         }
-        if let Some((_, voters)) = self.voter_sets.range(..=file.id.end).next_back() {
+        let voters = self.voter_sets.range(..=file.id.end).next_back();
+        let is_current =
+            |end: i64| !has_recovery_between(Offset::new(end), Offset::new(file.id.end));
+        if let Some((_, voters)) = voters.filter(|(end, _)| is_current(**end)) {
             let stored = SnapshotContent::decode(&file.bytes).unwrap().voters;
             assert_eq!(stored.as_ref(), Some(voters), "a snapshot has the voters of its offset");
         }

@@ -1,4 +1,5 @@
 //! One random history: founding, faults and voter changes, then healing and a power cut for all.
+//! Some end with the loss of the majority, and a recovery.
 
 use super::node::{DISK_BYTES, ms};
 use super::world::QuorumWorld;
@@ -37,6 +38,9 @@ pub(super) fn run_history(seed: u64) {
     (0..world.nodes.len()).for_each(|index| world.cut_power(index));
     world.start_all();
     world.settle(ms(5000));
+    if seed % 4 == 1 {
+        world.lose_majority();
+    }
 }
 
 impl QuorumWorld {

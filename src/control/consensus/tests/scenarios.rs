@@ -24,7 +24,7 @@ pub(super) fn cluster(seed: u64, controllers: usize, brokers: usize) -> QuorumWo
 
 impl QuorumWorld {
     /// Adds a machine with `--join`, which is not started.
-    fn add_node(&mut self, join: usize) -> usize {
+    pub(super) fn add_node(&mut self, join: usize) -> usize {
         let mut node = QuorumNode::new(self.nodes.len(), settings(), &mut self.prng);
         node.settings.bootstrap_servers = vec![address_of(join)];
         self.nodes.push(node);

@@ -1,0 +1,82 @@
+//! Keeps a recovered quorum apart from the one that it replaces.
+//!
+//! A recovery raises the epoch by [`EPOCH_LEAP`], so the new quorum fences every request of the old
+//! one. An old controller sees the leap in the response, and ends. A broker follows the new leader,
+//! whose snapshot replaces its log.
+
+use super::Quorum;
+use super::recovery::QuorumRecovery;
+use crate::types::{Address, Offset};
+
+/// Elections raise the epoch by one, so no quorum gets half this far while one of its nodes is down.
+pub(super) const EPOCH_LEAP: i32 = 1 << 23;
+/// A recovery continues the log at the next multiple of this offset, which appends never reach.
+const OFFSET_LEAP: i64 = 1 << 40;
+
+const REJOIN: &str = "millstream cluster recover --rejoin --execute --data";
+
+pub(super) fn is_recovery_point(end: i64) -> bool {
+    end > 0 && end % OFFSET_LEAP == 0
+}
+
+pub(super) fn next_recovery_point(end: i64) -> Option<i64> {
+    (end / OFFSET_LEAP + 1).checked_mul(OFFSET_LEAP)
+}
+
+/// Whether the quorum was recovered between two offsets of the metadata log.
+pub fn has_recovery_between(earlier: Offset, later: Offset) -> bool {
+    earlier.get() / OFFSET_LEAP < later.get() / OFFSET_LEAP
+}
+
+impl Quorum {
+    /// Whether this node was recovered, and has not led since.
+    pub(super) fn is_just_recovered(&self) -> bool {
+        is_recovery_point(self.log.end()) && self.voters().is_only(self.own.key)
+    }
+
+    /// Why a recovered node must not start with its settings.
+    pub(super) fn objection_to_recovery(&self, found: &QuorumRecovery) -> Option<String> {
+        let is_only = found.log.voters_at(i64::MAX).is_some_and(|it| it.is_only(self.own.key));
+        (is_only && is_recovery_point(found.log.end()) && !self.settings.is_controller).then(|| {
+            format!(
+                "`millstream cluster recover` has made node {} the only voter, but it lacks the \
+                 controller role: add controller to process.roles, and a controller listener to \
+                 listeners",
+                self.own.key.node
+            )
+        })
+    }
+
+    /// Ends a controller whose log is older than the recovery that a response shows. Only responses
+    /// count: any client can send a request with a wild epoch.
+    pub(super) fn ends_as_superseded(&mut self, peer: &Address, epoch: i32) -> bool {
+        let has_leapt = epoch.saturating_sub(self.election.epoch) >= EPOCH_LEAP / 2;
+        let is_superseded = has_leapt && self.settings.is_controller && self.log.end() > 0;
+        if is_superseded {
+            self.fail(format!(
+                "the metadata quorum was recovered without this node: the controller at {peer} is \
+                 in epoch {epoch}, and this node in epoch {}. Its metadata log is outdated. To \
+                 join the recovered quorum with the replicas in this directory, run `{REJOIN} {}`",
+                self.election.epoch, self.root
+            ));
+        }
+        is_superseded
+    }
+
+    /// Before it first leads, a recovered node asks each configured controller once. A leader in
+    /// an epoch like its own shows that another node was recovered too.
+    pub(super) fn ends_as_rival(&mut self, peer: &Address, epoch: i32, leader: i32) -> bool {
+        let is_rival = self.standing.possible_rivals.contains(peer)
+            && self.election.epoch.saturating_sub(epoch) < EPOCH_LEAP / 2
+            && leader >= 0
+            && leader != self.own.key.node.get();
+        if is_rival {
+            self.fail(format!(
+                "two nodes were recovered: the controller at {peer} says that node {leader} leads \
+                 the recovered quorum. To join that quorum, run `{REJOIN} {}`",
+                self.root
+            ));
+        }
+        is_rival
+    }
+}

@@ -1,0 +1,86 @@
+//! The voters are in the log, and a change of the settings does not change them. This says so.
+
+use super::Quorum;
+use super::voters::VoterSet;
+use crate::types::{Instant, NodeId};
+
+#[derive(Debug, Default)]
+pub(super) struct VoterListWatch {
+    /// The voters that were last seen in the log.
+    voters: Vec<NodeId>,
+    /// When they are compared with the settings; none once that is done.
+    compare_at: Option<Instant>,
+    /// Set once the voters have changed in this run: then more changes may follow.
+    have_changed: bool,
+}
+
+impl VoterListWatch {
+    pub(super) fn new(voters: Vec<NodeId>, compare_at: Instant) -> Self {
+        Self { voters, compare_at: Some(compare_at), have_changed: false }
+    }
+}
+
+fn lacking(voters: &VoterSet, among: &VoterSet) -> VoterSet {
+    VoterSet::new(voters.iter().filter(|it| among.get(it.key.node).is_none()).cloned())
+}
+
+impl Quorum {
+    pub(super) fn voter_list_deadline(&self) -> Instant {
+        self.now.instant.after(self.settings.fetch_timeout * 2)
+    }
+
+    /// Warns once for each set of voters that differs from the settings, and lasts.
+    pub(super) fn watch_voter_list(&mut self) {
+        if !self.voters().keys().map(|key| key.node).eq(self.voter_list.voters.iter().copied()) {
+            let compare_at = Some(self.voter_list_deadline());
+            self.voter_list =
+                VoterListWatch { voters: self.voter_ids(), compare_at, have_changed: true };
+        }
+        let Some(at) = self.voter_list.compare_at else { return };
+        let Some(text) = self.voter_list_problem() else {
+            self.voter_list.compare_at = None;
+            return;
+        };
+        if (self.is_caught_up() && !self.voter_list.have_changed) || self.is_due(at) {
+            self.voter_list.compare_at = None;
+            self.warn(text);
+        }
+    }
+
+    fn voter_list_problem(&self) -> Option<String> {
+        let (listed, (_, voters)) = (&self.static_voters, self.log.voter_sets().last()?);
+        let node = self.own.key.node;
+        if !self.settings.is_controller {
+            return voters.contains(self.own.key).then(|| {
+                format!(
+                    "node {node} is still a voter, but does not vote without the controller role: run \
+                     `millstream cluster remove-voter {node}`, or add controller to process.roles"
+                )
+            });
+        }
+        let (unlisted, absent) = (lacking(voters, listed), lacking(listed, voters));
+        if listed.is_empty() || (unlisted.is_empty() && absent.is_empty()) {
+            return None;
+        }
+        let mut text = format!(
+            "controller.quorum.voters lists {listed}, but the voters are {voters}: the setting only \
+             finds the cluster, and a change of it is ignored. Correct the setting, or"
+        );
+        let remove =
+            format!(" remove each of {unlisted} with `millstream cluster remove-voter ID`");
+        let add = format!(
+            " start each of {absent}, and run `millstream cluster add-voter ID` if it does not join \
+             by itself"
+        );
+        text += &match (unlisted.is_empty(), absent.is_empty()) {
+            (false, false) => format!("{add}, and{remove}"),
+            (false, true) => remove,
+            (true, _) => add,
+        };
+        if self.leader_id() < 0 {
+            text += ". That needs a leader: if most voters are lost for good, see `millstream cluster \
+                     recover --help`";
+        }
+        Some(text)
+    }
+}
