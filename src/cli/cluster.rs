@@ -3,6 +3,7 @@
 mod brokers;
 mod dev;
 mod overview;
+mod recover;
 mod status;
 mod voters;
 
@@ -31,6 +32,7 @@ enum Action {
     ElectLeaders(brokers::ElectArgs),
     AddVoter(voters::AddVoterArgs),
     RemoveVoter(voters::RemoveVoterArgs),
+    Recover(recover::RecoverArgs),
 }
 
 /// Runs the command.
@@ -46,5 +48,6 @@ pub fn run(args: &ClusterArgs) -> Result<(), CliError> {
         Action::ElectLeaders(args) => brokers::elect(args),
         Action::AddVoter(args) => voters::add(args),
         Action::RemoveVoter(args) => voters::remove(args),
+        Action::Recover(args) => recover::run(args),
     }
 }

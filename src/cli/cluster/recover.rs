@@ -1,0 +1,196 @@
+//! `millstream cluster recover`.
+
+mod directory;
+mod report;
+
+use core::time::Duration;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args};
+
+use self::directory::StoppedNode;
+use self::report::{RecoveryOutcome, RecoveryReport};
+use crate::cli::json::Json;
+use crate::cli::output::{print, print_json};
+use crate::cli::{CliError, timestamp};
+use crate::client::Cluster;
+use crate::consensus::SurvivingLog;
+use crate::metadata::{Image, Loader, METADATA_VERSION};
+use crate::protocol::messages::describe_cluster::{
+    DescribeClusterRequest, DescribeClusterResponse,
+};
+use crate::types::{Address, CollectTree as _, Offset};
+
+/// The time that each former controller has to say that it runs.
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(1);
+/// The `endpoint_type` of DescribeCluster that asks for controllers.
+const CONTROLLERS: i8 = 2;
+
+/// Make a quorum of one stopped node, after most controllers are lost for good
+///
+/// Run it on the machine of the surviving node with the newest metadata log: the highest epoch, then the
+/// highest offset. It shows what may be lost, and changes nothing without --execute. Afterwards start that
+/// node, then the surviving brokers, then replacements with empty directories.
+///
+/// The old voters must stay off: a majority of them would be a second cluster with the same id. Each of them
+/// may start again with an empty directory, or after --rejoin.
+#[derive(Debug, Args)]
+#[command(
+    group = ArgGroup::new("node").args(["path", "data", "config"]).required(true).multiple(true),
+    after_help = "\
+Examples:
+  millstream cluster recover --data /var/lib/millstream              show what may be lost
+  millstream cluster recover --config server.properties --execute    recover from this node
+  millstream cluster recover --data /var/lib/millstream --rejoin --execute
+                                                                     on another surviving controller"
+)]
+pub(super) struct RecoverArgs {
+    /// The node's data directory, or its file of settings
+    #[arg(conflicts_with_all = ["data", "config"])]
+    path: Option<PathBuf>,
+    /// The data directory; with several log directories, the one with __cluster_metadata-0
+    #[arg(long, short, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// The node's file of settings, for its log.dirs; --data wins over it
+    #[arg(long, short, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Set this controller's metadata log aside, so that it joins a quorum that another node has recovered.
+    /// It keeps its replicas
+    #[arg(long)]
+    rejoin: bool,
+    /// Make the change
+    #[arg(long)]
+    execute: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+impl RecoverArgs {
+    fn root(&self) -> Result<PathBuf, CliError> {
+        let (file, directory) = match &self.path {
+            Some(path) if path.is_file() => (Some(path), None),
+            path => (self.config.as_ref(), path.as_ref().or(self.data.as_ref())),
+        };
+        match (directory, file) {
+            (Some(directory), _) => Ok(directory.clone()),
+            (None, file) => directory::named_in(file.expect("clap requires one of the three")),
+        }
+    }
+}
+
+pub(super) fn run(args: &RecoverArgs) -> Result<(), CliError> {
+    let node = StoppedNode::lock(&args.root()?)?;
+    let disk = &mut |op| node.perform(op);
+    let log = SurvivingLog::read(&node.root, node.id, node.directory_id, disk)
+        .map_err(CliError::Message)?;
+    if args.rejoin {
+        return rejoin(args, &node, &log);
+    }
+    let image = image_of(&node, &log)?;
+    let outcome = if log.is_just_recovered() {
+        RecoveryOutcome::AlreadyRecovered
+    } else if log.is_whole_quorum() {
+        RecoveryOutcome::OnlyVoter
+    } else {
+        refuse_working_quorum(&node, &log, &image)?;
+        if args.execute { RecoveryOutcome::Recovered } else { RecoveryOutcome::Planned }
+    };
+    let report = RecoveryReport { node: &node, log: &log, image: &image, outcome };
+    if !args.json {
+        print(report.findings())?;
+    }
+    if outcome == RecoveryOutcome::Recovered {
+        let records = image.recovery_records(node.id);
+        log.recover(records, timestamp::now(), disk).map_err(|reason| {
+            CliError::Message(format!("{reason}. Remove the cause, and run the command again"))
+        })?;
+    }
+    if args.json { print_json(&report.json()) } else { print(report.conclusion()) }
+}
+
+fn image_of(node: &StoppedNode, log: &SurvivingLog) -> Result<Image, CliError> {
+    let (mut loader, root) = (Loader::new(node.cluster_id), &node.root);
+    loader.apply(log.end(), log.epoch(), &log.records()).map_err(|reason| {
+        CliError::Message(format!("could not read the metadata log in {root}: {reason}"))
+    })?;
+    if loader.image().feature_level(METADATA_VERSION) == 0 {
+        let cause = log.damage().map_or_else(
+            || "it is of a standalone broker, or of a node that was emptied".to_owned(),
+            |damage| format!("its metadata log is damaged: {damage}"),
+        );
+        return Err(CliError::Message(format!(
+            "{root} has no metadata of a cluster, since {cause}. Run the command on a node that \
+             has kept its metadata log"
+        )));
+    }
+    Ok(Image::clone(loader.image()))
+}
+
+/// A leader shows that the majority is not lost, or that another node was recovered already.
+fn refuse_working_quorum(
+    node: &StoppedNode,
+    log: &SurvivingLog,
+    image: &Image,
+) -> Result<(), CliError> {
+    let registered = image.controllers.values().map(|controller| {
+        let first = controller.endpoints.first();
+        (controller.id, first.map(|at| Address { host: at.host.clone(), port: at.port }))
+    });
+    let others = log.voters().into_iter().chain(registered).filter(|(id, _)| *id != node.id);
+    let addresses: BTreeSet<Address> = others.filter_map(|(_, address)| address).collect_tree();
+    let cluster_id = node.cluster_id.to_string();
+    for address in addresses.iter().map(Address::to_string) {
+        if let Some(leader) = leader_at(&address, &cluster_id) {
+            return Err(CliError::Message(format!(
+                "the quorum works: the controller at {address} says that node {leader} leads it. A \
+                 recovery would make a second cluster, so nothing was changed. Start node {}; if \
+                 another node was recovered, run this command with --rejoin first",
+                node.id
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn leader_at(address: &str, cluster_id: &str) -> Option<i32> {
+    let mut cluster = Cluster::new(address).ok()?;
+    cluster.set_timeout(CONTROLLER_TIMEOUT);
+    let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
+    let answer = cluster.ask_at_most(address, i16::MAX, &request).ok()?;
+    let response: DescribeClusterResponse<'_> = answer.decode().ok()?;
+    let has_leader = response.error_code == 0 && response.controller_id >= 0;
+    (has_leader && response.cluster_id == cluster_id).then_some(response.controller_id)
+}
+
+fn rejoin(args: &RecoverArgs, node: &StoppedNode, log: &SurvivingLog) -> Result<(), CliError> {
+    let (id, root, aside) = (node.id, &node.root, log.aside_path());
+    let has_log = log.end() > Offset::ZERO;
+    if has_log && args.execute {
+        log.set_aside(&mut |op| node.perform(op)).map_err(CliError::Message)?;
+    }
+    if args.json {
+        return print_json(&Json::object([
+            ("directory", Json::text(root)),
+            ("node", id.get().into()),
+            ("cluster_id", Json::text(node.cluster_id)),
+            ("executed", Json::Bool(has_log && args.execute)),
+            ("old_log", has_log.then(|| Json::text(&aside)).into()),
+        ]));
+    }
+    let next = "Start it with settings that name the recovered node: it fetches the metadata, and \
+                becomes a voter.";
+    print(match (has_log, args.execute) {
+        (false, _) => format!("Node {id} has no metadata log to set aside. {next}\n"),
+        (true, true) => format!("The metadata log of node {id} is now in {aside}. {next}\n"),
+        (true, false) => format!(
+            "Node {id} would move its metadata log (epoch {}, offset {}) to {aside}, and take over \
+             the metadata of the recovered quorum. Its replicas then follow the leaders of that \
+             quorum, and drop the records that those lack.\nNothing was changed. Add --execute to \
+             do it.\n",
+            log.epoch(),
+            log.end()
+        ),
+    })
+}

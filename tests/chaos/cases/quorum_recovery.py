@@ -1,0 +1,79 @@
+"""The majority of the controllers is lost for good."""
+
+import json
+import shutil
+
+import admin
+from broker import BINARY
+from cases import case
+from clients import Failed
+from cluster import expect
+from judge import compare_replicas
+from sandbox import shell
+
+RECORDS = [str(number) for number in range(100)]
+
+
+def recover(*arguments):
+    return shell(BINARY, "cluster", "recover", *arguments)
+
+
+def expect_refusal(node, text):
+    try:
+        printed = recover(node.data, "--execute")
+    except Failed as error:
+        return expect(f"'{text}' in {error}", text in str(error), True)
+    raise Failed(f"the recovery of {node} was not refused: {printed}")
+
+
+def expect_exit(cluster, node, text):
+    node.may_end = True
+    cluster.wait(f"{node} to exit", node.has_ended)
+    expect(f"the exit of {node}", (node.process.returncode, bool(node.says(text))), (1, True))
+    node.kill()
+    node.may_end = False
+
+
+@case("chaos")
+def lost_majority(cluster):
+    """One voter of three is recovered. An emptied node, an old voter and brokers with newer metadata return."""
+    nodes = emptied, old, survivor = [cluster.add(number) for number in (1, 2, 3)]
+    steady, ahead = cluster.add(4, "broker"), cluster.add(5, "broker")
+    voters = ",".join(f"{node.id}@{node.controller_address}" for node in nodes)
+    for node in cluster.nodes.values():
+        node.settings |= {"controller.quorum.bootstrap.servers": None, "controller.quorum.voters": voters}
+    cluster.start(*cluster.nodes.values())
+    topics = {"kept": [1, 2, 3], "on-brokers": [1, 4, 5], "on-old-voter": [1, 2]}
+    for topic, replicas in topics.items():
+        admin.create(cluster, topic, [replicas])
+        admin.write(cluster, topic, *RECORDS)
+    cluster.settle()
+    expect_refusal(survivor, "in use by a running node")
+    survivor.kill()
+    ahead.stop()
+    cluster.start(ahead)
+    admin.create(cluster, "forgotten", [[5]])
+    expect_refusal(survivor, "the quorum works")
+    emptied.kill()
+    old.kill()
+    shutil.rmtree(emptied.data)
+
+    plan = json.loads(recover("--config", survivor.properties(), "--json"))
+    at_risk = {it["topic"] for it in plan["partitions_at_risk"]}
+    expect("the plan", (plan["outcome"], plan["voters"]), ("planned", [1, 2, 3]))
+    expect("the topics at risk", at_risk, {"on-brokers", "on-old-voter"})
+    expect("the warning", "must stay off" in recover("--data", survivor.data, "--execute"), True)
+    expect("a second run", json.loads(recover(survivor.data, "--execute", "--json"))["outcome"], "already_recovered")
+
+    survivor.start()
+    expect_exit(cluster, ahead, "start this broker again")
+    old.start()
+    expect_exit(cluster, old, "recovered without this node")
+    recover(old.data, "--rejoin", "--execute")
+    cluster.start(emptied, ahead, old)
+    expect("the voters", sorted(cluster.voters()), [1, 2, 3])
+    expect("the running broker has a log line", bool(steady.says("fetched the metadata snapshot")), True)
+    for topic in topics:
+        admin.write(cluster, topic, "after")
+        expect(f"the records of {topic}", admin.read(cluster, topic), [*RECORDS, "after"])
+    return compare_replicas(cluster)
