@@ -6,8 +6,7 @@ use clap_complete::engine::ArgValueCompleter;
 use super::json::Json;
 use super::names::{complete_group, complete_topic, complete_topic_setting};
 use super::output::{print, print_rows};
-use super::produce::key_and_value;
-use super::{Bootstrap, CliError};
+use super::{Bootstrap, CliError, units};
 use crate::client::ClientError;
 use crate::client::configs::{Resource, Setting, alter, describe};
 use crate::protocol::ErrorCode;
@@ -17,8 +16,8 @@ use crate::protocol::ErrorCode;
 #[command(after_help = "\
 Examples:
   millstream configs describe --topic visits
-  millstream configs set --topic visits retention.ms=3600000
-  millstream configs set --all-brokers log.retention.ms=86400000
+  millstream configs set --topic visits retention.ms=1h
+  millstream configs set --all-brokers log.retention.ms=1d
   millstream configs delete --topic visits retention.ms")]
 pub struct ConfigsArgs {
     #[command(subcommand)]
@@ -47,13 +46,13 @@ Examples:
     /// Change settings
     #[command(after_help = "\
 Examples:
-  millstream configs set --topic visits retention.ms=3600000 cleanup.policy=compact
-  millstream configs set --all-brokers log.retention.ms=86400000 --dry-run")]
+  millstream configs set --topic visits retention.ms=1h cleanup.policy=compact
+  millstream configs set --all-brokers log.retention.ms=1d --dry-run")]
     Set {
         #[command(flatten)]
         of: Of,
-        /// The settings
-        #[arg(required = true, value_name = "NAME=VALUE", value_parser = key_and_value,
+        /// The settings; times and sizes may have a unit, such as 7d or 1MiB
+        #[arg(required = true, value_name = "NAME=VALUE", value_parser = units::setting,
             add = ArgValueCompleter::new(complete_topic_setting))]
         settings: Vec<(String, String)>,
         #[command(flatten)]

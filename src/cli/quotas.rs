@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 
 use super::json::Json;
 use super::output::{print, print_json, print_rows};
-use super::{Bootstrap, CliError};
+use super::{Bootstrap, CliError, units};
 use crate::client::quotas::{Entity, Quotas, alter, describe};
 
 /// Show and set the quotas of users, client ids and addresses
@@ -18,8 +18,8 @@ Quotas:
   connection_creation_rate  connections per second, for addresses
 
 Examples:
-  millstream quotas set --client-id batch producer_byte_rate=1048576
-  millstream quotas set --default-client-id consumer_byte_rate=10485760
+  millstream quotas set --client-id batch producer_byte_rate=1MiB
+  millstream quotas set --default-client-id consumer_byte_rate=10MiB
   millstream quotas set --ip 10.0.0.7 connection_creation_rate=20
   millstream quotas delete --client-id batch producer_byte_rate
   millstream quotas list")]
@@ -47,12 +47,12 @@ Examples:
     /// Set quotas
     #[command(after_help = "\
 Examples:
-  millstream quotas set --client-id batch producer_byte_rate=1048576
+  millstream quotas set --client-id batch producer_byte_rate=1MiB
   millstream quotas set --user ann --default-client-id request_percentage=50")]
     Set {
         #[command(flatten)]
         whose: Whose,
-        /// The quotas
+        /// The quotas; byte rates may have a unit, such as 1MiB
         #[arg(required = true, value_name = "QUOTA=NUMBER", value_parser = quota)]
         quotas: Vec<(String, f64)>,
         #[command(flatten)]
@@ -120,8 +120,9 @@ impl Whose {
 
 fn quota(text: &str) -> Result<(String, f64), String> {
     let split = text.split_once('=').filter(|(name, _)| !name.is_empty());
-    let (name, value) = split.ok_or("write QUOTA=NUMBER, such as producer_byte_rate=1048576")?;
-    let value = value.parse().map_err(|_| format!("{value} is not a number"))?;
+    let (name, value) = split.ok_or("write QUOTA=NUMBER, such as producer_byte_rate=1MiB")?;
+    let number = units::with_units_resolved(name, value)?;
+    let value = number.parse().map_err(|_| format!("{value} is not a number"))?;
     Ok((name.to_owned(), value))
 }
 

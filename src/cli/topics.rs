@@ -9,7 +9,6 @@ use self::trim::TrimArgs;
 use super::json::Json;
 use super::names::{TopicsArg, complete_topic, complete_topic_setting};
 use super::output::{print, print_json};
-use super::produce::key_and_value;
 use super::question::Consent;
 use super::table::Table;
 use super::{Bootstrap, CliError, units};
@@ -28,7 +27,7 @@ mod trim;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  millstream topics create visits --partitions 6 --set retention.ms=3600000
+  millstream topics create visits --partitions 6 --set retention.ms=1h
   millstream topics list
   millstream topics describe visits
   millstream topics trim visits --before 2026-01-31T12:00:00Z --execute
@@ -63,7 +62,7 @@ enum Action {
 Examples:
   millstream topics create visits
   millstream topics create visits --partitions 6 --replication-factor 3 --if-not-exists
-  millstream topics create fast --set ack.durability=memory --set retention.ms=3600000")]
+  millstream topics create fast --set ack.durability=memory --set retention.ms=1h")]
     Create {
         #[command(flatten)]
         topics: ExactTopicsArg,
@@ -73,9 +72,9 @@ Examples:
         /// Number of replicas of each partition [default: the broker's default.replication.factor]
         #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
         replication_factor: Option<i16>,
-        /// A setting of the topic, such as retention.ms=3600000; may be given several times
+        /// A setting of the topic, such as retention.ms=1h; may be given several times
         #[arg(long = "set", visible_alias = "config", value_name = "KEY=VALUE",
-            value_parser = key_and_value, add = ArgValueCompleter::new(complete_topic_setting))]
+            value_parser = units::setting, add = ArgValueCompleter::new(complete_topic_setting))]
         settings: Vec<(String, String)>,
         /// Succeed if the topic exists already, and leave it as it is
         #[arg(long)]

@@ -6,9 +6,9 @@ use std::time::Duration;
 use clap::Args;
 use clap_complete::engine::{ArgValueCandidates, ArgValueCompleter};
 
-use crate::cli::CliError;
 use crate::cli::names::complete_topic;
-use crate::cli::produce::{AcksArg, codec, codecs, key_and_value};
+use crate::cli::produce::{AcksArg, codec, codecs};
+use crate::cli::{CliError, units};
 use crate::client::{Acks, Cluster};
 use crate::load::transaction_protocol::ProducerProtocol;
 use crate::load::{
@@ -130,7 +130,7 @@ pub(super) struct LoadOptions {
     pub(super) replication_factor: Option<i16>,
     /// A setting of new topics, such as ack.durability=memory; may be given several times
     #[arg(long = "set", visible_alias = "config", value_name = "KEY=VALUE",
-        value_parser = key_and_value, help_heading = "Topics")]
+        value_parser = units::setting, help_heading = "Topics")]
     pub(super) settings: Vec<(String, String)>,
 }
 

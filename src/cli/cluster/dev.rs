@@ -13,7 +13,6 @@ use clap::Args;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cli::output::print;
-use crate::cli::produce::key_and_value;
 use crate::cli::serve::PORT_STEP;
 use crate::cli::signals::Signals;
 use crate::cli::table::Table;
@@ -51,7 +50,7 @@ pub(super) struct DevArgs {
         value_parser = clap::value_parser!(u16).range(1..=62_000))]
     port: u16,
     /// A setting of all nodes; may be given several times
-    #[arg(long, short, value_name = "NAME=VALUE", value_parser = key_and_value)]
+    #[arg(long, short, value_name = "NAME=VALUE", value_parser = units::setting)]
     set: Vec<(String, String)>,
 }
 

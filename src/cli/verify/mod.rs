@@ -21,7 +21,7 @@ use self::readers::Reader;
 use self::writers::{Progress, Shape};
 use super::json::Json;
 use super::output::{print, print_json};
-use super::produce::{codec, codecs, key_and_value};
+use super::produce::{codec, codecs};
 use super::signals::Signals;
 use super::{Bootstrap, CliError, units};
 use crate::client::admin::{NewTopic, create_topic, delete_topic};
@@ -65,7 +65,7 @@ pub struct VerifyArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
     /// A setting of the new topic, such as segment.bytes=1048576; may be given several times
-    #[arg(long = "set", visible_alias = "config", value_name = "KEY=VALUE", value_parser = key_and_value)]
+    #[arg(long = "set", visible_alias = "config", value_name = "KEY=VALUE", value_parser = units::setting)]
     settings: Vec<(String, String)>,
     /// Write for this many seconds
     #[arg(long, short, value_name = "SECONDS", default_value_t = 10)]
