@@ -3,8 +3,8 @@
 use core::time::Duration;
 
 use millstream::config::{
-    BrokerSettings, Durability, Endpoint, Properties, SecurityProtocol, Sources, Validation,
-    describe_broker,
+    BrokerSettings, Definition, Durability, Endpoint, Kind, Properties, SecurityProtocol,
+    SettingError, Sources, Validation, broker_settings, describe_broker,
 };
 use millstream::types::NodeId;
 
@@ -103,12 +103,12 @@ fn contradictions_are_named_with_both_sides() {
         ),
         ("wal.commit.bytes.max=5000", "1: wal.commit.bytes.max=5000: expected a multiple of 4096"),
         (
-            "wal.file.bytes=104857600",
+            "wal.file.bytes=104857600\nsocket.request.max.bytes=104857600",
             "1: wal.file.bytes=104857600: \
              expected more than socket.request.max.bytes, which is 104857600",
         ),
         (
-            "wal.bytes.max=134217728",
+            "wal.bytes.max=134217728\nwal.file.bytes=134217728",
             "1: wal.bytes.max=134217728: \
              expected at least twice wal.file.bytes, which is 134217728",
         ),
@@ -127,7 +127,7 @@ fn contradictions_are_named_with_both_sides() {
             "1: max.connections.per.ip.overrides=::1:1,b: b: expected address:number",
         ),
         (
-            "group.consumer.session.timeout.ms=5000",
+            "group.consumer.session.timeout.ms=5000\ngroup.consumer.min.session.timeout.ms=45000",
             "1: group.consumer.session.timeout.ms=5000: \
              expected at least group.consumer.min.session.timeout.ms, which is 45000",
         ),
@@ -146,6 +146,49 @@ fn contradictions_are_named_with_both_sides() {
         ),
     ] {
         assert_eq!(errors(text), format!("server.properties:{expected}"));
+    }
+}
+
+#[test]
+fn defaults_follow_what_was_given() {
+    for (setting, name, value) in [
+        ("socket.request.max.bytes=134217728", "wal.file.bytes", "135266304"),
+        ("socket.request.max.bytes=2147483647", "wal.bytes.max", "4294967296"),
+        ("wal.bytes.max=134217728", "wal.file.bytes", "67108864"),
+        ("wal.file.bytes=1073741824", "wal.bytes.max", "2147483648"),
+        ("broker.heartbeat.interval.ms=10000", "broker.session.timeout.ms", "40000"),
+        ("replica.fetch.wait.max.ms=40000", "replica.lag.time.max.ms", "80000"),
+        ("group.max.session.timeout.ms=5000", "group.min.session.timeout.ms", "5000"),
+        ("group.consumer.session.timeout.ms=4000", "group.consumer.heartbeat.interval.ms", "1000"),
+        ("group.streams.heartbeat.interval.ms=50000", "group.streams.session.timeout.ms", "200000"),
+        (
+            "group.consumer.session.timeout.ms=50000",
+            "group.consumer.min.session.timeout.ms",
+            "45000",
+        ),
+    ] {
+        let described = describe_broker(&given(&[setting]).unwrap(), |it| it == name);
+        assert_eq!(described[0].value.as_deref(), Some(value), "{setting}");
+    }
+}
+
+/// A value that is valid by itself needs no second setting, on a node of a cluster either.
+#[test]
+fn no_default_contradicts_a_single_number() {
+    let node = [
+        "listeners=PLAINTEXT://:9092,CONTROLLER://:9093",
+        "controller.quorum.bootstrap.servers=a:9093,b:9093",
+    ];
+    let is_number = |it: &&Definition| matches!(it.kind, Kind::Int | Kind::Long | Kind::Short);
+    for definition in broker_settings().filter(is_number) {
+        for number in [8, 1 << 24, 1 << 28] {
+            let setting = format!("{}={number}", definition.name);
+            let Err(errors) = given(&[node[0], node[1], &setting]) else { continue };
+            let SettingError { name, problem, .. } = &errors.0[0];
+            let names_another = broker_settings()
+                .any(|other| other.name.contains('.') && problem.contains(other.name));
+            assert!(name == definition.name && !names_another, "{setting}: {errors}");
+        }
     }
 }
 

@@ -19,6 +19,7 @@ const BROKER: &[(&str, &str)] = &[
 ];
 
 const STANDALONE: &str = "a single node runs standalone, with a notice";
+const DEFAULTS_FOLLOW: &str = "the defaults of other settings follow it";
 
 /// Where we judge otherwise, and why.
 const OTHERWISE: &[(&str, &str)] = &[
@@ -50,7 +51,9 @@ const OTHERWISE: &[(&str, &str)] = &[
     ("process.roles=broker", STANDALONE),
     ("controller.quorum.voters=1@localhost", STANDALONE),
     ("queued.max.request.bytes=5", "no effect"),
-    ("replica.fetch.wait.max.ms=40000", STANDALONE),
+    ("replica.fetch.wait.max.ms=40000", DEFAULTS_FOLLOW),
+    ("group.consumer.session.timeout.ms=30000", DEFAULTS_FOLLOW),
+    ("group.consumer.heartbeat.interval.ms=1", DEFAULTS_FOLLOW),
     ("log.cleaner.dedupe.buffer.size=100", "no effect"),
     ("min.cleanable.dirty.ratio=NaN", "no comparison with NaN ever holds"),
     ("min.cleanable.dirty.ratio=0x1p-1", "nobody writes hexadecimal fractions"),

@@ -14,7 +14,7 @@ use super::topic::inherited;
 
 /// Settings that a broker keeps in a range: `kind.setting` lies between its `group.kind.min.setting`
 /// and `group.kind.max.setting`.
-const RANGED: &[&str] = &[
+pub(super) const RANGED: &[&str] = &[
     "consumer.session.timeout.ms",
     "consumer.heartbeat.interval.ms",
     "consumer.assignment.interval.ms",
@@ -30,7 +30,7 @@ const RANGED: &[&str] = &[
 ];
 
 /// The kinds of groups whose session has to outlast the heartbeats.
-const WITH_SESSIONS: &[&str] = &["consumer", "share", "streams"];
+pub(super) const WITH_SESSIONS: &[&str] = &["consumer", "share", "streams"];
 
 /// What all kinds of groups have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

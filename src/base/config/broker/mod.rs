@@ -5,6 +5,7 @@ mod alone;
 mod cluster;
 mod coordination;
 mod directories;
+mod following;
 mod network;
 mod operation;
 mod quotas;

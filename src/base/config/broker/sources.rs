@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use super::{directories, following};
 use crate::config::alteration::limit_problem;
-use crate::config::definition::Effect;
+use crate::config::definition::{Definition, Effect};
 use crate::config::definitions;
 use crate::config::error::{self, Notice, Place, SettingError, SettingErrors};
 use crate::config::layers::{Given, Layers};
 use crate::config::properties::{Properties, Property};
 use crate::config::providers::{Provided, Providers, Surroundings};
-use crate::config::{reader, typing};
+use crate::config::reader::{self, Reader};
+use crate::config::typing;
 
 /// `memory.bytes` on a machine so small that a quarter of it would be less.
 const MEMORY_BYTES_MIN: u64 = 256 << 20;
@@ -50,6 +52,16 @@ pub struct Sources<'a> {
 }
 
 impl Sources<'_> {
+    /// The log directories alone, whatever is wrong with other settings; empty if they cannot be read.
+    pub fn log_directories(&self, surroundings: &dyn Surroundings) -> Vec<String> {
+        let mut given = self.given(&mut Vec::new());
+        let provided = provide(&mut given, surroundings, &mut Vec::new()).unwrap_or_default();
+        let layers = Layers::new(given, BTreeMap::new(), provided);
+        let value = |definition: &'static Definition| layers.found(definition);
+        let reader = Reader::new(definitions::broker_setting, &value);
+        directories::log_directories(&reader).unwrap_or_default()
+    }
+
     /// What was given, once every value of it is known to be one, and what to tell about it.
     pub(super) fn layers(
         &self,
@@ -86,7 +98,8 @@ impl Sources<'_> {
     fn computed(&self, given: &BTreeMap<String, Given>) -> BTreeMap<&'static str, String> {
         let told = given.get("cores").and_then(|cores| cores.text.trim().parse().ok());
         let memory_bytes = self.machine.default_memory_bytes(told.unwrap_or(0));
-        let mut computed = BTreeMap::from([("memory.bytes", memory_bytes.to_string())]);
+        let mut computed = following::defaults(given);
+        computed.insert("memory.bytes", memory_bytes.to_string());
         if !given.contains_key("node.id") && !given.contains_key("broker.id") {
             let node = definitions::broker_setting("node.id").and_then(|node| node.default);
             computed.insert("broker.id", node.expect("a node has an id without a file").to_owned());

@@ -95,9 +95,10 @@ fn check_wal(
         let problem = format!("expected a multiple of {COMMIT_BLOCK_BYTES}");
         return Err(reader.refuse("wal.commit.bytes.max", problem));
     }
-    // A batch is logged in one piece, and a request may hold no more than one.
-    if settings.wal_file_bytes_max <= request_bytes_max as u64 {
-        let request = "socket.request.max.bytes";
+    // A batch is logged in one piece. Where a default cannot follow, the log makes a larger file for it.
+    let request = "socket.request.max.bytes";
+    let are_given = !reader.is_default(request) && !reader.is_default("wal.file.bytes");
+    if are_given && settings.wal_file_bytes_max <= request_bytes_max as u64 {
         let problem = format!("expected more than {request}, which is {request_bytes_max}");
         return Err(reader.refuse_pair("wal.file.bytes", request, problem));
     }

@@ -1,0 +1,125 @@
+//! Defaults that follow the given settings, so that a default never contradicts one of those.
+
+use std::collections::BTreeMap;
+
+use crate::config::definitions;
+use crate::config::group::{RANGED, WITH_SESSIONS};
+use crate::config::layers::Given;
+use crate::config::value::Value;
+
+const REQUEST: &str = "socket.request.max.bytes";
+const WAL_FILE: &str = "wal.file.bytes";
+const WAL: &str = "wal.bytes.max";
+const MIB: i64 = 1 << 20;
+/// Heartbeats in a session, where one of the two times follows the other.
+const HEARTBEATS: i64 = 4;
+
+/// Two settings of which `lower` must not exceed `upper`.
+struct OrderedPair {
+    lower: String,
+    upper: String,
+    /// Whether equal values are a contradiction too.
+    is_strict: bool,
+    /// `upper` divided by `lower` after one of them has followed the other.
+    ratio: i64,
+}
+
+fn pairs() -> Vec<OrderedPair> {
+    let pair = |lower: &str, upper: &str, is_strict, ratio| {
+        let (lower, upper) = (lower.to_owned(), upper.to_owned());
+        OrderedPair { lower, upper, is_strict, ratio }
+    };
+    let bound = |lower: &str, upper: &str| pair(lower, upper, false, 1);
+    let mut pairs = vec![
+        pair("broker.heartbeat.interval.ms", "broker.session.timeout.ms", true, HEARTBEATS),
+        pair("replica.fetch.wait.max.ms", "replica.lag.time.max.ms", false, 2),
+        pair("replica.fetch.wait.max.ms", "replica.socket.timeout.ms", false, 2),
+        bound("group.min.session.timeout.ms", "group.max.session.timeout.ms"),
+        bound("group.streams.num.standby.replicas", "group.streams.max.standby.replicas"),
+    ];
+    for kind in WITH_SESSIONS {
+        let [heartbeat, session] =
+            ["heartbeat.interval", "session.timeout"].map(|it| format!("group.{kind}.{it}.ms"));
+        pairs.push(pair(&heartbeat, &session, true, HEARTBEATS));
+    }
+    for (kind, setting) in RANGED.iter().filter_map(|name| name.split_once('.')) {
+        let [least, value, most] =
+            ["min.", "", "max."].map(|end| format!("group.{kind}.{end}{setting}"));
+        pairs.extend([bound(&least, &value), bound(&value, &most)]);
+    }
+    pairs
+}
+
+/// The given numbers, and the defaults that have moved so far.
+struct Numbers<'a> {
+    given: &'a BTreeMap<String, Given>,
+    moved: BTreeMap<&'static str, String>,
+}
+
+impl Numbers<'_> {
+    fn get(&self, name: &str) -> i64 {
+        let definition = definitions::broker_setting(name).expect("a setting of the tables");
+        let given = self.given.get(name).map(|given| given.text.as_str());
+        let text = given.or(self.moved.get(name).map(String::as_str)).or(definition.default);
+        match text.map(|text| Value::parse(definition, text)) {
+            Some(Ok(Value::Whole(number))) => number,
+            other => panic!("{name} was checked to be a whole number: {other:?}"),
+        }
+    }
+
+    /// Moves a default. Returns false if the setting is given, or cannot have that value.
+    fn follow(&mut self, name: &str, number: i64) -> bool {
+        let definition = definitions::broker_setting(name).expect("a setting of the tables");
+        let (_, most) = definition.kind.whole_range().expect("a whole number");
+        let text = number.min(most).to_string();
+        let may = !self.given.contains_key(name) && Value::parse(definition, &text).is_ok();
+        if may {
+            self.moved.insert(definition.name, text);
+        }
+        may
+    }
+
+    /// Given values outrank moved defaults, and those outrank untouched ones.
+    fn rank(&self, name: &str) -> (bool, bool) {
+        (self.given.contains_key(name), self.moved.contains_key(name))
+    }
+
+    /// Returns whether a default has moved.
+    fn put_in_order(&mut self, pair: &OrderedPair) -> bool {
+        let (lower, upper) = (self.get(&pair.lower), self.get(&pair.upper));
+        if lower < upper || (lower == upper && !pair.is_strict) {
+            return false;
+        }
+        match self.rank(&pair.lower) > self.rank(&pair.upper) {
+            true => self.follow(&pair.upper, lower.saturating_mul(pair.ratio)),
+            false => self.follow(&pair.lower, (upper / pair.ratio).max(pair.is_strict.into())),
+        }
+    }
+
+    /// A file holds the largest request, and the log holds two files.
+    fn fit_wal(&mut self) {
+        let mut file = self.get(WAL_FILE).max((self.get(REQUEST) / MIB + 1) * MIB);
+        if self.given.contains_key(WAL) {
+            file = file.min(self.get(WAL) / 2);
+        }
+        self.follow(WAL_FILE, file);
+        self.follow(WAL, self.get(WAL).max(self.get(WAL_FILE).saturating_mul(2)));
+    }
+}
+
+/// The defaults that differ from the tables because of `given`, whose values are valid each by itself.
+/// Contradictions between given values remain, for the checks to name.
+pub(super) fn defaults(given: &BTreeMap<String, Given>) -> BTreeMap<&'static str, String> {
+    /// One more than the longest chain: a bound, the heartbeat, the session, and its bound.
+    const ROUNDS_MAX: usize = 5;
+    let (mut numbers, pairs) = (Numbers { given, moved: BTreeMap::new() }, pairs());
+    numbers.fit_wal();
+    let of_wal = numbers.moved.clone();
+    for _ in 0..ROUNDS_MAX {
+        if pairs.iter().filter(|pair| numbers.put_in_order(pair)).count() == 0 {
+            return numbers.moved;
+        }
+    }
+    // No defaults fit between the given values. With those of the tables the error names a given one.
+    of_wal
+}
