@@ -102,3 +102,66 @@ fn alterations_change_throttles_and_not_the_place_in_a_cluster() {
     );
     assert_eq!(altered.cluster, None);
 }
+
+/// The setting for which a new node refuses to serve alone.
+fn sign(text: &str) -> Option<String> {
+    let settings = start(&text.replace("; ", "\n")).unwrap().settings;
+    settings.misspelt_quorum().or_else(|| settings.sign_of_other_nodes()).map(|sign| sign.name)
+}
+
+#[test]
+fn settings_for_one_of_several_nodes_are_recognized() {
+    for name in [
+        "controller.quorum.bootstrap.server",
+        "controller.quorum.voter",
+        "controller.qourum.voters",
+        "controller.bootstrap.servers",
+        "quorum.voters",
+        "cfg.controller.quorum.voters",
+        "cfg.process.roles",
+        "KAFKA_CONTROLLER_QUORUM_VOTERS",
+    ] {
+        assert_eq!(sign(&format!("{name}=x")).as_deref(), Some(name));
+    }
+    let own = format!("{LISTENERS}controller.quorum.bootstrap.servers=localhost:9093\n");
+    for (base, more, name) in [
+        ("", "process.roles=broker,controller", "process.roles"),
+        ("", "process.roles=broker", "process.roles"),
+        ("", "process.roles=controller; listeners=CONTROLLER://:9093", "process.roles"),
+        ("", "process.roles=broker; controller.quorum.voters=1@a:9093", "process.roles"),
+        ("", "zookeeper.connect=a:2181,b:2181", "zookeeper.connect"),
+        ("", "zookeeper.connect=a:2181; broker.id=0", "zookeeper.connect"),
+        ("", "zookeeper.connect=a:2181; broker.id=2", "zookeeper.connect"),
+        ("", "zookeeper.connect=a:2181; min.insync.replicas=2", "zookeeper.connect"),
+        (LISTENERS, "node.id=2", "node.id"),
+        (LISTENERS, "default.replication.factor=3", "default.replication.factor"),
+        (LISTENERS, "controller.quorum.voters=", "controller.quorum.voters"),
+        (LISTENERS, "controller.quorum.voters=1@a:1 2@b:1", "controller.quorum.voters"),
+        (&own, "controller.quorum.voter=1@a:1,2@b:1", "controller.quorum.voter"),
+        (&own, "inter.broker.listener.name=X; min.insync.replicas=2", "min.insync.replicas"),
+    ] {
+        assert_eq!(sign(&[base, more].concat()).as_deref(), Some(name), "{more}");
+    }
+}
+
+#[test]
+fn settings_for_a_single_node_and_for_a_real_cluster_pass() {
+    let roles = "process.roles=broker,controller; ";
+    for lines in [
+        &[""][..],
+        &[include_str!("server.properties")],
+        &[LISTENERS],
+        &["node.id=7; default.replication.factor=3"],
+        &[LISTENERS, roles, "node.id=0; controller.quorum.voters=0@kafka:9093"],
+        &[
+            LISTENERS,
+            roles,
+            "controller.quorum.bootstrap.servers=localhost:9093; min.insync.replicas=2",
+        ],
+        &[LISTENERS, roles, VOTERS, "controller.quorum.voter=1@a:1,2@b:1"],
+        &["zookeeper.connect=localhost:2181; broker.id=0; offsets.topic.replication.factor=1"],
+        &["zookeeper.connect=zookeeper:2181; confluent.metrics.reporter.bootstrap.servers=a:1"],
+    ] {
+        assert_eq!(sign(&lines.concat()), None, "{lines:?}");
+    }
+}

@@ -27,8 +27,8 @@ pub use alteration::{Operation, Unalterable, altered_list, check_alterable};
 pub use broker::{
     Assignor, BrokerSettings, ClassicGroups, ClusterSettings, CompactionSettings, ConsumerGroups,
     LogFormat, Machine, NetworkSettings, OffsetSettings, OperationSettings, QuotaSettings,
-    ReplicationSettings, Resolved, Sources, StorageSettings, StreamsGroups, TopicCreation,
-    TransactionSettings, Validation,
+    RUNS_STANDALONE, ReplicationSettings, Resolved, Sources, StorageSettings, StreamsGroups,
+    TopicCreation, TransactionSettings, Validation,
 };
 pub use client_metrics::ClientMetricsSettings;
 pub use definition::{Allowed, Definition, Effect, Inherited, Kind, Update};
@@ -38,8 +38,8 @@ pub use definitions::{
     undeclared_broker_settings,
 };
 pub use describe::{
-    Described, NO_EFFECT, Source, Synonym, VERSION, describe_broker, describe_broker_defaults,
-    describe_client_metrics, describe_group, describe_topic,
+    Described, NO_EFFECT, Source, Synonym, VERSION, describe_broker,
+    describe_broker_defaults, describe_client_metrics, describe_group, describe_topic,
 };
 pub use error::{Notice, Place, SettingError, SettingErrors};
 pub use group::{

@@ -8,8 +8,9 @@ use std::net::SocketAddr;
 
 use super::listeners::{self, Open, OpenListeners};
 use super::start::Start;
-use crate::config::{Durability, LogFormat};
+use crate::config::{ClusterSettings, Durability, LogFormat};
 
+const SESSION: &str = "broker.session.timeout.ms";
 /// What it says on a machine that could do more.
 const SLOWER: &str = "  tuning       `millstream check` says what would make this machine faster";
 
@@ -151,10 +152,37 @@ fn cluster_lines(start: &Start, open: &OpenListeners) -> String {
         return "  roles        broker".to_owned();
     };
     let roles = if cluster.is_broker { "broker and controller" } else { "controller" };
-    let address = listeners::address_of(endpoint);
-    format!(
-        "  roles        {roles}; add a node with `millstream serve --node-id N --join {address}`"
-    )
+    let mut command =
+        format!("millstream serve --node-id N --join {}", listeners::address_of(endpoint));
+    command.extend(shared_options(start, cluster, open).iter().map(|it| format!(" {it}")));
+    // A controller does not know the listeners of the brokers.
+    let rest = if cluster.is_broker { "" } else { " and the --listener-names of the brokers" };
+    format!("  roles        {roles}; add a node with `{command}`{rest}")
+}
+
+/// The options that give a new node what all nodes of this cluster need to have alike.
+fn shared_options(start: &Start, cluster: &ClusterSettings, open: &OpenListeners) -> Vec<String> {
+    let (settings, inter_broker) = (&start.settings, &cluster.inter_broker_listener);
+    let mut names: Vec<&str> = open.identity.endpoints.iter().map(|it| it.name.as_str()).collect();
+    // The first name gets the port of --listen, which is for clients.
+    names.sort_by_key(|name| *name == inter_broker);
+    let mut options = Vec::new();
+    if !matches!(names[..], [] | ["PLAINTEXT"]) {
+        options.push(format!("--listener-names {}", names.join(",")));
+    }
+    let controller = &cluster.controller_listener_names[0];
+    let replicas = settings.topic_creation.replication_factor;
+    let session = cluster.session_timeout.as_millis();
+    let has_choice = names.len() != 1 && inter_broker != "PLAINTEXT";
+    for (is_needed, name, value) in [
+        (has_choice, "inter.broker.listener.name", inter_broker.clone()),
+        (controller != "CONTROLLER", "controller.listener.names", controller.clone()),
+        (replicas > 1, "default.replication.factor", replicas.to_string()),
+        (settings.is_set(SESSION), SESSION, session.to_string()),
+    ] {
+        options.extend(is_needed.then(|| format!("--set {name}={value}")));
+    }
+    options
 }
 
 /// A broker goes on when nobody reads what it says.

@@ -16,6 +16,7 @@ pub(super) struct OpenListeners {
     pub(super) for_controller: Vec<Open>,
     /// What other nodes and clients are told of them.
     pub(super) identity: Identity,
+    pub(super) warnings: Vec<String>,
 }
 
 /// Takes the data directory and all ports.
@@ -41,7 +42,26 @@ pub(super) fn claim(start: &Start) -> Result<(Claim, OpenListeners), ServeError>
         controller_endpoints: advertised(&for_controller),
         own_controller,
     };
-    Ok((claim, OpenListeners { for_clients, for_controller, identity }))
+    let all = settings.listeners.iter().chain(controllers).zip(claim.bound());
+    let mut warnings: Vec<String> =
+        all.filter_map(|(it, bound)| hidden_loopback(&it.endpoint.host, bound)).collect();
+    warnings.dedup();
+    Ok((claim, OpenListeners { for_clients, for_controller, identity, warnings }))
+}
+
+/// A warning if a host name leads to loopback only, as Debian's `/etc/hosts` has the machine's own.
+fn hidden_loopback(host: &str, bound: &[SocketAddr]) -> Option<String> {
+    let name = host.to_lowercase();
+    let is_meant =
+        host.parse::<IpAddr>().is_ok() || name.contains("localhost") || name.contains("loopback");
+    let address = bound.first()?.ip();
+    (!is_meant && bound.iter().all(|it| it.ip().is_loopback())).then(|| {
+        format!(
+            "listeners: {host} resolves to the loopback address {address} on this machine, so nodes \
+             and clients on other machines cannot connect: give {host} its network address in \
+             /etc/hosts, or listen on 0.0.0.0 and name {host} in advertised.listeners"
+        )
+    })
 }
 
 /// The listeners with all addresses of their hosts.
@@ -159,4 +179,23 @@ pub(super) fn nearest(open: &[Open]) -> String {
     };
     let nearest = told().find(is_own).or_else(|| told().next());
     nearest.map(address_of).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_that_leads_only_to_loopback_is_reported() {
+        let warning = |host, addresses: &[&str]| {
+            let bound: Vec<SocketAddr> = addresses.iter().map(|it| it.parse().unwrap()).collect();
+            hidden_loopback(host, &bound)
+        };
+        let text = warning("node1", &["127.0.1.1:9092"]).unwrap();
+        assert!(text.contains("node1 resolves to the loopback address 127.0.1.1"), "{text}");
+        assert_eq!(warning("node1", &["127.0.1.1:9092", "192.0.2.1:9092"]), None);
+        assert_eq!(warning("localhost", &["127.0.0.1:9092", "[::1]:9092"]), None);
+        assert_eq!(warning("127.0.1.1", &["127.0.1.1:9092"]), None);
+        assert_eq!(warning("", &["[::]:9092"]), None);
+    }
 }

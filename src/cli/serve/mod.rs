@@ -1,10 +1,12 @@
 //! `millstream serve`.
 
+mod data;
 mod failure;
 mod greeting;
 mod leaders;
 mod listeners;
 mod logs;
+mod lower_settings;
 mod machine;
 mod options;
 mod service;
@@ -47,22 +49,31 @@ pub struct ServeArgs {
     /// A file of settings as for Apache Kafka's brokers
     #[arg(long, short, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// A setting that wins over the file; may be given several times
+    /// A setting that wins over the file, with units such as 7d or 1MiB; may be given several times
     #[arg(long, short, value_name = "NAME=VALUE")]
     set: Vec<String>,
+    /// A setting that the file and --set win over; may be given several times. A default log.dirs
+    /// stays in use once it has a broker's data, unless the command line names another
+    #[arg(long, value_name = "NAME=VALUE")]
+    default: Vec<String>,
     /// The directory for the data, short for --set log.dirs=DIR
     #[arg(long, short, value_name = "DIR")]
     data: Option<String>,
     /// Where to listen, short for --set listeners=PLAINTEXT://HOST:PORT; port 0 takes a free one
     #[arg(long, short, value_name = "HOST:PORT")]
     listen: Option<String>,
+    /// The listeners that the brokers of the cluster have, comma-separated. The first listens where
+    /// --listen says, the others two, three and more ports above it [default: PLAINTEXT]
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    listener_names: Vec<String>,
     /// Cores to use, short for --set cores=N; 0 for all
     #[arg(long, value_name = "N")]
     cores: Option<u32>,
     /// Refuse names of settings that are not known, instead of warning
     #[arg(long)]
     strict: bool,
-    /// The number of this node in its cluster, short for --set node.id=N
+    /// The number of this node in its cluster, short for --set node.id=N [default: the one that the
+    /// data directory has, else 1]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     node_id: Option<i32>,
     /// Run as the first node of a cluster that others can join. Existing data is kept and converted
@@ -120,6 +131,7 @@ fn serve(mut start: Start, signals: Signals, begun: Instant) -> Result<(), Serve
     }
     let is_slow = findings.iter().any(|finding| finding.grade == Grade::Slow);
     let (claim, open) = claim(&mut start, voice)?;
+    open.warnings.iter().for_each(|warning| voice.notice(warning));
     let (start, settings) = (&start, &start.settings);
     let mut broker = Broker::start(shards::configs(start, &open.identity), claim)?;
     signals.stop_on(broker.stopper());
@@ -143,6 +155,7 @@ fn serve(mut start: Start, signals: Signals, begun: Instant) -> Result<(), Serve
 fn claim(start: &mut Start, voice: Voice) -> Result<(Claim, OpenListeners), ServeError> {
     match listeners::claim(start) {
         Err(error) if start.fall_back_to_standalone() => {
+            start.refuse_solitude(&[error.to_string()])?;
             let claimed = listeners::claim(start)?;
             voice.notice(&format!(
                 "this broker runs standalone, without its controller listener: {error}"

@@ -1,13 +1,16 @@
 //! Turns the options of `serve` into settings.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
+use std::path::Path;
 
 use super::listeners::address_of;
 use super::{ServeArgs, ServeError};
+use crate::cli::units;
 use crate::config::{Endpoint, Properties, parse_address};
 
 /// Kafka's port.
 const PORT: u16 = 9092;
+const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 /// The distance between the default ports of two nodes.
 pub(in crate::cli) const PORT_STEP: u16 = 100;
 
@@ -15,13 +18,28 @@ pub(in crate::cli) const PORT_STEP: u16 = 100;
 pub(super) struct ServeOptions<'a> {
     pub(super) args: &'a ServeArgs,
     pub(super) file: Option<&'a Properties>,
+    /// The `name=value` that apply where neither gives the setting.
+    pub(super) defaults: &'a [String],
+    /// The node id in the directories that the settings name, or else in the default one.
+    pub(super) stored_node: Option<i32>,
+}
+
+/// `name=value` with a unit in the value resolved. Other texts are refused later, with the settings.
+pub(super) fn without_unit(option: &str, setting: &str) -> Result<String, ServeError> {
+    let Some((name, value)) = setting.split_once('=') else { return Ok(setting.to_owned()) };
+    let value = units::with_units_resolved(name.trim(), value);
+    let value = value.map_err(|problem| ServeError::Request(format!("{option} {problem}")))?;
+    Ok(format!("{name}={value}"))
 }
 
 impl ServeOptions<'_> {
     /// The settings of the command line; later ones win.
     pub(super) fn overrides(&self) -> Result<Vec<String>, ServeError> {
         let args = self.args;
-        let mut overrides = args.set.clone();
+        let mut overrides = self.defaults.to_vec();
+        for setting in &args.set {
+            overrides.push(without_unit("--set", setting)?);
+        }
         if !args.join.is_empty() {
             if let Some(wrong) = args.join.iter().find(|text| parse_address(text).is_none()) {
                 return Err(refuse(
@@ -30,29 +48,41 @@ impl ServeOptions<'_> {
                     "HOST:PORT of a controller, such as node1:9093",
                 ));
             }
-            if self.node().is_none() {
+            if !self.has_node_id() && self.stored_node.is_none() {
                 let words = "--join needs --node-id N, a number that no other node has";
                 return Err(ServeError::Request(words.to_owned()));
             }
             overrides.push(format!("controller.quorum.bootstrap.servers={}", args.join.join(",")));
         }
-        overrides.extend(args.node_id.map(|node| format!("node.id={node}")));
+        // The default needs no setting, and stays described as the default.
+        let stored = self.stored_node.filter(|node| !self.has_node_id() && *node != 1);
+        overrides.extend(args.node_id.or(stored).map(|node| format!("node.id={node}")));
+        if !args.listener_names.is_empty() && self.given(PROTOCOL_MAP).is_none() {
+            let entries = args.listener_names.iter().map(|name| format!("{name}:PLAINTEXT"));
+            overrides.push(format!("{PROTOCOL_MAP}={}", entries.collect::<Vec<_>>().join(",")));
+        }
         overrides.extend(self.listeners()?.map(|listeners| format!("listeners={listeners}")));
         overrides.extend(self.data()?.map(|data| format!("log.dirs={data}")));
         overrides.extend(args.cores.map(|cores| format!("cores={cores}")));
         Ok(overrides)
     }
 
-    /// The value of a setting in `--set`, or else in the file.
-    fn given(&self, name: &str) -> Option<&str> {
-        let mut set = self.args.set.iter().filter_map(|set| set.split_once('='));
+    /// The value of a setting on the command line, or else in the file.
+    pub(super) fn given(&self, name: &str) -> Option<&str> {
+        let set = self.defaults.iter().chain(&self.args.set);
+        let mut set = set.filter_map(|set| set.split_once('='));
         let set = set.rfind(|(given, _)| given.trim() == name).map(|(_, value)| value);
         let in_file = || self.file?.counting().find(|it| it.name == name);
         set.or_else(|| in_file().map(|it| it.value.as_str())).map(str::trim)
     }
 
+    fn has_node_id(&self) -> bool {
+        self.args.node_id.is_some() || self.given("node.id").or(self.given("broker.id")).is_some()
+    }
+
     fn node(&self) -> Option<i32> {
-        self.args.node_id.or_else(|| self.given("node.id")?.parse().ok())
+        let given = self.given("node.id").or(self.given("broker.id"));
+        self.args.node_id.or_else(|| given.map_or(self.stored_node, |id| id.parse().ok()))
     }
 
     /// The id that default ports and directories follow, so that nodes can share a machine.
@@ -65,7 +95,11 @@ impl ServeOptions<'_> {
             let is_given = self.given("log.dirs").or(self.given("log.dir")).is_some();
             // Without --join the node may be a standalone broker that grows, and keeps its data.
             let is_apart = !is_given && !self.args.join.is_empty() && self.place() != 1;
-            return Ok(is_apart.then(|| format!("millstream-data-{}", self.place())));
+            let apart = format!("millstream-data-{}", self.place());
+            // The first node of a cluster stays in the default directory, whatever its id is.
+            let is_first = self.stored_node == Some(self.place())
+                && !(self.has_node_id() && Path::new(&apart).exists());
+            return Ok((is_apart && !is_first).then_some(apart));
         };
         if data.contains(',') || data.trim() != data || data.is_empty() {
             let expected = "one directory, without commas or blanks around its name";
@@ -79,12 +113,13 @@ impl ServeOptions<'_> {
         let (args, given) = (self.args, self.given("listeners"));
         let chosen = match &args.listen {
             Some(listen) => Some(listener("--listen", "PLAINTEXT", listen)?),
-            None if self.file.is_none() && given.is_none() => {
+            None if given.is_none() && (self.file.is_none() || !args.listener_names.is_empty()) => {
                 let port = PORT + PORT_STEP * (self.place().max(0) - 1).rem_euclid(100) as u16;
                 Some(format!("PLAINTEXT://{}", SocketAddr::new(self.default_host()?, port)))
             }
             None => None,
         };
+        let chosen = self.named(chosen)?;
         let has_role = |role| self.given("process.roles").is_none_or(|roles| roles.contains(role));
         if !args.asks_for_cluster() || !has_role("controller") {
             return Ok(chosen);
@@ -106,6 +141,26 @@ impl ServeOptions<'_> {
         others.retain(|_| has_role("broker"));
         others.push(&controller);
         Ok(Some(others.join(",")))
+    }
+
+    /// Turns the one listener of the options into those of `--listener-names`.
+    fn named(&self, chosen: Option<String>) -> Result<Option<String>, ServeError> {
+        let names = &self.args.listener_names;
+        if names.is_empty() {
+            return Ok(chosen);
+        }
+        let refused = |expected| refuse("--listener-names", &names.join(","), expected);
+        let first = chosen.as_deref().and_then(Endpoint::parse);
+        let first =
+            first.ok_or_else(|| refused("--listen HOST:PORT too, since listeners is set"))?;
+        // The port above the first is the controller's.
+        let listeners = names.iter().zip([0].into_iter().chain(2..)).map(|(name, step)| {
+            let port = if first.port == 0 { 0 } else { first.port.saturating_add(step) };
+            let is_name = !name.is_empty() && !name.contains([':', '/', ' ']);
+            is_name.then(|| format!("{name}://{}", address_of(&Endpoint { port, ..first.clone() })))
+        });
+        let listeners: Option<Vec<String>> = listeners.collect();
+        Ok(Some(listeners.ok_or_else(|| refused("names such as PLAINTEXT,INTERNAL"))?.join(",")))
     }
 
     /// Loopback, unless the node joins another machine: then the address by which it reaches that one.
@@ -149,10 +204,15 @@ mod tests {
     use super::*;
 
     fn overrides(line: &str) -> String {
+        overrides_over(line, None)
+    }
+
+    fn overrides_over(line: &str, stored_node: Option<i32>) -> String {
         let command = ServeArgs::augment_args(Command::new("serve").no_binary_name(true));
         let matches = command.try_get_matches_from(line.split_whitespace()).unwrap();
         let args = ServeArgs::from_arg_matches(&matches).unwrap();
-        let overrides = ServeOptions { args: &args, file: None }.overrides();
+        let overrides =
+            ServeOptions { args: &args, file: None, defaults: &[], stored_node }.overrides();
         overrides.map_or_else(|error| error.to_string(), |all| all.join(" "))
     }
 
@@ -168,8 +228,24 @@ mod tests {
             ("--node-id 2 --join 127.0.0.1:1 -s process.roles=broker -d d", ":9192 log.dirs=d"),
             ("--join 127.0.0.1:9093", "a number that no other node has"),
             ("--join node1", "such as node1:9093"),
+            ("--cluster --listener-names A,B -l h:10", "=A://h:10,B://h:12,CONTROLLER://h:11"),
+            ("--listener-names A -s listeners=B://:1", "since listeners is set"),
+            ("--listener-names A://h:1", "such as PLAINTEXT,INTERNAL"),
         ] {
             assert!(overrides(line).ends_with(end), "{line}: {}", overrides(line));
+        }
+    }
+
+    #[test]
+    fn a_node_keeps_the_id_and_the_directory_of_its_data() {
+        for (line, stored, end) in [
+            ("--join 127.0.0.1:9093", 1, "CONTROLLER://127.0.0.1:9093"),
+            ("--join 127.0.0.1:9093", 3, "CONTROLLER://127.0.0.1:9293"),
+            ("--node-id 3 --join 127.0.0.1:9093", 3, "CONTROLLER://127.0.0.1:9293"),
+            ("--node-id 2 --join 127.0.0.1:9093", 1, ":9193 log.dirs=millstream-data-2"),
+        ] {
+            let overrides = overrides_over(line, Some(stored));
+            assert!(overrides.ends_with(end), "{line}: {overrides}");
         }
     }
 }

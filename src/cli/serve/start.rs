@@ -5,17 +5,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
+use super::data::{has_data, is_of_node, is_standalone};
+use super::lower_settings::LowerSettings;
 use super::options::ServeOptions;
 use super::surroundings::Process;
 use super::{ServeArgs, ServeError, machine};
 use crate::config::{
-    BrokerSettings, Listener, Machine, Notice, Properties, Resolved, SettingErrors, Sources,
+    BrokerSettings, Listener, Machine, Notice, Properties, RUNS_STANDALONE, Resolved, SettingError,
+    SettingErrors, Sources,
 };
-use crate::consensus::METADATA_DIRECTORY;
 use crate::types::{ClusterId, Timestamp};
 
-/// Only the directories of cluster nodes have these.
-const NODE_FILES: [&str; 2] = [METADATA_DIRECTORY, "metadata-committed-offset"];
+const NOT_ALONE: &str = "not started: with these settings a new node would serve as a cluster of its \
+    own; if it is the first node of a new cluster, start it with --cluster";
 
 /// What a broker is started with.
 pub(super) struct Start {
@@ -28,6 +30,8 @@ pub(super) struct Start {
     pub(super) cores: u16,
     /// When a broker last ran on this data.
     pub(super) last_run: Option<Timestamp>,
+    /// Whether no broker had run on this data before this process.
+    is_new: bool,
 }
 
 impl Start {
@@ -39,11 +43,14 @@ impl Start {
             Ok::<_, ServeError>(Properties::parse_bytes(&name, &bytes)?)
         });
         let file = file.transpose()?;
-        let overrides = ServeOptions { args, file: file.as_ref() }.overrides()?;
-        let overrides: Vec<&str> = overrides.iter().map(String::as_str).collect();
         let machine = Machine { memory_bytes: machine::memory_bytes(), cores: machine::cores() };
-        let sources =
-            Sources { file: file.as_ref(), overrides: &overrides, machine, strict: args.strict };
+        let sources = Sources { file: file.as_ref(), overrides: &[], machine, strict: args.strict };
+        let options = ServeOptions { args, file: file.as_ref(), defaults: &[], stored_node: None };
+        let LowerSettings { defaults, stored_node, notice } =
+            LowerSettings::find(&options, &sources)?;
+        let overrides = ServeOptions { defaults: &defaults, stored_node, ..options }.overrides()?;
+        let overrides: Vec<&str> = overrides.iter().map(String::as_str).collect();
+        let sources = Sources { overrides: &overrides, ..sources };
         let resolved = BrokerSettings::resolve_in(&sources, &Process);
         let kept = keep_standalone(&sources, &resolved).filter(|_| !args.asks_for_cluster());
         let (Resolved { mut settings, notices }, reason) = match kept {
@@ -51,8 +58,16 @@ impl Start {
             None => (resolved?, None),
         };
         let mut notices: Vec<String> =
-            notices.iter().map(Notice::to_string).chain(reason).collect();
+            notices.iter().map(Notice::to_string).chain(notice).chain(reason).collect();
         let (root, others) = split(&settings.log_directories);
+        let is_new = !settings.log_directories.iter().any(|path| has_data(Path::new(path)));
+        if is_new && !args.cluster {
+            // --controller-listen asks for a cluster of one node, whatever the roles are.
+            let sign = || settings.sign_of_other_nodes().filter(|_| !args.asks_for_cluster());
+            if let Some(sign) = settings.misspelt_quorum().or_else(sign) {
+                return Err(not_alone(&notices, &sign));
+            }
+        }
         settings.needs_other_nodes |= args.asks_for_cluster();
         if settings.needs_other_nodes && settings.cluster.is_none() {
             notices.push("not started: these settings do not make a cluster node".to_owned());
@@ -71,7 +86,7 @@ impl Start {
             cores => cores.try_into().unwrap_or(u16::MAX),
         };
         let last_run = last_written(Path::new(&root));
-        Ok(Self { settings: Arc::new(settings), notices, root, others, cores, last_run })
+        Ok(Self { settings: Arc::new(settings), notices, root, others, cores, last_run, is_new })
     }
 
     pub(super) fn controller_listeners(&self) -> &[Listener] {
@@ -83,6 +98,13 @@ impl Start {
         !self.settings.needs_other_nodes
             && !is_of_node(Path::new(&self.root))
             && Arc::make_mut(&mut self.settings).cluster.take().is_some()
+    }
+
+    /// Ends the start of a new node that has fallen back to standalone for `reason`, if its settings
+    /// expect other nodes.
+    pub(super) fn refuse_solitude(&self, reason: &[String]) -> Result<(), ServeError> {
+        let sign = self.settings.sign_of_other_nodes().filter(|_| self.is_new);
+        sign.map_or(Ok(()), |sign| Err(not_alone(reason, &sign)))
     }
 
     /// The log directories, for people.
@@ -120,14 +142,10 @@ fn keep_standalone(
         .then(|| (kept, format!("this broker stays standalone: {reason}")))
 }
 
-fn is_of_node(root: &Path) -> bool {
-    NODE_FILES.iter().any(|name| root.join(name).exists())
-}
-
-fn is_standalone(root: &Path) -> bool {
-    let mut files = std::fs::read_dir(root.join("metadata")).into_iter().flatten().flatten();
-    !is_of_node(root)
-        && files.any(|file| file.path().extension().is_some_and(|it| it == "snapshot"))
+fn not_alone(notices: &[String], sign: &SettingError) -> ServeError {
+    let notices = notices.iter().map(|it| it.trim_end_matches(RUNS_STANDALONE).to_owned());
+    let lines: Vec<String> = notices.chain([sign.to_string(), NOT_ALONE.to_owned()]).collect();
+    ServeError::Request(lines.join("\n"))
 }
 
 /// Reads `CLUSTER_ID`, as Kafka's container image does. Returns a notice if it is malformed.

@@ -8,9 +8,9 @@ use crate::config::listener::{Endpoint, Listener, Listeners, SecurityProtocol, p
 use crate::config::reader::Reader;
 use crate::types::{Address, ClusterId, NodeId};
 
-const ROLES: &str = "process.roles";
-const VOTERS: &str = "controller.quorum.voters";
-const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
+pub(super) const ROLES: &str = "process.roles";
+pub(super) const VOTERS: &str = "controller.quorum.voters";
+pub(super) const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 const INTER_BROKER: &str = "inter.broker.listener.name";
 const HEARTBEAT: &str = "broker.heartbeat.interval.ms";
 const SESSION: &str = "broker.session.timeout.ms";
@@ -18,6 +18,8 @@ const SESSION: &str = "broker.session.timeout.ms";
 const NEVER: Duration = Duration::from_secs(10 * 365 * 86_400);
 const SHARED_LISTENER: &str = "clients share the inter-broker listener, so any client can pose as \
     a broker: add a listener that only nodes reach, and name it in inter.broker.listener.name";
+/// Ends the notice about a mistake in the cluster settings of a single node.
+pub const RUNS_STANDALONE: &str = "; this broker runs standalone, and no node can join it";
 /// Earlier releases did not open the listener, so an upgrade must not do so silently.
 const EXPOSED_CONTROLLER: &str = "other machines can reach the controller listener, which accepts \
     changes such as deleting topics: let only nodes reach it, or give it the host 127.0.0.1";
@@ -125,7 +127,7 @@ pub(super) fn read(
         }
         Err(error) if has_others => Err(error),
         Err(mut error) => {
-            error.problem.push_str("; this broker runs standalone, and no node can join it");
+            error.problem.push_str(RUNS_STANDALONE);
             notices.push(Notice::Doubtful(error));
             Ok(None)
         }
@@ -206,7 +208,7 @@ fn check_fetch_wait(reader: &Reader<'_>) -> Result<(), SettingError> {
     Ok(())
 }
 
-fn parse_voter(text: &str) -> Option<(NodeId, Address)> {
+pub(super) fn parse_voter(text: &str) -> Option<(NodeId, Address)> {
     let (id, address) = text.split_once('@')?;
     Some((NodeId::new(id.parse().ok().filter(|id| *id >= 0)?), parse_address(address)?))
 }

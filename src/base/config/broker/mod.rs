@@ -10,12 +10,13 @@ mod network;
 mod operation;
 mod quotas;
 mod replication;
+mod solitude;
 mod sources;
 mod storage;
 
 use std::collections::BTreeMap;
 
-pub use self::cluster::ClusterSettings;
+pub use self::cluster::{ClusterSettings, RUNS_STANDALONE};
 pub use self::coordination::{
     Assignor, ClassicGroups, ConsumerGroups, OffsetSettings, StreamsGroups, TransactionSettings,
 };

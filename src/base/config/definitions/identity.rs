@@ -15,7 +15,8 @@ use crate::config::definition::{
 #[rustfmt::skip]
 pub(super) static ROWS: &[Definition] = &[
     row("node.id", Int, Some("1"), from(0), ReadOnly, Effective,
-        "The number by which this broker is known in its cluster."),
+        "The number by which this broker is known in its cluster; unset means the one that its data \
+         directory has."),
     row("broker.id", Int, Some("-1"), Any, ReadOnly, Effective,
         "An older name of node.id, which it has to equal where both are set."),
     row("broker.rack", Text, None, Any, ReadOnly, Effective,

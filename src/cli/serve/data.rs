@@ -1,0 +1,56 @@
+//! What the data directories say before the broker opens them: whether they are new, and whose they are.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Access, access};
+
+use crate::config::Properties;
+use crate::consensus::METADATA_DIRECTORY;
+
+const META_PROPERTIES: &str = "meta.properties";
+/// Only the directories of cluster nodes have these.
+const NODE_FILES: [&str; 2] = [METADATA_DIRECTORY, "metadata-committed-offset"];
+
+pub(super) fn is_of_node(root: &Path) -> bool {
+    NODE_FILES.iter().any(|name| root.join(name).exists())
+}
+
+pub(super) fn is_standalone(root: &Path) -> bool {
+    let mut files = fs::read_dir(root.join("metadata")).into_iter().flatten().flatten();
+    !is_of_node(root)
+        && files.any(|file| file.path().extension().is_some_and(|it| it == "snapshot"))
+}
+
+/// Whether a broker has run here and belongs to a cluster, of one node or more. Kafka's format step
+/// alone writes `meta.properties` too.
+pub(super) fn has_data(root: &Path) -> bool {
+    let has_run = root.join("wal").is_dir() || is_of_node(root);
+    is_standalone(root) || (has_run && root.join(META_PROPERTIES).exists())
+}
+
+/// The node id in the first of the directories that has one. The broker checks the files later.
+pub(super) fn node_id(directories: &[String]) -> Option<i32> {
+    directories.iter().find_map(|directory| {
+        let bytes = fs::read(Path::new(directory).join(META_PROPERTIES)).ok()?;
+        let file = Properties::parse_bytes(META_PROPERTIES, &bytes).ok()?;
+        let id = file.counting().find(|property| property.name == "node.id")?;
+        id.value.trim().parse().ok().filter(|id| *id >= 0)
+    })
+}
+
+/// Whether `directory` is one of `all`, under any spelling or link.
+pub(super) fn is_among(directory: &str, all: &[String]) -> bool {
+    let real = |path: &str| -> PathBuf {
+        let real = fs::canonicalize(path).or_else(|_| std::path::absolute(path));
+        real.unwrap_or_else(|_| path.into())
+    };
+    all.iter().any(|other| real(other) == real(directory))
+}
+
+/// Whether this process may write to a directory, or create it.
+pub(super) fn is_writable(directory: &str) -> bool {
+    let path = std::path::absolute(directory).unwrap_or_else(|_| directory.into());
+    let existing = path.ancestors().find(|path| path.exists());
+    existing.is_some_and(|path| access(path, Access::WRITE_OK).is_ok())
+}
