@@ -87,6 +87,14 @@ fn entrypoint_in(directory: &Path, variables: &[(&str, &str)], arguments: &[&str
     let (place, data) = (directory.to_str().unwrap(), "/var/lib/millstream");
     let script = fs::read_to_string("packaging/entrypoint").unwrap();
     let script = script.replace("/mnt/shared/config", place).replace(data, place);
+    // The files `mounted` and `cluster-id` stand for Bitnami's volume, and record CLUSTER_ID.
+    let script = format!(
+        "mountpoint() {{ [ -e {place}/mounted ]; }}\n{}",
+        script.replace(
+            "\nexec ",
+            &format!("\necho \"${{CLUSTER_ID:-}}\" > {place}/cluster-id\nexec ")
+        )
+    );
     let program = directory.join("millstream");
     fs::write(&program, "#!/bin/sh\nprintf '%s\\n' \"$@\"\n").unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
@@ -141,6 +149,40 @@ fn a_container_takes_the_variables_of_kafkas_image() {
     let expected = set(&[&[admin, told, listens], &others[..]].concat());
     assert_eq!(settings(&variables, &["--strict"]), expected);
     assert_eq!(entrypoint(&[], &["topics", "list"]), ["topics", "list"]);
+}
+
+#[test]
+fn a_container_takes_the_variables_of_bitnamis_image() {
+    let directory = scratch("entrypoint-bitnami");
+    let variables = [
+        ("KAFKA_CFG_NODE_ID", "2"),
+        ("KAFKA_CFG_CONTROLLER_QUORUM_VOTERS", "1@a:9093,2@b:9093"),
+        ("KAFKA_CFG_LISTENERS", "PLAINTEXT://:9092,CONTROLLER://:9093"),
+        ("KAFKA_CFG_NUM_PARTITIONS", "3"),
+        ("KAFKA_NUM_PARTITIONS", "4"),
+        ("KAFKA_KRAFT_CLUSTER_ID", "abcdefghijklmnopqrstuv"),
+    ];
+    let overrides = |more: &[(&str, &str)]| {
+        entrypoint_in(&directory, &[&variables[..], more].concat(), &[])
+            .join(" ")
+            .replace(" --set", "")
+    };
+    let cluster_id = || fs::read_to_string(directory.join("cluster-id")).unwrap();
+    let taken = "serve admin.listen=0.0.0.0:9644 controller.quorum.voters=1@a:9093,2@b:9093 \
+                 listeners=PLAINTEXT://:9092,CONTROLLER://:9093 log.dirs=/var/lib/millstream \
+                 node.id=2 num.partitions=4";
+    assert_eq!((overrides(&[]), cluster_id()), (taken.into(), "abcdefghijklmnopqrstuv\n".into()));
+    fs::write(directory.join("mounted"), "").unwrap();
+    assert!(overrides(&[]).contains(" log.dirs=/bitnami/kafka/data "));
+    // An earlier image has ignored the variables, and left a standalone broker's data.
+    fs::write(directory.join("meta.properties"), "node.id=1\n").unwrap();
+    let kept = overrides(&[]);
+    assert!(!kept.contains("node.id") && kept.contains(" log.dirs=/var/lib/millstream "), "{kept}");
+    fs::write(directory.join("meta.properties"), "node.id=2\n").unwrap();
+    assert_eq!(
+        (overrides(&[("KAFKA_CFG_LOG_DIRS", "/a")]), cluster_id()),
+        (taken.into(), "\n".into())
+    );
 }
 
 #[test]
