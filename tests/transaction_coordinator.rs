@@ -7,6 +7,8 @@ mod cluster;
 #[path = "transaction_coordinator/host.rs"]
 mod host;
 
+use std::sync::Arc;
+
 use millstream::coordinator::transaction::TransactionError::{
     Concurrent, Fenced, InvalidId, InvalidState, NotAdded, NotCoordinator, Unavailable,
     UnknownProducer,
@@ -18,12 +20,13 @@ use millstream::coordinator::transaction::TransactionStatus::{
 use millstream::coordinator::transaction::{
     ProducerRequest, TransactionCensus, TransactionMetadata,
 };
-use millstream::coordinator::{AppendFailure, TransactionalProducer};
+use millstream::coordinator::{AppendFailure, ReplyId, TransactionalProducer};
 
 use host::TestHost;
 
 const TIMEOUT_MS: u64 = 60_000;
-const WEEK_MS: u64 = 7 * 24 * 3_600_000;
+const DAY_MS: u64 = 24 * 3_600_000;
+const WEEK_MS: u64 = 7 * DAY_MS;
 const LAST_EPOCH: i16 = i16::MAX - 1;
 const SECOND_ID: TransactionalProducer = TransactionalProducer::new(2, 0);
 
@@ -249,6 +252,83 @@ fn ids_are_bounded_and_expiry_makes_room() {
     assert_ne!(host.ask(init(Some(epoch(0)))).unwrap().id, epoch(0).id);
     host.id = "x".repeat(32 << 10).into();
     assert_eq!(host.ask(init(None)), Err(InvalidId));
+}
+
+/// Takes an id each millisecond until one is refused; returns their producers. The oldest id has the
+/// last name.
+fn fill(host: &mut TestHost) -> Vec<TransactionalProducer> {
+    let granted = (0..10_000).map_while(|number| {
+        host.pass(1);
+        host.id = old_id(number);
+        host.ask(init(None)).ok()
+    });
+    granted.collect()
+}
+
+fn old_id(number: usize) -> Arc<str> {
+    format!("old-{:05}", 99_999 - number).into()
+}
+
+fn new_id(host: &mut TestHost, number: usize) -> ReplyId {
+    host.id = format!("new-{number:05}").into();
+    host.send(init(None))
+}
+
+/// The ids whose latest record is a tombstone, in the order of those records.
+fn tombstones(host: &TestHost) -> Vec<Arc<str>> {
+    let dead = host.log.iter().filter(|record| record.value.is_none());
+    dead.map(|it| TransactionMetadata::decode(&it.key, None).unwrap().unwrap().0.into()).collect()
+}
+
+#[test]
+fn a_new_id_takes_the_place_of_the_oldest_one_that_has_been_idle_for_a_day() {
+    for restarts in [false, true] {
+        let mut host = TestHost::new(0);
+        let old = fill(&mut host);
+        host.pass(DAY_MS - old.len() as u64 - 1);
+        let early = new_id(&mut host, 0);
+        assert_eq!(host.response(early), Some(Err(Unavailable)));
+        host.pass(3_600_000);
+        if restarts {
+            host.restart();
+        }
+        // The two oldest are in use again: one transaction is open, and one waits for its marker.
+        for number in [0, 1] {
+            host.id = old_id(number);
+            host.ask(host.add(old[number], "t/0")).unwrap();
+        }
+        host.send(ProducerRequest::End { producer: old[1], commit: true, protocol: V2 });
+        host.commit();
+        let granted = (0..10_000).take_while(|number| {
+            let reply = new_id(&mut host, *number);
+            host.commit();
+            host.response(reply).unwrap().is_ok()
+        });
+        assert!((old.len() - 4..old.len()).contains(&granted.count()));
+        let mut expired = tombstones(&host);
+        // The order of the tombstones of one turn is that of their names.
+        expired[..2].sort_by(|one, other| other.cmp(one));
+        assert_eq!(expired, (2..old.len()).map(old_id).collect::<Vec<_>>());
+        let census = host.machine.census();
+        assert_eq!((census.open, census.ending, census.expired_bytes), (1, 1, 0));
+        host.restart();
+        assert_eq!(host.machine.census(), census);
+        host.id = old_id(2);
+        assert_eq!(host.ask(host.add(old[2], "t/0")), Err(UnknownProducer));
+    }
+}
+
+#[test]
+fn ids_stay_bounded_while_tombstones_cannot_be_written() {
+    let mut host = TestHost::new(0);
+    let old = fill(&mut host).len();
+    host.pass(DAY_MS);
+    let replies: Vec<ReplyId> = (0..old).map(|number| new_id(&mut host, number)).collect();
+    let admitted = replies.iter().filter(|reply| host.response(**reply).is_none()).count();
+    assert!((old / 4..old / 2).contains(&admitted), "{admitted} beside {old}");
+    host.settle();
+    assert!(tombstones(&host).len() <= admitted + 1);
+    assert!(host.ask(init(None)).is_ok());
 }
 
 #[test]

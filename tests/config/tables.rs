@@ -25,6 +25,7 @@ const OWN: &[&str] = &[
     "produce.validation",
     "scrub.bytes.per.second",
     "scrub.interval.ms",
+    "transactional.id.expiration.min.ms",
     "wal.bytes.max",
     "wal.commit.bytes.max",
     "wal.file.bytes",

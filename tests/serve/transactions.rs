@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::process::Command;
 
 use millstream::protocol::messages::end_txn::EndTxnResponse;
 use millstream::protocol::messages::fetch::{
@@ -205,6 +206,32 @@ fn an_abandoned_transaction_is_aborted_and_its_id_expires() {
     assert_eq!(producer.add(3, &[0]), [ErrorCode::InvalidProducerIdMapping]);
     assert_eq!(metric(&broker, "transactional_ids_expired_total"), Some(1.0));
     assert_eq!(metric(&broker, "transactional_ids"), Some(0.0));
+    broker.stop_cleanly();
+}
+
+#[test]
+fn old_ids_make_room_for_new_ones_and_the_status_says_so() {
+    let folder = Folder::new("transactions-shortage");
+    // Each of the 50 partitions has room for eight ids of this length.
+    let settings = ["transaction.state.log.num.partitions=50", "memory.bytes=64MiB"];
+    let broker =
+        start(&folder, &[&settings[..], &["transactional.id.expiration.min.ms=1"]].concat());
+    let address = broker.address();
+    let status = || {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
+        command.args(["cluster", "status", "--bootstrap", &address.to_string()]);
+        String::from_utf8(command.output().unwrap().stdout).unwrap()
+    };
+    assert!(status().contains("controller") && !status().contains("transactional ids"));
+    // "Aa" and "BB" have one hash code, so all these ids share a partition.
+    for number in 0..16 {
+        let end = format!("{number:04b}").replace('0', "Aa").replace('1', "BB");
+        WireProducer::started(address, &("x".repeat(32_000) + &end), TOPIC);
+    }
+    assert_eq!(metric(&broker, "transactional_ids_expired_early_total"), Some(8.0));
+    assert_eq!(metric(&broker, "transactional_ids"), Some(8.0));
+    let told = status();
+    assert!(told.contains("node 1 lacks memory for transactional ids: 8 expired early"), "{told}");
     broker.stop_cleanly();
 }
 

@@ -16,6 +16,10 @@ use super::value::Value;
 pub const NO_EFFECT: &str = "No effect here: ";
 /// The setting of a broker that says which version runs there.
 pub const VERSION: &str = "millstream.version";
+/// The settings of a broker that count, during a shortage of memory for transactional ids, the ids that
+/// expired early and the refused requests. A request has to name exactly these two.
+pub const ID_SHORTAGE: [&str; 2] =
+    ["millstream.transactional.ids.expired.early", "millstream.transactional.ids.refused"];
 
 /// Where a value comes from, the strongest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

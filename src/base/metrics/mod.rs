@@ -52,6 +52,8 @@ pub struct Metrics {
     pub transactions_aborted: u64,
     pub transactions_timed_out: u64,
     pub transactional_ids_expired: u64,
+    /// The expired ids that made room for new ones.
+    pub transactional_ids_expired_early: u64,
     /// By key; an API takes memory when it is first asked for.
     apis: Vec<Option<Box<ApiMetrics>>>,
     /// How often each error code was answered.
@@ -115,6 +117,7 @@ impl Metrics {
         self.transactions_aborted += other.transactions_aborted;
         self.transactions_timed_out += other.transactions_timed_out;
         self.transactional_ids_expired += other.transactional_ids_expired;
+        self.transactional_ids_expired_early += other.transactional_ids_expired_early;
         for (key, api) in other.apis() {
             let sum = self.api(key);
             sum.requests += api.requests;

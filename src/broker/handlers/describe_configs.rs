@@ -5,6 +5,8 @@
 //! `RUST_LOG` is read once at start. Other than by Kafka, a resource named twice is answered once,
 //! as its first naming asks, and the answer is bounded.
 
+mod id_shortage;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::{Context, Frame, Handled};
@@ -40,7 +42,10 @@ struct Known<'a> {
 
 /// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    serve(ctx, frame, ctx.settings)
+    match DescribeConfigsRequest::decode(frame.body, frame.version) {
+        Ok(request) if id_shortage::is_asked(ctx, &request) => id_shortage::handle(ctx, frame),
+        _ => serve(ctx, frame, ctx.settings),
+    }
 }
 
 /// A controller without the broker role has dynamic settings in the cluster image only.

@@ -170,6 +170,7 @@ impl Shard {
             TransactionNotice::Ended { committed: true } => metrics.transactions_committed += 1,
             TransactionNotice::Ended { committed: false } => metrics.transactions_aborted += 1,
             TransactionNotice::IdExpired => metrics.transactional_ids_expired += 1,
+            TransactionNotice::IdExpiredEarly => metrics.transactional_ids_expired_early += 1,
             TransactionNotice::TimedOut { transactional_id, timeout_ms } => {
                 metrics.transactions_timed_out += 1;
                 let transactional_id = logged(&transactional_id);

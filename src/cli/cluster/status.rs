@@ -121,6 +121,14 @@ fn node_json(overview: &Overview, node: &NodeStatus) -> Json {
         ("controller", Json::Bool(overview.status.controller == Some(node.id))),
         ("version", text(details.and_then(|details| details.version.as_ref()))),
         ("listeners", text(details.and_then(|details| details.listeners.as_ref()))),
+        (
+            "transactional_ids_expired_early",
+            details.map(|it| it.id_shortage.map_or(0, |it| it[0])).into(),
+        ),
+        (
+            "transactional_ids_refused",
+            details.map(|it| it.id_shortage.map_or(0, |it| it[1])).into(),
+        ),
         ("features", features),
         ("error", text(node.details.as_ref().err())),
         ("roles", Json::list(overview.roles(node).iter().map(Json::text))),
@@ -171,6 +179,7 @@ fn text(overview: &Overview) -> String {
     let mut text = format!("cluster     {id}\ncontroller  {controller}\n");
     text += &format!("partitions  {}: {}\n\n", overview.partitions.len(), counts.join(", "));
     let rows = status.nodes.iter().map(|node| node_row(overview, node));
+    let shortages: String = status.nodes.iter().filter_map(id_shortage).collect();
     text += &Json::list(rows).table().unwrap_or_default();
     for node in &status.nodes {
         if let Err(error) = &node.details {
@@ -204,7 +213,16 @@ fn text(overview: &Overview) -> String {
         text += &format!("\ntopics with one replica: {names}\n{}", more(single.len()));
         text += "`millstream topics alter TOPIC --replication-factor N` adds replicas\n";
     }
-    text
+    text + &shortages
+}
+
+fn id_shortage(node: &NodeStatus) -> Option<String> {
+    let [expired, refused] = node.details.as_ref().ok()?.id_shortage?;
+    Some(format!(
+        "\nnode {} lacks memory for transactional ids: {expired} expired early, {refused} requests \
+         for new ones refused; raise memory.bytes, or let producers reuse their ids\n",
+        node.id
+    ))
 }
 
 fn more(count: usize) -> String {

@@ -133,7 +133,7 @@ fn transactions(shard: u16, event: &TransactionEvent, left_out: LeftOut) {
             log!(warn, shard, transactional_id, partition, left_out, "{text}");
         }
         TransactionEvent::MemoryFull => {
-            let remedy = "raise memory.bytes or lower transactional.id.expiration.ms";
+            let remedy = "raise memory.bytes or lower transactional.id.expiration.min.ms";
             log!(warn, shard, "transactional producers refused for lack of memory: {remedy}");
         }
     }

@@ -36,7 +36,7 @@ pub enum Resource {
 }
 
 impl Resource {
-    fn kind(&self) -> i8 {
+    pub(super) fn kind(&self) -> i8 {
         match self {
             Self::Topic(_) => 2,
             Self::Broker(_) | Self::Brokers => 4,

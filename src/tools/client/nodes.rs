@@ -8,10 +8,14 @@ use super::cluster::join;
 use super::configs::{self, Resource};
 use super::quorum::{self, QuorumInfo, QuorumReplica};
 use super::{ClientError, Cluster};
-use crate::config::VERSION;
+use crate::config::{ID_SHORTAGE, VERSION};
+use crate::protocol::Array;
 use crate::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use crate::protocol::messages::describe_cluster::{
     DescribeClusterRequest, DescribeClusterResponse,
+};
+use crate::protocol::messages::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
 };
 use crate::protocol::messages::unregister_broker::{
     UnregisterBrokerRequest, UnregisterBrokerResponse,
@@ -53,6 +57,8 @@ pub struct NodeDetails {
     pub has_controller_role: bool,
     /// The level of each feature that the cluster has agreed on, such as `metadata.version`.
     pub features: BTreeMap<String, i16>,
+    /// While it lacks memory for transactional ids: the ids that expired early, and the refusals.
+    pub id_shortage: Option<[u64; 2]>,
 }
 
 /// A broker that the controller knows.
@@ -172,5 +178,23 @@ fn details(cluster: &mut Cluster, node: i32, address: &str) -> Result<NodeDetail
         listeners: value("listeners"),
         has_controller_role,
         features,
+        id_shortage: id_shortage(cluster, node, address),
     })
+}
+
+/// None also from Kafka and from earlier releases, which describe no such settings.
+fn id_shortage(cluster: &mut Cluster, node: i32, address: &str) -> Option<[u64; 2]> {
+    let name = node.to_string();
+    let resources = [DescribeConfigsResource {
+        resource_type: Resource::Broker(node).kind(),
+        resource_name: &name,
+        configuration_keys: Some(Array::new(&ID_SHORTAGE)),
+    }];
+    let request =
+        DescribeConfigsRequest { resources: Array::new(&resources), ..Default::default() };
+    let answer = cluster.ask_at_most(address, i16::MAX, &request).ok()?;
+    let response: DescribeConfigsResponse<'_> = answer.decode().ok()?;
+    let configs = response.results.iter().next()?.configs;
+    let count = |name| configs.iter().find(|it| it.name == name)?.value?.parse().ok();
+    Some([count(ID_SHORTAGE[0])?, count(ID_SHORTAGE[1])?]).filter(|counts| *counts != [0, 0])
 }

@@ -98,6 +98,8 @@ pub struct TransactionSettings {
     pub timeout_check_interval: Duration,
     /// How long an idle transactional id is kept.
     pub id_expiry: Duration,
+    /// How long it is kept at least, when new ids need its memory.
+    pub id_expiry_min: Duration,
     pub expiry_check_interval: Duration,
     /// Whether the coordinator confirms the first batch of a client that adds partitions itself.
     pub verifies_partitions: bool,
@@ -115,6 +117,7 @@ pub(super) fn transactions(reader: &Reader<'_>) -> Result<TransactionSettings, S
         timeout_check_interval: reader
             .millis("transaction.abort.timed.out.transaction.cleanup.interval.ms")?,
         id_expiry: reader.millis("transactional.id.expiration.ms")?,
+        id_expiry_min: reader.millis("transactional.id.expiration.min.ms")?,
         expiry_check_interval: reader
             .millis("transaction.remove.expired.transaction.cleanup.interval.ms")?,
         verifies_partitions: reader.boolean("transaction.partition.verification.enable")?,

@@ -32,7 +32,8 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
         "Disk space for the write-ahead logs of all cores together, beside 24 KiB for each partition \
          that is written to."),
     row("wal.file.bytes", Long, Some("134217728"), from(4 << 20), ReadOnly, Effective,
-        "The largest file of a write-ahead log; above the largest request."),
+        "The largest file of a write-ahead log; unset means above the largest request, and at most \
+         half of wal.bytes.max."),
     row("wal.commit.bytes.max", Int, Some("1048576"), between(4096, 64 << 20), ReadOnly, Effective,
         "The most bytes written to a write-ahead log at once; a multiple of 4096."),
     row("checkpoint.bytes", Long, Some("67108864"), from(1 << 20), ReadOnly, Effective,
@@ -46,6 +47,8 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
         "How fast a node of a cluster checks its segments for damage; 0 turns checks and repairs off."),
     row("scrub.interval.ms", Long, Some("604800000"), from(10), ReadOnly, Effective,
         "The shortest time between two checks of all segments."),
+    row("transactional.id.expiration.min.ms", Int, Some("86400000"), from(1), ReadOnly, Effective,
+        "How long a transactional id has to be idle before it expires to make room for a new one."),
 ];
 
 /// Settings of topics.

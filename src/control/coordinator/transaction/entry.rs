@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::metadata::PartitionName;
+use super::shortage::IdleAge;
 use super::transitions::Obstacle;
 use super::{
     ProducerRequest, TransactionEffect, TransactionError, TransactionMetadata, TransactionNotice,
@@ -105,6 +106,8 @@ pub(super) struct TransactionEntry {
     decision: Option<Box<Decision>>,
     /// When the open transaction times out, or the idle id expires.
     expires: Option<Instant>,
+    /// From when the id may expire early, if it stays idle.
+    expendable_from: Instant,
     /// After a failure, no record or marker is sent until then.
     paused_until: Option<Instant>,
     failures: u8,
@@ -127,6 +130,7 @@ impl TransactionEntry {
             decision: None,
             spare: SpareProducerId::None,
             expires: None,
+            expendable_from: Instant::new(0),
             paused_until: None,
             failures: 0,
         }
@@ -144,6 +148,20 @@ impl TransactionEntry {
             && self.appends_in_flight == 0
             && self.deferred.is_empty()
             && self.spare != SpareProducerId::Requested
+    }
+
+    /// Whether the id has expired, and its tombstone is not committed yet.
+    pub(super) fn awaits_tombstone(&self) -> bool {
+        self.metadata.status == TransactionStatus::Dead && self.committed_revision < self.revision
+    }
+
+    /// None while the id has an open or ending transaction, or a pending request.
+    pub(super) fn idle_age(&self) -> Option<IdleAge> {
+        let is_idle = self.metadata.status.is_idle()
+            && self.deferred.is_empty()
+            && self.held.is_empty()
+            && self.spare != SpareProducerId::Requested;
+        is_idle.then_some((self.expendable_from, self.metadata.updated))
     }
 
     /// When the entry needs a tick. A new state needs one at the end of this turn.
@@ -179,9 +197,9 @@ impl TransactionEntry {
             TransactionStatus::Ongoing => {
                 Some((millis(self.metadata.timeout_ms.into()), settings.timeout_check_interval))
             }
-            TransactionStatus::Empty
-            | TransactionStatus::CompleteCommit
-            | TransactionStatus::CompleteAbort => {
+            status if status.is_idle() => {
+                let left = settings.id_expiry_min.saturating_sub(elapsed);
+                self.expendable_from = turn.now.instant.after(left);
                 Some((settings.id_expiry, settings.expiry_check_interval))
             }
             _ => None,
@@ -397,13 +415,18 @@ impl TransactionEntry {
             return;
         }
         if self.metadata.status != TransactionStatus::Ongoing {
-            (self.metadata, self.renewed) = (TransactionMetadata::dead(), None);
-            self.enter(turn, TransactionStatus::Dead);
-            turn.notice(TransactionNotice::IdExpired);
+            self.expire(turn);
         } else if self.prepare(turn, false, TransactionProtocol::V2).is_ok() {
             let (transactional_id, timeout_ms) = (Arc::clone(&self.id), self.metadata.timeout_ms);
             turn.notice(TransactionNotice::TimedOut { transactional_id, timeout_ms });
         }
+    }
+
+    /// Forgets an idle id. Its tombstone is appended at the end of the turn.
+    pub(super) fn expire(&mut self, turn: &mut TransactionTurn<'_>) {
+        (self.metadata, self.renewed) = (TransactionMetadata::dead(), None);
+        self.enter(turn, TransactionStatus::Dead);
+        turn.notice(TransactionNotice::IdExpired);
     }
 
     /// The state for DescribeTransactions: of an ending transaction, the partitions without a marker.

@@ -47,6 +47,11 @@ impl TransactionStatus {
         Self::ALL.iter().find(|(_, known)| *known == name).map(|(status, _)| *status)
     }
 
+    /// Whether the id exists, and has no open or ending transaction.
+    pub(super) fn is_idle(self) -> bool {
+        matches!(self, Self::Empty | Self::CompleteCommit | Self::CompleteAbort)
+    }
+
     /// Whether the outcome is decided and markers are still missing.
     pub fn is_ending(self) -> bool {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)

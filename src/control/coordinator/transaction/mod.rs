@@ -9,6 +9,7 @@ mod entry;
 mod listing;
 mod metadata;
 mod request;
+mod shortage;
 mod transitions;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -16,6 +17,7 @@ use std::sync::Arc;
 
 use self::entry::{TransactionEntry, TransactionTurn};
 use self::listing::TransactionListing;
+use self::shortage::ShortageState;
 use super::{AppendFailure, AppendId, CoordinatorRecord, ReplyId, TransactionalProducer};
 use crate::config::TransactionSettings;
 use crate::metadata::{Image, TRANSACTION_VERSION};
@@ -29,6 +31,7 @@ pub use self::metadata::{
 pub use self::request::{
     ProducerRequest, TransactionError, TransactionProtocol, TransactionRequest, TransactionResponse,
 };
+pub use self::shortage::IdShortage;
 
 /// Ids that get a tick in one turn.
 const TICKS_PER_TURN: usize = 1000;
@@ -87,6 +90,8 @@ pub enum TransactionNotice {
         timeout_ms: i32,
     },
     IdExpired,
+    /// Follows `IdExpired` if the id made room for a new one.
+    IdExpiredEarly,
     /// A request was refused because the coordinator's memory is used up.
     MemoryFull,
 }
@@ -99,6 +104,8 @@ pub struct TransactionCensus {
     /// Transactions whose outcome is decided and whose markers are not all written.
     pub ending: usize,
     pub memory_bytes: usize,
+    /// The part of `memory_bytes` that is released when the pending tombstones are committed.
+    pub expired_bytes: usize,
 }
 
 impl TransactionCensus {
@@ -109,6 +116,7 @@ impl TransactionCensus {
             open: usize::from(status == TransactionStatus::Ongoing),
             ending: usize::from(status.is_ending()),
             memory_bytes: entry.memory_bytes(),
+            expired_bytes: if entry.awaits_tombstone() { entry.memory_bytes() } else { 0 },
         }
     }
 
@@ -117,6 +125,7 @@ impl TransactionCensus {
         self.open = self.open + after.open - before.open;
         self.ending = self.ending + after.ending - before.ending;
         self.memory_bytes = self.memory_bytes + after.memory_bytes - before.memory_bytes;
+        self.expired_bytes = self.expired_bytes + after.expired_bytes - before.expired_bytes;
     }
 
     pub fn add(&mut self, other: Self) {
@@ -142,6 +151,7 @@ pub struct Transactions {
     next_append: u64,
     listings: VecDeque<TransactionListing>,
     census: TransactionCensus,
+    shortage: ShortageState,
 }
 
 impl Transactions {
@@ -159,6 +169,7 @@ impl Transactions {
             next_append: 0,
             listings: VecDeque::new(),
             census: TransactionCensus::default(),
+            shortage: ShortageState::default(),
         }
     }
 
@@ -257,8 +268,7 @@ impl Transactions {
                     if !matches!(request, ProducerRequest::Init { .. }) {
                         return Err(TransactionError::UnknownProducer);
                     }
-                    if self.census.memory_bytes >= self.memory_bytes_max / 4 * 3 {
-                        out.push(TransactionEffect::Notice(TransactionNotice::MemoryFull));
+                    if !self.make_room(now, out) {
                         return Err(TransactionError::Unavailable);
                     }
                     self.insert(Arc::clone(&id), TransactionMetadata::dead());
@@ -270,6 +280,10 @@ impl Transactions {
                 let described = described.filter(|it| it.status != TransactionStatus::Dead);
                 let described = described.ok_or(TransactionError::NotFound)?;
                 let response = TransactionResponse::Described(described);
+                out.push(TransactionEffect::Respond { reply, response });
+            }
+            TransactionRequest::Shortage => {
+                let response = TransactionResponse::Shortage(self.shortage.current(now.instant));
                 out.push(TransactionEffect::Respond { reply, response });
             }
             TransactionRequest::List(_) if self.listings.len() >= LISTINGS_MAX => {

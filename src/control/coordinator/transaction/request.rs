@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::listing::{ListedTransaction, TransactionFilter};
 use super::metadata::TransactionMetadata;
+use super::shortage::IdShortage;
 use crate::config::TransactionSettings;
 use crate::coordinator::TransactionalProducer;
 use crate::types::TopicPartition;
@@ -62,14 +63,15 @@ pub enum TransactionRequest {
     Producer(Arc<str>, ProducerRequest),
     Describe(Arc<str>),
     List(Arc<TransactionFilter>),
+    Shortage,
 }
 
 impl TransactionRequest {
-    /// The transactional id that selects the coordinator; none for a listing.
+    /// The transactional id that selects the coordinator; none if all coordinators are asked.
     pub fn transactional_id(&self) -> Option<&str> {
         match self {
             Self::Producer(id, _) | Self::Describe(id) => Some(id),
-            Self::List(_) => None,
+            Self::List(_) | Self::Shortage => None,
         }
     }
 
@@ -98,6 +100,7 @@ pub enum TransactionResponse {
     Granted(TransactionalProducer),
     Described(Box<TransactionMetadata>),
     Listed(Vec<ListedTransaction>),
+    Shortage(IdShortage),
     /// The response to any request that fails.
     Refused(TransactionError),
 }

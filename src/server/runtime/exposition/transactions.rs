@@ -29,6 +29,11 @@ impl Page {
             ("transactions_aborted", "Aborted transactions.", sum.transactions_aborted),
             ("transactions_timed_out", "Aborts by the timeout.", sum.transactions_timed_out),
             ("transactional_ids_expired", "Idle ids removed.", sum.transactional_ids_expired),
+            (
+                "transactional_ids_expired_early",
+                "Idle ids removed to make room for new ones.",
+                sum.transactional_ids_expired_early,
+            ),
         ] {
             self.single(&format!("millstream_{name}_total"), "counter", help, value);
         }

@@ -1,0 +1,65 @@
+//! Two read-only settings through which `cluster status` learns that a broker lacks memory for
+//! transactional ids. They need all coordinators, so only a request for exactly these gets them.
+
+use crate::config::{ID_SHORTAGE, Source};
+use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
+use crate::handlers::context::{Context, Frame, Handled};
+use crate::handlers::coordinator_call::{Caller, CallingApi, CoordinatorRequest, Respond};
+use crate::handlers::coordinator_topics::CoordinatorKind;
+use crate::metadata::resource_type;
+use crate::protocol::Array;
+use crate::protocol::messages::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResourceResult, DescribeConfigsResponse,
+    DescribeConfigsResult,
+};
+
+#[derive(Debug)]
+struct DescribeShortage;
+
+pub(super) fn is_asked(ctx: &Context<'_>, request: &DescribeConfigsRequest<'_>) -> bool {
+    request.resources.len() == 1
+        && request.resources.iter().all(|it| {
+            it.resource_type == resource_type::BROKER
+                && it.configuration_keys.is_some_and(|keys| keys.iter().eq(ID_SHORTAGE))
+                && it.resource_name == ctx.identity.node.to_string()
+        })
+}
+
+pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    let questions = CoordinatorKind::Transactions.partitions(ctx).map(|id| {
+        (Some(id), CoordinatorRequest::Transactions(Box::new(TransactionRequest::Shortage)))
+    });
+    let api = CallingApi::Transactions(Box::new(DescribeShortage));
+    ctx.call_coordinators(Caller::of(frame), questions, api).into()
+}
+
+impl Respond<TransactionResponse> for DescribeShortage {
+    fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>, to: Caller) {
+        let (mut expired_early, mut refused) = (0, 0);
+        // A coordinator that is loading or has moved has no shortage to report.
+        for answer in answers {
+            if let TransactionResponse::Shortage(shortage) = answer {
+                expired_early += shortage.expired_early;
+                refused += shortage.refused;
+            }
+        }
+        let values = [expired_early, refused].map(|count| count.to_string());
+        let configs = [0, 1].map(|at| DescribeConfigsResourceResult {
+            name: ID_SHORTAGE[at],
+            value: Some(&values[at]),
+            read_only: true,
+            config_source: super::source_number(Source::Default),
+            ..Default::default()
+        });
+        let node = ctx.identity.node.to_string();
+        let results = [DescribeConfigsResult {
+            resource_type: resource_type::BROKER,
+            resource_name: &node,
+            configs: Array::new(&configs),
+            ..Default::default()
+        }];
+        let response =
+            DescribeConfigsResponse { results: Array::new(&results), ..Default::default() };
+        ctx.responder.respond(to.correlation_id, to.version, &response, []);
+    }
+}

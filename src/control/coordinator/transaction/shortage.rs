@@ -1,0 +1,108 @@
+//! Room for new transactional ids once their memory is used up: the ids that have been idle the longest
+//! expire early. An application that takes a new id for each transaction then does not lock out all others.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use super::{TransactionEffect, TransactionNotice, Transactions};
+use crate::types::{Instant, Now, Timestamp};
+
+/// One scan of all ids selects one in this many, so that an expiry costs that many visits on average.
+const SCAN_SHARE: usize = 16;
+/// The pause after a scan that found no idle id.
+const SCAN_PAUSE: Duration = Duration::from_secs(1);
+/// Ids that one request may expire. More are due only after a start with less memory.
+const EXPIRIES_MAX: usize = 1000;
+/// A shortage is over after this time without an early expiry or a refusal.
+const SHORTAGE_GAP: Duration = Duration::from_secs(3600);
+
+/// Orders idle ids, oldest first: when an id may expire early, then its last change. The first is
+/// equal for all ids that were old enough when they were loaded.
+pub(super) type IdleAge = (Instant, Timestamp);
+
+/// What the lack of memory for ids has caused since the current shortage began.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct IdShortage {
+    pub expired_early: u64,
+    /// Requests for new ids that were refused.
+    pub refused: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ShortageState {
+    /// The oldest idle ids at the latest scan, oldest last. Ids that became idle since are younger, so
+    /// requests need not maintain an index. An id whose age has changed is skipped.
+    oldest: Vec<(IdleAge, Arc<str>)>,
+    scan_paused_until: Option<Instant>,
+    /// The latest shortage, and when it is over.
+    latest: Option<(IdShortage, Instant)>,
+}
+
+impl ShortageState {
+    pub(super) fn current(&self, now: Instant) -> IdShortage {
+        self.latest.filter(|(_, until)| now < *until).map(|(it, _)| it).unwrap_or_default()
+    }
+
+    fn count(&mut self, now: Instant, change: impl FnOnce(&mut IdShortage)) {
+        let mut shortage = self.current(now);
+        change(&mut shortage);
+        self.latest = Some((shortage, now.after(SHORTAGE_GAP)));
+    }
+}
+
+impl Transactions {
+    /// Returns whether a new id fits, after expiring old ones if needed. An expired id counts as free
+    /// before its tombstone is committed, as long as the whole bound holds.
+    pub(super) fn make_room(&mut self, now: Now, out: &mut Vec<TransactionEffect>) -> bool {
+        for _ in 0..EXPIRIES_MAX {
+            let census = self.census;
+            if census.memory_bytes - census.expired_bytes < self.memory_bytes_max / 4 * 3 {
+                if census.memory_bytes < self.memory_bytes_max {
+                    return true;
+                }
+                break;
+            }
+            let Some(id) = self.take_oldest_idle(now.instant) else { break };
+            self.update(now, &id, out, |entry, turn| entry.expire(turn));
+            self.shortage.count(now.instant, |it| it.expired_early += 1);
+            out.push(TransactionEffect::Notice(TransactionNotice::IdExpiredEarly));
+        }
+        self.shortage.count(now.instant, |it| it.refused += 1);
+        out.push(TransactionEffect::Notice(TransactionNotice::MemoryFull));
+        false
+    }
+
+    /// The id that has been idle the longest, if that is long enough.
+    fn take_oldest_idle(&mut self, now: Instant) -> Option<Arc<str>> {
+        loop {
+            if self.shortage.oldest.is_empty() {
+                self.scan(now);
+            }
+            let (age, id) = self.shortage.oldest.last()?;
+            if self.entries.get(id).and_then(|entry| entry.idle_age()) == Some(*age) {
+                return self
+                    .shortage
+                    .oldest
+                    .pop_if(|((from, _), _)| *from <= now)
+                    .map(|(_, id)| id);
+            }
+            self.shortage.oldest.pop();
+        }
+    }
+
+    fn scan(&mut self, now: Instant) {
+        if self.shortage.scan_paused_until.is_some_and(|until| now < until) {
+            return;
+        }
+        let idle = self.entries.iter().filter_map(|(id, entry)| Some((entry.idle_age()?, id)));
+        let mut idle: Vec<(IdleAge, &Arc<str>)> = idle.collect();
+        let selected = self.entries.len().div_ceil(SCAN_SHARE);
+        if idle.len() > selected {
+            idle.select_nth_unstable(selected);
+            idle.truncate(selected);
+        }
+        idle.sort_unstable();
+        self.shortage.scan_paused_until = idle.is_empty().then(|| now.after(SCAN_PAUSE));
+        self.shortage.oldest = idle.iter().rev().map(|(age, id)| (*age, Arc::clone(id))).collect();
+    }
+}
