@@ -1,5 +1,6 @@
 //! Places in a topic, as people name them.
 
+use core::ops::Range;
 use core::str::FromStr;
 
 use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
@@ -65,9 +66,89 @@ impl FromStr for From {
     }
 }
 
+/// A time may be this far ahead of this machine's clock, since other clocks may be too.
+const CLOCK_TOLERANCE_MS: i64 = 60_000;
+/// Milliseconds since 1970 that people are likely to mean: from 2001 to 2100.
+const LIKELY_MS: Range<i64> = 1_000_000_000_000..4_102_444_800_000;
+
+/// The time that a number is likely to be, and the unit in which it counts since 1970.
+fn likely_time(number: i64) -> Option<(&'static str, String)> {
+    let readings = [
+        ("seconds", number.saturating_mul(1_000)),
+        ("milliseconds", number),
+        ("microseconds", number / 1_000),
+        ("nanoseconds", number / 1_000_000),
+    ];
+    let (unit, millis) = readings.into_iter().find(|(_, millis)| LIKELY_MS.contains(millis))?;
+    Some((unit, timestamp::format(Timestamp::new(millis))))
+}
+
+/// What the user is likely to have meant by an offset that lies beyond the end, given to `option`.
+pub(super) fn meaning_of_offset(option: &str, offset: Offset) -> String {
+    let digits = offset.to_string();
+    let date = (digits.len() == 8 && digits.starts_with("20"))
+        .then(|| format!("{}-{}-{}", &digits[..4], &digits[4..6], &digits[6..]))
+        .filter(|date| timestamp::parse(date).is_some());
+    match (likely_time(offset.get()), date) {
+        (Some(("milliseconds", time)), _) => {
+            format!("if it is milliseconds since 1970 ({time}), write {option} @{offset}")
+        }
+        (Some((unit, time)), _) => format!("if it is {unit} since 1970, write {option} {time}"),
+        (None, Some(date)) => format!("if it is a date, write {option} {date}"),
+        (None, None) => format!("for the end of each partition, write {option} end"),
+    }
+}
+
+/// Says that a time lies in the future, and what the user is likely to have meant; `None` if it
+/// does not.
+pub(super) fn future_time(option: &str, time: Timestamp, now: Timestamp) -> Option<String> {
+    (time.get() > now.get().saturating_add(CLOCK_TOLERANCE_MS)).then(|| {
+        match likely_time(time.get()).filter(|(unit, _)| *unit != "milliseconds") {
+            Some((unit, meant)) => format!(
+                "@{} lies in the future; if it is {unit} since 1970, write {option} {meant}",
+                time.get()
+            ),
+            None => format!(
+                "the time lies in the future, as it is now {}; for the end of each partition, write \
+                 {option} end",
+                timestamp::format(now)
+            ),
+        }
+    })
+}
+
+/// Warns of `@` with seconds, which names a time before all records.
+pub(super) fn warn_of_seconds(option: &str, place: From) {
+    if let From::Time(time) = place
+        && let Some(("seconds", meant)) = likely_time(time.get())
+    {
+        eprintln!(
+            "millstream: @{} is a time in 1970, since @ takes milliseconds; if it is seconds, write \
+             {option} {meant}",
+            time.get()
+        );
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_number_beyond_the_end_gets_its_likely_meaning() {
+        for (number, expected) in [
+            (1_769_860_800_000, "write --to @1769860800000"),
+            (1_769_860_800, "seconds since 1970, write --to 2026-01-31T12:00:00"),
+            (1_769_860_800_000_000, "microseconds since 1970, write --to 2026-01-31T12:00:00"),
+            (1_769_860_800_000_000_000, "nanoseconds since 1970, write --to 2026-01-31T12:00:00"),
+            (20_260_131, "write --to 2026-01-31"),
+            (20_261_331, "write --to end"),
+            (i64::MAX, "write --to end"),
+        ] {
+            let meaning = meaning_of_offset("--to", Offset::new(number));
+            assert!(meaning.contains(expected), "{number}: {meaning}");
+        }
+    }
 
     #[test]
     fn tells_offsets_from_times() {

@@ -10,6 +10,7 @@ use super::json::Json;
 use super::names::{TopicsArg, complete_group, complete_topic};
 use super::output::{print, print_rows};
 use super::question::Consent;
+use super::topics::check_partitions;
 use super::{Bootstrap, CliError};
 use crate::client::groups::delete_offsets;
 use crate::client::{Cluster, OffsetAt, TopicInfo, offsets};
@@ -96,6 +97,7 @@ pub fn run(args: &OffsetsArgs) -> Result<(), CliError> {
         Action::Delete { group, topic: name, partition, consent, bootstrap } => {
             let mut cluster = bootstrap.cluster()?;
             let topic = topic(&mut cluster, name)?;
+            check_partitions(name, topic.partitions.len(), partition)?;
             let all = topic.partitions.iter().map(|info| info.index);
             let wanted = all.filter(|index| partition.is_empty() || partition.contains(index));
             let wanted: Vec<_> = wanted.map(|index| (name.clone(), index)).collect();

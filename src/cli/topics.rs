@@ -242,7 +242,7 @@ fn spare_internal(topic: &TopicInfo) -> Result<(), CliError> {
     )))
 }
 
-fn check_partitions(topic: &str, count: usize, named: &[i32]) -> Result<(), CliError> {
+pub(super) fn check_partitions(topic: &str, count: usize, named: &[i32]) -> Result<(), CliError> {
     let last = count as i32 - 1;
     let Some(index) = named.iter().find(|index| !(0..=last).contains(*index)) else {
         return Ok(());

@@ -144,3 +144,38 @@ fn something_else_that_listens_is_no_broker() {
     assert!(message.contains(&address), "{message}");
     server.join().unwrap();
 }
+
+#[test]
+fn a_place_beyond_the_end_deletes_and_skips_nothing() {
+    let broker = Broker::start();
+    let words = |line: &'static str| line.split(' ').collect::<Vec<_>>();
+    broker.run(&words("topics create t --partitions 2 --set retention.ms=7d"));
+    let described = broker.run(&words("topics describe t"));
+    assert!(String::from_utf8_lossy(&described).contains("retention.ms=604800000"));
+    broker.produce(&words("t --partition 0"), b"1\n2\n3\n");
+    broker.produce(&words("t --partition 1"), b"4\n");
+    broker.run(&words("groups reset-offsets g -t t --to 0 --execute"));
+    let file = broker.scratch.0.join("offsets.csv");
+    std::fs::write(&file, "t,0,1\nt,1,2\n").unwrap();
+    let (trim, reset) = ("topics trim t --execute --before", "groups reset-offsets g --execute");
+    for (command, place, expected) in [
+        (trim, "1769860800000", "write --before @1769860800000"),
+        (trim, "4", "write --before end"),
+        (trim, "2", "partition 1, which is 1; each partition has its own offsets"),
+        (trim, "@1769860800000000", "microseconds"),
+        (trim, "2999-01-01", "in the future"),
+        (reset, "-t t --to 1769860800", "seconds since 1970"),
+        (reset, "-t t --to 2999-01-01", "in the future"),
+        (reset, &format!("--file {}", file.display()), "beyond the end of t partition 1"),
+        ("offsets delete --group g --topic t --partition", "2", "no partition 2"),
+    ] {
+        let message = broker.refuse(&format!("{command} {place}").split(' ').collect::<Vec<_>>());
+        assert!(message.contains(expected), "{command} {place}: {message}");
+    }
+    assert_eq!(broker.run(&words("consume t")).len(), 8);
+    let offsets = |line| String::from_utf8(broker.run(&words(line))).unwrap();
+    assert_eq!(offsets("groups reset-offsets g -t t --shift 0 --csv"), "t,0,0\nt,1,0\n");
+    assert_eq!(offsets("groups reset-offsets g -t t --to 2 --csv"), "t,0,2\nt,1,1\n");
+    broker.run(&words("topics trim t --partition 0 --before 3 --execute"));
+    assert_eq!(broker.run(&words("consume t")), b"4\n");
+}

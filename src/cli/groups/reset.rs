@@ -10,11 +10,11 @@ use clap_complete::engine::ArgValueCompleter;
 
 use super::{extents, with_remedy};
 use crate::cli::consume::name_new_group;
-use crate::cli::from::From;
+use crate::cli::from::{self, From};
 use crate::cli::json::Json;
 use crate::cli::names::{GroupArg, complete_topic};
 use crate::cli::output::{print, print_rows};
-use crate::cli::{Bootstrap, CliError, text};
+use crate::cli::{Bootstrap, CliError, text, timestamp};
 use crate::client::groups::{NamedPartition, commit, committed, describe};
 use crate::client::{Cluster, OffsetAt, offsets};
 use crate::protocol::ErrorCode;
@@ -22,8 +22,9 @@ use crate::types::{Offset, Timestamp};
 
 /// Move a group without members to other offsets
 ///
-/// Without --execute nothing is changed: the command shows the new offsets. Offsets outside a partition
-/// become its first or last.
+/// Without --execute nothing is changed: the command shows the new offsets. An offset before the start
+/// of a partition becomes its first. An offset beyond the end of all chosen partitions, or in a file, is
+/// refused: it would skip every unread record.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -116,6 +117,10 @@ pub(super) fn run(args: &ResetArgs) -> Result<(), CliError> {
     let wanted = wanted(args, &mut cluster, &before)?;
     let extents = extents(&mut cluster, wanted.keys().cloned())?;
     let moves = moves(&wanted, &before, &extents)?;
+    if let Some(mistake) = mistake(&args.target, &wanted, &extents) {
+        return Err(CliError::Message(format!("nothing was changed: {mistake}")));
+    }
+    warn_of_surprises(&args.target, &moves);
     if before.is_empty() {
         name_new_group(&mut cluster, id);
     }
@@ -134,6 +139,44 @@ pub(super) fn run(args: &ResetArgs) -> Result<(), CliError> {
         eprintln!("nothing was changed: add --execute to commit these offsets");
     }
     Ok(())
+}
+
+/// Finds a target that would skip all unread records without saying so. `extents` has every
+/// partition of `wanted`.
+fn mistake(
+    target: &TargetArgs,
+    wanted: &BTreeMap<NamedPartition, i64>,
+    extents: &BTreeMap<NamedPartition, (Offset, Offset)>,
+) -> Option<String> {
+    let ends = || wanted.iter().map(|(name, offset)| (name, *offset, extents[name].1.get()));
+    if let Some(From::Time(time)) = target.to {
+        let skips_all = ends().any(|(_, offset, end)| offset >= end);
+        return from::future_time("--to", time, timestamp::now()).filter(|_| skips_all);
+    }
+    let ((topic, index), offset, end) = ends().find(|(_, offset, end)| offset > end)?;
+    let remedy = match (target.to, &target.file) {
+        (Some(From::Offset(offset)), _) if ends().all(|(_, offset, end)| offset > end) => {
+            from::meaning_of_offset("--to", offset)
+        }
+        (_, Some(file)) => format!(
+            "{} may hold times, or offsets of another cluster or of an earlier topic",
+            file.display()
+        ),
+        _ => return None,
+    };
+    Some(format!(
+        "offset {offset} is beyond the end of {topic} partition {index}, which is {end}; {remedy}"
+    ))
+}
+
+fn warn_of_surprises(target: &TargetArgs, moves: &[Move]) {
+    let Some(place) = target.to else { return };
+    from::warn_of_seconds("--to", place);
+    let From::Offset(offset) = place else { return };
+    for Move { partition: (topic, index), after, .. } in moves.iter().filter(|it| it.after < offset)
+    {
+        eprintln!("millstream: {topic} partition {index} ends at {after}, before offset {offset}");
+    }
 }
 
 /// A group that nobody has joined begins with its first offsets.

@@ -5,18 +5,19 @@ use std::collections::BTreeMap;
 use clap::Args;
 
 use super::{check_partitions, with_remedy};
-use crate::cli::from::From;
+use crate::cli::from::{self, From};
 use crate::cli::json::Json;
 use crate::cli::names::TopicArg;
 use crate::cli::output::print_rows;
-use crate::cli::{Bootstrap, CliError};
+use crate::cli::{Bootstrap, CliError, timestamp};
 use crate::client::admin::delete_records;
 use crate::client::{OffsetAt, offsets};
 use crate::types::Offset;
 
 /// Delete the oldest records of a topic
 ///
-/// Without --execute nothing is deleted: the command shows what would be.
+/// Without --execute nothing is deleted: the command shows what would be. An offset beyond the end of a
+/// partition is refused, and so is a time in the future that would empty one.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -65,6 +66,10 @@ pub(super) fn run(args: &TrimArgs) -> Result<(), CliError> {
         }
         From::Offset(offset) => partitions.iter().map(|index| (*index, offset)).collect(),
     };
+    from::warn_of_seconds("--before", args.before);
+    if let Some(mistake) = mistake(args, &places, &ends) {
+        return Err(CliError::Message(format!("nothing was deleted: {mistake}")));
+    }
     let within = |(index, place): (i32, Offset)| {
         let place = place.clamp(starts[&index], ends[&index]);
         (place > starts[&index]).then_some((index, place))
@@ -88,4 +93,31 @@ pub(super) fn run(args: &TrimArgs) -> Result<(), CliError> {
         eprintln!("nothing was deleted: add --execute to delete these records for good");
     }
     Ok(())
+}
+
+/// Finds a place that would delete all records of a partition without saying so.
+fn mistake(
+    args: &TrimArgs,
+    places: &BTreeMap<i32, Offset>,
+    ends: &BTreeMap<i32, Offset>,
+) -> Option<String> {
+    match args.before {
+        From::Offset(offset) => {
+            let (index, end) = ends.iter().find(|(_, end)| offset > **end)?;
+            let remedy = match ends.values().any(|end| offset <= *end) {
+                true => "each partition has its own offsets, so choose with --partition".to_owned(),
+                false => from::meaning_of_offset("--before", offset),
+            };
+            let name = args.topic.name();
+            Some(format!(
+                "offset {offset} is beyond the end of {name} partition {index}, which is {end}; \
+                 {remedy}"
+            ))
+        }
+        // Records may have timestamps in the future.
+        From::Time(time) if places.iter().any(|(index, place)| *place >= ends[index]) => {
+            from::future_time("--before", time, timestamp::now())
+        }
+        _ => None,
+    }
 }
