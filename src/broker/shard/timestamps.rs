@@ -14,6 +14,8 @@ const ITEM: u32 = u32::MAX - 1;
 const LOOKS_PER_TURN: usize = 64;
 /// Lookups that may wait; who asks beyond that learns nothing.
 const WAITING_MAX: usize = 4;
+/// The answer if only markers and aborted records follow an offset: the next record has no age yet.
+const NOT_WRITTEN_YET: Timestamp = Timestamp::new(i64::MAX);
 
 /// Whether an answer is for a lookup, not for an operation.
 pub(super) fn is_for_lookup(reply: Reply) -> bool {
@@ -77,6 +79,7 @@ impl Shard {
     pub(super) fn looked_up(&mut self, answer: Answer) {
         let found = match answer {
             Answer::Found(Ok(Some(record))) => Some(record.timestamp),
+            Answer::Found(Ok(None)) => Some(NOT_WRITTEN_YET),
             _ => None,
         };
         self.lookups.reading = false;

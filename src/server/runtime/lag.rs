@@ -111,7 +111,7 @@ impl<'a> Lag<'a> {
         if self.records == 0 {
             return Some(0.0);
         }
-        let millis = now.get() - timestamps.get(&self.next)?.get();
+        let millis = now.get().saturating_sub(timestamps.get(&self.next)?.get());
         Some(millis.max(0) as f64 / 1e3)
     }
 }

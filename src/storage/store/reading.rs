@@ -1,9 +1,12 @@
 //! Reads and searches that had to ask the disk, and what they loaded for others to share.
 
+mod first_record;
+
 use std::collections::VecDeque;
 
 use slab::Slab;
 
+use self::first_record::FirstRecordSearch;
 use super::{Owner, Reply, Store, StoreEvent};
 use crate::io::{DiskDone, DiskQueue, DiskResult, MemoryRange};
 use crate::log::{
@@ -25,9 +28,9 @@ pub enum ReadDone {
     Parts(Parts),
     /// The same, where the reader asked for aborted transactions and there are some.
     WithAborted(Parts, Vec<AbortedTransaction>),
-    /// The batch that holds the timestamp, if there is one.
+    /// The batch that holds the timestamp, if there is one. Also `None` if there is no header to read.
     Found(Option<Box<FoundBatch>>),
-    /// The header of the batch that holds the offset.
+    /// The header of the first batch that has records for consumers.
     Header(BatchHeader),
 }
 
@@ -54,7 +57,7 @@ pub enum ReadOutcome {
 enum Kind {
     Read(Read),
     Search(TimestampSearch),
-    Header(Read),
+    Header(Box<FirstRecordSearch>),
 }
 
 impl Kind {
@@ -71,8 +74,9 @@ impl Kind {
                 ReadStep::Done(found) => ReadStep::Done(ReadDone::Found(found.map(Box::new))),
                 ReadStep::Load(load) => ReadStep::Load(load),
             },
-            Self::Header(read) => match read.header_step(log)? {
-                ReadStep::Done(header) => ReadStep::Done(ReadDone::Header(header)),
+            Self::Header(search) => match search.step(log)? {
+                ReadStep::Done(Some(header)) => ReadStep::Done(ReadDone::Header(header)),
+                ReadStep::Done(None) => ReadStep::Done(ReadDone::Found(None)),
                 ReadStep::Load(load) => ReadStep::Load(load),
             },
         })
@@ -80,7 +84,8 @@ impl Kind {
 
     fn loaded(&mut self, load: Load, bytes: MemoryRange) {
         match self {
-            Self::Read(read) | Self::Header(read) => read.loaded(load, bytes),
+            Self::Read(read) => read.loaded(load, bytes),
+            Self::Header(search) => search.loaded(load, bytes),
             Self::Search(search) => search.loaded(load, bytes),
         }
     }
@@ -121,9 +126,10 @@ impl Store {
         self.start_job(slot, Kind::Search(TimestampSearch::new(target)), reply)
     }
 
-    /// Reads the header of the batch that holds the offset, and nothing behind it.
+    /// Reads the header of the first batch, from the offset on, that is neither a marker nor aborted.
     pub fn read_header(&mut self, slot: u32, limits: ReadLimits, reply: Reply) -> ReadOutcome {
-        self.start_job(slot, Kind::Header(Read::new(limits)), reply)
+        let search = FirstRecordSearch::new(limits.offset, limits.end.offset);
+        self.start_job(slot, Kind::Header(Box::new(search)), reply)
     }
 
     fn start_job(&mut self, slot: u32, mut kind: Kind, reply: Reply) -> ReadOutcome {
@@ -213,7 +219,8 @@ impl Store {
             let job = self.reading.jobs.remove(key as usize);
             let failure = ReadFailure::Segment(error);
             self.events.push(StoreEvent::Read(job.reply, job.id, Err(failure)));
-        } else if matches!(self.reading.jobs[key as usize].kind, Kind::Search(_)) {
+        } else if matches!(self.reading.jobs[key as usize].kind, Kind::Search(_) | Kind::Header(_))
+        {
             // It may have to read a whole segment: others come between.
             self.reading.queued.push_back(key);
         } else {

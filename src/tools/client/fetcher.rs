@@ -21,6 +21,11 @@ const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 const SHARED_WAIT_MAX: Duration = Duration::from_millis(100);
 const BUSY_WAIT_MAX: Duration = Duration::from_millis(10);
 const LAST_VERSION_WITH_NAMES: i16 = 12;
+/// The sizes of the fetches that look for the first record after markers and aborted records.
+const SEARCH_FETCH_BYTES: [i32; 8] =
+    [1, 4 << 10, 64 << 10, 1 << 20, 8 << 20, 8 << 20, 8 << 20, 8 << 20];
+/// The time of a record that has no age yet.
+const NOT_WRITTEN_YET: Timestamp = Timestamp::new(i64::MAX);
 
 /// What is to be read of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -261,8 +266,9 @@ fn find(spans: &mut [Span], topic: usize, partition: i32) -> Option<&mut Span> {
     spans.iter_mut().find(|span| (span.topic, span.partition) == (topic, partition))
 }
 
-/// When the first record at or after each offset was written, as the header of its batch says; a
-/// partition without one is left out. Each answer brings one batch.
+/// When the first record at or after each offset was written, as the header of its batch says.
+/// Markers and aborted records do not count; if nothing else follows, the time lies in the future. A
+/// partition that cannot be read is left out.
 ///
 /// # Errors
 /// A leader does not answer, or refuses.
@@ -271,21 +277,49 @@ pub fn timestamps(
     topic: &TopicInfo,
     positions: impl IntoIterator<Item = (i32, Offset)>,
 ) -> Result<BTreeMap<i32, Timestamp>, ClientError> {
-    let mut found = BTreeMap::new();
+    let (mut found, reads_committed) = (BTreeMap::new(), cluster.reads_committed());
     for (partition, position) in positions {
-        let leader = topic.leader(partition);
         let span = Span { topic: 0, partition, position, end: None };
+        // Only a `read_committed` fetch lists the aborted transactions.
+        cluster.set_read_committed(true);
+        let timestamp = first_timestamp(cluster, topic, span, !reads_committed);
+        cluster.set_read_committed(reads_committed);
+        found.extend(timestamp?.map(|timestamp| (partition, timestamp)));
+    }
+    Ok(found)
+}
+
+/// The first fetch brings one batch, which is enough unless it is a marker or aborted. A search that
+/// does not end in time returns the time of the last batch that it has skipped.
+fn first_timestamp(
+    cluster: &mut Cluster,
+    topic: &TopicInfo,
+    mut span: Span,
+    includes_open: bool,
+) -> Result<Option<Timestamp>, ClientError> {
+    let (leader, mut skipped) = (topic.leader(span.partition), None);
+    for bytes_max in SEARCH_FETCH_BYTES {
         let topics = core::slice::from_ref(topic);
-        let pending = send(cluster, topics, leader, &[span], Duration::ZERO, 1)?;
+        let pending = send(cluster, topics, leader, &[span], Duration::ZERO, bytes_max)?;
         let answer = cluster.node(leader)?.receive(pending)?;
         let response: FetchResponse<'_> = answer.decode()?;
         let data = response.responses.iter().flat_map(|topic| topic.partitions).next();
-        let records = data.and_then(|data| data.records);
-        let batch = Batches::new(records.map_or(&[][..], |records| records.bytes())).next();
-        let timestamp = batch.map(|batch| batch.header().first_timestamp());
-        found.extend(timestamp.map(|timestamp| (partition, timestamp)));
+        let Some(data) = data.filter(|data| data.error_code == 0) else { return Ok(None) };
+        let mut aborted = AbortedFilter::new(&data);
+        for batch in Batches::new(data.records.map_or(&[][..], |records| records.bytes())) {
+            let header = batch.header();
+            if !aborted.hides(header) && header.record_count > 0 {
+                return Ok(Some(header.first_timestamp()));
+            }
+            (span.position, skipped) = (header.next_offset(), Some(header.first_timestamp()));
+        }
+        let is_stable = span.position.get() < data.last_stable_offset;
+        if span.position.get() >= data.high_watermark || !is_stable && !includes_open {
+            return Ok(Some(NOT_WRITTEN_YET));
+        }
+        cluster.set_read_committed(is_stable);
     }
-    Ok(found)
+    Ok(skipped)
 }
 
 /// Asks a leader for records from the positions on, at most `bytes_max` and at least one batch.

@@ -1,0 +1,92 @@
+//! Finds the first batch that has records for a consumer, for the lag time of groups.
+//!
+//! Markers, aborted records and batches that compaction has emptied reach no application, so a group
+//! that has only those left is not behind.
+
+use crate::io::MemoryRange;
+use crate::log::{AbortedTransaction, Load, Log, Read, ReadEnd, ReadError, ReadLimits, ReadStep};
+use crate::record::BatchHeader;
+use crate::types::Offset;
+
+/// Bounds the work of one search. The batch at which it gives up stands for the first record.
+const SKIPPED_MAX: usize = 4096;
+
+/// A search from an offset up to an end. It reads headers and transaction indexes, and no records.
+#[derive(Debug)]
+pub(super) struct FirstRecordSearch {
+    end: Offset,
+    /// Reads the next header; with a `candidate`, the aborted transactions that overlap it.
+    read: Read,
+    /// A transactional batch that may be aborted.
+    candidate: Option<BatchHeader>,
+    /// The aborted transactions that overlap the last candidate.
+    aborted: Vec<AbortedTransaction>,
+    skipped: usize,
+}
+
+fn limits(offset: Offset, end: Offset) -> ReadLimits {
+    ReadLimits {
+        offset,
+        end: ReadEnd { offset: end, place: None },
+        bytes_max: 0,
+        first_whole: true,
+    }
+}
+
+impl FirstRecordSearch {
+    pub(super) fn new(offset: Offset, end: Offset) -> Self {
+        let read = Read::new(limits(offset, end));
+        Self { end, read, candidate: None, aborted: Vec::new(), skipped: 0 }
+    }
+
+    /// Goes on as far as it can. The result is `None` if no batch before the end has records.
+    pub(super) fn step(&mut self, log: &Log) -> Result<ReadStep<Option<BatchHeader>>, ReadError> {
+        // A read that begins after a truncation would take the missing end for damage.
+        if self.end > log.end_offset() {
+            return Err(ReadError::Truncated);
+        }
+        while self.read.offset() < self.end {
+            let header = if let Some(header) = self.candidate {
+                if let ReadStep::Load(load) = self.read.step(log)? {
+                    return Ok(ReadStep::Load(load));
+                }
+                (self.aborted, self.candidate) = (self.read.take_aborted(), None);
+                header
+            } else {
+                let header = match self.read.header_step(log)? {
+                    ReadStep::Done(header) if header.base_offset >= self.end => break,
+                    ReadStep::Done(header) => header,
+                    ReadStep::Load(load) => return Ok(ReadStep::Load(load)),
+                };
+                if header.attributes.is_transactional() && !self.is_hidden(&header) {
+                    self.read =
+                        Read::with_aborted(limits(self.read.offset(), header.next_offset()));
+                    self.candidate = Some(header);
+                    continue;
+                }
+                header
+            };
+            if !self.is_hidden(&header) || self.skipped == SKIPPED_MAX {
+                return Ok(ReadStep::Done(Some(header)));
+            }
+            self.skipped += 1;
+            self.read = Read::new(limits(header.next_offset(), self.end));
+        }
+        Ok(ReadStep::Done(None))
+    }
+
+    /// Takes what a [`Load::Bytes`] brought.
+    pub(super) fn loaded(&mut self, load: Load, bytes: MemoryRange) {
+        self.read.loaded(load, bytes);
+    }
+
+    fn is_hidden(&self, header: &BatchHeader) -> bool {
+        let is_part_of = |aborted: &AbortedTransaction| {
+            aborted.producer_id == header.producer_id
+                && (aborted.first_offset..aborted.marker_offset).contains(&header.last_offset())
+        };
+        header.attributes.is_control()
+            || header.record_count == 0
+            || header.attributes.is_transactional() && self.aborted.iter().any(is_part_of)
+    }
+}
