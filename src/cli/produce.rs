@@ -16,6 +16,7 @@ use crate::client::{Acks, OutgoingRecord, Producer, ProducerOptions, Sent};
 use crate::record::{Codec, Compression, Header};
 
 mod input;
+mod returns;
 mod transaction;
 
 /// More than a broker could take.
@@ -39,8 +40,8 @@ pub struct ProduceArgs {
     /// What ends a record. Here and below, \n, \t, \r, \0, \\ and \xHH stand for bytes
     #[arg(long, value_name = "TEXT", default_value = "\\n")]
     separator: Separator,
-    /// How to read the input. Without this option bytes stay as they are, but UTF-16 is refused and
-    /// Windows line ends are reported
+    /// How to read the input. Without this option bytes stay as they are, but UTF-16 is refused,
+    /// Windows line ends are reported, and \r ends the lines of a text that has no \n
     #[arg(long, value_enum)]
     read_as: Option<ReadAs>,
     /// The key of every record

@@ -168,6 +168,17 @@ fn text_of_windows_is_reported_and_read_on_request() {
         assert!(succeeded && said.starts_with("produced 2 records, 4 bytes"), "{said}");
         assert_eq!(consumed(), "a=1|b=2|");
     }
+    for (options, input, expected) in [
+        (&["--key-separator", ","][..], "a,1\rb,2\r", "a=1|b=2|"),
+        (&["--read-as", "text"], "\u{feff}1\r2\r", "=1|=2|"),
+        (&["--separator", "\\n\\n"], "1\r2\r\r3", "=1\n2|=3|"),
+        (&["--read-as", "bytes"], "1\r2", "=1\r2|"),
+        (&[], "1\r2\n3\r4", "=1\r2|=3\r4|"),
+    ] {
+        let (succeeded, said) = produce(options, input.as_bytes());
+        assert!(succeeded, "{said}");
+        assert_eq!(consumed(), expected, "{options:?}");
+    }
     let (succeeded, said) = produce(&["--read-as", "bytes"], &utf16);
     assert!(succeeded && said.starts_with("produced "), "{said}");
 }

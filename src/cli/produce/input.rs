@@ -9,6 +9,7 @@ use std::thread;
 
 use clap::ValueEnum;
 
+use super::returns::BareReturns;
 use crate::cli::CliError;
 use crate::cli::text::{Decoder, Encoding, Signs};
 
@@ -51,6 +52,9 @@ pub(super) struct Input {
     is_paused: bool,
     /// Whether line ends of Windows are still worth a word.
     may_warn: bool,
+    returns: BareReturns,
+    /// Whether bare `\r` line ends were reported.
+    has_reported_returns: bool,
 }
 
 impl Input {
@@ -76,7 +80,22 @@ impl Input {
         let has_lines = separator.contains(&b'\n') && !separator.contains(&b'\r');
         let (first, decoder, is_paused) = (None, None, false);
         let may_warn = read_as.is_none() && has_lines;
-        Ok(Self { name, reads, read_as, first, decoder, is_paused, may_warn })
+        let returns = match has_lines && read_as != Some(ReadAs::Bytes) {
+            true => BareReturns::Undecided(Vec::new()),
+            false => BareReturns::Unchanged,
+        };
+        let has_reported_returns = false;
+        Ok(Self {
+            name,
+            reads,
+            read_as,
+            first,
+            decoder,
+            is_paused,
+            may_warn,
+            returns,
+            has_reported_returns,
+        })
     }
 
     /// Waits for the first bytes and looks at what they are.
@@ -119,6 +138,31 @@ impl Input {
     /// # Errors
     /// They cannot be read, or are not in the encoding of those before.
     pub(super) fn next(&mut self) -> Result<Piece, CliError> {
+        let piece = match self.next_decoded()? {
+            Piece::Bytes(bytes) => Piece::Bytes(self.returns.push(bytes)),
+            Piece::Pause => Piece::Pause,
+            Piece::End => match self.returns.release() {
+                rest if rest.is_empty() => Piece::End,
+                rest => Piece::Bytes(rest),
+            },
+        };
+        let note = match &self.returns {
+            _ if self.has_reported_returns => return Ok(piece),
+            BareReturns::Converting { .. } if self.read_as.is_none() => {
+                "has no \\n, so \\r ends its lines; --read-as bytes sends it as one record"
+            }
+            returns if piece == Piece::Pause && returns.holds_lines() => {
+                "has \\r and no \\n so far: if none comes, \\r ends its lines, which are sent when it \
+                 ends; --separator '\\r' sends them at once"
+            }
+            _ => return Ok(piece),
+        };
+        eprintln!("millstream: {} {note}", self.name);
+        self.has_reported_returns = true;
+        Ok(piece)
+    }
+
+    fn next_decoded(&mut self) -> Result<Piece, CliError> {
         let bytes = match self.first.take() {
             Some(first) => first,
             None => match self.receive() {
@@ -163,12 +207,6 @@ impl Input {
 
     /// Says once what of a text stays in its records.
     fn warn(&mut self, has_mark: bool, bytes: &[u8]) {
-        if self.may_warn && is_text(bytes) && bytes.contains(&b'\r') && !bytes.contains(&b'\n') {
-            self.may_warn = false;
-            let name = &self.name;
-            eprintln!("millstream: {name} has \\r at line ends, and no \\n; add --separator '\\r'");
-            return;
-        }
         let has_returns = self.may_warn && has_windows_lines(bytes);
         let seen = match (has_mark, has_returns) {
             (false, false) => return,
@@ -188,7 +226,7 @@ fn has_windows_lines(bytes: &[u8]) -> bool {
 }
 
 /// Whether there is no control character that only binary data have.
-fn is_text(bytes: &[u8]) -> bool {
+pub(super) fn is_text(bytes: &[u8]) -> bool {
     let start = &bytes[..bytes.len().min(4 << 10)];
     start.iter().all(|byte| matches!(byte, b'\t' | b'\n' | b'\r' | 0x0c | 0x1b | b' '..))
 }
