@@ -16,7 +16,7 @@ use crate::client::transactions::{
     PartitionTransaction, TransactionInfo, abort_hanging, describe, fence, hanging_in, list,
     open_in,
 };
-use crate::client::{Cluster, TransactionOptions};
+use crate::client::{Cluster, TransactionOptions, nodes};
 use crate::types::Timestamp;
 
 const STATES: [&str; 7] = [
@@ -88,7 +88,7 @@ struct ListTransactionsArgs {
     /// Only transactions that have been open for at least this many seconds
     #[arg(long, value_name = "SECONDS")]
     open_for: Option<u64>,
-    /// Only transactions that are open in this topic
+    /// Only transactions that are open in this topic, including hanging ones
     #[arg(long, short = 't', add = ArgValueCompleter::new(complete_topic))]
     topic: Option<String>,
     /// List transactions that are open in a partition but unknown to their coordinator: no timeout ends
@@ -189,16 +189,51 @@ fn show_all(args: &ListTransactionsArgs) -> Result<(), CliError> {
     if let Some(seconds) = args.open_for {
         all.retain(|info| info.open_since.is_some_and(|since| age(since).as_secs() >= seconds));
     }
+    let mut hanging = Vec::new();
     if let Some(name) = &args.topic {
         cluster.topic(name, false)?;
         all.retain(|info| info.partitions.iter().any(|(topic, _)| topic == name));
+        // No coordinator lists a hanging transaction, or knows since when it is open.
+        if states.is_empty() || states.contains(&"Ongoing") {
+            match hanging_in(&mut nodes::impatient(&cluster), name) {
+                Ok(found) => hanging = found,
+                Err(error) => eprintln!("millstream: hanging transactions may be missing: {error}"),
+            }
+        }
     }
     let none = match states.is_empty() && args.open_for.is_none() && args.topic.is_none() {
         true => "there are no transactional ids yet: transactional producers create them",
+        false if args.topic.is_none() => "no transaction matches; --hanging looks for hanging ones",
         false => "no transaction matches",
     };
-    let rows = all.iter().map(|info| row(info, info.partitions.len().into()));
-    print_rows(rows.collect(), args.json, none)
+    let mut rows: Vec<_> = all.iter().map(|info| row(info, info.partitions.len().into())).collect();
+    if args.json || hanging.is_empty() {
+        rows.extend(hanging.iter().map(row_without_coordinator));
+        return print_rows(rows, args.json, none);
+    }
+    if !rows.is_empty() {
+        print_rows(rows, false, none)?;
+        print("\n")?;
+    }
+    print("hanging transactions, which block read_committed consumers until they are aborted:\n")?;
+    print_hanging(&hanging, false)
+}
+
+/// A hanging transaction with the fields of [`row`], and with what `abort` needs.
+fn row_without_coordinator(open: &PartitionTransaction) -> Json {
+    Json::object([
+        ("transactional_id", Json::Null),
+        ("state", Json::text("Hanging")),
+        ("coordinator", Json::Null),
+        ("producer_id", open.producer_id.into()),
+        ("epoch", i32::from(open.producer_epoch).into()),
+        ("open_seconds", Json::Null),
+        ("timeout_ms", Json::Null),
+        ("partitions", 1.into()),
+        ("topic", Json::text(&open.partition.0)),
+        ("partition", open.partition.1.into()),
+        ("start_offset", open.start_offset.get().into()),
+    ])
 }
 
 fn show_hanging(args: &ListTransactionsArgs) -> Result<(), CliError> {
@@ -213,6 +248,10 @@ fn show_hanging(args: &ListTransactionsArgs) -> Result<(), CliError> {
         hanging.extend(hanging_in(&mut cluster, &topic.name)?);
     }
     drop(progress);
+    print_hanging(&hanging, args.json)
+}
+
+fn print_hanging(hanging: &[PartitionTransaction], json: bool) -> Result<(), CliError> {
     let rows = hanging.iter().map(|open| {
         Json::object([
             ("topic", Json::text(&open.partition.0)),
@@ -223,8 +262,8 @@ fn show_hanging(args: &ListTransactionsArgs) -> Result<(), CliError> {
             ("last_timestamp", Json::Text(timestamp::format(open.last_timestamp))),
         ])
     });
-    print_rows(rows.collect(), args.json, "there are no hanging transactions")?;
-    if let Some(open) = hanging.first().filter(|_| !args.json) {
+    print_rows(rows.collect(), json, "there are no hanging transactions")?;
+    if let Some(open) = hanging.first().filter(|_| !json) {
         let ((topic, index), offset) = (&open.partition, open.start_offset);
         eprintln!(
             "to abort the first: millstream transactions abort --topic {topic} --partition {index} \

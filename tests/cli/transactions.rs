@@ -136,6 +136,39 @@ fn a_producer_that_does_not_reach_its_commit_leaves_no_records() {
 }
 
 #[test]
+fn markers_and_aborted_records_have_no_lag_time() {
+    let mut broker = start("");
+    broker.produce(&words("t --transactional-id a"), b"read\n");
+    let producers = [open(&broker, "b", "aborted"), open(&broker, "c", "aborted too")];
+    for (id, producer) in ["b", "c"].into_iter().zip(producers) {
+        broker.run(&["transactions", "abort", id]);
+        close(producer, 1);
+    }
+    assert_eq!(committed(&broker), "read\n");
+    broker.run(&words("groups reset-offsets g -t t --to 1 --execute"));
+    // Whether the command, the command for `read_committed`, and the metric show a lag time.
+    let lags = |broker: &Broker| {
+        let described =
+            |of: &str| ask(broker, &format!("groups describe {of}"))["offsets"][0].clone();
+        let [all, stable] = ["g", "g --isolation read_committed"].map(described);
+        let metric =
+            broker.metrics().remove("millstream_group_lag_seconds{group=\"g\",topic=\"t\"}");
+        [all["lag_seconds"].as_f64(), stable["lag_seconds"].as_f64(), metric]
+            .map(|it| Some(it? > 0.0))
+    };
+    assert_eq!(lags(&broker), [Some(false); 3]);
+    // After a restart the batches are no longer in memory.
+    broker.stop();
+    broker.restart();
+    assert_eq!(lags(&broker), [Some(false); 3]);
+    let producer = open(&broker, "b", "unread");
+    assert_eq!(lags(&broker), [Some(true), Some(false), Some(true)]);
+    close(producer, 0);
+    assert_eq!(committed(&broker), "read\nunread\n");
+    assert_eq!(lags(&broker), [Some(true); 3]);
+}
+
+#[test]
 fn mistakes_are_explained() {
     let broker = start("");
     broker.produce(&words("t --transactional-id idle"), b"");
@@ -179,6 +212,11 @@ fn a_hanging_transaction_is_found_and_aborted() {
     broker.produce(&["t"], b"after\n");
     let hanging = ask(&broker, "transactions list --hanging");
     assert_eq!([&hanging[0]["producer_id"], &hanging[0]["start_offset"]], [77, 1]);
+    let listed = ask(&broker, "transactions list --topic t --open-for 60");
+    assert_eq!([&listed[0]["state"], &listed[0]["start_offset"]], [&json!("Hanging"), &json!(1)]);
+    let shown = String::from_utf8(broker.run(&words("transactions list --topic t"))).unwrap();
+    assert!(shown.contains("hanging") && shown.contains(" 77 "), "{shown}");
+    assert_eq!(ask(&broker, "transactions list --topic t --state Empty"), json!([]));
     broker.run(&words("transactions abort --topic t --partition 0 --start-offset 1"));
     assert_eq!(ask(&broker, "transactions list --hanging"), json!([]));
     assert_eq!(committed(&broker), "before\nafter\n");
