@@ -6,7 +6,7 @@ metadata:
   name: millstream
 spec:
   clusterIP: None
-  # Nodes have to find each other before they are ready.
+  # Nodes have to find each other before they are ready, and they serve clients while they catch up.
   publishNotReadyAddresses: true
   selector:
     app: millstream
@@ -35,7 +35,7 @@ spec:
   replicas: 3
   # A node is ready only with a majority, so they start together.
   podManagementPolicy: Parallel
-  # Time for a restarted node to catch up before an update stops the next one.
+  # A restarted node has to stay in sync for this long before an update stops the next one.
   minReadySeconds: 30
   selector:
     matchLabels:
@@ -102,10 +102,14 @@ spec:
               port: admin
             periodSeconds: 2
             failureThreshold: 300
+          # Updates and evictions wait until the node's replicas are in sync. Only this probe may ask for
+          # that: the other two end a pod that fails them.
           readinessProbe:
             httpGet:
-              path: /ready
+              path: /in-sync
               port: admin
+            periodSeconds: 5
+            timeoutSeconds: 6
           livenessProbe:
             httpGet:
               path: /health

@@ -205,7 +205,7 @@ fn a_pod_is_probed_where_the_broker_answers_and_keeps_its_data() {
         |name: &str| &ports.iter().find(|port| port["name"] == name).unwrap()["containerPort"];
     assert_eq!((port("kafka"), port("admin")), (&9092.into(), &9644.into()));
     for (probe, path) in
-        [("startupProbe", "/ready"), ("readinessProbe", "/ready"), ("livenessProbe", "/health")]
+        [("startupProbe", "/ready"), ("readinessProbe", "/in-sync"), ("livenessProbe", "/health")]
     {
         let asked = &container[probe]["httpGet"];
         assert_eq!((&asked["path"], &asked["port"]), (&path.into(), &"admin".into()), "{probe}");

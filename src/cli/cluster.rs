@@ -2,6 +2,7 @@
 
 mod brokers;
 mod dev;
+mod health;
 mod overview;
 mod recover;
 mod status;
@@ -17,6 +18,7 @@ use super::CliError;
 Examples:
   millstream cluster dev --nodes 3
   millstream cluster status --watch
+  millstream cluster health --wait
   millstream cluster drain 4")]
 pub struct ClusterArgs {
     #[command(subcommand)]
@@ -26,8 +28,10 @@ pub struct ClusterArgs {
 #[derive(Debug, Subcommand)]
 enum Action {
     Status(status::StatusArgs),
+    Health(health::HealthArgs),
     Dev(dev::DevArgs),
     Drain(brokers::DrainArgs),
+    Uncordon(brokers::UncordonArgs),
     Unregister(brokers::UnregisterArgs),
     ElectLeaders(brokers::ElectArgs),
     AddVoter(voters::AddVoterArgs),
@@ -42,8 +46,10 @@ enum Action {
 pub fn run(args: &ClusterArgs) -> Result<(), CliError> {
     match &args.action {
         Action::Status(args) => status::run(args),
+        Action::Health(args) => health::run(args),
         Action::Dev(args) => dev::run(args),
         Action::Drain(args) => brokers::drain(args),
+        Action::Uncordon(args) => brokers::uncordon(args),
         Action::Unregister(args) => brokers::unregister(args),
         Action::ElectLeaders(args) => brokers::elect(args),
         Action::AddVoter(args) => voters::add(args),

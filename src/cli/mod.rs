@@ -135,6 +135,7 @@ impl Bootstrap {
     fn with_timeout(&self, default: Duration) -> Result<Cluster, ClientError> {
         let mut cluster = Cluster::new(&self.bootstrap)?;
         cluster.set_timeout(self.timeout.map_or(default, Duration::from_secs));
+        cluster.set_warns_of_shared_address(true);
         Ok(cluster)
     }
 }

@@ -137,7 +137,20 @@ impl MoveOptions {
         cluster: &mut Cluster,
         moves: &[ReplicaMove],
     ) -> Result<(), CliError> {
+        self.carry_out_after(cluster, moves, |_| Ok(()))
+    }
+
+    /// The same with a first change, which is made only if the moves are allowed and are no dry run.
+    pub(super) fn carry_out_after(
+        self,
+        cluster: &mut Cluster,
+        moves: &[ReplicaMove],
+        first: impl FnOnce(&mut Cluster) -> Result<(), CliError>,
+    ) -> Result<(), CliError> {
         if moves.is_empty() {
+            if !self.dry_run {
+                first(cluster)?;
+            }
             return print("nothing to move\n");
         }
         let stalled = check(cluster, moves)?;
@@ -158,6 +171,7 @@ impl MoveOptions {
             let table = table(moves, &sizes);
             return print(format!("{table}would move {count}, with {size} to copy\n"));
         }
+        first(cluster)?;
         self.set_throttle(cluster, moves)?;
         let mut result = reassignments::begin(cluster, moves).map_err(CliError::from);
         if result.is_ok() {
@@ -244,9 +258,9 @@ pub(super) fn follow(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(),
             meter.measure(&reassignments::copied_bytes(cluster, &left)?);
             eprintln!("{} of {} partitions moving, {meter}", left.len(), moves.len());
             let running = cluster.through_failover(|it| it.brokers().cloned())?;
-            let mut targets = left.iter().flat_map(ReplicaMove::adding);
+            let mut targets = left.iter().flat_map(|it| &it.to);
             if let Some(node) = targets.find(|node| !running.contains_key(node)) {
-                eprintln!("the moves wait for broker {node}, which is down");
+                eprintln!("the moves may wait for broker {node}, which is down");
             }
         }
         thread::sleep(PAUSE);

@@ -11,7 +11,7 @@ use super::names::{TopicsArg, complete_topic, complete_topic_setting};
 use super::output::{print, print_json};
 use super::question::Consent;
 use super::table::Table;
-use super::{Bootstrap, CliError, units};
+use super::{Bootstrap, CliError, moves, units};
 use crate::client::admin::{NewTopic, create_topic, delete_topic};
 use crate::client::configs::{self, Resource};
 use crate::client::{ClientError, Cluster, OffsetAt, PartitionInfo, TopicInfo, offsets};
@@ -215,7 +215,16 @@ fn create(cluster: &mut Cluster, new: &NewTopic<'_>, if_not_exists: bool) -> Res
                 || "default.replication.factor replicas".to_owned(),
                 |count| units::count(count.unsigned_abs().into(), "replica"),
             );
-            let brokers = units::count(cluster.brokers()?.len() as u64, "broker");
+            let running = cluster.brokers()?.len() as u64;
+            let usable =
+                moves::open_goal(cluster).map_or(running, |goal| goal.targets.len() as u64);
+            let mut brokers = units::count(running, "broker");
+            if usable < running {
+                brokers += &format!(
+                    " with {} of them cordoned; `millstream cluster status` names them",
+                    running - usable
+                );
+            }
             Err(CliError::Message(format!(
                 "could not create topic {name}: this needs {replicas}, and the cluster has {brokers}"
             )))

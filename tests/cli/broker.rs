@@ -114,14 +114,20 @@ impl Broker {
         format!("127.0.0.1:{}", self.admin_port)
     }
 
-    /// What it tells Prometheus: each sample by its name and labels.
-    pub fn metrics(&self) -> BTreeMap<String, f64> {
+    /// The status code and the body of a page of the admin port.
+    pub fn page(&self, path: &str) -> (u16, String) {
         let mut stream = TcpStream::connect(("127.0.0.1", self.admin_port)).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.write_all(b"GET /metrics HTTP/1.1\r\nhost: here\r\n\r\n").unwrap();
+        stream.write_all(format!("GET {path} HTTP/1.1\r\nhost: here\r\n\r\n").as_bytes()).unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).unwrap();
-        let (_, page) = answer.split_once("\r\n\r\n").unwrap();
+        let (head, page) = answer.split_once("\r\n\r\n").unwrap();
+        (head.split(' ').nth(1).unwrap().parse().unwrap(), page.to_owned())
+    }
+
+    /// What it tells Prometheus: each sample by its name and labels.
+    pub fn metrics(&self) -> BTreeMap<String, f64> {
+        let (_, page) = self.page("/metrics");
         let samples = page.lines().filter(|line| !line.starts_with('#'));
         let sample = samples.map(|line| {
             let (name, value) = line.rsplit_once(' ').unwrap();

@@ -82,9 +82,11 @@ fn a_broker_grows_into_a_cluster_that_is_operated_and_shrunk() {
     replicate(&nodes);
     watch(&nodes);
     throttle_and_cancel(&nodes[0]);
+    gate_a_restart(&mut nodes);
     fail_over(&mut nodes);
     shrink(&mut nodes);
     assert_eq!(run(&nodes[1], "consume t").lines().count(), 600);
+    lose_the_majority(&mut nodes);
 }
 
 fn replicate(nodes: &[Broker; 3]) {
@@ -175,6 +177,45 @@ fn throttle_and_cancel(node: &Broker) {
     run(node, "topics delete big");
 }
 
+/// The exit code and the JSON of `cluster health`.
+fn health(node: &Broker, options: &str) -> (Option<i32>, Value) {
+    let output = finish(node.command(&words(&format!("cluster health --json {options}"))), b"");
+    (output.status.code(), serde_json::from_slice(&output.stdout).unwrap())
+}
+
+/// A throttle keeps a restarted node from catching up.
+fn gate_a_restart(nodes: &mut [Broker; 3]) {
+    let [node, _, third] = nodes;
+    run(node, "topics create slow -p 1 -r 3 --set follower.replication.throttled.replicas=*");
+    run(node, "configs set --all-brokers follower.replication.throttled.rate=1kB/s");
+    run(node, "topics create pair -p 1 -r 2");
+    run(node, "topics reassign pair --replicas 1,3 --execute");
+    has(&run(node, "cluster health --wait 1min"), "healthy: 3 nodes up");
+    third.stop();
+    assert_eq!(health(node, "").0, Some(3));
+    // A broker that is down may keep a replica.
+    status(node, |it| it["nodes"][2]["fenced"] == true);
+    has(&run(node, "topics reassign pair --replicas 2,3 --execute"), "moved 1 partition");
+    run(node, "topics reassign pair --to 1,2,3");
+    run(node, "topics reassign pair --replicas 2 --execute");
+    has(&node.refuse(&words("topics reassign pair --replicas 2,3")), "unknown or down");
+    run(node, "topics delete pair");
+    node.produce(&["slow"], format!("{:0999}\n", 0).repeat(8000).as_bytes());
+    third.restart();
+    assert_eq!([third.page("/ready").0, third.page("/in-sync").0], [200, 503]);
+    until(|| third.page("/in-sync").1, |it| it.starts_with("1 replica(s)"));
+    let (code, verdict) = health(node, "--wait 1");
+    assert_eq!((code, &verdict["healthy"]), (Some(3), &json!(false)), "{verdict}");
+    has(&verdict["problems"].to_string(), "(in slow)");
+    run(node, "cluster status");
+    assert_eq!(node.page("/in-sync").0, 200);
+    run(node, "configs delete --all-brokers follower.replication.throttled.rate");
+    assert_eq!(health(node, "--wait 1min").1["problems"], json!([]));
+    assert_eq!(third.page("/in-sync"), (200, "in sync\n".to_owned()));
+    run(node, "topics delete slow");
+    run(node, "cluster elect-leaders");
+}
+
 /// The node that dies is the controller, and the only one that the commands were told of.
 fn fail_over(nodes: &mut [Broker; 3]) {
     let mut verify = nodes[0].command(&words("verify -t v -p 3 --rate 300 --duration 80 --json"));
@@ -224,8 +265,49 @@ fn shrink([node, _, third]: &mut [Broker; 3]) {
     status(node, |it| it["nodes"][2]["fenced"] == true);
     run(node, "topics reassign v __consumer_offsets -r 2 --execute");
     has(&run(node, "cluster drain 3"), "broker 3 has no replicas");
+    stay_cordoned(node, third);
     run(node, "cluster unregister 3");
     status(node, |it| column(it, "replicas") == json!([12, 12]));
+    // The id comes back without the cordon.
+    third.restart();
+    until(
+        || finish(node.command(&words("topics create wide -r 3")), b""),
+        |it| it.status.success(),
+    );
+    run(node, "topics delete wide");
+    third.stop();
+}
+
+/// The third node was drained while it was down.
+fn stay_cordoned(node: &Broker, third: &mut Broker) {
+    node.refuse(&words("topics create wide -r 3"));
+    third.restart();
+    has(&run(third, "cluster status"), "cluster uncordon 3");
+    has(&third.refuse(&words("topics create wide -r 3")), "1 of them cordoned");
+    run(node, "cluster uncordon 3");
+    until(
+        || finish(node.command(&words("topics create wide -r 3")), b""),
+        |it| it.status.success(),
+    );
+    run(node, "topics delete wide");
+    run(node, "cluster drain 3");
+    run(node, "topics create narrow -p 6 -r 2");
+    assert_eq!(status(node, |it| it["partitions"]["total"] == 18)["nodes"][2]["replicas"], 0);
+    run(node, "topics delete narrow");
+    third.stop();
+    status(node, |it| it["nodes"][2]["fenced"] == true);
+}
+
+/// Without a controller the metadata keeps the dead node as a leader, and in sync.
+fn lose_the_majority([node, second, _]: &mut [Broker; 3]) {
+    let led =
+        status(node, |it| it["nodes"][1]["leaders"].as_u64() > Some(0))["nodes"][1]["leaders"]
+            .clone();
+    second.kill();
+    until(|| node.page("/in-sync"), |it| *it == (503, "there is no controller\n".to_owned()));
+    let (code, verdict) = health(node, "--timeout 1");
+    assert_eq!((code, &verdict["partitions"]["offline"]), (Some(3), &led), "{verdict}");
+    has(&verdict["problems"].to_string(), "there is no controller");
 }
 
 #[test]

@@ -19,11 +19,12 @@ const METRICS: &str = include_str!("promised/metrics.txt");
 /// A field of `/status` in each line, and its type.
 const STATUS: &str = include_str!("promised/status.txt");
 /// Paths with the media types of their responses.
-const ROUTES: [(&str, &str); 4] = [
+const ROUTES: [(&str, &str); 5] = [
     ("/metrics", "text/plain; version=0.0.4; charset=utf-8"),
     ("/status", "application/json"),
     ("/health", "text/plain; charset=utf-8"),
     ("/ready", "text/plain; charset=utf-8"),
+    ("/in-sync", "text/plain; charset=utf-8"),
 ];
 /// They have had these names since before the rules were tested.
 const MISNAMED: [&str; 2] =

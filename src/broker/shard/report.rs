@@ -9,7 +9,7 @@ use crate::coordinator::group::GroupReport;
 use crate::coordinator::transaction::TransactionCensus;
 use crate::io::FileName;
 use crate::log::Removed;
-use crate::metadata::Topic;
+use crate::metadata::{Image, Topic};
 use crate::metrics::{Histogram, Metrics, SlowRequest};
 use crate::partition::Partition;
 use crate::replication::ReplicationFigures;
@@ -101,6 +101,9 @@ pub struct ClusterReport {
     pub displaced_leaders: usize,
     /// The inter-broker address of this node.
     pub own_address: Option<Address>,
+    /// Why stopping another node now could cost the cluster a copy that it needs; none if this node
+    /// is in sync.
+    pub out_of_sync: Option<String>,
 }
 
 pub type NamedPartition = (Arc<Topic>, PartitionIndex);
@@ -241,7 +244,7 @@ impl Shard {
             unstable,
             node: self.parts.settings.node_id,
             replication: self.replication_figures(),
-            cluster: self.cluster_report(),
+            cluster: self.cluster_report(now),
             brokers: self.broker_addresses(),
         }
     }
@@ -255,13 +258,14 @@ impl Shard {
         addresses.collect()
     }
 
-    fn cluster_report(&self) -> Option<ClusterReport> {
+    fn cluster_report(&self, now: Now) -> Option<ClusterReport> {
         let (quorum, settings) = (self.quorum()?, &self.parts.settings);
         let mut report = ClusterReport {
             controller: quorum.leader().map(|(node, _)| node),
             epoch: quorum.epoch(),
             voters: quorum.voter_ids().len(),
             high_watermark: quorum.high_watermark().unwrap_or_default(),
+            out_of_sync: self.out_of_sync(now),
             ..ClusterReport::default()
         };
         let Some(image) = self.cluster_image() else { return Some(report) };
@@ -279,6 +283,24 @@ impl Shard {
             .find(|it| it.name == *name)
             .map(|it| Address { host: it.host.clone(), port: it.port });
         Some(report)
+    }
+
+    /// The image says which replicas are in sync only while a controller keeps it current.
+    fn out_of_sync(&self, now: Now) -> Option<String> {
+        let (quorum, image) = (self.quorum()?, self.cluster_image()?);
+        let (node, settings) = (self.parts.settings.node_id, self.parts.settings.cluster.as_ref()?);
+        let has_session = self.parts.cluster.session_until.is_some_and(|end| now.instant < end);
+        if quorum.leader().is_none() {
+            Some("there is no controller".to_owned())
+        } else if settings.is_controller && quorum.voter_ids().contains(&node) && !quorum.is_voter()
+        {
+            Some("the voters have this node with another disk".to_owned())
+        } else if settings.is_broker && !(has_session && image.is_active(node)) {
+            Some("this broker is fenced, stopping, or cut off from the controller".to_owned())
+        } else {
+            let count = replicas_behind(image, node);
+            (count > 0).then(|| format!("{count} replica(s) of this node are not in sync"))
+        }
     }
 
     fn group_reports(&self) -> Vec<GroupReport> {
@@ -379,4 +401,13 @@ impl Shard {
         });
         known.collect()
     }
+}
+
+/// The replicas of a node that have to catch up. A copy for a move is not needed yet. A partition without
+/// a leader waits for another node, whose update or restart this node must not hold up.
+fn replicas_behind(image: &Image, node: NodeId) -> usize {
+    let states = image.topics().flat_map(|topic| &topic.partitions);
+    let led = states.filter(|it| it.leader.get() >= 0 && it.replicas.contains(&node));
+    led.filter(|it| !it.in_sync_replicas.contains(&node) && !it.adding_replicas.contains(&node))
+        .count()
 }

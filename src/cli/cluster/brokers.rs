@@ -1,4 +1,4 @@
-//! `millstream cluster drain`, `unregister` and `elect-leaders`.
+//! `millstream cluster drain`, `uncordon`, `unregister` and `elect-leaders`.
 
 use clap::Args;
 
@@ -7,12 +7,17 @@ use crate::cli::names::TopicsArg;
 use crate::cli::output::print;
 use crate::cli::question::Consent;
 use crate::cli::{Bootstrap, CliError, units};
+use crate::client::configs::{self, Resource};
 use crate::client::nodes::{self, RegisteredBroker};
 use crate::client::reassignments::elect_leaders;
-use crate::client::{Cluster, TopicInfo, quorum};
+use crate::client::{ClientError, Cluster, TopicInfo, quorum};
+
+/// The broker setting that keeps new replicas away (KIP-1066).
+const CORDON: &str = "cordoned.log.dirs";
 
 /// Move all replicas off brokers, so that they can be removed
 ///
+/// The brokers are cordoned first: they get no new replicas until `cluster uncordon` or `cluster unregister`.
 /// A broker may be running or dead. Name all that are to go, or one gets the replicas of another. A restart
 /// needs no drain: a stopping broker hands its leaderships over by itself.
 #[derive(Debug, Args)]
@@ -26,6 +31,21 @@ pub(super) struct DrainArgs {
     node: Vec<i32>,
     #[command(flatten)]
     options: MoveOptions,
+    #[command(flatten)]
+    bootstrap: Bootstrap,
+}
+
+/// Let drained brokers get new replicas again
+///
+/// It removes their setting cordoned.log.dirs. `topics reassign --all` moves partitions back to them.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Example:
+  millstream cluster uncordon 4")]
+pub(super) struct UncordonArgs {
+    /// The node ids of the brokers
+    #[arg(required = true)]
+    node: Vec<i32>,
     #[command(flatten)]
     bootstrap: Bootstrap,
 }
@@ -66,13 +86,23 @@ pub(super) fn drain(args: &DrainArgs) -> Result<(), CliError> {
     for node in nodes.iter().filter(|node| replicas_on(&topics, **node) == 0) {
         find(cluster, *node)?;
     }
-    // Topics that are created meanwhile may get replicas on them.
-    while nodes.iter().any(|node| replicas_on(&topics, *node) > 0) {
+    let has_replicas = |topics: &[TopicInfo]| nodes.iter().any(|it| replicas_on(topics, *it) > 0);
+    let mut is_cordoned = args.options.dry_run;
+    let mut cordon_once = |cluster: &mut Cluster| match core::mem::replace(&mut is_cordoned, true) {
+        true => Ok(()),
+        false => cordon(cluster, nodes),
+    };
+    if !has_replicas(&topics) {
+        cordon_once(cluster)?;
+        topics = cluster.through_failover(Cluster::topics)?;
+    }
+    // Topics that were created before the cordon held may have replicas on them.
+    while has_replicas(&topics) {
         let mut goal = moves::open_goal(cluster)?;
         goal.targets.retain(|node| !nodes.contains(node));
         goal.leaving.extend(nodes);
         let planned = moves::plan(cluster, &goal, topics)?;
-        args.options.carry_out(cluster, &planned)?;
+        args.options.carry_out_after(cluster, &planned, &mut cordon_once)?;
         if !args.options.completes() {
             return Ok(());
         }
@@ -86,10 +116,54 @@ pub(super) fn drain(args: &DrainArgs) -> Result<(), CliError> {
         };
         print(format!(
             "broker {node} has no replicas. To remove it, {voter}stop it, and run `millstream \
-             cluster unregister {node}`. Until then `millstream configs set --broker {node} \
-             'cordoned.log.dirs=*'` keeps new replicas away\n"
+             cluster unregister {node}`\n"
         ))
     })
+}
+
+fn set_cordon(cluster: &mut Cluster, node: i32, paths: Option<&str>) -> Result<(), ClientError> {
+    let change = (CORDON.to_owned(), paths.map(str::to_owned));
+    configs::alter(cluster, &Resource::Broker(node), &[change], false)
+}
+
+fn cordon(cluster: &mut Cluster, nodes: &[i32]) -> Result<(), CliError> {
+    let registered = nodes::registered(cluster)?;
+    if registered.keys().all(|node| nodes.contains(node)) {
+        eprintln!("millstream: no broker was cordoned, since no other one could take new topics");
+        return Ok(());
+    }
+    // Replicas can be assigned to an id that is not registered, which gets no new ones.
+    for &node in nodes.iter().filter(|node| registered.contains_key(node)) {
+        match set_cordon(cluster, node, Some("*")) {
+            Ok(()) => print(format!(
+                "cordoned broker {node}: it gets no new replicas until `millstream cluster uncordon \
+                 {node}`\n"
+            ))?,
+            // Kafka has the setting since 4.3.
+            Err(error @ ClientError::Refused { .. }) => {
+                eprintln!(
+                    "millstream: broker {node} may still get replicas of new topics: {error}"
+                );
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn uncordon(args: &UncordonArgs) -> Result<(), CliError> {
+    let cluster = &mut args.bootstrap.cluster()?;
+    for &node in &args.node {
+        set_cordon(cluster, node, None)?;
+        print(format!("uncordoned broker {node}\n"))?;
+        // A broker that is down cannot be asked.
+        let settings = configs::describe(cluster, &Resource::Broker(node)).unwrap_or_default();
+        let of_file = settings.iter().find(|it| it.name == CORDON && it.source_name() == "file");
+        if let Some(paths) = of_file.and_then(|it| it.value.as_ref()).filter(|it| !it.is_empty()) {
+            eprintln!("millstream: the configuration of broker {node} still has {CORDON}={paths}");
+        }
+    }
+    Ok(())
 }
 
 fn is_voter(cluster: &mut Cluster, node: i32) -> bool {
@@ -107,6 +181,12 @@ pub(super) fn unregister(args: &UnregisterArgs) -> Result<(), CliError> {
     }
     if cluster.brokers()?.contains_key(&node) {
         return Err(CliError::Message(format!("broker {node} is running: stop it first")));
+    }
+    // The setting would outlive the registration, and cordon a later node with this id. Kafka's
+    // controller changes it only before. An id that is refused here is refused below, too.
+    match set_cordon(cluster, node, None) {
+        Ok(()) | Err(ClientError::Refused { .. }) => {}
+        Err(error) => return Err(error.into()),
     }
     nodes::unregister(cluster, node)?;
     if is_voter(cluster, node) {

@@ -1,14 +1,15 @@
-//! Gathers what `cluster status` shows.
+//! Gathers what `cluster status` shows and `cluster health` judges.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cli::moves::{CopyMeter, by_name};
 use crate::client::configs::in_sync_minimums;
 use crate::client::groups::NamedPartition;
+use crate::client::log_directories::LogDirectory;
 use crate::client::nodes::{self, ClusterStatus, NodeStatus};
 use crate::client::quorum::QuorumReplica;
 use crate::client::reassignments::{self, ReplicaMove};
-use crate::client::{ClientError, Cluster, PartitionInfo};
+use crate::client::{ClientError, Cluster, PartitionInfo, shared_addresses};
 
 /// What is wrong with a partition, the worst first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -32,6 +33,9 @@ impl Ailment {
 pub(super) struct Overview {
     pub(super) status: ClusterStatus,
     pub(super) partitions: BTreeMap<NamedPartition, PartitionInfo>,
+    internal_topics: BTreeSet<String>,
+    /// `min.insync.replicas` by topic.
+    minimums: BTreeMap<String, usize>,
     /// Sorted.
     pub(super) ailing: Vec<(Ailment, NamedPartition)>,
     pub(super) moves: Vec<ReplicaMove>,
@@ -42,20 +46,46 @@ pub(super) struct Overview {
 
 impl Overview {
     pub(super) fn gather(cluster: &mut Cluster, meter: CopyMeter) -> Result<Self, ClientError> {
+        // The notes have that warning.
+        cluster.set_warns_of_shared_address(false);
         let status = nodes::status(cluster)?;
         let topics = cluster.topics()?;
         let cluster = &mut nodes::impatient(cluster);
         let minimums = in_sync_minimums(cluster, &topics).unwrap_or_default();
         let moves = status.controller.and_then(|_| reassignments::list(cluster).ok());
-        let (moves, partitions) = (moves.unwrap_or_default(), by_name(topics));
-        let before: BTreeMap<_, _> =
-            moves.iter().map(|it| (&it.partition, it.from.len())).collect();
+        let internal = topics.iter().filter(|topic| topic.is_internal);
+        let mut overview = Self {
+            status,
+            internal_topics: internal.map(|topic| topic.name.clone()).collect(),
+            partitions: by_name(topics),
+            minimums,
+            ailing: Vec::new(),
+            moves: moves.unwrap_or_default(),
+            sizes: Vec::new(),
+            meter,
+        };
+        let internal = &overview.internal_topics;
+        overview.moves.sort_by_key(|it| internal.contains(&it.partition.0));
+        overview.ailing = overview.ailing_among(&overview.partitions);
+        overview.measure(cluster);
+        Ok(overview)
+    }
+
+    /// Judges the partitions of some broker's metadata. A replica on a node that is down does not
+    /// count: the metadata keeps it as the leader or in sync until a controller changes that.
+    pub(super) fn ailing_among(
+        &self,
+        partitions: &BTreeMap<NamedPartition, PartitionInfo>,
+    ) -> Vec<(Ailment, NamedPartition)> {
+        let down = self.down_nodes();
+        let moves: BTreeMap<_, _> = self.moves.iter().map(|it| (&it.partition, it)).collect();
         let ailing = partitions.iter().filter_map(|(name, info)| {
             // As in Kafka, a replica that a move is still copying is not missing.
-            let replicas = before.get(name).copied().unwrap_or(info.replicas.len());
-            let minimum = minimums.get(&name.0).copied().unwrap_or(1);
-            let ailment = match info.in_sync_replicas.len() {
-                _ if info.leader < 0 => Ailment::Offline,
+            let replicas = moves.get(name).map_or(info.replicas.len(), |it| it.from.len());
+            let minimum = self.minimums.get(&name.0).copied().unwrap_or(1);
+            let ailment = match info.in_sync_replicas.iter().filter(|it| !down.contains(it)).count()
+            {
+                _ if info.leader < 0 || down.contains(&info.leader) => Ailment::Offline,
                 in_sync if in_sync < minimum.min(info.replicas.len()) => Ailment::BelowMinInSync,
                 in_sync if in_sync >= replicas => return None,
                 _ => Ailment::UnderReplicated,
@@ -64,9 +94,67 @@ impl Overview {
         });
         let mut ailing: Vec<_> = ailing.collect();
         ailing.sort();
-        let mut overview = Self { status, partitions, ailing, moves, sizes: Vec::new(), meter };
-        overview.measure(cluster);
-        Ok(overview)
+        ailing
+    }
+
+    pub(super) fn down_nodes(&self) -> BTreeSet<i32> {
+        self.status.nodes.iter().filter(|node| node.details.is_err()).map(|node| node.id).collect()
+    }
+
+    pub(super) fn is_internal(&self, topic: &str) -> bool {
+        self.internal_topics.contains(topic)
+    }
+
+    /// What is wrong with nodes, each with its cause or its remedy.
+    pub(super) fn node_problems(&self) -> Vec<String> {
+        let nodes = &self.status.nodes;
+        let running = nodes.iter().filter(|node| node.is_broker && !node.is_fenced);
+        let mut problems =
+            shared_addresses(&running.map(|node| (node.id, node.address.clone())).collect());
+        for NodeStatus { id, details, .. } in nodes {
+            match details {
+                Ok(details) => problems.extend(details.directories.iter().filter_map(disk_problem)),
+                Err(error) => problems.push(format!("node {id} is down: {error}")),
+            }
+        }
+        problems.extend(self.lost_voters().map(|node| {
+            format!(
+                "node {node} cannot vote, since the voters have it with another disk: run \
+                 `millstream cluster remove-voter {node}`, then `millstream cluster add-voter {node}`"
+            )
+        }));
+        problems.extend(nodes.iter().filter(|node| self.is_former_controller(node)).map(|node| {
+            format!(
+                "node {0} cannot vote, since its process.roles has no controller, but the quorum \
+                 still counts it: run `millstream cluster remove-voter {0}`, or give it the role back",
+                node.id
+            )
+        }));
+        problems
+    }
+
+    /// Whether a node is listed among the voters, and runs as a broker only.
+    fn is_former_controller(&self, node: &NodeStatus) -> bool {
+        self.voter(node.id).is_some()
+            && self.status.controller != Some(node.id)
+            && node.details.as_ref().is_ok_and(|it| it.has_controller_role == Some(false))
+    }
+
+    /// Whether a node is a voter, and votes when it runs.
+    pub(super) fn votes(&self, node: &NodeStatus) -> bool {
+        self.voter(node.id).is_some()
+            && !self.is_former_controller(node)
+            && self.lost_voters().all(|lost| lost != node.id)
+    }
+
+    /// Running brokers that get no new replicas.
+    pub(super) fn cordoned_brokers(&self) -> impl Iterator<Item = i32> {
+        let is_cordoned = |node: &&NodeStatus| {
+            let all = node.details.iter().flat_map(|details| &details.directories);
+            let mut online = all.filter(|it| it.is_online).peekable();
+            online.peek().is_some() && online.all(|it| it.is_cordoned)
+        };
+        self.status.nodes.iter().filter(is_cordoned).map(|node| node.id)
     }
 
     /// Asks how far the moves are.
@@ -81,6 +169,13 @@ impl Overview {
     /// The partitions with this ailment or a worse one.
     pub(super) fn count(&self, ailment: Ailment) -> usize {
         self.ailing.partition_point(|(worst, _)| *worst <= ailment)
+    }
+
+    /// The counts of all ailments, in words.
+    pub(super) fn counts(&self) -> String {
+        [Ailment::UnderReplicated, Ailment::BelowMinInSync, Ailment::Offline]
+            .map(|ailment| format!("{} {}", self.count(ailment), ailment.name()))
+            .join(", ")
     }
 
     pub(super) fn is_available(&self) -> bool {
@@ -123,9 +218,26 @@ impl Overview {
     }
 
     pub(super) fn roles(&self, node: &NodeStatus) -> Vec<&'static str> {
-        let is_controller = self.voter(node.id).is_some()
-            || node.details.as_ref().is_ok_and(|details| details.has_controller_role);
+        let told = node.details.as_ref().ok().and_then(|details| details.has_controller_role);
+        let is_controller =
+            told == Some(true) || self.voter(node.id).is_some() && !self.is_former_controller(node);
         let roles = [node.is_broker.then_some("broker"), is_controller.then_some("controller")];
         roles.into_iter().flatten().collect()
     }
+}
+
+fn disk_problem(directory: &LogDirectory) -> Option<String> {
+    let LogDirectory { node, path, .. } = directory;
+    if !directory.is_online {
+        return Some(format!(
+            "log directory {path} of node {node} is offline: its disk is missing or has failed, and \
+             the node's log says how to bring it back"
+        ));
+    }
+    directory.is_full().then(|| {
+        format!(
+            "log directory {path} of node {node} is full and takes no records: free space on its \
+             disk, lower the retention of topics, or move partitions away"
+        )
+    })
 }

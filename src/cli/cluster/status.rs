@@ -1,6 +1,7 @@
 //! `millstream cluster status`.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::thread;
 
 use clap::Args;
@@ -11,6 +12,8 @@ use crate::cli::moves::{self, CopyMeter};
 use crate::cli::output::{print, print_json};
 use crate::cli::refresh::Refresher;
 use crate::cli::{Bootstrap, CliError, units};
+use crate::client::groups::NamedPartition;
+use crate::client::log_directories::LogDirectory;
 use crate::client::nodes::{NodeDetails, NodeStatus};
 use crate::client::quorum::{QuorumInfo, QuorumReplica};
 
@@ -23,6 +26,7 @@ const NO_CONTROLLER: &str = "none: a majority of the voters must be running and 
 /// Show nodes, voters, leaders, unhealthy partitions and moves
 ///
 /// The exit code is 3 when a node is down or cannot vote, there is no controller, or a partition is offline.
+/// `cluster health` also fails while replicas catch up.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -87,23 +91,36 @@ fn as_json(overview: &Overview) -> Json {
             ("total_bytes", overview.sizes.get(at).map(|size| size.1).into()),
         ])
     });
-    let partitions = Json::object([
-        ("total", overview.partitions.len().into()),
-        ("under_replicated", overview.count(Ailment::UnderReplicated).into()),
-        ("under_min_in_sync", overview.count(Ailment::BelowMinInSync).into()),
-        ("offline", overview.count(Ailment::Offline).into()),
-    ]);
     let single = overview.single_replica_topics();
     Json::object([
         ("cluster_id", status.id.as_ref().map_or(Json::Null, Json::text)),
         ("controller", status.controller.into()),
         ("nodes", Json::list(status.nodes.iter().map(|node| node_json(overview, node)))),
         ("quorum", status.quorum.as_ref().map_or(Json::Null, quorum_json)),
-        ("partitions", partitions),
-        ("unhealthy_partitions", Json::list(ailing(overview, ids))),
+        ("partitions", partition_counts(overview)),
+        ("unhealthy_partitions", Json::list(ailing(overview, &overview.ailing, ids))),
+        ("problems", Json::list(overview.node_problems().iter().map(Json::text))),
         ("single_replica_topics", Json::list(single.iter().map(Json::text))),
         ("reassignments", Json::list(moves)),
         ("reassignments_left_seconds", seconds(overview.meter.time_left)),
+    ])
+}
+
+pub(super) fn partition_counts(overview: &Overview) -> Json {
+    Json::object([
+        ("total", overview.partitions.len().into()),
+        ("under_replicated", overview.count(Ailment::UnderReplicated).into()),
+        ("under_min_in_sync", overview.count(Ailment::BelowMinInSync).into()),
+        ("offline", overview.count(Ailment::Offline).into()),
+    ])
+}
+
+fn directory_json(directory: &LogDirectory) -> Json {
+    Json::object([
+        ("path", Json::text(&directory.path)),
+        ("online", Json::Bool(directory.is_online)),
+        ("full", Json::Bool(directory.is_full())),
+        ("cordoned", Json::Bool(directory.is_cordoned)),
     ])
 }
 
@@ -132,10 +149,14 @@ fn node_json(overview: &Overview, node: &NodeStatus) -> Json {
         ("features", features),
         ("error", text(node.details.as_ref().err())),
         ("roles", Json::list(overview.roles(node).iter().map(Json::text))),
-        ("voter", Json::Bool(overview.voter(node.id).is_some())),
+        ("voter", Json::Bool(overview.votes(node))),
         ("fenced", Json::Bool(node.is_fenced)),
         ("leaders", overview.leaders(node.id).into()),
         ("replicas", overview.replicas(node.id).into()),
+        (
+            "log_dirs",
+            details.map(|it| Json::list(it.directories.iter().map(directory_json))).into(),
+        ),
     ])
 }
 
@@ -156,9 +177,17 @@ fn quorum_json(quorum: &QuorumInfo) -> Json {
     ])
 }
 
-fn ailing(overview: &Overview, ids: fn(&[i32]) -> Json) -> impl Iterator<Item = Json> {
-    overview.ailing.iter().map(move |(ailment, name)| {
+type AilingPartition = (Ailment, NamedPartition);
+
+fn ailing(
+    overview: &Overview,
+    partitions: &[AilingPartition],
+    ids: fn(&[i32]) -> Json,
+) -> impl Iterator<Item = Json> {
+    let down = overview.down_nodes();
+    partitions.iter().map(move |(ailment, name)| {
         let info = &overview.partitions[name];
+        let down: Vec<i32> = info.replicas.iter().copied().filter(|it| down.contains(it)).collect();
         Json::object([
             ("topic", Json::text(&name.0)),
             ("partition", info.index.into()),
@@ -166,30 +195,57 @@ fn ailing(overview: &Overview, ids: fn(&[i32]) -> Json) -> impl Iterator<Item = 
             ("leader", (info.leader >= 0).then_some(info.leader).into()),
             ("replicas", ids(&info.replicas)),
             ("in_sync_replicas", ids(&info.in_sync_replicas)),
+            ("down", ids(&down)),
         ])
     })
+}
+
+/// Chooses the partitions for the table, and counts the others by topic. The user's topics come
+/// before internal ones, and topics take turns, so that a large one hides no other.
+fn choose_shown(
+    ailing: &[AilingPartition],
+    is_internal: impl Fn(&str) -> bool,
+) -> (Vec<AilingPartition>, String) {
+    let mut seen: BTreeMap<&str, usize> = BTreeMap::new();
+    let ranked = ailing.iter().map(|it @ (_, (topic, _))| {
+        let turn = seen.entry(topic).or_default();
+        *turn += 1;
+        (is_internal(topic), *turn, it)
+    });
+    let mut ranked: Vec<_> = ranked.collect();
+    ranked.sort_unstable();
+    let rest = ranked.split_off(ranked.len().min(SHOWN_MAX));
+    ranked.sort_unstable_by_key(|(is_internal, _, it)| (*is_internal, *it));
+    let mut hidden: BTreeMap<(bool, Ailment, &str), usize> = BTreeMap::new();
+    for (is_internal, _, (ailment, (topic, _))) in &rest {
+        *hidden.entry((*is_internal, *ailment, topic)).or_default() += 1;
+    }
+    let counts = hidden.iter().take(SHOWN_MAX);
+    let counts = counts.map(|((_, it, topic), count)| format!("{count} {} in {topic}", it.name()));
+    let counts: Vec<_> = counts.chain((hidden.len() > SHOWN_MAX).then(|| "...".into())).collect();
+    let more = match rest.len() {
+        0 => String::new(),
+        count => format!("and {count} more: {}\n", counts.join(", ")),
+    };
+    (ranked.into_iter().map(|(_, _, it)| it.clone()).collect(), more)
 }
 
 fn text(overview: &Overview) -> String {
     let (status, moves) = (&overview.status, &overview.moves);
     let controller = status.controller.map_or(NO_CONTROLLER.to_owned(), |it| format!("node {it}"));
     let id = status.id.as_deref().unwrap_or("-");
-    let counts = [Ailment::UnderReplicated, Ailment::BelowMinInSync, Ailment::Offline]
-        .map(|ailment| format!("{} {}", overview.count(ailment), ailment.name()));
     let mut text = format!("cluster     {id}\ncontroller  {controller}\n");
-    text += &format!("partitions  {}: {}\n\n", overview.partitions.len(), counts.join(", "));
+    text += &format!("partitions  {}: {}\n\n", overview.partitions.len(), overview.counts());
     let rows = status.nodes.iter().map(|node| node_row(overview, node));
     let shortages: String = status.nodes.iter().filter_map(id_shortage).collect();
     text += &Json::list(rows).table().unwrap_or_default();
-    for node in &status.nodes {
-        if let Err(error) = &node.details {
-            text += &format!("\nnode {} is down: {error}\n", node.id);
-        }
+    for problem in overview.node_problems() {
+        text += &format!("\n{problem}\n");
     }
-    for node in overview.lost_voters() {
+    for node in overview.cordoned_brokers() {
         text += &format!(
-            "\nnode {node} cannot vote, since the voters have it with another disk: run `millstream \
-             cluster remove-voter {node}`, then `millstream cluster add-voter {node}`\n"
+            "\nnode {node} is cordoned and gets no new replicas: `millstream cluster uncordon \
+             {node}` ends that\n"
         );
     }
     for node in overview.bare_observers() {
@@ -198,16 +254,18 @@ fn text(overview: &Overview) -> String {
              a controller, run `millstream cluster add-voter {node}`\n"
         );
     }
-    let rows = ailing(overview, |nodes| Json::text(units::ids(nodes))).take(SHOWN_MAX);
-    if let Some(table) = Json::list(rows).table() {
-        text += &format!("\n{table}{}", more(overview.ailing.len()));
+    let (shown, hidden) = choose_shown(&overview.ailing, |topic| overview.is_internal(topic));
+    let cell = |nodes: &[i32]| (!nodes.is_empty()).then(|| Json::text(units::ids(nodes))).into();
+    if let Some(table) = Json::list(ailing(overview, &shown, cell)).table() {
+        text += &format!("\n{table}{hidden}");
     }
     if !moves.is_empty() {
         let table = moves::table(&moves[..moves.len().min(SHOWN_MAX)], &overview.sizes);
         let count = units::count(moves.len() as u64, "partition");
         text += &format!("\n{count} moving, {}\n{table}{}", overview.meter, more(moves.len()));
     }
-    let single = overview.single_replica_topics();
+    let mut single = Vec::from_iter(overview.single_replica_topics());
+    single.sort_by_key(|topic| overview.is_internal(topic));
     if !single.is_empty() && status.nodes.iter().filter(|node| node.is_broker).count() > 1 {
         let names = single.iter().copied().take(SHOWN_MAX).collect::<Vec<_>>().join(", ");
         text += &format!("\ntopics with one replica: {names}\n{}", more(single.len()));
@@ -240,7 +298,8 @@ fn node_row(overview: &Overview, node: &NodeStatus) -> Json {
     let observer = overview.status.quorum.as_ref().and_then(|quorum| quorum.observer(node.id));
     let (place, replica) = match overview.voter(node.id) {
         voter if overview.status.controller == Some(node.id) => ("leader", voter),
-        Some(voter) => ("voter", Some(voter)),
+        Some(voter) if overview.votes(node) => ("voter", Some(voter)),
+        Some(voter) => ("no vote", observer.or(Some(voter))),
         None => (if observer.is_some() { "observer" } else { "-" }, observer),
     };
     Json::object([
@@ -257,4 +316,25 @@ fn node_row(overview: &Overview, node: &NodeStatus) -> Json {
         ("metadata_version", details.and_then(level).into()),
         ("listeners", listeners.map_or(Json::Null, Json::text)),
     ])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn internal_and_large_topics_hide_no_topic_of_the_user() {
+        let of = |ailment, topic: &'static str, count| {
+            (0..count).map(move |index| (ailment, (topic.to_owned(), index)))
+        };
+        let ailing: Vec<_> = of(Ailment::Offline, "__consumer_offsets", 50)
+            .chain(of(Ailment::Offline, "large", 20))
+            .chain(of(Ailment::UnderReplicated, "small", 1))
+            .collect();
+        let (shown, hidden) = choose_shown(&ailing, |topic| topic.starts_with("__"));
+        let expected =
+            of(Ailment::Offline, "large", 9).chain(of(Ailment::UnderReplicated, "small", 1));
+        assert_eq!(shown, Vec::from_iter(expected));
+        assert_eq!(hidden, "and 61 more: 11 offline in large, 50 offline in __consumer_offsets\n");
+    }
 }

@@ -70,17 +70,22 @@ pub(super) fn run(args: &ReassignArgs) -> Result<(), CliError> {
     let mut goal = moves::open_goal(cluster)?;
     let named = [&args.to[..], &args.replicas].concat();
     let running = cluster.brokers()?;
-    if let Some(node) = named.iter().find(|node| !running.contains_key(node)) {
+    let down: Vec<i32> = named.iter().copied().filter(|node| !running.contains_key(node)).collect();
+    if let Some(node) = down.iter().find(|node| !may_keep(args, &topics, **node)) {
         let running = units::ids(running.keys());
         return Err(CliError::Message(format!(
-            "broker {node} is unknown or down: choose from {running}"
+            "broker {node} is unknown or down, so it can keep replicas but not get any: choose from \
+             {running}"
         )));
     }
     if BTreeSet::from_iter(&named).len() < named.len() {
         return Err(CliError::Message(format!("{}: name each broker once", units::ids(&named))));
     }
+    for node in &down {
+        eprintln!("millstream: broker {node} is down: it keeps replicas, and gets no new ones");
+    }
     if !args.to.is_empty() {
-        goal.targets = args.to.iter().copied().collect();
+        goal.targets = args.to.iter().copied().filter(|node| !down.contains(node)).collect();
         let used = topics.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.replicas);
         goal.leaving = used.copied().filter(|node| !args.to.contains(node)).collect();
     }
@@ -100,6 +105,14 @@ pub(super) fn run(args: &ReassignArgs) -> Result<(), CliError> {
         eprintln!("nothing was changed: --execute starts the moves");
     }
     Ok(())
+}
+
+/// Whether a broker can be named without a copy to it: `--replicas` gives it every partition, and `--to`
+/// leaves it those that it has.
+fn may_keep(args: &ReassignArgs, topics: &[TopicInfo], node: i32) -> bool {
+    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    let mut holds = partitions.map(|info| info.replicas.contains(&node));
+    if args.replicas.is_empty() { holds.any(|it| it) } else { holds.all(|it| it) }
 }
 
 fn select(args: &ReassignArgs, cluster: &mut Cluster) -> Result<Vec<TopicInfo>, CliError> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::placement::InvalidAssignment;
-use crate::metadata::{Broker, Image};
+use crate::metadata::{Broker, Image, resource_type};
 use crate::prng::Prng;
 use crate::types::NodeId;
 
@@ -20,11 +20,21 @@ fn shuffle<T>(items: &mut [T], prng: &mut Prng) {
     }
 }
 
+/// A broker reports its cordoned directories only while it runs, and not before its first heartbeats.
+/// The setting in the metadata also holds while it is down or restarts.
+fn is_cordoned_by_setting(image: &Image, broker: NodeId) -> bool {
+    let settings = image.settings(resource_type::BROKER, &broker.to_string());
+    let cordoned = settings.and_then(|settings| settings.get("cordoned.log.dirs"));
+    cordoned.is_some_and(|paths| paths.split(',').any(|path| path.trim() == "*"))
+}
+
 impl<'a> Striping<'a> {
     pub(super) fn new(image: &'a Image) -> Self {
         let takes_replicas = |broker: &&Broker| {
             let cordoned = broker.cordoned_directories.as_deref().unwrap_or_default();
-            cordoned.is_empty() || broker.online_directories().any(|id| !cordoned.contains(&id))
+            let has_open_directory = cordoned.is_empty()
+                || broker.online_directories().any(|id| !cordoned.contains(&id));
+            has_open_directory && !is_cordoned_by_setting(image, broker.id)
         };
         let brokers = image.brokers.values().filter(takes_replicas);
         Self { image, loads: brokers.map(|broker| (broker, 0)).collect() }
@@ -87,5 +97,29 @@ impl<'a> Striping<'a> {
             *load += 1;
             replicas.push(broker.id);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::{LogIndex, MetadataEntry, MetadataRecord};
+    use crate::types::Uuid;
+
+    #[test]
+    fn a_cordoned_broker_that_has_not_reported_it_gets_no_replicas() {
+        let broker =
+            |id| MetadataRecord::Broker(Broker { id: NodeId::new(id), ..Broker::default() });
+        let cordon = |id: i32, paths: &str| MetadataRecord::Setting {
+            resource_type: resource_type::BROKER,
+            resource: id.to_string(),
+            name: "cordoned.log.dirs".to_owned(),
+            value: Some(paths.to_owned()),
+        };
+        let records = vec![broker(1), broker(2), cordon(1, "/one/of/two"), cordon(2, "*")];
+        let entry = MetadataEntry { at: LogIndex { term: 1, index: 1 }, records };
+        let image = Image::new(Uuid::from_halves(7, 7)).apply(&entry).unwrap();
+        let placed = Striping::new(&image).place(&mut Prng::new(1), 4, 1);
+        assert_eq!(placed, Ok(vec![vec![NodeId::new(1)]; 4]));
     }
 }

@@ -142,13 +142,10 @@ async fn answer(
             let healthy = |_| words(StatusCode::OK, "healthy");
             ask(move || observer.stage(PATIENCE)).await.map(healthy)
         }
-        "/ready" => ask(move || observer.stage(PATIENCE)).await.map(|stage| match stage {
-            Stage::Stopping => words(StatusCode::SERVICE_UNAVAILABLE, "stopping"),
-            Stage::Starting => words(StatusCode::SERVICE_UNAVAILABLE, "starting"),
-            Stage::Serving => words(StatusCode::OK, "ready"),
-        }),
+        "/ready" => ask(move || observer.stage(PATIENCE)).await.map(readiness),
+        "/in-sync" => ask(move || in_sync(&observer)).await,
         _ => {
-            let pages = "there are /metrics, /status, /health and /ready";
+            let pages = "there are /metrics, /status, /health, /ready and /in-sync";
             return Ok(words(StatusCode::NOT_FOUND, pages));
         }
     };
@@ -161,6 +158,29 @@ async fn ask<T: Send + 'static>(
     question: impl FnOnce() -> Option<T> + Send + 'static,
 ) -> Option<T> {
     tokio::task::spawn_blocking(question).await.ok().flatten()
+}
+
+fn readiness(stage: Stage) -> Response<Full<Bytes>> {
+    match stage {
+        Stage::Stopping => words(StatusCode::SERVICE_UNAVAILABLE, "stopping"),
+        Stage::Starting => words(StatusCode::SERVICE_UNAVAILABLE, "starting"),
+        Stage::Serving => words(StatusCode::OK, "ready"),
+    }
+}
+
+/// Whether this node is ready and has caught up, so that a rolling restart may go on; none when a core
+/// does not answer.
+fn in_sync(observer: &Observer) -> Option<Response<Full<Bytes>>> {
+    let stage = observer.stage(PATIENCE)?;
+    if stage != Stage::Serving {
+        return Some(readiness(stage));
+    }
+    let reports = observer.report(PATIENCE)?;
+    let reason = reports.iter().find_map(|it| it.shard.cluster.as_ref()?.out_of_sync.as_deref());
+    Some(match reason {
+        Some(reason) => words(StatusCode::SERVICE_UNAVAILABLE, reason),
+        None => words(StatusCode::OK, "in sync"),
+    })
 }
 
 /// The page for Prometheus; none when a core does not answer.

@@ -12,7 +12,8 @@ use crate::metrics::Histogram;
 use crate::shard::{Report, Stage};
 use crate::types::{Offset, ShardId, Timestamp, TopicPartition};
 
-/// When records were written, by partition and offset.
+/// When the first record at or after an offset was written. Markers and aborted records do not count;
+/// if nothing else follows, the time lies in the future.
 pub(super) type Timestamps = BTreeMap<(TopicPartition, Offset), Timestamp>;
 
 /// How one core is doing.

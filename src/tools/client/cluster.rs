@@ -115,6 +115,7 @@ pub struct Cluster {
     connections: BTreeMap<String, Connection>,
     timeout: Duration,
     read_committed: bool,
+    warns_of_shared_address: bool,
 }
 
 impl Cluster {
@@ -154,6 +155,7 @@ impl Cluster {
             connections,
             timeout: TIMEOUT,
             read_committed: false,
+            warns_of_shared_address: false,
         })
     }
 
@@ -167,6 +169,7 @@ impl Cluster {
             listed: Arc::clone(&self.listed),
             dropped: self.dropped.clone(),
             connections: BTreeMap::new(),
+            warns_of_shared_address: false,
             ..*self
         }
     }
@@ -189,6 +192,12 @@ impl Cluster {
 
     pub fn reads_committed(&self) -> bool {
         self.read_committed
+    }
+
+    /// If set, standard error is told once when brokers advertise the same address. The errors that
+    /// follow from it do not name that cause.
+    pub fn set_warns_of_shared_address(&mut self, warns: bool) {
+        self.warns_of_shared_address = warns;
     }
 
     /// The newest protocol that all connected brokers have enabled.
@@ -254,6 +263,12 @@ impl Cluster {
         self.brokers =
             brokers.map(|broker| (broker.node_id, join(broker.host, broker.port))).collect_tree();
         self.controller = response.controller_id;
+        if self.warns_of_shared_address
+            && let Some(problem) = shared_addresses(&self.brokers).first()
+        {
+            eprintln!("millstream: {problem}");
+            self.warns_of_shared_address = false;
+        }
         self.dropped.extend(self.listed.iter().cloned());
         self.listed = self.brokers.values().cloned().collect();
         self.has_several |= self.listed.len() > 1;
@@ -514,6 +529,23 @@ impl Cluster {
             self.ask_elsewhere();
         }
     }
+}
+
+/// A message for each address that several of these brokers advertise.
+pub fn shared_addresses(brokers: &BTreeMap<i32, String>) -> Vec<String> {
+    let mut by_address: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (node, address) in brokers {
+        by_address.entry(address).or_default().push(node.to_string());
+    }
+    let shared = by_address.into_iter().filter(|(_, nodes)| nodes.len() > 1);
+    let message = |(address, nodes): (&str, Vec<String>)| {
+        format!(
+            "brokers {} advertise the same address, {address}, so clients reach at most one of \
+             them: give each broker its own address in advertised.listeners",
+            nodes.join(",")
+        )
+    };
+    shared.map(message).collect()
 }
 
 pub(super) fn join(host: &str, port: i32) -> String {

@@ -32,6 +32,13 @@ pub struct LogDirectory {
     pub replicas: Vec<Replica>,
 }
 
+impl LogDirectory {
+    /// Whether its device takes no more records.
+    pub fn is_full(&self) -> bool {
+        self.is_online && self.usable_bytes == Some(0)
+    }
+}
+
 /// A partition's replica in a directory.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Replica {
@@ -67,39 +74,56 @@ fn describe_once(
     for (at, (node, address)) in brokers.iter().enumerate() {
         asked(at, brokers.len());
         let request = DescribeLogDirsRequest { topics: None };
-        let answer = cluster.ask_at_most(address, i16::MAX, &request)?;
-        let response: DescribeLogDirsResponse<'_> = answer.decode()?;
-        let refused = |what: String, code| ClientError::refused(what, code, None);
-        if response.error_code != 0 {
-            return Err(refused(format!("directories of broker {node}"), response.error_code));
+        directories.extend(ask(cluster, *node, address, &request)?);
+    }
+    Ok(directories)
+}
+
+/// The directories of one broker, without their replicas.
+pub(super) fn of_broker(
+    cluster: &mut Cluster,
+    node: i32,
+    address: &str,
+) -> Result<Vec<LogDirectory>, ClientError> {
+    ask(cluster, node, address, &DescribeLogDirsRequest { topics: Some(Array::new(&[])) })
+}
+
+fn ask(
+    cluster: &mut Cluster,
+    node: i32,
+    address: &str,
+    request: &DescribeLogDirsRequest<'_>,
+) -> Result<Vec<LogDirectory>, ClientError> {
+    let answer = cluster.ask_at_most(address, i16::MAX, request)?;
+    let response: DescribeLogDirsResponse<'_> = answer.decode()?;
+    ClientError::check(response.error_code, || format!("directories of broker {node}"))?;
+    let mut directories = Vec::new();
+    for result in response.results {
+        if result.error_code != OFFLINE {
+            let what = || format!("{} of broker {node}", result.log_dir);
+            ClientError::check(result.error_code, what)?;
         }
-        for result in response.results {
-            if ![0, OFFLINE].contains(&result.error_code) {
-                let what = format!("{} of broker {node}", result.log_dir);
-                return Err(refused(what, result.error_code));
-            }
-            let known = |bytes: i64| (bytes >= 0).then_some(bytes);
-            let replicas = result.topics.iter().flat_map(|topic| {
-                topic.partitions.iter().map(move |partition| Replica {
-                    topic: topic.name.to_owned(),
-                    partition: partition.partition_index,
-                    size_bytes: partition.partition_size,
-                    lag: partition.offset_lag,
-                    is_future: partition.is_future_key,
-                })
-            });
-            let mut replicas: Vec<Replica> = replicas.collect();
-            replicas.sort();
-            directories.push(LogDirectory {
-                node: *node,
-                path: result.log_dir.to_owned(),
-                total_bytes: known(result.total_bytes),
-                usable_bytes: known(result.usable_bytes),
-                is_online: result.error_code != OFFLINE,
-                is_cordoned: result.is_cordoned,
-                replicas,
-            });
-        }
+        let known = |bytes: i64| (bytes >= 0).then_some(bytes);
+        let replicas = result.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(move |partition| Replica {
+                topic: topic.name.to_owned(),
+                partition: partition.partition_index,
+                size_bytes: partition.partition_size,
+                lag: partition.offset_lag,
+                is_future: partition.is_future_key,
+            })
+        });
+        let mut replicas: Vec<Replica> = replicas.collect();
+        replicas.sort();
+        directories.push(LogDirectory {
+            node,
+            path: result.log_dir.to_owned(),
+            total_bytes: known(result.total_bytes),
+            usable_bytes: known(result.usable_bytes),
+            is_online: result.error_code != OFFLINE,
+            is_cordoned: result.is_cordoned,
+            replicas,
+        });
     }
     Ok(directories)
 }

@@ -30,7 +30,7 @@ pub mod transactions;
 mod transactor;
 mod waiting;
 
-pub use self::cluster::{Cluster, PartitionInfo, TopicInfo};
+pub use self::cluster::{Cluster, PartitionInfo, TopicInfo, shared_addresses};
 pub use self::connection::{Answer, Connection};
 pub use self::failure::ClientError;
 pub use self::fetcher::{Fetcher, Flow, Progress, Span, timestamps};

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::admin::{outcome, persist};
 use super::cluster::join;
 use super::configs::{self, Resource};
+use super::log_directories::{self, LogDirectory};
 use super::quorum::{self, QuorumInfo, QuorumReplica};
 use super::{ClientError, Cluster};
 use crate::config::{ID_SHORTAGE, VERSION};
@@ -54,7 +55,10 @@ pub struct NodeDetails {
     /// The version of Millstream; none for other brokers.
     pub version: Option<String>,
     pub listeners: Option<String>,
-    pub has_controller_role: bool,
+    /// None if the node does not tell its roles.
+    pub has_controller_role: Option<bool>,
+    /// Without their replicas; empty if the node does not tell.
+    pub directories: Vec<LogDirectory>,
     /// The level of each feature that the cluster has agreed on, such as `metadata.version`.
     pub features: BTreeMap<String, i16>,
     /// While it lacks memory for transactional ids: the ids that expired early, and the refusals.
@@ -172,11 +176,16 @@ fn details(cluster: &mut Cluster, node: i32, address: &str) -> Result<NodeDetail
         let setting = settings.iter().find(|setting| setting.name == name)?;
         setting.value.clone().filter(|value| !value.is_empty())
     };
-    let has_controller_role = value("process.roles").is_some_and(|it| it.contains("controller"));
+    let has_controller_role = value("process.roles").map(|it| it.contains("controller"));
+    let directories = match log_directories::of_broker(cluster, node, address) {
+        Err(error) if error.code().is_some() || !error.is_retriable() => Vec::new(),
+        described => described?,
+    };
     Ok(NodeDetails {
         version: value(VERSION),
         listeners: value("listeners"),
         has_controller_role,
+        directories,
         features,
         id_shortage: id_shortage(cluster, node, address),
     })

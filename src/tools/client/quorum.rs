@@ -32,6 +32,8 @@ pub struct QuorumInfo {
     pub leader: i32,
     pub epoch: i32,
     pub high_watermark: i64,
+    /// The leader's clock, in milliseconds since 1970; negative if the leader does not report it.
+    pub now_ms: i64,
     pub voters: Vec<QuorumReplica>,
     pub observers: Vec<QuorumReplica>,
     /// The name and address of each voter's first controller listener.
@@ -47,6 +49,8 @@ pub struct QuorumReplica {
     pub lag: Option<i64>,
     /// The time since its last fetch; none if it has not fetched from this leader.
     pub silence: Option<Duration>,
+    /// The latest time, on the leader's clock, at which the leader had no record that this node lacks.
+    pub caught_up_ms: i64,
 }
 
 impl QuorumReplica {
@@ -64,6 +68,13 @@ impl QuorumInfo {
     pub fn observer(&self, node: i32) -> Option<&QuorumReplica> {
         let running = self.observers.iter().filter(|it| it.node == node && it.is_running());
         running.min_by_key(|observer| observer.silence)
+    }
+
+    /// Whether a node has fetched since this time of the leader's clock, and has all that the leader
+    /// had then.
+    pub fn has_caught_up(&self, node: i32, since_ms: i64) -> bool {
+        let mut all = self.voters.iter().chain(&self.observers);
+        all.any(|it| it.node == node && it.caught_up_ms >= since_ms)
     }
 }
 
@@ -91,6 +102,7 @@ pub fn describe(cluster: &mut Cluster) -> Result<QuorumInfo, ClientError> {
             lag: (end >= 0).then(|| high_watermark.saturating_sub(end).max(0)),
             // Version 0 has no timestamps.
             silence: (fetched >= 0 || now < 0).then_some(silence),
+            caught_up_ms: state.last_caught_up_timestamp,
         }
     };
     let listeners = response.nodes.iter().filter_map(|node| {
@@ -102,6 +114,7 @@ pub fn describe(cluster: &mut Cluster) -> Result<QuorumInfo, ClientError> {
         leader: partition.leader_id,
         epoch: partition.leader_epoch,
         high_watermark,
+        now_ms: now,
         voters: partition.current_voters.iter().map(replica).collect(),
         observers: partition.observers.iter().map(replica).collect(),
         listeners: listeners.collect_tree(),

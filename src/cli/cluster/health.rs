@@ -1,0 +1,185 @@
+//! `millstream cluster health`: whether the next node may be stopped.
+//!
+//! Metadata can be stale: a controller needs time to notice that a node is gone, and a broker to learn
+//! of it. So every node has to catch up with the metadata log during the check, and every broker is
+//! asked for its own view after that.
+
+use core::time::Duration;
+use std::thread;
+use std::time::Instant;
+
+use clap::Args;
+
+use super::overview::Overview;
+use super::status::partition_counts;
+use crate::cli::json::Json;
+use crate::cli::moves::{CopyMeter, by_name};
+use crate::cli::output::{print, print_json};
+use crate::cli::{Bootstrap, CliError, units};
+use crate::client::{ClientError, Cluster, nodes, quorum};
+
+/// The pause between two checks of `--wait`.
+const PAUSE: Duration = Duration::from_millis(500);
+/// How long nodes get to fetch the metadata log. A running node fetches twice a second.
+const CATCH_UP_MAX: Duration = Duration::from_secs(5);
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
+/// Topics that are named as the cause.
+const NAMED_MAX: usize = 5;
+
+/// Check that all nodes run and all replicas are in sync, so that one node may be restarted
+///
+/// The exit code is 0 if there is a controller, every node answers and has the current metadata, every
+/// replica is in sync, and no log directory is full or offline. Otherwise it is 3, or 1 if no broker answers.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  millstream cluster health
+  millstream cluster health --wait && ssh node2 systemctl restart millstream
+  millstream cluster health --wait 10min --json")]
+pub(super) struct HealthArgs {
+    /// Check again until the cluster is healthy, for at most this long, such as 90 (seconds) or 10min
+    /// [default: as long as --timeout if that is given, else without a limit]
+    #[arg(long, short, value_name = "TIME", value_parser = time_limit)]
+    #[allow(clippy::option_option, reason = "an option whose value may be left out")]
+    wait: Option<Option<Duration>>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    bootstrap: Bootstrap,
+}
+
+fn time_limit(text: &str) -> Result<Duration, &'static str> {
+    let seconds = units::with_units_resolved("wait.seconds", text).ok();
+    let seconds = seconds.and_then(|seconds| seconds.parse().ok());
+    seconds.map(Duration::from_secs).ok_or("write whole seconds, or a time such as 90s or 10min")
+}
+
+/// The result of one check. The cluster is healthy if there are no problems.
+struct Verdict {
+    overview: Overview,
+    problems: Vec<String>,
+}
+
+pub(super) fn run(args: &HealthArgs) -> Result<(), CliError> {
+    let timeout = args.bootstrap.timeout.map(Duration::from_secs);
+    let limit = args.wait.map_or(Duration::ZERO, |it| it.or(timeout).unwrap_or(Duration::MAX));
+    let (begun, mut reported) = (Instant::now(), String::new());
+    let mut cluster = args.bootstrap.cluster()?;
+    loop {
+        let verdict = check(&mut cluster);
+        let obstacle = match &verdict {
+            Ok(verdict) => verdict.problems.first().cloned(),
+            Err(error) => Some(error.cause()),
+        };
+        let Some(obstacle) = obstacle.filter(|_| begun.elapsed() < limit) else {
+            return report(verdict, args.json);
+        };
+        if obstacle != reported {
+            eprintln!("waiting: {obstacle}");
+            reported = obstacle;
+        }
+        thread::sleep(PAUSE);
+        // A connection to a node that has restarted would fail once.
+        cluster = cluster.apart();
+    }
+}
+
+fn report(verdict: Result<Verdict, ClientError>, json: bool) -> Result<(), CliError> {
+    let problems = match &verdict {
+        Ok(verdict) => verdict.problems.clone(),
+        Err(error) => vec![error.cause()],
+    };
+    let overview = verdict.as_ref().ok().map(|verdict| &verdict.overview);
+    let printed = match overview {
+        _ if json => print_json(&Json::object([
+            ("healthy", Json::Bool(problems.is_empty())),
+            ("problems", Json::list(problems.iter().map(Json::text))),
+            ("controller", overview.and_then(|it| it.status.controller).into()),
+            ("partitions", overview.map(partition_counts).into()),
+        ])),
+        Some(overview) if problems.is_empty() => print(format!(
+            "healthy: {} up, {} in sync\n",
+            units::count(overview.status.nodes.len() as u64, "node"),
+            units::count(overview.partitions.len() as u64, "partition")
+        )),
+        Some(_) => print(format!("not healthy:\n  {}\n", problems.join("\n  "))),
+        None => Ok(()),
+    };
+    // A closed output counts as a success, so the verdict comes first.
+    verdict?;
+    if problems.is_empty() { printed } else { Err(CliError::Refuted) }
+}
+
+fn check(cluster: &mut Cluster) -> Result<Verdict, ClientError> {
+    let mut overview = Overview::gather(cluster, CopyMeter::default())?;
+    let mut problems = overview.node_problems();
+    if overview.status.controller.is_none() {
+        let problem =
+            "there is no controller: a majority of the voters must be running and connected";
+        problems.insert(0, problem.to_owned());
+    }
+    if problems.is_empty() && overview.ailing.is_empty() {
+        let cluster = &mut nodes::impatient(cluster);
+        let confirmed = await_catch_up(cluster, &overview)
+            .and_then(|()| compare_views(cluster.timeout(), &mut overview));
+        problems.extend(confirmed.err());
+    }
+    problems.extend(partition_problem(&overview));
+    Ok(Verdict { overview, problems })
+}
+
+/// Waits until every node has fetched what the controller had when the check began.
+fn await_catch_up(cluster: &mut Cluster, overview: &Overview) -> Result<(), String> {
+    // A cluster with ZooKeeper has no quorum.
+    let Some(before) = &overview.status.quorum else { return Ok(()) };
+    let begun = Instant::now();
+    loop {
+        let now = quorum::describe(cluster).map_err(|error| error.cause())?;
+        if now.epoch != before.epoch {
+            return Err("the controller has changed during the check".to_owned());
+        }
+        let mut nodes = overview.status.nodes.iter().map(|node| node.id);
+        match nodes.find(|node| !now.has_caught_up(*node, before.now_ms)) {
+            None => return Ok(()),
+            Some(node) if begun.elapsed() >= CATCH_UP_MAX => {
+                return Err(format!(
+                    "node {node} does not have the current metadata: it is down, still catching up, \
+                     or cut off from the controller"
+                ));
+            }
+            Some(_) => thread::sleep(CATCH_UP_PAUSE),
+        }
+    }
+}
+
+/// Asks every broker for its metadata, and keeps the first view that has an ailing partition. A broker
+/// that has restarted serves only once it knows which in-sync sets it has left.
+fn compare_views(timeout: Duration, overview: &mut Overview) -> Result<(), String> {
+    for node in overview.status.nodes.iter().filter(|node| node.is_broker) {
+        let topics = Cluster::new(&node.address).and_then(|mut broker| {
+            broker.set_timeout(timeout);
+            broker.topics()
+        });
+        let down = |error: ClientError| format!("node {} is down: {}", node.id, error.cause());
+        let partitions = by_name(topics.map_err(down)?);
+        let ailing = overview.ailing_among(&partitions);
+        if !ailing.is_empty() {
+            (overview.partitions, overview.ailing) = (partitions, ailing);
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn partition_problem(overview: &Overview) -> Option<String> {
+    let mut topics: Vec<&str> = overview.ailing.iter().map(|(_, (topic, _))| &**topic).collect();
+    topics.sort_unstable_by_key(|topic| (overview.is_internal(topic), *topic));
+    topics.dedup();
+    if topics.len() > NAMED_MAX {
+        topics.truncate(NAMED_MAX);
+        topics.push("...");
+    }
+    (!topics.is_empty())
+        .then(|| format!("partitions: {} (in {})", overview.counts(), topics.join(", ")))
+}
