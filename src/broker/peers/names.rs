@@ -12,6 +12,7 @@ use crate::types::{Address, Instant};
 const LOOKUP_PAUSE: Duration = Duration::from_millis(250);
 /// Names of registered nodes are looked up much more often, so only unused ones are dropped.
 const UNUSED_MAX: Duration = Duration::from_secs(3600);
+const FORMER_ADDRESSES_MAX: usize = 3;
 
 /// The result of a lookup.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -21,20 +22,15 @@ pub struct NameLookup {
     pub result: Result<Vec<SocketAddr>, String>,
 }
 
-/// The addresses of one port of a host.
-#[derive(Debug)]
-struct Route {
-    /// The most promising first. Contains the name's addresses and `verified`.
-    order: Vec<SocketAddr>,
-    /// The last address at which the expected node answered. It outlasts a wrong record.
-    verified: Option<SocketAddr>,
-}
-
 #[derive(Debug, Default)]
 struct KnownName {
     /// From the last lookup that succeeded.
     found: Vec<SocketAddr>,
-    routes: BTreeMap<u16, Route>,
+    /// Addresses that the name has lost, kept until the expected node answers at another one: the new
+    /// record may be wrong.
+    former: Vec<SocketAddr>,
+    /// By port: `found` and `former`, the most promising first.
+    orders: BTreeMap<u16, Vec<SocketAddr>>,
     answered_at: Option<Instant>,
     is_pending: bool,
     is_failing: bool,
@@ -89,10 +85,9 @@ impl NameCache {
         let is_known = self.names.get(&to.host).is_some_and(|name| !name.found.is_empty());
         let age_max = if is_known { LOOKUP_PAUSE } else { Duration::ZERO };
         self.refresh(now, &to.host, (None, age_max), out);
-        let KnownName { found, routes, .. } = self.names.get_mut(&to.host).expect("refreshed");
-        let route =
-            routes.entry(to.port).or_insert_with(|| Route { order: found.clone(), verified: None });
-        let usable = route.order.iter().filter(|it| checks_peer || found.contains(it));
+        let KnownName { found, former, orders, .. } = self.names.get_mut(&to.host).expect("added");
+        let order = orders.entry(to.port).or_insert_with(|| [&found[..], &former[..]].concat());
+        let usable = order.iter().filter(|it| checks_peer || found.contains(it));
         usable.map(|it| with_port(*it, to.port)).collect()
     }
 
@@ -101,25 +96,29 @@ impl NameCache {
         self.names.get(host).is_some_and(|name| !name.found.contains(&with_port(address, 0)))
     }
 
-    /// A connection to `address` has become ready: later ones try it first.
+    /// A connection to `address` has become ready: later ones try it first, unless neither the name nor
+    /// the peer vouches for it.
     pub(super) fn promote(&mut self, to: &Address, address: SocketAddr, is_verified: bool) {
-        let Some(KnownName { found, routes, .. }) = self.names.get_mut(&to.host) else { return };
-        let (Some(route), address) = (routes.get_mut(&to.port), with_port(address, 0)) else {
+        if !is_verified && self.has_lost(&to.host, address) {
+            return self.demote(to, address);
+        }
+        let (Some(name), address) = (self.names.get_mut(&to.host), with_port(address, 0)) else {
             return;
         };
         if is_verified {
-            route.verified = Some(address);
+            name.former.retain(|it| *it == address);
+            name.drop_unknown();
         }
-        route.order.retain(|it| *it != address);
-        route.order.insert(0, address);
-        route.order.retain(|it| found.contains(it) || route.verified == Some(*it));
+        if let Some(order) = name.orders.get_mut(&to.port) {
+            order.sort_by_key(|it| *it != address);
+        }
     }
 
     /// An attempt at `address` has failed: later ones try it last.
     pub(super) fn demote(&mut self, to: &Address, address: SocketAddr) {
-        let route = self.names.get_mut(&to.host).and_then(|name| name.routes.get_mut(&to.port));
-        if let Some(route) = route {
-            route.order.sort_by_key(|it| *it == with_port(address, 0));
+        let order = self.names.get_mut(&to.host).and_then(|name| name.orders.get_mut(&to.port));
+        if let Some(order) = order {
+            order.sort_by_key(|it| *it == with_port(address, 0));
         }
     }
 
@@ -160,11 +159,22 @@ impl KnownName {
         if new.is_empty() && found.len() == self.found.len() {
             return false;
         }
-        for Route { order, verified } in self.routes.values_mut() {
-            order.retain(|it| !new.contains(it) && (found.contains(it) || *verified == Some(*it)));
+        for order in self.orders.values_mut() {
+            order.retain(|it| !new.contains(it));
             order.splice(..0, new.iter().copied());
         }
+        self.former.append(&mut self.found);
+        self.former.retain(|it| !found.contains(it));
+        // The first is the one at which the node last answered, if there is such an address.
+        self.former.truncate(FORMER_ADDRESSES_MAX);
         self.found = found.to_vec();
+        self.drop_unknown();
         true
+    }
+
+    fn drop_unknown(&mut self) {
+        for order in self.orders.values_mut() {
+            order.retain(|it| self.found.contains(it) || self.former.contains(it));
+        }
     }
 }

@@ -235,6 +235,15 @@ fn no_call_reaches_another_node_or_cluster() {
 }
 
 #[test]
+fn a_wrong_record_does_not_replace_an_address_that_was_never_used() {
+    let mut network = Network::new(&[(2, Host::Millstream(2)), (3, Host::Millstream(3))]);
+    for records in [&[3][..], &[2], &[]] {
+        network.resolve(records);
+    }
+    assert_eq!(network.call(Lane::Heartbeat), [Ok(3)]);
+}
+
+#[test]
 fn a_call_of_the_quorum_is_sent_to_another_node_but_leaves_no_connection() {
     let mut network = Network::new(&[(2, Host::Millstream(2)), (3, Host::Millstream(3))]);
     network.resolve(&[2, 3]);
