@@ -14,6 +14,7 @@ use crate::config::{
     BrokerSettings, Listener, Machine, Notice, Properties, RUNS_STANDALONE, Resolved, SettingError,
     SettingErrors, Sources,
 };
+use crate::consensus::METADATA_DIRECTORY;
 use crate::types::{ClusterId, Timestamp};
 
 const NOT_ALONE: &str = "not started: with these settings a new node would serve as a cluster of its \
