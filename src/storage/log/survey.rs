@@ -333,8 +333,10 @@ impl LogSurvey {
             self.has_timestamps |= is_first && header.max_timestamp.get() >= 0;
         }
         // Later in a segment, the unacknowledged batches of an earlier crash may differ from the log.
-        let is_replaced = ((is_first || is_strict) && self.contradicts(at, batch.bytes()))
-            || (is_relied_on && self.lacks_timestamps(after))
+        let is_suspect = is_relied_on && self.is_unrecognized();
+        let is_replaced = ((is_first || is_strict || is_suspect)
+            && self.contradicts(at, batch.bytes()))
+            || (is_suspect && after >= self.end)
             || (is_first && !is_relied_on && at < self.end && !self.logged.contains_key(&at));
         let is_extended = after > self.end
             && (is_strict
@@ -353,9 +355,11 @@ impl LogSurvey {
 
     /// Chooses the next batch to look at, given that one ends at `after`; false if there is none.
     fn go_on(&mut self, after: Place) -> bool {
-        let (synced, walk) = (self.checkpoint.synced, &mut self.walks[0]);
+        let synced = self.checkpoint.synced;
+        let searches =
+            after.segment_base_offset == synced.segment_base_offset && self.is_unrecognized();
+        let walk = &mut self.walks[0];
         let file_end = Place { position: Position::new(walk.file_bytes), ..after };
-        let searches = after < synced && !self.is_recognized && self.has_timestamps;
         let compares = self.leftovers == Leftovers::Nothing && file_end > synced;
         walk.window_bytes = WINDOW_BYTES;
         walk.place = match searches || compares {
@@ -371,12 +375,11 @@ impl LogSurvey {
         first_timestamp == Some(timestamp) || largest.is_some_and(|(it, _)| it == timestamp)
     }
 
-    /// Whether all synced batches have been seen, and none had a timestamp that the checkpoint names.
-    /// The first batch alone does not decide: after a truncation or an upgrade, `first_timestamp` may be
-    /// that of a later one.
-    fn lacks_timestamps(&self, after: Place) -> bool {
-        let is_known = self.has_timestamps && self.checkpoint.first_timestamp.is_some();
-        is_known && !self.is_recognized && after >= self.checkpoint.synced
+    /// Whether the batches so far lack a timestamp that the checkpoint names. The first batch alone does not
+    /// decide: after a truncation or an upgrade, `first_timestamp` may be that of a later one, even of one
+    /// that only the write-ahead log has.
+    fn is_unrecognized(&self) -> bool {
+        self.has_timestamps && self.checkpoint.first_timestamp.is_some() && !self.is_recognized
     }
 
     /// Whether the write-ahead log has other bytes for this place.

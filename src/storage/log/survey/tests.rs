@@ -142,6 +142,11 @@ fn damage_and_an_imprecise_checkpoint_are_no_evidence() {
     }
     let later = LogCheckpoint { first_timestamp: Some(Timestamp::new(OWN + 2)), ..checkpoint(3) };
     assert_eq!(survey(later, Nothing, &[(name(0), own)]), Finding::Fits);
+    let logged = LogCheckpoint { first_timestamp: later.first_timestamp, ..checkpoint(1) };
+    for end in 1..5 {
+        let files = [(name(0), batches(0..end, OWN))];
+        assert_eq!(survey(logged, Unacknowledged, &files), Finding::Fits);
+    }
 }
 
 #[test]
