@@ -10,6 +10,8 @@ mod batches;
 mod broker;
 #[path = "bad_input/client.rs"]
 mod client;
+#[path = "bad_input/crowds.rs"]
+mod crowds;
 #[path = "bad_input/framing.rs"]
 mod framing;
 #[path = "bad_input/groups.rs"]

@@ -3,6 +3,10 @@
 
 #[path = "protocol/allocations.rs"]
 mod allocations;
+#[path = "shard/crowds.rs"]
+mod crowds;
+#[path = "shard/node.rs"]
+mod node;
 #[expect(dead_code, reason = "hostile requests are for fuzzing")]
 #[path = "shard/world.rs"]
 mod world;

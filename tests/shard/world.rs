@@ -45,7 +45,7 @@ impl OpenFile for Empty {
 
 /// A disk that answers as one would, and keeps nothing but lengths and small files.
 #[derive(Default)]
-struct Disk {
+pub struct Disk {
     files: BTreeMap<String, FileHandle>,
     small: BTreeMap<String, Vec<u8>>,
 }
@@ -55,7 +55,7 @@ fn length(file: &FileHandle) -> &AtomicU64 {
 }
 
 impl Disk {
-    fn perform(&mut self, op: DiskOp) -> DiskResult {
+    pub fn perform(&mut self, op: DiskOp) -> DiskResult {
         match op {
             DiskOp::Open { path, create, .. } => {
                 let open = self.files.get(&*path).cloned();
@@ -380,7 +380,7 @@ impl World {
                 self.flush(now);
             }
             self.turn();
-            if self.inputs.is_empty() {
+            if self.inputs.is_empty() && !self.shard.has_backlog() {
                 return;
             }
         }
@@ -437,7 +437,7 @@ impl World {
     }
 }
 
-fn config(overrides: &[&str]) -> ShardConfig {
+pub fn config(overrides: &[&str]) -> ShardConfig {
     let root = FileName::new("/data");
     let machine = Machine { memory_bytes: 1 << 30, cores: 2 };
     let sources = Sources { file: None, overrides, machine, strict: true };

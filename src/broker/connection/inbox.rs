@@ -91,6 +91,12 @@ impl Inbox {
         &mut self.storage[self.held..self.held + more]
     }
 
+    /// A short cut for [`Inbox::space`] while nothing is held: the space is the whole shared buffer.
+    #[inline]
+    pub fn read_shared(&mut self) {
+        self.reads_shared = true;
+    }
+
     /// Takes note of `bytes` read into the space.
     pub fn received(&mut self, bytes: usize) -> Received {
         if self.reads_shared {

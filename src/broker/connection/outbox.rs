@@ -59,11 +59,13 @@ pub struct Outbox {
 
 impl Outbox {
     /// Bytes that wait to be sent.
+    #[inline]
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
     /// Whether nothing waits.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.bytes == 0
     }
@@ -71,6 +73,12 @@ impl Outbox {
     /// Memory that is kept for what waits, beside what other owners hold anyway.
     pub fn pinned_bytes(&self) -> u64 {
         self.pinned_bytes
+    }
+
+    /// The memory of the outbox's own buffer.
+    #[inline]
+    pub fn capacity_bytes(&self) -> usize {
+        self.own.capacity()
     }
 
     /// Appends bytes that `write` puts at the end of the buffer.

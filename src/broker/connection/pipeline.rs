@@ -84,15 +84,25 @@ pub struct Pipeline {
     slots: VecDeque<Slot>,
     first: u64,
     bytes: u64,
+    /// The part of `bytes` that does not lie elsewhere.
+    own_bytes: usize,
 }
 
 impl Pipeline {
+    /// The memory of responses that wait for those before them.
+    #[inline]
+    pub fn own_bytes(&self) -> usize {
+        self.own_bytes
+    }
+
     /// Requests that have not been answered.
+    #[inline]
     pub fn len(&self) -> usize {
         self.slots.len()
     }
 
     /// Bytes of responses that wait for those before them.
+    #[inline]
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -127,6 +137,7 @@ impl Pipeline {
     pub fn respond(&mut self, turn: Turn, response: Option<Response>, outbox: &mut Outbox) {
         let index = usize::try_from(turn.0 - self.first).expect("answered once");
         self.bytes += response.as_ref().map_or(0, Response::len);
+        self.own_bytes += response.as_ref().map_or(0, |response| response.bytes.len());
         self.slots[index] =
             response.map_or(Slot::Silent, |response| Slot::Ready(Box::new(response)));
         self.flush(outbox);
@@ -142,6 +153,7 @@ impl Pipeline {
             self.first += 1;
             if let Slot::Ready(response) = slot {
                 self.bytes -= response.len();
+                self.own_bytes -= response.bytes.len();
                 response.send(outbox);
             }
         }

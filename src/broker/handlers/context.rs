@@ -13,6 +13,7 @@ use super::operation::{Kind, OperationId};
 use super::peer::{Answer, Ask, owner};
 use super::producer_ids::ProducerIds;
 use super::session::Sessions;
+use super::shared_responses::SharedResponses;
 use super::telemetry::{PushedMetrics, Subscriptions};
 use super::topics::Topics;
 use crate::config::{BrokerSettings, Endpoint};
@@ -33,6 +34,10 @@ use crate::types::{
 const BODY_BUFFER_BYTES: usize = 1 << 20;
 /// Buffers kept for that, which together are at most a quarter of what may be lent.
 const BODY_BUFFERS_MAX: usize = 16;
+
+/// The front of a shared frame that each client gets for itself: the length, the header and the throttle
+/// time of a Metadata response.
+const OWN_HEAD_BYTES: usize = 16;
 
 /// The item of replies to appends that no request waits for: no request has as many items.
 const SILENT_ITEM: u32 = Reply::leader_only_item(u32::MAX >> 2);
@@ -105,6 +110,7 @@ pub struct Context<'a> {
     pub producer_ids: &'a mut ProducerIds,
     /// Where the response is written.
     pub responder: &'a mut Responder,
+    pub shared_responses: &'a mut SharedResponses,
     /// For ids.
     pub prng: &'a mut Prng,
     /// The most bytes that a fetch may bring for its client's quota's sake.
@@ -318,7 +324,36 @@ pub struct Responder {
     parts: VecDeque<Part>,
 }
 
+/// A response that several connections can send without copying it.
+#[derive(Debug)]
+pub(super) struct SharedFrame {
+    head: Writer,
+    rest: MemoryRange,
+}
+
+impl SharedFrame {
+    pub(super) fn is_unshared(&self) -> bool {
+        self.rest.is_unshared()
+    }
+}
+
 impl Responder {
+    /// Moves all but the head of the written response into memory that can be shared.
+    pub(super) fn share(&mut self) -> SharedFrame {
+        let rest = MemoryRange::copy_of(&self.writer.bytes()[OWN_HEAD_BYTES..]);
+        self.writer.cut_from(OWN_HEAD_BYTES);
+        self.parts.push_back(Part::Memory(rest.clone()));
+        SharedFrame { head: self.writer.clone(), rest }
+    }
+
+    /// Answers with a shared response, over what was there before.
+    pub(super) fn repeat(&mut self, correlation_id: i32, frame: &SharedFrame) {
+        self.writer.clone_from(&frame.head);
+        self.writer.set_correlation_id(correlation_id);
+        self.parts.clear();
+        self.parts.push_back(Part::Memory(frame.rest.clone()));
+    }
+
     /// Writes a response as a frame, over what was there before. `parts` fill its cuts, in order.
     pub fn respond<'a, M: Response<'a>>(
         &mut self,
@@ -336,6 +371,7 @@ impl Responder {
     }
 
     /// The bytes of the frame, without those of the parts.
+    #[inline]
     pub fn bytes(&self) -> &[u8] {
         self.writer.bytes()
     }

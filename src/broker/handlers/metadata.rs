@@ -46,18 +46,25 @@ pub(super) fn controller_id(ctx: &Context<'_>) -> i32 {
 /// A request that waits for topics to be created.
 #[derive(Debug)]
 pub struct Metadata {
+    pub(super) query: MetadataQuery,
+    /// Topics that the controller was asked to create.
+    missing: Vec<String>,
+}
+
+/// Everything that a response depends on, beside the image.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct MetadataQuery {
     version: i16,
     /// The listener whose addresses the client is told.
     listener: Arc<str>,
-    wanted: Vec<Wanted>,
     operations: (bool, bool),
-    /// Topics that the controller was asked to create.
-    missing: Vec<String>,
-    /// Those that could not be created.
+    /// None for all topics.
+    wanted: Option<Vec<Wanted>>,
+    /// Topics that could not be created.
     refused: BTreeMap<String, ErrorCode>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 enum Wanted {
     Name(String),
     Id(Uuid),
@@ -76,9 +83,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         None => true,
         Some(topics) => frame.version == 0 && topics.is_empty(),
     };
-    let wanted: Vec<Wanted> = if everything {
-        ctx.image.topics().map(|topic| Wanted::Name(topic.name.to_string())).collect()
-    } else {
+    let wanted = (!everything).then(|| {
         let topics = request.topics.iter().flat_map(|topics| topics.iter());
         let mut seen = BTreeSet::new();
         let topics = topics.filter(|topic| {
@@ -90,47 +95,24 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
                 None => Wanted::Id(topic.topic_id),
             })
             .collect()
-    };
-    let mut metadata = Metadata {
-        version: frame.version,
-        listener: Arc::clone(frame.listener),
-        wanted,
-        operations,
-        missing: Vec::new(),
-        refused: BTreeMap::new(),
-    };
+    });
+    let (version, listener) = (frame.version, Arc::clone(frame.listener));
+    let query = MetadataQuery { version, listener, operations, wanted, refused: BTreeMap::new() };
     let creates = request.allow_auto_topic_creation && ctx.settings.topic_creation.automatic;
-    let missing = if creates { metadata.missing(ctx.image) } else { Vec::new() };
-    if missing.is_empty() {
-        metadata.respond(ctx, frame.correlation_id);
+    let topics = if creates { query.missing(ctx.image) } else { Vec::new() };
+    if topics.is_empty() {
+        query.respond(ctx, frame.correlation_id);
         return Handled::Responded;
     }
-    metadata.missing = missing.iter().map(|topic| topic.name.clone()).collect();
+    let missing = topics.iter().map(|topic| topic.name.clone()).collect();
     let allowance = Allowance::UNLIMITED;
-    ctx.command(Command::CreateTopics { topics: missing, validate_only: false, allowance });
-    Handled::Pending(Kind::Metadata(Box::new(metadata)))
+    ctx.command(Command::CreateTopics { topics, validate_only: false, allowance });
+    Handled::Pending(Kind::Metadata(Box::new(Metadata { query, missing })))
 }
 
 impl Metadata {
-    fn missing(&self, image: &Image) -> Vec<NewTopic> {
-        let names = self.wanted.iter().filter_map(|wanted| match wanted {
-            Wanted::Name(name) => Some(name),
-            Wanted::Id(_) => None,
-        });
-        names
-            .filter(|name| image.topic_named(name).is_none())
-            .filter(|name| validate_topic_name(name).is_ok() && !is_internal(name))
-            .map(|name| NewTopic {
-                name: name.clone(),
-                partitions: -1,
-                replication_factor: -1,
-                ..NewTopic::default()
-            })
-            .collect()
-    }
-
     /// The controller has created what could be.
-    pub(super) fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) {
+    pub(super) fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) {
         let Answer::Created(results) = answer else {
             unreachable!("a creation was answered by {answer:?}")
         };
@@ -152,18 +134,60 @@ impl Metadata {
                 },
                 _ => (ErrorCode::UnknownTopicOrPartition, ""),
             };
-            if self.refused.len() < REPORTED_MAX {
+            if self.query.refused.len() < REPORTED_MAX {
                 let (topic, problem) = (topic.clone(), format!("{error}{remedy}"));
                 ctx.outbound.events.push(Event::TopicNotCreated { topic, problem });
             }
-            self.refused.insert(topic, code);
+            self.query.refused.insert(topic, code);
         }
-        self.respond(ctx, correlation_id);
+    }
+}
+
+impl MetadataQuery {
+    pub(super) fn memory_bytes(&self) -> usize {
+        let bytes = |wanted: &Wanted| match wanted {
+            Wanted::Name(name) => size_of::<Wanted>() + name.len(),
+            Wanted::Id(_) => size_of::<Wanted>(),
+        };
+        let refused = self.refused.keys().map(|name| size_of::<Wanted>() + name.len());
+        self.wanted.iter().flatten().map(bytes).chain(refused).sum()
     }
 
-    /// Writes the response.
-    fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32) {
+    fn missing(&self, image: &Image) -> Vec<NewTopic> {
+        let names = self.wanted.iter().flatten().filter_map(|wanted| match wanted {
+            Wanted::Name(name) => Some(name),
+            Wanted::Id(_) => None,
+        });
+        names
+            .filter(|name| image.topic_named(name).is_none())
+            .filter(|name| validate_topic_name(name).is_ok() && !is_internal(name))
+            .map(|name| NewTopic {
+                name: name.clone(),
+                partitions: -1,
+                replication_factor: -1,
+                ..NewTopic::default()
+            })
+            .collect()
+    }
+
+    pub(super) fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32) {
+        if let Some(frame) = ctx.shared_responses.find(self, ctx.image) {
+            return ctx.responder.repeat(correlation_id, frame);
+        }
+        self.build(ctx, correlation_id);
+        ctx.shared_responses.offer(self, ctx.image, ctx.responder);
+    }
+
+    fn build(&self, ctx: &mut Context<'_>, correlation_id: i32) {
         let image = Arc::clone(ctx.image);
+        let all: Vec<Wanted>;
+        let wanted = match &self.wanted {
+            Some(named) => named,
+            None => {
+                all = image.topics().map(|topic| Wanted::Name(topic.name.to_string())).collect();
+                &all
+            }
+        };
         let brokers: Vec<MetadataResponseBroker<'_>> = image
             .brokers_at(&self.listener)
             .map(|(broker, endpoint)| MetadataResponseBroker {
@@ -173,8 +197,7 @@ impl Metadata {
                 rack: broker.rack.as_deref(),
             })
             .collect();
-        let found: Vec<Option<&Arc<Topic>>> = self
-            .wanted
+        let found: Vec<Option<&Arc<Topic>>> = wanted
             .iter()
             .map(|wanted| match wanted {
                 Wanted::Name(name) => image.topic_named(name),
@@ -190,8 +213,7 @@ impl Metadata {
             .zip(&replicas)
             .map(|(topic, of)| partitions_of(self.version, *topic, of))
             .collect();
-        let topics: Vec<MetadataResponseTopic<'_>> = self
-            .wanted
+        let topics: Vec<MetadataResponseTopic<'_>> = wanted
             .iter()
             .zip(found)
             .zip(&partitions)
@@ -280,10 +302,10 @@ mod tests {
     #[test]
     fn topics_that_are_missing_are_found_in_time() {
         let names: Vec<String> = (0..200_000).map(|number| format!("t{number}")).collect();
-        let wanted = names.into_iter().map(Wanted::Name).collect();
-        let (operations, missing, refused) = ((false, false), Vec::new(), BTreeMap::new());
+        let wanted = Some(names.into_iter().map(Wanted::Name).collect());
+        let (operations, refused) = ((false, false), BTreeMap::new());
         let listener = Arc::from("PLAINTEXT");
-        let metadata = Metadata { version: 9, listener, wanted, operations, missing, refused };
+        let metadata = MetadataQuery { version: 9, listener, wanted, operations, refused };
         let start = std::time::Instant::now();
         assert_eq!(metadata.missing(&Image::new(Uuid::ZERO)).len(), 200_000);
         // Comparing each with all others takes twenty billion steps.

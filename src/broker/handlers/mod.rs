@@ -68,6 +68,7 @@ mod producer_ids;
 mod raft_voters;
 mod replicas;
 mod session;
+mod shared_responses;
 mod streams_group_describe;
 mod streams_group_heartbeat;
 mod sync_group;
@@ -103,6 +104,7 @@ pub use self::operation::{Kind, Operation, OperationId, Operations};
 pub use self::peer::{Answer, Ask, AskError, ReadResult, owner};
 pub use self::producer_ids::ProducerIds;
 pub use self::session::Sessions;
+pub use self::shared_responses::{LARGE_RESPONSE_BYTES, SharedResponses};
 pub use self::table::{access, supported_versions};
 pub use self::telemetry::{PushedMetrics, Subscriptions};
 pub use self::topics::{TopicEntry, Topics};
@@ -245,7 +247,7 @@ impl Operation {
         Settled::Responded
     }
 
-    /// Takes the controller's answer.
+    /// Takes the controller's answer. Metadata then responds in [`Operation::look_again`].
     pub fn commanded(
         &mut self,
         ctx: &mut Context<'_>,
@@ -253,7 +255,10 @@ impl Operation {
     ) -> Settled {
         let correlation_id = self.correlation_id;
         match &mut self.kind {
-            Kind::Metadata(metadata) => metadata.commanded(ctx, answer, correlation_id),
+            Kind::Metadata(metadata) => {
+                metadata.commanded(ctx, answer);
+                return Settled::Waiting;
+            }
             Kind::CreateTopics(create) => create.commanded(ctx, answer, correlation_id),
             Kind::DeleteTopics(delete) => delete.commanded(ctx, answer, correlation_id),
             Kind::CreatePartitions(create) => create.commanded(ctx, answer, correlation_id),
@@ -291,6 +296,7 @@ impl Operation {
                 produce.respond(ctx, self.correlation_id, self.version);
             }
             Kind::DeleteRecords(delete) => delete.respond(ctx.responder, self.correlation_id),
+            Kind::Metadata(metadata) => metadata.query.respond(ctx, self.correlation_id),
             _ => return Settled::Waiting,
         }
         Settled::Responded

@@ -11,6 +11,7 @@ use crate::handlers::{
     is_for_verification, owner, silent_connection,
 };
 use crate::io::DiskResult;
+use crate::protocol::ApiKey;
 use crate::record::Invalid;
 use crate::store::{Owner, Reply, StoreEvent};
 use crate::types::{ConnectionId, Now, ShardId, TopicPartition};
@@ -145,7 +146,11 @@ impl Shard {
         let id = reply.operation;
         let Some(operation) = self.operations.get_mut(id) else { return };
         let settled = operation.commanded(&mut self.parts.context(now, id), answer);
-        self.settled(now, id, settled);
+        match operation.api {
+            // A crowd may have waited for one topic, and each response may be large.
+            ApiKey::Metadata => self.look_again(now, id),
+            _ => self.settled(now, id, settled),
+        }
     }
 
     pub(super) fn computed(

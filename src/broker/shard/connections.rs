@@ -1,5 +1,6 @@
 //! The connections of a shard, and why one is not read from.
 
+use core::cmp::Reverse;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 use std::sync::Arc;
@@ -7,6 +8,7 @@ use std::sync::Arc;
 use slab::Slab;
 use smallvec::SmallVec;
 
+use super::unsent::Unsent;
 use crate::connection::{Inbox, Outbox, Permits, Pipeline};
 use crate::handlers::{Access, OperationId, PendingWrites, Software};
 use crate::planted::{Bug, planted};
@@ -28,6 +30,10 @@ const STALL_MAX: Duration = Duration::from_secs(120);
 const LEFT_MAX: Duration = Duration::from_secs(30);
 /// How often idle and stalled connections are looked for.
 const SWEEP: Duration = Duration::from_secs(5);
+/// The same while requests wait for the memory of responses.
+const SWEEP_SOON: Duration = Duration::from_millis(200);
+/// Unsent responses may take one part in this many of the connections' memory.
+const UNSENT_SHARE: usize = 2;
 
 /// Reasons not to handle a connection's requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -42,6 +48,8 @@ pub(super) struct Paused {
     pub(super) admission: bool,
     /// Its next request waits for writes of earlier ones.
     pub(super) order: bool,
+    /// Its next request waits in the backlog, or for the memory of its response.
+    pub(super) backlog: bool,
 }
 
 /// The other end of a connection. Quotas apply to clients only.
@@ -65,6 +73,14 @@ pub(super) struct Connection {
     pub(super) inbox: Inbox,
     pub(super) outbox: Outbox,
     pub(super) pipeline: Pipeline,
+    /// It is not read from above this; lowered until its next send while memory is tight.
+    pub(super) unsent_bytes_max: u64,
+    /// The memory of its responses, as it was last counted.
+    counted_bytes: usize,
+    /// It has a part of a shared response to send.
+    pub(super) holds_shared: bool,
+    /// It has sent a Fetch, which shows whether it is a follower.
+    pub(super) has_fetched: bool,
     pub(super) waiting: SmallVec<[OperationId; 2]>,
     /// Memory of those that wait.
     pub(super) waiting_bytes: usize,
@@ -103,7 +119,30 @@ impl Connection {
             && !self.closing
             && self.pipeline.len() < PIPELINE_MAX
             && self.waiting_bytes <= WAITING_BYTES_MAX
-            && self.pipeline.bytes() + self.outbox.bytes() <= OUTBOX_BYTES_MAX
+            && self.unsent_bytes() <= self.unsent_bytes_max
+    }
+
+    #[inline]
+    pub(super) fn unsent_bytes(&self) -> u64 {
+        self.pipeline.bytes() + self.outbox.bytes()
+    }
+
+    #[inline]
+    fn response_memory_bytes(&self) -> usize {
+        self.outbox.capacity_bytes() + self.pipeline.own_bytes()
+    }
+
+    /// Whether [`Connections::recount`] is due. A buffer that is used again needs no counting.
+    #[inline]
+    pub(super) fn is_miscounted(&self) -> bool {
+        self.holds_shared || self.counted_bytes != self.response_memory_bytes()
+    }
+
+    /// Notes that bytes have been sent.
+    #[inline]
+    pub(super) fn sent(&mut self, bytes: u64, now: Instant) {
+        self.outbox.sent(bytes);
+        (self.last_active, self.unsent_bytes_max) = (now, OUTBOX_BYTES_MAX);
     }
 
     /// Whether a request has to wait until earlier ones have written what it reads.
@@ -142,6 +181,8 @@ pub(super) struct Connections {
     /// The slot that was used last. A request looks its connection up about twenty times.
     last_slot: usize,
     pub(super) permits: Permits,
+    /// Its bytes count in `permits` too.
+    pub(super) unsent: Unsent,
     /// Connections that wait for room in the store, in order.
     pub(super) without_room: Vec<ConnectionId>,
     /// Those about which the first shard has not decided.
@@ -159,6 +200,7 @@ impl Connections {
             slots: Map::default(),
             last_slot: 0,
             permits: Permits::new(request_bytes_max),
+            unsent: Unsent::new(request_bytes_max / UNSENT_SHARE),
             without_room: Vec::new(),
             unadmitted: 0,
             next_sweep: Instant::new(0),
@@ -182,6 +224,10 @@ impl Connections {
             inbox: Inbox::default(),
             outbox: Outbox::default(),
             pipeline: Pipeline::default(),
+            unsent_bytes_max: OUTBOX_BYTES_MAX,
+            counted_bytes: 0,
+            holds_shared: false,
+            has_fetched: false,
             waiting: SmallVec::new(),
             waiting_bytes: 0,
             pending_writes: PendingWrites::default(),
@@ -240,8 +286,50 @@ impl Connections {
     pub(super) fn remove(&mut self, id: ConnectionId) -> Option<Connection> {
         let (_, connection) = self.connections.remove(self.slots.remove(&id)?);
         self.permits.gone(id, connection.inbox.capacity_bytes());
+        self.count_responses(connection.counted_bytes, 0);
         self.unadmitted -= usize::from(connection.paused.admission);
         Some(connection)
+    }
+
+    fn count_responses(&mut self, before: usize, after: usize) {
+        self.permits.changed(before, after);
+        self.unsent.changed(before, after);
+    }
+
+    /// Takes the size of all shared responses.
+    pub(super) fn count_shared(&mut self, bytes: usize) {
+        let before = std::mem::replace(&mut self.unsent.shared_bytes, bytes);
+        self.count_responses(before, bytes);
+    }
+
+    /// Counts the responses of a connection anew, and frees an empty buffer if memory is scarce.
+    pub(super) fn recount(&mut self, id: ConnectionId) {
+        let has_plenty = self.unsent.has_plenty();
+        let Some(open) = self.get_mut(id) else { return };
+        if !has_plenty && open.outbox.is_empty() {
+            open.outbox.rest();
+        }
+        open.holds_shared &= open.unsent_bytes() > 0;
+        let after = open.response_memory_bytes();
+        let before = std::mem::replace(&mut open.counted_bytes, after);
+        self.count_responses(before, after);
+    }
+
+    /// Clients that have read nothing for too long while requests wait for the memory of their
+    /// responses, the largest holder first.
+    pub(super) fn hoarding(&self, now: Instant) -> Vec<ConnectionId> {
+        let Some(stall_max) = self.unsent.stall_max() else { return Vec::new() };
+        let holders = self.connections.iter().filter_map(|(_, (id, open))| {
+            let is_stalled = open.party == Party::Client
+                && open.unsent_bytes() > 0
+                && !open.flushing
+                && now.since(open.last_active) > stall_max;
+            let shared_bytes = if open.holds_shared { open.unsent_bytes() } else { 0 };
+            is_stalled.then_some((Reverse(open.counted_bytes as u64 + shared_bytes), *id))
+        });
+        let mut holders: Vec<_> = holders.collect();
+        holders.sort_unstable();
+        holders.into_iter().map(|(_, id)| id).collect()
     }
 
     pub(super) fn len(&self) -> usize {
@@ -269,18 +357,25 @@ impl Connections {
         (!self.connections.is_empty()).then_some(self.next_sweep)
     }
 
+    #[inline]
+    pub(super) fn is_sweep_due(&self, now: Instant) -> bool {
+        self.next_sweep <= now
+    }
+
+    pub(super) fn sweep_soon(&mut self, now: Instant) {
+        self.next_sweep = self.next_sweep.min(now.after(SWEEP_SOON));
+    }
+
     /// Finds connections to be closed, and gives memory back that resting ones do not need.
     pub(super) fn sweep(&mut self, now: Instant) -> Vec<ConnectionId> {
-        if now < self.next_sweep {
-            return Vec::new();
-        }
-        self.next_sweep = now.after(SWEEP);
+        self.next_sweep = now.after(if self.unsent.has_waiting() { SWEEP_SOON } else { SWEEP });
         let mut gone = self.permits.overdue(now);
         for (_, (id, connection)) in &mut self.connections {
             let silent = now.since(connection.last_active);
             let stalled = !connection.outbox.is_empty() && silent > STALL_MAX;
-            let idle =
-                connection.pipeline.is_empty() && self.idle_max.is_some_and(|max| silent > max);
+            let idle = connection.pipeline.is_empty()
+                && !connection.paused.backlog
+                && self.idle_max.is_some_and(|max| silent > max);
             let left = connection.ended && silent > LEFT_MAX;
             if stalled || idle || left {
                 gone.push(*id);
@@ -289,6 +384,10 @@ impl Connections {
                 connection.inbox.rest();
                 connection.outbox.rest();
                 self.permits.changed(before, connection.inbox.capacity_bytes());
+                let after = connection.response_memory_bytes();
+                let before = std::mem::replace(&mut connection.counted_bytes, after);
+                self.permits.changed(before, after);
+                self.unsent.changed(before, after);
             }
         }
         // By id, not by the order of the map.

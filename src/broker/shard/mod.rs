@@ -4,6 +4,7 @@
 
 mod admission;
 mod answers;
+mod backlog;
 mod boot;
 mod cluster;
 mod connections;
@@ -28,6 +29,8 @@ mod throttle;
 mod timestamps;
 mod timing;
 mod transactions;
+mod turns;
+mod unsent;
 mod verification;
 
 use core::time::Duration;
@@ -35,6 +38,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use self::admission::limits_of;
+use self::backlog::Backlog;
 use self::boot::Boot;
 use self::cluster::{ClusterNode, Errands, RemoteTransactions};
 use self::connections::Connections;
@@ -50,7 +54,7 @@ use crate::connection::Outbox;
 use crate::controller::{Allowance, Candidate, Policy};
 use crate::handlers::{
     AppendOrder, ClusterView, Context, Identity, Leading, Mutations, OperationId, Operations,
-    Outbound, ProducerIds, Responder, Sessions, Subscriptions, Topics,
+    Outbound, ProducerIds, Responder, Sessions, SharedResponses, Subscriptions, Topics,
 };
 use crate::io::{DiskRequest, FileName};
 use crate::metadata::Image;
@@ -98,7 +102,7 @@ pub struct ShardConfig {
     pub last_run: Option<Timestamp>,
     /// Randomness.
     pub seed: u64,
-    /// Memory for requests that are not complete, and for batches on their way to other cores.
+    /// Memory for incomplete requests, for unsent responses, and for batches on their way to other cores.
     pub request_memory_bytes: usize,
     /// The store; its ids are filled in by the shard.
     pub store: StoreConfig,
@@ -122,6 +126,7 @@ struct Parts {
     subscriptions: Subscriptions,
     producer_ids: ProducerIds,
     responder: Responder,
+    shared_responses: SharedResponses,
     mutations: Mutations,
     prng: Prng,
 }
@@ -169,6 +174,7 @@ impl Parts {
             subscriptions: &mut self.subscriptions,
             producer_ids: &mut self.producer_ids,
             responder: &mut self.responder,
+            shared_responses: &mut self.shared_responses,
             prng: &mut self.prng,
             fetch_bytes_max: u64::MAX,
             allowance: Allowance::UNLIMITED,
@@ -185,6 +191,7 @@ impl Parts {
 pub struct Shard {
     parts: Parts,
     connections: Connections,
+    backlog: Backlog,
     peers: Peers,
     errands: Errands,
     remote_transactions: RemoteTransactions,
@@ -261,10 +268,12 @@ impl Shard {
                 subscriptions: Subscriptions::default(),
                 producer_ids: ProducerIds::default(),
                 responder: Responder::default(),
+                shared_responses: SharedResponses::default(),
                 mutations: Mutations::default(),
                 prng,
             },
             connections: Connections::new(config.request_memory_bytes - lent_bytes_max, idle_max),
+            backlog: Backlog::default(),
             peers: Peers::default(),
             errands: Errands::default(),
             remote_transactions: RemoteTransactions::default(),
@@ -345,8 +354,11 @@ impl Shard {
         while let Some(operation) = self.operations.due(now.instant) {
             self.look_again(now, operation);
         }
-        for connection in self.connections.sweep(now.instant) {
-            self.close(now, connection);
+        if self.backlog.is_neglected() {
+            self.work_off_slice(now);
+        }
+        if self.connections.is_sweep_due(now.instant) {
+            self.sweep(now);
         }
         self.tick_quotas(now);
         self.admit(now);
@@ -367,6 +379,7 @@ impl Shard {
             self.parts.store.end_turn(now);
         }
         self.tell_space();
+        self.backlog.end_turn();
     }
 
     fn tell_space(&mut self) {
@@ -389,6 +402,9 @@ impl Shard {
 
     /// When [`Input::TurnEnded`] is due although nothing else happens.
     pub fn deadline(&self) -> Option<Instant> {
+        if self.has_backlog() {
+            return Some(Instant::new(0));
+        }
         let deadlines = [
             self.operations.deadline(),
             self.connections.deadline(),
@@ -432,7 +448,14 @@ impl Shard {
             open.asleep = true;
             return None;
         }
-        let (held, missing) = (open.inbox.held_bytes(), open.inbox.missing_bytes());
+        let held = open.inbox.held_bytes();
+        if held == 0 {
+            // The start of a request needs no permit, and is read into the shared buffer.
+            open.inbox.read_shared();
+            let bytes = self.shared.len().min(self.connections.permits.read_bytes_max());
+            return Some(&mut self.shared[..bytes]);
+        }
+        let missing = open.inbox.missing_bytes();
         if !self.connections.permits.may_read(connection, held, missing) {
             let open = self.connections.get_mut(connection).expect("just there");
             open.paused.permit = true;

@@ -14,6 +14,8 @@ const HTTP: &str = "it speaks HTTP at the port for Kafka clients: metrics and he
                     the admin port, see admin.listen";
 const PROXY: &str = "a load balancer sends a PROXY protocol header, which is not supported: switch \
                      that off there";
+const NOT_READING: &str = "it did not read its responses while other clients waited for that memory: \
+                           check the client and its network, or raise memory.bytes";
 /// A client may choose an id of 32 KiB.
 const CLIENT_CHARS_MAX: usize = 256;
 
@@ -88,6 +90,12 @@ impl Shard {
         };
         let problem = unacknowledged(error.name());
         self.refuse(now, connection, ClientFault::Unacknowledged, problem, Some(&header));
+    }
+
+    /// Disconnects a client at once to free the memory of its responses.
+    pub(super) fn evict(&mut self, now: Now, connection: ConnectionId) {
+        self.refuse(now, connection, ClientFault::NotReading, NOT_READING.to_owned(), None);
+        self.close(now, connection);
     }
 
     /// Closes the connection once the client has its responses to earlier requests.

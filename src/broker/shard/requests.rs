@@ -1,10 +1,12 @@
 //! Bytes of clients become requests, requests become responses.
 
+use super::backlog::Work;
 use super::connections::{Connection, Party};
 use super::{Effect, Message, Shard};
 use crate::connection::{LENGTH_BYTES, Received, Response, Turn, next_frame, write_out};
 use crate::handlers::{
-    self, Access, Asked, Handled, Kind, Operation, OperationId, Origin, Settled, Subject,
+    self, Access, Asked, Handled, Kind, LARGE_RESPONSE_BYTES, Operation, OperationId, Origin,
+    Settled, Subject,
 };
 use crate::metrics::{Mark, Stamps};
 use crate::protocol::{ApiKey, CallFailure};
@@ -40,6 +42,7 @@ impl Shard {
             return self.peer_received(now, connection, bytes);
         };
         open.touch(now.instant);
+        self.backlog.begin_read();
         self.metrics.received_bytes += bytes as u64;
         match open.inbox.received(bytes) {
             Received::Shared(filled) => {
@@ -121,6 +124,13 @@ impl Shard {
                 return Flow::Gone;
             }
         };
+        let is_in_slice = self.backlog.admit_request(asked.api, frame.len());
+        let is_tight = self.connections.unsent.is_tight;
+        if (!is_in_slice || is_tight)
+            && self.hold_back(now, connection, (&asked, body), is_in_slice)
+        {
+            return Flow::Again;
+        }
         if self.parts.cluster.is_member
             && let Some(flow) = self.divert(now, connection, &asked, (frame, body))
         {
@@ -148,6 +158,11 @@ impl Shard {
         }
         match handled {
             Handled::Responded => {
+                if is_tight
+                    && self.put_off(now, connection, asked.api, Work::Connection(connection))
+                {
+                    return Flow::Again;
+                }
                 let Some(open) = self.connections.get_mut(connection) else { return Flow::Gone };
                 let turn = open.pipeline.begin();
                 self.answered_at_once(now, asked.api, connection, frame.len());
@@ -160,14 +175,7 @@ impl Shard {
             Handled::Pending(kind) => {
                 self.wait(now, connection, &asked, kind, frame.len());
             }
-            Handled::NoRoom => {
-                let Some(open) = self.connections.get_mut(connection) else { return Flow::Gone };
-                open.paused.room = true;
-                open.without_room_since.get_or_insert(now.instant);
-                open.asleep = true;
-                self.connections.without_room.push(connection);
-                return Flow::Again;
-            }
+            Handled::NoRoom => return self.wait_for_room(now, connection),
             Handled::Close(problem) => {
                 self.refuse_request(now, connection, (ClientFault::Malformed, problem), frame);
                 return Flow::Gone;
@@ -178,6 +186,15 @@ impl Shard {
             }
         }
         Flow::Next
+    }
+
+    fn wait_for_room(&mut self, now: Now, connection: ConnectionId) -> Flow {
+        let Some(open) = self.connections.get_mut(connection) else { return Flow::Gone };
+        open.paused.room = true;
+        open.without_room_since.get_or_insert(now.instant);
+        open.asleep = true;
+        self.connections.without_room.push(connection);
+        Flow::Again
     }
 
     /// Hands a request to the controller; none if it is for this broker's handlers.
@@ -263,6 +280,9 @@ impl Shard {
     /// Sends the responder's frame as the answer to the request at `turn`.
     fn respond(&mut self, now: Now, connection: ConnectionId, turn: Turn, api: ApiKey) {
         self.throttle_answer(now, connection, api);
+        if self.parts.responder.bytes().len() > LARGE_RESPONSE_BYTES || api == ApiKey::Metadata {
+            self.note_large_response(connection, api);
+        }
         let responder = &mut self.parts.responder;
         self.metrics.failed(responder.error_codes());
         let mark = Mark { api: api.key(), ready: now.instant };
@@ -283,6 +303,9 @@ impl Shard {
         if !open.flushing && !open.outbox.is_empty() {
             open.flushing = true;
             self.flushes.push(connection);
+        }
+        if open.is_miscounted() {
+            self.recount(connection);
         }
     }
 
@@ -327,11 +350,13 @@ impl Shard {
         let Some(open) = self.connections.get_mut(connection) else {
             return self.peers.sent(connection, bytes);
         };
-        open.touch(now.instant);
-        open.outbox.sent(bytes);
+        open.sent(bytes, now.instant);
         self.metrics.sent_bytes += bytes;
         while let Some(mark) = open.outbox.take_sent_mark() {
             self.metrics.sent(mark, now.instant);
+        }
+        if open.holds_shared || !self.connections.unsent.has_plenty() {
+            self.recount(connection);
         }
         self.close_if_answered(now, connection);
         self.resume(now, connection);
@@ -414,12 +439,8 @@ impl Shard {
                 operation.abandon(&mut self.parts.context(now, id));
             }
         }
+        drop((closed.outbox, closed.pipeline));
+        self.review_unsent();
         self.wake_permits(now);
-    }
-
-    pub(super) fn look_again(&mut self, now: Now, id: OperationId) {
-        let Some(operation) = self.operations.get_mut(id) else { return };
-        let settled = operation.look_again(&mut self.parts.context(now, id));
-        self.settled(now, id, settled);
     }
 }

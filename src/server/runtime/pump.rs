@@ -41,6 +41,11 @@ const ACCEPTS_MAX: usize = 64;
 const ACCEPT_AGAIN: Duration = Duration::from_secs(1);
 /// How often that is complained about.
 const COMPLAINT: Duration = Duration::from_secs(60);
+/// The time of a turn for each of: messages of other cores, requests as they are read, cheap requests
+/// after those, and the backlog. Work is not interrupted, so each may take one request longer.
+const PHASE_MAX: Duration = Duration::from_millis(5);
+/// Messages of other cores that are handled between two looks at the clock.
+const MESSAGES_PER_LOOK: u32 = 16;
 /// Two clocks are read one after the other: less than this is no suspension.
 const SUSPENSION_MIN: Duration = Duration::from_secs(1);
 
@@ -165,16 +170,12 @@ impl Pump {
         if self.accepting || self.accept_again.is_some_and(|again| again <= now.instant) {
             self.accept(now);
         }
-        while let Some((from, message)) = self.core.mesh.receive() {
-            self.core.shard.handle(now, Input::Message { from, message });
-        }
+        now = self.receive_messages(now);
         while let Some(done) = self.core.door.done() {
             self.done(now, done);
         }
-        for _ in 0..self.ready.len() {
-            let Some(connection) = self.ready.pop_front() else { break };
-            now = self.read(now, connection);
-        }
+        now = self.read_ready(now);
+        now = self.work_off(now);
         self.look_for_stop(now);
         self.core.shard.handle(now, Input::TurnEnded);
         if self.held && self.core.shard.may_accept() {
@@ -188,6 +189,64 @@ impl Pump {
         self.turns.record(nanos);
         self.core.shard.turn_took(now, nanos);
         Ok(())
+    }
+
+    /// Like the other phases of a turn, this returns the time at which it last looked at the clock.
+    fn receive_messages(&mut self, mut now: Now) -> Now {
+        let (end, mut count) = (now.instant.after(PHASE_MAX), 0);
+        while now.instant < end
+            && let Some((from, message)) = self.core.mesh.receive()
+        {
+            self.core.shard.handle(now, Input::Message { from, message });
+            count += 1;
+            if count % MESSAGES_PER_LOOK == 0 {
+                now.instant = clock::instant();
+            }
+        }
+        now
+    }
+
+    /// Reads from all nodes, and from as many clients as there is time for. The other clients are
+    /// first in the next turn.
+    fn read_ready(&mut self, mut now: Now) -> Now {
+        let late = now.instant.after(PHASE_MAX);
+        let (end, mut left) = (late.after(PHASE_MAX), self.ready.len());
+        while left > 0
+            && now.instant < end
+            && let Some(token) = self.ready.pop_front()
+        {
+            if now.instant >= late {
+                self.core.shard.turn_is_late();
+            }
+            now = self.read(now, token);
+            left -= 1;
+        }
+        if left > 0 {
+            let (shard, mut of_nodes) = (&self.core.shard, Vec::new());
+            self.ready.retain(|token| {
+                let is_of_node = shard.is_of_node(ConnectionId::new(*token));
+                of_nodes.extend(is_of_node.then_some(*token));
+                !is_of_node
+            });
+            self.core.shard.turn_is_late();
+            now = of_nodes.into_iter().fold(now, |now, token| self.read(now, token));
+        }
+        now
+    }
+
+    fn work_off(&mut self, mut now: Now) -> Now {
+        if !self.core.shard.has_backlog() {
+            return now;
+        }
+        now.instant = clock::instant();
+        let end = now.instant.after(PHASE_MAX);
+        while now.instant < end && self.core.shard.has_backlog() {
+            self.core.shard.work_off(now);
+            let begun = std::mem::replace(&mut now.instant, clock::instant());
+            self.core.shard.work_took(now, now.instant.since(begun).as_nanos() as u64);
+        }
+        self.flush_all(now);
+        now
     }
 
     fn answer_questions(&mut self, now: Now) {

@@ -65,6 +65,8 @@ pub(super) enum Wish {
     Other(Effect),
 }
 
+/// About one turn in this many is late.
+const LATE_TURN_EVERY: u64 = 7;
 /// Memory for requests.
 const REQUEST_MEMORY_BYTES: usize = 128 << 10;
 /// The same where batches are brought into another codec: enough for several at a time.
@@ -194,6 +196,10 @@ impl SimBroker {
         let mut effects = std::mem::take(&mut self.effects);
         if let Some(running) = self.shard(shard) {
             running.take_effects(&mut effects);
+            // As under a crowd, some turns have no time for requests and leave them to the backlog.
+            if now.instant.get() % LATE_TURN_EVERY == 1 {
+                running.turn_is_late();
+            }
         }
         for effect in effects.drain(..) {
             self.effect(shard, effect, disks, wishes);

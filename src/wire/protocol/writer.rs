@@ -71,6 +71,7 @@ impl Writer {
     }
 
     /// The written bytes, without those of cuts.
+    #[inline]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
@@ -112,6 +113,22 @@ impl Writer {
     /// Appends bytes that are encoded already.
     pub fn encoded(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
+    }
+
+    /// Replaces the bytes from `position` on by a cut.
+    ///
+    /// # Panics
+    /// When there are cuts already, or the throttle time would be cut off.
+    pub fn cut_from(&mut self, position: usize) {
+        assert!(self.cuts.is_empty() && self.throttle_time_at.is_none_or(|at| at + 4 <= position));
+        self.cut_bytes = self.bytes.len() - position;
+        self.cuts.push(Cut { position, bytes: self.cut_bytes });
+        self.bytes.truncate(position);
+    }
+
+    /// Readdresses the one response frame that was written.
+    pub fn set_correlation_id(&mut self, correlation_id: i32) {
+        self.bytes[4..8].copy_from_slice(&correlation_id.to_be_bytes());
     }
 
     /// Gives the buffer away.

@@ -16,11 +16,13 @@ pub enum ClientFault {
     Unsupported,
     /// A produce request with `acks=0` failed. Closing the connection is all that tells the client.
     Unacknowledged,
+    /// The client did not read its responses while other requests waited for their memory.
+    NotReading,
 }
 
 impl ClientFault {
     /// All of them, in the order of their declaration.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Tls,
         Self::Http,
         Self::ProxyProtocol,
@@ -28,6 +30,7 @@ impl ClientFault {
         Self::TooLarge,
         Self::Unsupported,
         Self::Unacknowledged,
+        Self::NotReading,
     ];
 
     pub const fn name(self) -> &'static str {
@@ -39,6 +42,7 @@ impl ClientFault {
             Self::TooLarge => "too_large",
             Self::Unsupported => "unsupported_version",
             Self::Unacknowledged => "produce_failed",
+            Self::NotReading => "not_reading",
         }
     }
 }
@@ -50,6 +54,6 @@ mod tests {
     #[test]
     fn faults_are_in_the_order_of_their_numbers() {
         let numbers = ClientFault::ALL.map(|fault| fault as usize);
-        assert_eq!(numbers, [0, 1, 2, 3, 4, 5, 6]);
+        assert_eq!(numbers, [0, 1, 2, 3, 4, 5, 6, 7]);
     }
 }

@@ -95,18 +95,19 @@ impl Shard {
         if open.party == Party::ControllerClient {
             return self.controller_request(now, connection, asked, body).map(|()| true);
         }
-        let looks = open.party == Party::Client
-            && (asked.api != ApiKey::Fetch || !self.throttle.quotas.is_empty());
-        if looks && handlers::broker_calls::is_from_broker(asked, body) {
-            let (settings, image) = (&self.parts.settings, &self.parts.image);
-            if !handlers::broker_calls::refuses_brokers(settings, image, &open.listener) {
-                open.party = Party::Broker;
-            } else if asked.api == ApiKey::AddPartitionsToTxn {
-                return Err((
-                    ClientFault::Unsupported,
-                    "brokers have to use inter.broker.listener.name",
-                ));
-            }
+        // A follower shows by its first Fetch. Later ones matter only to quotas.
+        let looks = asked.api != ApiKey::Fetch
+            || !std::mem::replace(&mut open.has_fetched, true)
+            || !self.throttle.quotas.is_empty();
+        if looks
+            && !self.recognize_broker(connection, asked, body)
+            && asked.api == ApiKey::AddPartitionsToTxn
+            && handlers::broker_calls::is_from_broker(asked, body)
+        {
+            return Err((
+                ClientFault::Unsupported,
+                "brokers have to use inter.broker.listener.name",
+            ));
         }
         let is_served = || {
             handlers::supported_versions(asked.api).is_some_and(|it| it.contains(&asked.version))
@@ -114,11 +115,30 @@ impl Shard {
         if !handlers::control::is_forwarded(asked.api) || !is_served() {
             return Ok(false);
         }
+        let open = self.connections.get_mut(connection).expect("it has sent the request");
         open.know_client(asked.client_id);
         self.answered_at_once(now, asked.api, connection, frame.len());
         let deferred = self.defer(connection, asked.api, frame.len());
         self.errands.push(now, ErrandKind::Forward(deferred, frame.to_vec()), PATIENCE);
         Ok(true)
+    }
+
+    /// Whether a connection is a broker's, as this request or an earlier one shows.
+    pub(in crate::shard) fn recognize_broker(
+        &mut self,
+        connection: ConnectionId,
+        asked: &Asked<'_>,
+        body: &[u8],
+    ) -> bool {
+        let Some(open) = self.connections.get_mut(connection) else { return false };
+        if let Some(settings) = &self.parts.settings.cluster
+            && open.party == Party::Client
+            && handlers::broker_calls::is_from_broker(asked, body)
+            && *settings.inter_broker_listener == *open.listener
+        {
+            open.party = Party::Broker;
+        }
+        open.party == Party::Broker
     }
 
     /// Takes a command that the active controller decides; gives back one about this node's directories.

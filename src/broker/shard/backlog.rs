@@ -1,0 +1,169 @@
+//! Clients' work that did not fit into the input that caused it. Performs no I/O and reads no clock.
+//!
+//! The shard cannot tell how long a request takes, so it does one slice of work for each look of the
+//! driver at the clock, and queues the rest here. The driver works the queue off within the budget of a
+//! turn. APIs share that time equally: a crowd of one expensive API delays other APIs by one request.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use crate::handlers::OperationId;
+use crate::protocol::ApiKey;
+use crate::types::ConnectionId;
+
+/// The size of a slice for work whose cost follows from its size. One read fits into it.
+const SLICE_BYTES: usize = super::SHARED_BUFFER_BYTES;
+/// Reading a partition takes about as long as appending this many bytes.
+const PARTITION_BYTES: usize = 1 << 10;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Work {
+    /// The next request of a connection, which is not read from meanwhile.
+    Connection(ConnectionId),
+    /// A waiting request that has been woken.
+    Operation(OperationId),
+}
+
+#[derive(Debug)]
+struct Queue {
+    works: VecDeque<Work>,
+    charged: u64,
+}
+
+/// A queue for each API. The one that has been charged least is served next.
+#[derive(Debug, Default)]
+pub(super) struct FairQueues {
+    /// By API key; no queue is empty.
+    queues: BTreeMap<i16, Queue>,
+}
+
+impl FairQueues {
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.queues.is_empty()
+    }
+
+    /// A new queue starts level with the others, so an API saves nothing up while it is idle.
+    pub(super) fn queue(&mut self, api: i16) -> &mut VecDeque<Work> {
+        let charged = self.queues.values().map(|queue| queue.charged).min().unwrap_or(0);
+        &mut self.queues.entry(api).or_insert(Queue { works: VecDeque::new(), charged }).works
+    }
+
+    /// Takes the next work by `take`, and charges its queue one unit.
+    pub(super) fn pop(
+        &mut self,
+        take: fn(&mut VecDeque<Work>) -> Option<Work>,
+    ) -> Option<(i16, Work)> {
+        let (&api, queue) = self.queues.iter_mut().min_by_key(|(_, queue)| queue.charged)?;
+        queue.charged += 1;
+        let work = take(&mut queue.works).expect("no queue is empty");
+        if queue.works.is_empty() {
+            self.queues.remove(&api);
+        }
+        Some((api, work))
+    }
+
+    fn charge(&mut self, api: i16, units: u64) {
+        if let Some(queue) = self.queues.get_mut(&api) {
+            queue.charged += units;
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    /// What is left of the slice for work whose cost follows from its size.
+    bytes_left: usize,
+    /// The slice still has room for one request of unknown cost.
+    has_slot: bool,
+    /// The turn has used up its time for such requests.
+    is_late: bool,
+    /// Charged in nanoseconds.
+    queues: FairQueues,
+    /// The operations in `queues`: every partition of a fetch may wake it.
+    operations: BTreeSet<OperationId>,
+    /// The API whose work was taken last in this turn.
+    last_api: Option<i16>,
+}
+
+impl Backlog {
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.queues.is_empty()
+    }
+
+    /// Whether no work was taken in this turn although there is some.
+    #[inline]
+    pub(super) fn is_neglected(&self) -> bool {
+        !self.is_empty() && self.last_api.is_none()
+    }
+
+    pub(super) fn set_late(&mut self) {
+        self.is_late = true;
+    }
+
+    /// Begins the slice of a read.
+    #[inline]
+    pub(super) fn begin_read(&mut self) {
+        (self.bytes_left, self.has_slot) = (SLICE_BYTES, !self.is_late);
+    }
+
+    /// Begins the slice that the next turn has until its first read.
+    #[inline]
+    pub(super) fn end_turn(&mut self) {
+        (self.bytes_left, self.has_slot) = (SLICE_BYTES, true);
+        (self.is_late, self.last_api) = (false, None);
+    }
+
+    /// Whether the slice has room for a request, which then takes it.
+    #[inline]
+    pub(super) fn admit_request(&mut self, api: ApiKey, bytes: usize) -> bool {
+        match api {
+            ApiKey::Produce | ApiKey::ApiVersions | ApiKey::Heartbeat => self.admit_bytes(bytes),
+            _ => std::mem::replace(&mut self.has_slot, false),
+        }
+    }
+
+    /// The same for a woken request. Followers' fetches count no partitions, and never wait.
+    #[inline]
+    pub(super) fn admit_woken(&mut self, api: ApiKey, partitions: usize) -> bool {
+        match api {
+            ApiKey::Metadata => std::mem::replace(&mut self.has_slot, false),
+            _ => partitions == 0 || self.admit_bytes(partitions * PARTITION_BYTES),
+        }
+    }
+
+    #[inline]
+    fn admit_bytes(&mut self, bytes: usize) -> bool {
+        let left = self.bytes_left;
+        self.bytes_left = left.saturating_sub(bytes);
+        left > 0
+    }
+
+    pub(super) fn push(&mut self, api: ApiKey, work: Work) {
+        if !matches!(work, Work::Operation(id) if !self.operations.insert(id)) {
+            self.queues.queue(api.key()).push_back(work);
+        }
+    }
+
+    /// Queues work that has waited elsewhere already.
+    pub(super) fn push_front(&mut self, api: i16, work: Work) {
+        self.queues.queue(api).push_front(work);
+    }
+
+    /// Takes the next work, and begins its slice.
+    pub(super) fn pop(&mut self) -> Option<Work> {
+        let (api, work) = self.queues.pop(VecDeque::pop_front)?;
+        if let Work::Operation(id) = work {
+            self.operations.remove(&id);
+        }
+        (self.bytes_left, self.has_slot, self.last_api) = (SLICE_BYTES, true, Some(api));
+        Some(work)
+    }
+
+    /// Charges the time that the last work took to its API.
+    pub(super) fn took(&mut self, nanos: u64) {
+        if let Some(api) = self.last_api {
+            self.queues.charge(api, nanos);
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! Keeps crowds of clients within the time of a turn (`backlog.rs`) and within the memory for responses
+//! (`unsent.rs`). Requests of other nodes wait for neither.
+
+use super::Shard;
+use super::backlog::Work;
+use super::connections::Party;
+use crate::handlers::{self, Asked, LARGE_RESPONSE_BYTES, OperationId, Settled};
+use crate::protocol::ApiKey;
+use crate::types::{ConnectionId, Now};
+
+/// While memory is tight, a client with more unsent bytes than this has to read them first.
+const UNSENT_BYTES_MAX: u64 = 1 << 10;
+
+/// APIs that change nothing and are answered from the image, so a response can be dropped and built
+/// again. Their size is found out by trying.
+fn is_repeatable(api: ApiKey) -> bool {
+    matches!(
+        api,
+        ApiKey::Metadata
+            | ApiKey::DescribeTopicPartitions
+            | ApiKey::DescribeConfigs
+            | ApiKey::DescribeClientQuotas
+            | ApiKey::ListConfigResources
+    )
+}
+
+impl Shard {
+    /// Whether [`Shard::work_off`] has something to do.
+    #[inline]
+    pub fn has_backlog(&self) -> bool {
+        !self.backlog.is_empty()
+    }
+
+    /// The turn has used up its time for requests that may be expensive: until it ends, those that
+    /// are read go to the backlog.
+    pub fn turn_is_late(&mut self) {
+        self.backlog.set_late();
+    }
+
+    /// Does one slice of the backlog. A driver that never calls this gets one slice in each turn.
+    pub fn work_off(&mut self, now: Now) {
+        let now = self.trust_clock(now);
+        self.work_off_slice(now);
+        self.settle(now);
+    }
+
+    /// The last [`Shard::work_off`] took this long.
+    pub fn work_took(&mut self, now: Now, nanos: u64) {
+        self.backlog.took(nanos);
+        self.received_took(now, nanos);
+    }
+
+    /// Whether another node is at the other end of a connection.
+    pub fn is_of_node(&self, connection: ConnectionId) -> bool {
+        self.connections.of_client(connection).is_none()
+    }
+
+    pub(super) fn work_off_slice(&mut self, now: Now) {
+        let Some(work) = self.backlog.pop() else { return };
+        self.connections.unsent.begin(work);
+        match work {
+            Work::Operation(id) => self.look_again(now, id),
+            Work::Connection(connection) => {
+                if let Some(open) = self.connections.get_mut(connection) {
+                    open.paused.backlog = false;
+                }
+                self.resume(now, connection);
+            }
+        }
+        self.review_unsent();
+    }
+
+    /// Decides about a request while the slice or the memory is used up; true if it has to come again.
+    #[cold]
+    pub(super) fn hold_back(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        (asked, body): (&Asked<'_>, &[u8]),
+        is_in_slice: bool,
+    ) -> bool {
+        let (api, work) = (asked.api, Work::Connection(connection));
+        self.recognize_broker(connection, asked, body);
+        let unsent = &self.connections.unsent;
+        let (is_tight, is_large_api) = (unsent.is_tight, unsent.large_apis.contains(&api));
+        let Some(open) = self.connections.get_mut(connection) else { return false };
+        let is_for_client = match open.party {
+            Party::Client => true,
+            Party::Broker => false,
+            Party::ControllerClient => {
+                matches!(api, ApiKey::Envelope | ApiKey::DescribeConfigs)
+                    || handlers::control::is_forwarded(api)
+            }
+        };
+        if !is_in_slice && is_for_client {
+            open.paused.backlog = true;
+            self.backlog.push(api, work);
+            return true;
+        }
+        if !is_tight || open.party != Party::Client {
+            return false;
+        }
+        if open.unsent_bytes() > UNSENT_BYTES_MAX {
+            open.unsent_bytes_max = UNSENT_BYTES_MAX;
+            return true;
+        }
+        // The response to a request about many partitions is at least as large as the request.
+        let is_large =
+            is_large_api || (api != ApiKey::Produce && body.len() > LARGE_RESPONSE_BYTES);
+        if !is_large || is_repeatable(api) {
+            return false;
+        }
+        self.wait_for_memory(now, api, work);
+        true
+    }
+
+    /// Drops the responder's response if it is large and can be built again when there is memory.
+    /// Call only while memory is tight.
+    #[cold]
+    pub(super) fn put_off(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        api: ApiKey,
+        work: Work,
+    ) -> bool {
+        let is_large = self.parts.responder.bytes().len() > LARGE_RESPONSE_BYTES
+            || self.parts.shared_responses.bytes() > self.connections.unsent.shared_bytes;
+        if !is_large || !is_repeatable(api) || self.is_of_node(connection) {
+            return false;
+        }
+        drop(self.parts.responder.take_parts());
+        self.parts.shared_responses.release(false);
+        self.wait_for_memory(now, api, work);
+        true
+    }
+
+    fn wait_for_memory(&mut self, now: Now, api: ApiKey, work: Work) {
+        if let Work::Connection(connection) = work
+            && let Some(open) = self.connections.get_mut(connection)
+        {
+            open.paused.backlog = true;
+        }
+        self.connections.unsent.wait(api, work);
+        self.connections.sweep_soon(now.instant);
+        self.review_unsent();
+    }
+
+    /// Notes what the responder's response says about the size of others, and whether it is shared.
+    #[cold]
+    pub(super) fn note_large_response(&mut self, connection: ConnectionId, api: ApiKey) {
+        if api == ApiKey::Metadata {
+            let is_shared = self.parts.responder.len() > self.parts.responder.bytes().len();
+            if let Some(open) = self.connections.get_mut(connection) {
+                open.holds_shared |= is_shared;
+            }
+        } else if !matches!(api, ApiKey::Produce | ApiKey::Fetch)
+            && !self.connections.unsent.large_apis.contains(&api)
+        {
+            self.connections.unsent.large_apis.push(api);
+        }
+    }
+
+    /// Counts the responses of a connection anew.
+    #[cold]
+    pub(super) fn recount(&mut self, connection: ConnectionId) {
+        self.connections.recount(connection);
+        self.review_unsent();
+    }
+
+    /// Frees shared responses if memory is short, and lets the next waiting request go on if it is not.
+    pub(super) fn review_unsent(&mut self) {
+        let (connections, shared) = (&mut self.connections, &mut self.parts.shared_responses);
+        connections.count_shared(shared.bytes());
+        if connections.unsent.is_full() {
+            // The newest one may be larger than the bound, and a crowd may still be asking for it.
+            shared.release(!connections.unsent.has_waiting());
+            connections.count_shared(shared.bytes());
+        }
+        if let Some((api, work)) = connections.unsent.grant() {
+            self.backlog.push_front(api, work);
+        }
+    }
+
+    /// Closes connections that are idle or keep memory from others, and frees unused memory.
+    #[cold]
+    pub(super) fn sweep(&mut self, now: Now) {
+        for connection in self.connections.sweep(now.instant) {
+            self.close(now, connection);
+        }
+        self.parts.shared_responses.release(false);
+        self.review_unsent();
+        for connection in self.connections.hoarding(now.instant) {
+            if !self.connections.unsent.is_full() {
+                break;
+            }
+            self.connections.unsent.note_stall();
+            self.evict(now, connection);
+        }
+        if !self.connections.unsent.is_tight {
+            self.connections.unsent.large_apis.clear();
+        }
+    }
+
+    /// A waiting request has been woken: it goes on now, or from the backlog.
+    pub(super) fn look_again(&mut self, now: Now, id: OperationId) {
+        let Some(operation) = self.operations.get_mut(id) else { return };
+        let (connection, api, work) = (operation.connection, operation.api, Work::Operation(id));
+        if !self.backlog.admit_woken(api, operation.kind.partitions()) {
+            return self.backlog.push(api, work);
+        }
+        let settled = operation.look_again(&mut self.parts.context(now, id));
+        let is_tight = self.connections.unsent.is_tight;
+        if !(is_tight && settled == Settled::Responded && self.put_off(now, connection, api, work))
+        {
+            self.settled(now, id, settled);
+        }
+    }
+}

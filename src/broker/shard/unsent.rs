@@ -1,0 +1,107 @@
+//! The memory of responses that clients have not taken yet. Performs no I/O.
+//!
+//! Above the bound, requests with large responses wait; small responses and other nodes pass. Records
+//! are not counted here: they are ranges of files, or of tails, which have their own bound.
+
+use core::time::Duration;
+use std::collections::VecDeque;
+
+use super::backlog::{FairQueues, Work};
+use crate::protocol::ApiKey;
+
+/// While requests wait for memory, a client that holds some and reads nothing for this long is
+/// disconnected.
+const STALL_MAX: Duration = Duration::from_secs(5);
+/// The same once that has happened: many more such clients may be waiting.
+const STALL_AGAIN_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(super) struct Unsent {
+    bytes_max: usize,
+    bytes_used: usize,
+    /// The part of `bytes_used` that is in shared responses.
+    pub(super) shared_bytes: usize,
+    /// Set while new requests have to be checked: memory is full, or requests wait for it.
+    pub(super) is_tight: bool,
+    waiting: FairQueues,
+    /// Work that has left `waiting` and has not run yet. One at a time, since its size is unknown.
+    granted: Option<Work>,
+    /// Grants since the first stalled client was disconnected, until no request waits any more.
+    grants_since_stall: Option<u64>,
+    /// APIs that have had a large response lately, and cannot be tried out.
+    pub(super) large_apis: Vec<ApiKey>,
+}
+
+impl Unsent {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        Self {
+            bytes_max,
+            bytes_used: 0,
+            shared_bytes: 0,
+            is_tight: false,
+            waiting: FairQueues::default(),
+            granted: None,
+            grants_since_stall: None,
+            large_apis: Vec::new(),
+        }
+    }
+
+    pub(super) fn changed(&mut self, before: usize, after: usize) {
+        self.bytes_used = self.bytes_used + after - before;
+        self.is_tight = self.is_full() || self.has_waiting();
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes_used > self.bytes_max
+    }
+
+    /// Whether a connection that has sent everything may keep its buffer. Idle buffers thus take
+    /// at most half of the bound.
+    #[inline]
+    pub(super) fn has_plenty(&self) -> bool {
+        self.bytes_used <= self.bytes_max / 2
+    }
+
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    pub(super) fn wait(&mut self, api: ApiKey, work: Work) {
+        self.waiting.queue(api.key()).push_back(work);
+        self.is_tight = true;
+    }
+
+    /// The next waiting work and its API key, if there is memory for it.
+    pub(super) fn grant(&mut self) -> Option<(i16, Work)> {
+        if self.is_full() || self.granted.is_some() {
+            return None;
+        }
+        // Every other grant then goes to the newest request, so that a new client does not have to
+        // outlast a whole crowd that never reads.
+        let is_for_newest = self.grants_since_stall.is_some_and(|grants| grants % 2 == 0);
+        let take = if is_for_newest { VecDeque::pop_back } else { VecDeque::pop_front };
+        let (api, work) = self.waiting.pop(take)?;
+        self.granted = Some(work);
+        self.grants_since_stall =
+            self.grants_since_stall.filter(|_| self.has_waiting()).map(|grants| grants + 1);
+        Some((api, work))
+    }
+
+    /// Call before work of the backlog runs: granted work is not checked again.
+    pub(super) fn begin(&mut self, work: Work) {
+        if self.granted.take_if(|granted| *granted == work).is_some() {
+            self.is_tight = false;
+        }
+    }
+
+    /// How long a client may hold memory without reading; none while no request waits.
+    pub(super) fn stall_max(&self) -> Option<Duration> {
+        let max = if self.grants_since_stall.is_some() { STALL_AGAIN_MAX } else { STALL_MAX };
+        self.has_waiting().then_some(max)
+    }
+
+    /// A stalled client is about to be disconnected.
+    pub(super) fn note_stall(&mut self) {
+        self.grants_since_stall.get_or_insert(0);
+    }
+}
