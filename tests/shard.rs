@@ -3,6 +3,8 @@
 
 #[path = "protocol/allocations.rs"]
 mod allocations;
+#[path = "shard/controller_away.rs"]
+mod controller_away;
 #[path = "shard/crowds.rs"]
 mod crowds;
 #[path = "shard/node.rs"]

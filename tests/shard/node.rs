@@ -235,6 +235,8 @@ impl Node {
             Effect::Send { message, .. } => {
                 self.inputs.push_back(Input::Message { from: ShardId::FIRST, message });
             }
+            // The controller's checks of the broker stay without a verdict.
+            Effect::Connect { address, .. } if address.port != 9093 => {}
             Effect::Connect { connection, .. } if self.link == Link::Down => {
                 self.inputs.push_back(Input::NotConnected { connection, is_refused: true });
             }

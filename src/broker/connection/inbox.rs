@@ -66,6 +66,10 @@ impl Inbox {
         self.held
     }
 
+    pub fn held(&self) -> &[u8] {
+        &self.storage[..self.held]
+    }
+
     /// The bytes still missing of the frame that has begun, as far as is known.
     pub fn missing_bytes(&self) -> usize {
         match announced(&self.storage[..self.held]) {

@@ -123,6 +123,11 @@ impl Pipeline {
         turn.0 == self.first
     }
 
+    /// Whether no request has begun after the one at `turn`.
+    pub fn is_last(&self, turn: Turn) -> bool {
+        turn.0 + 1 == self.first + self.slots.len() as u64
+    }
+
     /// Notes that the next request has been answered straight into the outbox.
     ///
     /// # Panics

@@ -2,6 +2,7 @@
 //! returns `None` if the call is to be repeated.
 
 use core::net::IpAddr;
+use core::time::Duration;
 use std::collections::BTreeMap;
 
 use crate::config::BrokerSettings;
@@ -21,6 +22,12 @@ use crate::types::{CollectTree as _, NodeId, ProducerId};
 
 pub(super) const NO_CONTROLLER: &str =
     "the cluster has no active controller: a majority of the voters has to be running";
+
+const CONTROLLER_IS_LATE: &str = "the controller has not answered yet: if this lasts, check that a majority of the voters is running";
+
+/// Responses leave a connection in order. A request therefore waits only this long for the controller
+/// where it may hold up requests that do not need one.
+pub(crate) const BRIEF_PATIENCE: Duration = Duration::from_millis(500);
 
 /// Wraps a client's request, with its header.
 pub(crate) fn envelope(request_data: &[u8], client: IpAddr) -> Call {
@@ -112,10 +119,10 @@ pub(crate) fn created(topics: &[NewTopic], response: CallResponse<'_>) -> Option
 }
 
 /// The answer when no controller has responded in time.
-pub(crate) fn not_created(topics: &[NewTopic]) -> Answer {
+pub(crate) fn not_created(topics: &[NewTopic], has_controller: bool) -> Answer {
     let error = CreateTopicError::Remote {
         code: ErrorCode::NotController.code(),
-        message: NO_CONTROLLER.to_owned(),
+        message: if has_controller { CONTROLLER_IS_LATE } else { NO_CONTROLLER }.to_owned(),
     };
     Answer::Created(vec![Err(error); topics.len()])
 }

@@ -1,7 +1,9 @@
 //! InitProducerId: gives a producer its id. With a transactional id the coordinator decides, and fences
 //! earlier producers. Ids come in blocks from the controller, each durable before its first id is used.
+//! Without ids and without a controller the error is COORDINATOR_LOAD_IN_PROGRESS, as in Kafka.
 
 use super::context::{Context, Frame, Handled, Responder};
+use super::controller_calls::BRIEF_PATIENCE;
 use super::coordinator_call::{Caller, Respond, only};
 use super::error::transaction_error_code;
 use super::operation::Kind;
@@ -10,12 +12,14 @@ use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::{ProducerRequest, TransactionRequest, TransactionResponse};
 use crate::protocol::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use crate::protocol::{ApiKey, ErrorCode, Message as _};
-use crate::types::ProducerId;
+use crate::types::{Instant, ProducerId};
 
 /// A request under way.
 #[derive(Debug)]
 pub struct InitProducerId {
     version: i16,
+    /// When it stops waiting for the controller of a cluster.
+    pub(super) deadline: Option<Instant>,
 }
 
 /// Handles a request.
@@ -32,15 +36,22 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         let expected = (request.producer_id >= 0).then_some(named);
         let init = ProducerRequest::Init { timeout_ms: request.transaction_timeout_ms, expected };
         let init = TransactionRequest::Producer(id.into(), init);
-        let api = InitProducerId { version: frame.version };
+        let api = InitProducerId { version: frame.version, deadline: None };
         return ctx.ask_transactions(Caller::of(frame), [init], api).into();
     }
     // Without a transactional id, a producer gets a new id even if it names its old one (KIP-360).
     match ctx.producer_ids.take() {
         Some(id) => ctx.respond(frame, &granted(id)),
+        None if ctx.producer_ids.is_overdue(ctx.now.instant) => {
+            ctx.respond(frame, &refused(ErrorCode::CoordinatorLoadInProgress))
+        }
         None => {
+            let deadline = ctx.cluster.is_member.then(|| ctx.now.instant.after(BRIEF_PATIENCE));
             ctx.command(Command::AllocateProducerIds);
-            Handled::Pending(Kind::InitProducerId(InitProducerId { version: frame.version }))
+            Handled::Pending(Kind::InitProducerId(InitProducerId {
+                version: frame.version,
+                deadline,
+            }))
         }
     }
 }
@@ -64,6 +75,12 @@ impl InitProducerId {
             ctx.producer_ids.take().expect("a block has ids")
         });
         write(ctx.responder, correlation_id, self.version, id);
+    }
+
+    pub(super) fn time_out(&self, ctx: &mut Context<'_>, correlation_id: i32) {
+        let response =
+            ctx.producer_ids.take().map_or(refused(ErrorCode::CoordinatorLoadInProgress), granted);
+        ctx.responder.respond(correlation_id, self.version, &response, []);
     }
 }
 

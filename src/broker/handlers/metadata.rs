@@ -1,8 +1,9 @@
 //! Metadata: brokers, topics, leaders; creates topics that are asked for and missing.
 //!
 //! Behaviour: null topics are all, an empty list none (in version 0 all); topics are created once
-//! however many clients ask, and the answer then has the leader; authorized operations that were not
-//! asked for are -2^31. A topic asked for twice is answered once, as by Kafka.
+//! however many clients ask, and the answer then has the leader, unless the controller of a cluster is
+//! away; authorized operations that were not asked for are -2^31. A topic asked for twice is answered
+//! once, as by Kafka.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -105,7 +105,7 @@ pub use self::peer::{Answer, Ask, AskError, ReadResult, owner};
 pub use self::producer_ids::ProducerIds;
 pub use self::session::Sessions;
 pub use self::shared_responses::{LARGE_RESPONSE_BYTES, SharedResponses};
-pub use self::table::{access, supported_versions};
+pub use self::table::{access, is_of_data_path, supported_versions};
 pub use self::telemetry::{PushedMetrics, Subscriptions};
 pub use self::topics::{TopicEntry, Topics};
 pub use self::verification::{
@@ -196,6 +196,7 @@ impl Operation {
             Kind::FollowerFetch(fetch) => Some(fetch.deadline()),
             Kind::Produce(produce) => produce.deadline(),
             Kind::DeleteRecords(delete) => delete.deadline(),
+            Kind::InitProducerId(init) => init.deadline,
             _ => None,
         }
     }
@@ -296,6 +297,7 @@ impl Operation {
                 produce.respond(ctx, self.correlation_id, self.version);
             }
             Kind::DeleteRecords(delete) => delete.respond(ctx.responder, self.correlation_id),
+            Kind::InitProducerId(init) => init.time_out(ctx, self.correlation_id),
             Kind::Metadata(metadata) => metadata.query.respond(ctx, self.correlation_id),
             _ => return Settled::Waiting,
         }

@@ -1,28 +1,56 @@
-//! Producer ids that this shard may hand out.
+//! Producer ids that this shard may hand out. In a cluster they are fetched ahead, so that producers
+//! start while there is no controller.
 
+use core::ops::Range;
+use std::collections::VecDeque;
+
+use super::controller_calls::BRIEF_PATIENCE;
 use crate::controller::PRODUCER_IDS_PER_BLOCK;
-use crate::types::ProducerId;
+use crate::types::{Instant, ProducerId};
 
-/// What is left of the last block.
+/// The next block is fetched once no more than this many ids are left.
+const RESERVE: i64 = PRODUCER_IDS_PER_BLOCK * 9 / 10;
+
 #[derive(Debug, Default)]
 pub struct ProducerIds {
-    next: i64,
-    end: i64,
+    /// None of them is empty.
+    blocks: VecDeque<Range<i64>>,
+    left: i64,
+    /// Set while a block is being fetched ahead.
+    ordered_at: Option<Instant>,
 }
 
 impl ProducerIds {
     /// The next id.
     pub fn take(&mut self) -> Option<ProducerId> {
-        if self.next == self.end {
-            return None;
-        }
-        self.next += 1;
-        Some(ProducerId::new(self.next - 1))
+        let id = self.blocks.front_mut()?.next().expect("no block is empty");
+        self.blocks.pop_front_if(|block| block.is_empty());
+        self.left -= 1;
+        Some(ProducerId::new(id))
     }
 
-    /// Takes a block in that begins with `first`.
+    /// Adds the block that begins with `first`.
     pub fn refill(&mut self, first: ProducerId) {
-        self.next = first.get();
-        self.end = self.next + PRODUCER_IDS_PER_BLOCK;
+        self.blocks.push_back(first.get()..first.get() + PRODUCER_IDS_PER_BLOCK);
+        self.left += PRODUCER_IDS_PER_BLOCK;
+    }
+
+    /// True if the caller has to fetch a block now, and give it to [`ProducerIds::ordered_arrived`].
+    pub fn order(&mut self, now: Instant) -> bool {
+        let is_due = self.left <= RESERVE && self.ordered_at.is_none();
+        if is_due {
+            self.ordered_at = Some(now);
+        }
+        is_due
+    }
+
+    pub fn ordered_arrived(&mut self, first: ProducerId) {
+        self.ordered_at = None;
+        self.refill(first);
+    }
+
+    /// Whether the controller is overdue with a block, so that waiting for another one is futile.
+    pub(super) fn is_overdue(&self, now: Instant) -> bool {
+        self.ordered_at.is_some_and(|at| now.since(at) >= BRIEF_PATIENCE)
     }
 }

@@ -125,3 +125,17 @@ pub(super) fn handler(api: ApiKey, version: i16) -> Result<Handler, bool> {
 pub fn access(api: ApiKey) -> Access {
     TABLE.iter().find(|row| row.api == api).map_or(Neither, |row| row.access)
 }
+
+/// Whether producers and consumers send an API all the time, and administrative tools do not.
+pub fn is_of_data_path(api: ApiKey) -> bool {
+    matches!(
+        api,
+        ApiKey::Produce
+            | ApiKey::Fetch
+            | ApiKey::Heartbeat
+            | ApiKey::ConsumerGroupHeartbeat
+            | ApiKey::StreamsGroupHeartbeat
+            | ApiKey::InitProducerId
+            | ApiKey::EndTxn
+    )
+}

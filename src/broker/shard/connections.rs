@@ -81,6 +81,8 @@ pub(super) struct Connection {
     pub(super) holds_shared: bool,
     /// It has sent a Fetch, which shows whether it is a follower.
     pub(super) has_fetched: bool,
+    /// It has sent a request of a producer or a consumer; kept in a cluster only.
+    pub(super) has_carried_data: bool,
     pub(super) waiting: SmallVec<[OperationId; 2]>,
     /// Memory of those that wait.
     pub(super) waiting_bytes: usize,
@@ -228,6 +230,7 @@ impl Connections {
             counted_bytes: 0,
             holds_shared: false,
             has_fetched: false,
+            has_carried_data: false,
             waiting: SmallVec::new(),
             waiting_bytes: 0,
             pending_writes: PendingWrites::default(),

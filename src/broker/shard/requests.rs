@@ -230,6 +230,26 @@ impl Shard {
         Deferred { connection, api, turn: open.pipeline.begin(), memory_bytes }
     }
 
+    /// Whether the client has sent another request after a deferred one.
+    pub(super) fn holds_up_others(&self, deferred: &Deferred) -> bool {
+        self.connections.get(deferred.connection).is_some_and(|open| {
+            open.inbox.held_bytes() > 0 || !open.pipeline.is_last(deferred.turn)
+        })
+    }
+
+    /// Whether a producer or a consumer uses a connection, as its past and its held requests show.
+    pub(super) fn carries_data(&self, connection: ConnectionId) -> bool {
+        let Some(open) = self.connections.get(connection) else { return false };
+        let mut rest = open.inbox.held();
+        let mut apis = core::iter::from_fn(|| {
+            // The API key follows the length; the request need not be complete.
+            let (length, frame) = rest.split_first_chunk::<LENGTH_BYTES>()?;
+            rest = frame.get(u32::from_be_bytes(*length) as usize..).unwrap_or_default();
+            ApiKey::from_key(i16::from_be_bytes(*frame.first_chunk()?))
+        });
+        open.has_carried_data || apis.any(handlers::is_of_data_path)
+    }
+
     /// Must not be called while a request is being handled: it goes on with the connection's next one.
     pub(super) fn respond_deferred(&mut self, now: Now, deferred: Deferred, bytes: Vec<u8>) {
         let Deferred { connection, api, turn, memory_bytes } = deferred;

@@ -3,23 +3,30 @@
 //!
 //! A change is answered once this broker has applied it, so that the client's next request finds it. The
 //! response names no offset: the quorum's high watermark, asked for after it, is at least as high.
+//!
+//! Requests that need no controller must not wait for one behind others of their connection. A request
+//! that creates topics on demand is therefore answered early while the controller is away, and the
+//! creation goes on. A forwarded request fails early only if others do wait behind it. During an election
+//! they have to be a producer's or a consumer's: librdkafka's admin client sends Metadata behind its
+//! changes, and does not retry those.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::listener::{Refusal, is_for_quorum};
 use crate::controller::{Answer, Command, NewTopic};
+use crate::handlers::controller_calls::BRIEF_PATIENCE;
 use crate::handlers::{self, Access, Asked, ClusterView, Handled, Origin, controller_calls};
 use crate::membership;
 use crate::peers::Lane;
 use crate::planted::{Bug, planted};
-use crate::protocol::{ApiKey, CallResponse, CallResult, ErrorCode};
+use crate::protocol::{ApiKey, CallFailure, CallResponse, CallResult, ErrorCode};
 use crate::shard::Shard;
 use crate::shard::connections::Party;
 use crate::shard::coordinators::is_for_host;
 use crate::shard::requests::Deferred;
 use crate::store::Reply;
-use crate::types::{ClientFault, ConnectionId, Instant, Now, Offset, ProducerId};
+use crate::types::{ClientFault, ConnectionId, Instant, NodeId, Now, Offset, ProducerId};
 
 /// Without a controller, a client gets an error after this time: longer than an election, and well
 /// below the request timeouts of clients.
@@ -27,6 +34,10 @@ const PATIENCE: Duration = Duration::from_secs(8);
 /// A controller that has taken a request may need this long, as for adding a voter.
 const CALL_TIMEOUT: Duration = Duration::from_secs(40);
 const RETRY: Duration = Duration::from_millis(25);
+/// The same for an errand that no request waits for.
+const RETRY_UNAWAITED: Duration = Duration::from_millis(200);
+/// Topics that are still being created after their requests were answered. Clients ask again for more.
+const UNAWAITED_TOPICS_MAX: usize = 1000;
 /// A change is answered after this time even if this broker has not applied it.
 const APPLY_WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -34,8 +45,10 @@ const APPLY_WAIT_MAX: Duration = Duration::from_secs(5);
 enum ErrandKind {
     /// A client's request, with its header.
     Forward(Deferred, Vec<u8>),
-    CreateTopics(Reply, Vec<NewTopic>),
-    ProducerIds(Reply),
+    /// Without a reply once the request has been answered early.
+    CreateTopics(Option<Reply>, Vec<NewTopic>),
+    /// Without a reply for a block that is fetched ahead.
+    ProducerIds(Option<Reply>),
     /// The controller has answered. The offset is the one to be applied first, once it is known.
     Answered(ErrandResult, Option<Offset>),
 }
@@ -45,6 +58,8 @@ enum ErrandResult {
     Response(Deferred, Vec<u8>),
     Command(Reply, Answer),
     Disconnect(ConnectionId),
+    ProducerIdsAhead(ProducerId),
+    Unawaited,
 }
 
 #[derive(Debug)]
@@ -53,30 +68,74 @@ struct Errand {
     /// When it is to be sent; none while a call is in flight, or none is needed.
     send_at: Option<Instant>,
     expires: Instant,
+    /// When its [`BRIEF_PATIENCE`] ends; none after that.
+    overdue_at: Option<Instant>,
+    /// Its last call found no active controller.
+    has_failed: bool,
 }
 
-/// Errands are bounded by the requests that wait for them, and are dropped with those.
+/// Errands are bounded by the requests that wait for them, and are dropped with those. The others are
+/// one block of producer ids and [`UNAWAITED_TOPICS_MAX`] topics.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Errands {
     all: BTreeMap<u64, Errand>,
     next: u64,
     /// All lanes are busy: the next response makes room.
     is_blocked: bool,
+    /// When the controller last completed an errand. Until it stops doing so it is busy, not away.
+    completed_at: Option<Instant>,
+    /// The controller that a request has given up on, and until when others do not wait for it.
+    away: Option<(Option<NodeId>, Instant)>,
+    /// Set while the quorum has no leader that this node knows.
+    leaderless_since: Option<Instant>,
+    unawaited_topics: BTreeSet<String>,
 }
 
 impl Errands {
     fn push(&mut self, now: Now, kind: ErrandKind, patience: Duration) {
         self.next += 1;
-        self.all.insert(
-            self.next,
-            Errand { kind, send_at: Some(now.instant), expires: now.instant.after(patience) },
-        );
+        let (send_at, expires) = (Some(now.instant), now.instant.after(patience));
+        let overdue_at = Some(now.instant.after(BRIEF_PATIENCE));
+        self.all
+            .insert(self.next, Errand { kind, send_at, expires, overdue_at, has_failed: false });
+    }
+
+    fn remove(&mut self, key: u64) -> Errand {
+        let errand = self.all.remove(&key).expect("the caller has found it");
+        if let ErrandKind::CreateTopics(None, topics) = &errand.kind {
+            for topic in topics {
+                self.unawaited_topics.remove(&topic.name);
+            }
+        }
+        errand
+    }
+
+    /// Whether an errand has waited as long as it may hold up other requests.
+    fn is_overdue(&mut self, key: u64, now: Instant, controller: Option<NodeId>) -> bool {
+        let errand = self.all.get_mut(&key).expect("the caller has found it");
+        if errand.overdue_at.is_some_and(|at| at <= now) {
+            let busy_until = self.completed_at.map(|at| at.after(BRIEF_PATIENCE));
+            errand.overdue_at = busy_until.filter(|until| *until > now);
+        }
+        errand.overdue_at.is_none()
+            || self.away.is_some_and(|(away, until)| away == controller && now < until)
+    }
+
+    /// Goes on creating those topics of an answered request that no other such errand has.
+    fn keep_unawaited(&mut self, key: u64, errand: Errand) {
+        let ErrandKind::CreateTopics(_, mut topics) = errand.kind else { return };
+        let known = &mut self.unawaited_topics;
+        topics.retain(|it| known.len() < UNAWAITED_TOPICS_MAX && known.insert(it.name.clone()));
+        if !topics.is_empty() {
+            self.all.insert(key, Errand { kind: ErrandKind::CreateTopics(None, topics), ..errand });
+        }
     }
 
     pub(super) fn deadline(&self, view: &ClusterView) -> Option<Instant> {
         let may_send = view.controller.is_some() && !self.is_blocked;
         let due = |it: &Errand| {
-            it.send_at.filter(|_| may_send).map_or(it.expires, |at| at.min(it.expires))
+            let others = [it.send_at.filter(|_| may_send), it.overdue_at];
+            others.into_iter().flatten().fold(it.expires, Instant::min)
         };
         self.all.values().map(due).min()
     }
@@ -95,6 +154,7 @@ impl Shard {
         if open.party == Party::ControllerClient {
             return self.controller_request(now, connection, asked, body).map(|()| true);
         }
+        open.has_carried_data |= handlers::is_of_data_path(asked.api);
         // A follower shows by its first Fetch. Later ones matter only to quotas.
         let looks = asked.api != ApiKey::Fetch
             || !std::mem::replace(&mut open.has_fetched, true)
@@ -150,9 +210,9 @@ impl Shard {
     ) -> Option<Command> {
         let kind = match (command, reply) {
             (Command::CreateTopics { topics, .. }, Some(reply)) => {
-                ErrandKind::CreateTopics(reply, topics)
+                ErrandKind::CreateTopics(Some(reply), topics)
             }
-            (Command::AllocateProducerIds, Some(reply)) => ErrandKind::ProducerIds(reply),
+            (Command::AllocateProducerIds, Some(reply)) => ErrandKind::ProducerIds(Some(reply)),
             (
                 command @ (Command::MovePartitions { .. }
                 | Command::EndMove { .. }
@@ -166,29 +226,61 @@ impl Shard {
     }
 
     pub(super) fn drive_errands(&mut self, now: Now) {
+        let is_broker = self.parts.settings.cluster.as_ref().is_some_and(|it| it.is_broker);
+        if is_broker && self.serving && self.parts.producer_ids.order(now.instant) {
+            self.errands.push(now, ErrandKind::ProducerIds(None), PATIENCE);
+        }
+        let since = self.errands.leaderless_since.or(Some(now.instant));
+        self.errands.leaderless_since = since.filter(|_| self.parts.cluster.controller.is_none());
         self.errands.is_blocked = false;
         let mut next = 0;
         while let Some((&key, errand)) = self.errands.all.range(next..).next() {
             next = key + 1;
             let is_wanted = match errand.kind {
                 ErrandKind::Forward(ref it, _) => self.connections.get(it.connection).is_some(),
-                ErrandKind::CreateTopics(reply, _) | ErrandKind::ProducerIds(reply) => {
-                    is_for_host(reply) || self.operations.get_mut(reply.operation).is_some()
-                }
+                ErrandKind::CreateTopics(reply, _) | ErrandKind::ProducerIds(reply) => reply
+                    .is_none_or(|it| {
+                        is_for_host(it) || self.operations.get_mut(it.operation).is_some()
+                    }),
                 ErrandKind::Answered(..) => true,
             };
             let applied = self.parts.cluster.applied;
             let is_done =
                 matches!(errand.kind, ErrandKind::Answered(_, Some(end)) if end <= applied);
+            let (is_expired, send_at) = (errand.expires <= now.instant, errand.send_at);
             if !is_wanted {
-                self.errands.all.remove(&key);
-            } else if is_done || errand.expires <= now.instant {
+                self.errands.remove(key);
+            } else if is_done || is_expired || self.gives_up(now, key) {
                 self.end_errand(now, key);
-            } else if errand.send_at.is_some_and(|at| at <= now.instant) && !self.errands.is_blocked
-            {
+            } else if send_at.is_some_and(|at| at <= now.instant) && !self.errands.is_blocked {
                 self.send_errand(now, key);
             }
         }
+    }
+
+    /// Whether the request of an errand is answered now for the sake of the requests behind it.
+    fn gives_up(&mut self, now: Now, key: u64) -> bool {
+        let controller = self.parts.cluster.controller.as_ref().map(|(id, _)| *id);
+        let is_overdue = self.errands.is_overdue(key, now.instant, controller);
+        let errand = &self.errands.all[&key];
+        let gives_up = match &errand.kind {
+            ErrandKind::CreateTopics(Some(_), _) => is_overdue || controller.is_none(),
+            // The topics exist, and the client finds them by its next request.
+            ErrandKind::Answered(ErrandResult::Command(..), None) => return is_overdue,
+            ErrandKind::Forward(deferred, _) => {
+                let since = self.errands.leaderless_since;
+                let is_outage = since.is_some_and(|since| now.instant.since(since) >= PATIENCE);
+                is_overdue
+                    && (controller.is_none() || errand.has_failed && errand.send_at.is_some())
+                    && self.holds_up_others(deferred)
+                    && (is_outage || self.carries_data(deferred.connection))
+            }
+            _ => false,
+        };
+        if gives_up {
+            self.errands.away = Some((controller, now.instant.after(PATIENCE)));
+        }
+        gives_up
     }
 
     fn send_errand(&mut self, now: Now, key: u64) {
@@ -217,28 +309,45 @@ impl Shard {
 
     pub(super) fn errand_answered(&mut self, now: Now, key: u64, result: CallResult<'_>) {
         let Some(errand) = self.errands.all.get_mut(&key) else { return };
-        errand.send_at = Some(now.instant.after(RETRY));
+        let is_unawaited = matches!(errand.kind, ErrandKind::ProducerIds(None));
+        let pause = if is_unawaited { RETRY_UNAWAITED } else { RETRY };
+        (errand.send_at, errand.has_failed) = (Some(now.instant.after(pause)), true);
+        if matches!(
+            (&errand.kind, &result),
+            (ErrandKind::CreateTopics(..), Err(CallFailure::Refused))
+        ) {
+            errand.overdue_at = None;
+        }
         let Ok(response) = result else { return };
         if let ErrandKind::Answered(_, end) = &mut errand.kind {
             *end = membership::high_watermark(response);
             errand.send_at.take_if(|_| end.is_some());
         } else if let Some((result, is_change)) = errand.kind.result(response) {
-            self.errands.all.remove(&key);
+            // A leader without a majority still describes its quorum.
+            if !matches!(&errand.kind, ErrandKind::Forward(it, _) if it.api == ApiKey::DescribeQuorum)
+            {
+                (self.errands.completed_at, self.errands.away) = (Some(now.instant), None);
+            }
+            self.errands.remove(key);
             let end = (!is_change).then_some(Offset::new(0));
             self.errands.push(now, ErrandKind::Answered(result, end), APPLY_WAIT_MAX);
         }
     }
 
     fn end_errand(&mut self, now: Now, key: u64) {
-        let errand = self.errands.all.remove(&key).expect("it is due");
-        let is_taken = errand.send_at.is_none() && self.parts.cluster.controller.is_some();
+        let errand = self.errands.remove(key);
+        let has_controller = self.parts.cluster.controller.is_some();
+        let is_taken = errand.send_at.is_none() && has_controller;
         let result = match errand.kind {
             ErrandKind::Answered(result, _) => result,
             ErrandKind::Forward(deferred, request) if !is_taken => {
                 self.without_controller(now, deferred, &request)
             }
-            ErrandKind::CreateTopics(reply, topics) => {
-                ErrandResult::Command(reply, controller_calls::not_created(&topics))
+            ErrandKind::CreateTopics(None, _) => ErrandResult::Unawaited,
+            ErrandKind::CreateTopics(Some(reply), ref topics) => {
+                let answer = controller_calls::not_created(topics, has_controller);
+                self.errands.keep_unawaited(key, errand);
+                ErrandResult::Command(reply, answer)
             }
             kind @ (ErrandKind::Forward(..) | ErrandKind::ProducerIds(_)) => {
                 self.errands
@@ -251,6 +360,8 @@ impl Shard {
             ErrandResult::Response(deferred, frame) => self.respond_deferred(now, deferred, frame),
             ErrandResult::Command(reply, answer) => self.deliver_command(now, reply, answer),
             ErrandResult::Disconnect(connection) => self.close(now, connection),
+            ErrandResult::ProducerIdsAhead(first) => self.parts.producer_ids.ordered_arrived(first),
+            ErrandResult::Unawaited => {}
         }
     }
 
@@ -288,13 +399,18 @@ impl ErrandKind {
                 Err(_) => (ErrandResult::Disconnect(deferred.connection), false),
             },
             Self::CreateTopics(reply, topics) => {
-                (ErrandResult::Command(*reply, controller_calls::created(topics, response)?), true)
+                let answer = controller_calls::created(topics, response)?;
+                match reply {
+                    Some(reply) => (ErrandResult::Command(*reply, answer), true),
+                    None => (ErrandResult::Unawaited, false),
+                }
             }
             Self::ProducerIds(reply) => {
                 let first = controller_calls::first_producer_id(response)?;
                 let first =
                     if planted(Bug::ReuseProducerIdBlock) { ProducerId::new(0) } else { first };
-                (ErrandResult::Command(*reply, Answer::ProducerIds(first)), false)
+                let awaited = |reply| ErrandResult::Command(reply, Answer::ProducerIds(first));
+                (reply.map_or(ErrandResult::ProducerIdsAhead(first), awaited), false)
             }
             Self::Answered(..) => return None,
         })
