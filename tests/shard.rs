@@ -9,6 +9,8 @@ mod controller_away;
 mod crowds;
 #[path = "shard/node.rs"]
 mod node;
+#[path = "shard/stopping.rs"]
+mod stopping;
 #[expect(dead_code, reason = "hostile requests are for fuzzing")]
 #[path = "shard/world.rs"]
 mod world;

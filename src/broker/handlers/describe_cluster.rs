@@ -1,6 +1,7 @@
 //! DescribeCluster: the brokers of the cluster (KIP-700).
 
 use super::context::{Context, Frame, Handled};
+use super::metadata::named_brokers;
 use crate::protocol::messages::describe_cluster::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
 };
@@ -24,19 +25,16 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         };
         return ctx.respond(frame, &response);
     }
-    let brokers: Vec<DescribeClusterBroker<'_>> = image
-        .brokers
-        .values()
-        .filter(|broker| !broker.is_fenced || request.include_fenced_brokers)
-        .filter_map(|broker| Some((broker, broker.endpoint(frame.listener)?)))
-        .map(|(broker, endpoint)| DescribeClusterBroker {
-            broker_id: broker.id.get(),
-            host: &endpoint.host,
-            port: i32::from(endpoint.port),
-            rack: broker.rack.as_deref(),
-            is_fenced: broker.is_fenced,
-        })
-        .collect();
+    let brokers: Vec<DescribeClusterBroker<'_>> =
+        named_brokers(image, frame.listener, request.include_fenced_brokers)
+            .map(|(broker, endpoint)| DescribeClusterBroker {
+                broker_id: broker.id.get(),
+                host: &endpoint.host,
+                port: i32::from(endpoint.port),
+                rack: broker.rack.as_deref(),
+                is_fenced: broker.is_fenced,
+            })
+            .collect();
     let response = DescribeClusterResponse {
         endpoint_type: BROKERS,
         cluster_id: &cluster_id,

@@ -12,8 +12,9 @@ use super::context::{Context, Frame, Handled};
 use super::operation::Kind;
 use super::replicas::Replicas;
 use super::topics::is_internal;
+use crate::config::Endpoint;
 use crate::controller::{Allowance, Answer, Command, CreateTopicError, NewTopic};
-use crate::metadata::{Image, Topic, validate_topic_name};
+use crate::metadata::{Broker, Image, Topic, validate_topic_name};
 use crate::protocol::messages::metadata::{
     MetadataRequest, MetadataResponse, MetadataResponseBroker, MetadataResponsePartition,
     MetadataResponseTopic,
@@ -42,6 +43,18 @@ pub(super) fn cluster_operations(asked: bool) -> i32 {
 pub(super) fn controller_id(ctx: &Context<'_>) -> i32 {
     let mut nodes = std::iter::once(&ctx.identity.node).chain(ctx.image.brokers.keys());
     nodes.find(|node| ctx.image.is_active(**node)).unwrap_or(&ctx.identity.node).get()
+}
+
+/// The brokers that clients of a listener are told of: the unfenced ones, or all if there is none.
+/// A client forgets the brokers that are not named, and cannot recover from an empty list by itself.
+pub(super) fn named_brokers<'a>(
+    image: &'a Image,
+    listener: &'a str,
+    includes_fenced: bool,
+) -> impl Iterator<Item = (&'a Broker, &'a Endpoint)> {
+    let includes_fenced = includes_fenced || image.brokers_at(listener).next().is_none();
+    let named = image.brokers.values().filter(move |broker| includes_fenced || !broker.is_fenced);
+    named.filter_map(move |broker| Some((broker, broker.endpoint(listener)?)))
 }
 
 /// A request that waits for topics to be created.
@@ -189,8 +202,7 @@ impl MetadataQuery {
                 &all
             }
         };
-        let brokers: Vec<MetadataResponseBroker<'_>> = image
-            .brokers_at(&self.listener)
+        let brokers: Vec<MetadataResponseBroker<'_>> = named_brokers(&image, &self.listener, false)
             .map(|(broker, endpoint)| MetadataResponseBroker {
                 node_id: broker.id.get(),
                 host: &endpoint.host,
