@@ -193,14 +193,15 @@ impl Pump {
 
     /// Like the other phases of a turn, this returns the time at which it last looked at the clock.
     fn receive_messages(&mut self, mut now: Now) -> Now {
-        let (end, mut count) = (now.instant.after(PHASE_MAX), 0);
-        while now.instant < end
-            && let Some((from, message)) = self.core.mesh.receive()
-        {
+        let (mut end, mut count) = (None, 0_u32);
+        while let Some((from, message)) = self.core.mesh.receive() {
             self.core.shard.handle(now, Input::Message { from, message });
             count += 1;
-            if count % MESSAGES_PER_LOOK == 0 {
+            if count.is_multiple_of(MESSAGES_PER_LOOK) {
                 now.instant = clock::instant();
+                if now.instant >= *end.get_or_insert(now.instant.after(PHASE_MAX)) {
+                    break;
+                }
             }
         }
         now
@@ -209,17 +210,22 @@ impl Pump {
     /// Reads from all nodes, and from as many clients as there is time for. The other clients are
     /// first in the next turn.
     fn read_ready(&mut self, mut now: Now) -> Now {
-        let late = now.instant.after(PHASE_MAX);
-        let (end, mut left) = (late.after(PHASE_MAX), self.ready.len());
-        while left > 0
-            && now.instant < end
-            && let Some(token) = self.ready.pop_front()
-        {
-            if now.instant >= late {
-                self.core.shard.turn_is_late();
+        let mut left = self.ready.len();
+        // The second phase has its time however long the first one took: it moves a crowd of
+        // expensive requests to the backlog, out of the way of cheap ones.
+        for _ in 0..2 {
+            let end = now.instant.after(PHASE_MAX);
+            while left > 0
+                && now.instant < end
+                && let Some(token) = self.ready.pop_front()
+            {
+                now = self.read(now, token);
+                left -= 1;
             }
-            now = self.read(now, token);
-            left -= 1;
+            if left > 0 {
+                self.core.shard.turn_is_late();
+                now.instant = clock::instant();
+            }
         }
         if left > 0 {
             let (shard, mut of_nodes) = (&self.core.shard, Vec::new());
@@ -228,7 +234,6 @@ impl Pump {
                 of_nodes.extend(is_of_node.then_some(*token));
                 !is_of_node
             });
-            self.core.shard.turn_is_late();
             now = of_nodes.into_iter().fold(now, |now, token| self.read(now, token));
         }
         now
