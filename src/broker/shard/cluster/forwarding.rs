@@ -191,10 +191,11 @@ impl Shard {
         body: &[u8],
     ) -> bool {
         let Some(open) = self.connections.get_mut(connection) else { return false };
-        if let Some(settings) = &self.parts.settings.cluster
+        let (settings, image) = (&self.parts.settings, &self.parts.image);
+        if settings.cluster.is_some()
             && open.party == Party::Client
             && handlers::broker_calls::is_from_broker(asked, body)
-            && *settings.inter_broker_listener == *open.listener
+            && !handlers::broker_calls::refuses_brokers(settings, image, &open.listener)
         {
             open.party = Party::Broker;
         }
