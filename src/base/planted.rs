@@ -274,6 +274,8 @@ bugs! {
     ListOffsetsTooEarly,
     /// A leader without a session accepts acks=1.
     LeadWithoutSession,
+    /// The batch behind a retriable refusal gets OUT_OF_ORDER_SEQUENCE_NUMBER.
+    RefuseSequenceBehindRetry,
     /// A failed AlterPartition is not sent again.
     ForgetInSyncRetry,
     /// A lagging follower stays in the in-sync set.

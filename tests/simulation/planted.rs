@@ -50,6 +50,7 @@ fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
         Bug::KeepWaitingProducers => &["replicated", "acknowledged"],
         Bug::ReviveRemovedReplica => &["recovery", "equal", "complete"],
         Bug::NeverBeginAnew | Bug::ForgetInSyncRetry | Bug::NeverShrink => &["healed"],
+        Bug::RefuseSequenceBehindRetry => &["retriable", "duplicates", "order"],
         Bug::NeverRepair => &["repaired"],
         Bug::ListOffsetsTooEarly => &["latest"],
         Bug::LeadWithoutSession => &["session"],

@@ -70,6 +70,10 @@ impl Context<'_> {
     ) -> Option<Answer> {
         let partition = self.store.partition(slot);
         match ask {
+            Ask::RefuseUnreplicated(header) => {
+                self.store.partition_mut(slot).producers.refused(&header, self.now);
+                Some(AppendError::NotEnoughReplicas.into())
+            }
             Ask::ReadFromRack { rack, read } => self.read_from_rack(slot, &rack, &read, reply),
             Ask::Bounds { current_leader_epoch } => {
                 let checked = check_leader(partition, current_leader_epoch);
@@ -353,6 +357,7 @@ fn not_here(ask: &Ask, is_offline: bool) -> Option<Answer> {
             Some(AppendError::Offline.into())
         }
         Ask::Append { .. } | Ask::EndTransaction(_) => Some(AppendError::NotHere.into()),
+        Ask::RefuseUnreplicated(_) => Some(AppendError::NotEnoughReplicas.into()),
         Ask::Read { .. } | Ask::ReadFromRack { .. } | Ask::Replicate(_) => {
             Some(Answer::Read(Err(error)))
         }

@@ -97,9 +97,9 @@ pub(super) fn append_error_code(error: AppendError) -> (ErrorCode, Message) {
             Cow::Borrowed("fewer replicas are in sync than min.insync.replicas demands"),
         ),
         // Producers retry after this code, in order, and keep their epoch.
-        AppendError::AwaitsFirstBatch => (
+        AppendError::AwaitsEarlierBatch => (
             ErrorCode::NotEnoughReplicas,
-            Cow::Borrowed("the new leader waits for this producer's earlier batches: retry"),
+            Cow::Borrowed("an earlier batch of this producer has to be sent again first: retry"),
         ),
         AppendError::OutOfOrder => (
             ErrorCode::OutOfOrderSequenceNumber,

@@ -26,6 +26,8 @@ pub enum Ask {
         /// Give all records this timestamp.
         log_append_time: Option<Timestamp>,
     },
+    /// Refuse a batch for which too few replicas are in sync, and expect its retry.
+    RefuseUnreplicated(Box<BatchHeader>),
     /// Append a marker.
     EndTransaction(Marker),
     /// Read from an offset.

@@ -31,7 +31,7 @@ use crate::protocol::messages::produce::{
     TopicProduceResponse,
 };
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _, Records};
-use crate::record::{FaultKind, Invalid, Rules, Validated, record_faults, validate};
+use crate::record::{BatchHeader, FaultKind, Invalid, Rules, Validated, record_faults, validate};
 use crate::store::{AppendAnswer, AppendError, Appended, Batch, Outcome, Reply};
 use crate::types::{
     ClientFault, ConnectionId, Instant, PartitionIndex, Timestamp, TopicPartition, Uuid,
@@ -250,18 +250,18 @@ impl Produce {
             let code = ErrorCode::InvalidTopicException;
             return Some(Err(Refusal::new(code, "clients may not write to internal topics")));
         }
+        let bytes = data.records.as_ref().map_or(&[][..], Records::bytes);
+        let id =
+            TopicPartition { topic: entry.topic.id, partition: PartitionIndex::new(data.index) };
         let item = match self.acks {
             -1 if entry.lacks_replicas(data.index) => {
-                return Some(self.outcome(Err(AppendError::NotEnoughReplicas)));
+                return self.refuse_unreplicated(ctx, id, bytes, item);
             }
             -1 => item,
             _ => Reply::leader_only_item(item as u32) as usize,
         };
-        let bytes = data.records.as_ref().map_or(&[][..], Records::bytes);
         let rules = entry.rules(ctx.settings, ctx.now.timestamp, frame.version >= ZSTD_FROM);
         let rules = Rules { transactional_allowed: transaction.is_some(), ..rules };
-        let id =
-            TopicPartition { topic: entry.topic.id, partition: PartitionIndex::new(data.index) };
         let route = (frame.connection, id);
         let by_job = |ctx: &mut Context<'_>| {
             let (copy, reply) = (ctx.outbound.copy(bytes), ctx.reply(item));
@@ -299,6 +299,21 @@ impl Produce {
         }
         let log_append_time = entry.log_append_time(ctx.now.timestamp);
         self.append(ctx, route, &validated, log_append_time, item)
+    }
+
+    /// The partition's owner has to learn of the refusal, since it judges the producer's next batch.
+    #[cold]
+    fn refuse_unreplicated(
+        &self,
+        ctx: &mut Context<'_>,
+        id: TopicPartition,
+        bytes: &[u8],
+        item: usize,
+    ) -> Option<Result<Appended, Box<Refusal>>> {
+        if let Some(header) = BatchHeader::decode(bytes).ok().filter(BatchHeader::has_producer) {
+            ctx.ask(id, Ask::RefuseUnreplicated(Box::new(header)), item)?;
+        }
+        Some(self.outcome(Err(AppendError::NotEnoughReplicas)))
     }
 
     /// Appends here, or has the owner append.

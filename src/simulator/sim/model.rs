@@ -158,6 +158,8 @@ pub(super) struct Model {
     pub(super) has_replicas: bool,
     /// Clients that write with idempotence.
     pub(super) idempotent: BTreeSet<u32>,
+    /// The first record that got OUT_OF_ORDER_SEQUENCE_NUMBER behind a retriable refusal.
+    pub(super) out_of_order: Option<(Key, Identity)>,
     /// The first thing that was wrong.
     pub(super) violation: Option<Violation>,
     /// Batches acknowledged.

@@ -37,9 +37,9 @@ pub enum AppendError {
     NotHere,
     /// Fewer replicas are in sync than `min.insync.replicas` demands.
     NotEnoughReplicas,
-    /// A new leader waits for the first batch of a producer that it does not know.
-    AwaitsFirstBatch,
-    /// A sequence is missing in front of it.
+    /// An earlier batch of the producer is missing, and is expected to come again.
+    AwaitsEarlierBatch,
+    /// A sequence is missing in front of it, and no retry will bring it.
     OutOfOrder,
     /// A newer epoch of the same producer has written.
     OldProducerEpoch {
@@ -249,9 +249,15 @@ impl Store {
         match self.check(class, slot, batch.header) {
             Ok(None) => {}
             Ok(Some(original)) => return self.duplicate(slot, batch, original, reply),
-            Err(error) => return Outcome::Answered(Err(self.soften_refusal(error, now.instant))),
+            Err(error) if matches!(class, AppendClass::Follower { .. }) => {
+                return Outcome::Answered(Err(error));
+            }
+            Err(error) => {
+                return Outcome::Answered(Err(self.soften_refusal(error, slot, batch.header, now)));
+            }
         }
         if self.stopping {
+            self.partitions[slot as usize].producers.refused(batch.header, now);
             return Outcome::Answered(Err(AppendError::Stopping));
         }
         let bytes = batch.header.total_bytes();

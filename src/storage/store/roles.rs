@@ -37,13 +37,36 @@ impl Store {
         !self.roles.is_member || now < self.roles.session_until
     }
 
-    /// A leader without a session may lack the producer's newer batches, so its refusal must not be final.
+    /// Makes a refusal retriable if the batch follows one that will come again, or if a leader without a
+    /// session may lack the producer's newer batches.
     #[cold]
-    pub(super) fn soften_refusal(&self, error: AppendError, now: Instant) -> AppendError {
-        use AppendError::{NotHere, NotInTransaction, OutOfOrder, TransactionOpen};
-        match error {
-            OutOfOrder | NotInTransaction | TransactionOpen if !self.has_session(now) => NotHere,
-            error => error,
+    pub(super) fn soften_refusal(
+        &mut self,
+        error: AppendError,
+        slot: u32,
+        header: &BatchHeader,
+        now: Now,
+    ) -> AppendError {
+        use AppendError::{NotInTransaction, OutOfOrder, TransactionOpen};
+        let has_session = self.has_session(now.instant);
+        let partition = &mut self.partitions[slot as usize];
+        if !has_session && matches!(error, OutOfOrder | NotInTransaction | TransactionOpen) {
+            partition.producers.refused(header, now);
+            return AppendError::NotHere;
+        }
+        let terms = match partition.replica.role {
+            ReplicaRole::Leader(terms) if partition.leader_epoch.get() > 0 => Some(terms),
+            _ => None,
+        };
+        let is_final = error != OutOfOrder
+            || !partition.producers.awaits_earlier_batch(header, terms, now)
+            || planted(Bug::RefuseSequenceBehindRetry);
+        if is_final {
+            error
+        } else if self.refuses(slot, header.total_bytes()) {
+            AppendError::StorageFull
+        } else {
+            AppendError::AwaitsEarlierBatch
         }
     }
 
@@ -114,7 +137,7 @@ impl Store {
                 if now.instant < it.elected_at.after(AWAITS_FIRST_BATCHES_FOR)
                     && partition.producers.lacks_first_batch(header) =>
             {
-                AppendError::AwaitsFirstBatch
+                AppendError::AwaitsEarlierBatch
             }
             _ => {
                 self.wake_followers(slot);

@@ -308,7 +308,7 @@ fn appends_that_would_wait_for_space_on_the_device_are_refused_until_there_is_so
     world.look_at_the_device(1 << 30);
     assert!(world.store.has_room(KIB) && !world.store.refuses(slot, KIB));
     // The next batch of a producer does not take the place of the one that was refused.
-    assert_eq!(world.append(slot, 1), refused(AppendError::OutOfOrder));
+    assert_eq!(world.append(slot, 1), refused(AppendError::AwaitsEarlierBatch));
     assert_eq!([0, 1].map(|sequence| world.append(slot, sequence)), [Outcome::Pending; 2]);
 }
 

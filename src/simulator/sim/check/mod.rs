@@ -29,6 +29,7 @@ pub(super) mod read_back;
 pub(super) mod recovery;
 pub(super) mod repaired;
 pub(super) mod replicated;
+pub(super) mod retriable;
 pub(super) mod same_image;
 pub(super) mod session;
 pub(super) mod shown;
@@ -57,7 +58,8 @@ pub(super) fn promises(
     duplicates::check(model, logs).map_err(Violation::of("duplicates"))?;
     order::check(model, logs).map_err(Violation::of("order"))?;
     processed::check(model, logs).map_err(Violation::of("processed"))?;
-    copied_once::check(model, logs).map_err(Violation::of("copied_once"))
+    copied_once::check(model, logs).map_err(Violation::of("copied_once"))?;
+    retriable::check(model).map_err(Violation::of("retriable"))
 }
 
 pub(super) fn partitions_in(

@@ -1,4 +1,5 @@
-//! A producer: up to five requests under way, idempotent or not, retries in order.
+//! A producer: up to five requests under way, idempotent or not, retries in order. Like librdkafka, it
+//! answers OUT_OF_ORDER_SEQUENCE_NUMBER behind a failed batch with a new epoch.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,7 +15,9 @@ use crate::protocol::messages::produce::{
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
 };
 use crate::protocol::{Array, ErrorCode, Records};
-use crate::record::{BatchBuilder, BatchOptions, Codec, Compression, Header, NewRecord};
+use crate::record::{
+    BatchBuilder, BatchHeader, BatchOptions, Codec, Compression, Header, NewRecord, seal,
+};
 use crate::sim::check::{producer_ids, read_back};
 use crate::sim::model::{IDENTITY_HEADER, Identity, Key};
 use crate::types::{ProducerEpoch, ProducerId, Uuid};
@@ -55,6 +58,9 @@ pub(in crate::sim) struct Producer {
     pub(in crate::sim) acks: i16,
     stream: Option<Stream>,
     producer_id: Option<i64>,
+    epoch: i16,
+    /// Nothing is sent until all responses have come; then the epoch is raised.
+    is_draining: bool,
     topics: BTreeMap<String, (Uuid, i32)>,
     /// In the order of the responses to come.
     asked: VecDeque<(i32, Asked)>,
@@ -91,6 +97,8 @@ impl Producer {
             acks: -1,
             stream: None,
             producer_id: None,
+            epoch: 0,
+            is_draining: false,
             topics: BTreeMap::new(),
             asked: VecDeque::new(),
             again: VecDeque::new(),
@@ -231,15 +239,17 @@ impl Producer {
             self.next.retain(|key, _| key.0 != batch.key.0);
             return Ok(());
         }
-        let earlier_failed = self.again.iter().any(|waiting| waiting.key == batch.key);
-        let follows = code == Some(ErrorCode::OutOfOrderSequenceNumber) && earlier_failed;
-        if !follows && !code.is_some_and(ErrorCode::is_retriable) {
-            // A partition remembers five batches. This one is in the log, as `check::order` will verify.
-            let later = self.made[&batch.key].iter().filter(|it| **it > batch.identities[0].number);
-            let is_forgotten = view.model.has_replicas && later.count() >= IN_FLIGHT_MAX;
-            if code == Some(ErrorCode::OutOfOrderSequenceNumber) && is_forgotten {
-                return Ok(());
-            }
+        let is_out_of_order = code == Some(ErrorCode::OutOfOrderSequenceNumber);
+        // A partition remembers five batches. This one is in the log, as `check::order` will verify.
+        let later = self.made[&batch.key].iter().filter(|it| **it > batch.identities[0].number);
+        if is_out_of_order && view.model.has_replicas && later.count() >= IN_FLIGHT_MAX {
+            return Ok(());
+        }
+        let follows = is_out_of_order && self.again.iter().any(|waiting| waiting.key == batch.key);
+        if follows && self.idempotent {
+            view.model.out_of_order.get_or_insert((batch.key, batch.identities[0]));
+            self.is_draining = true;
+        } else if !code.is_some_and(ErrorCode::is_retriable) {
             let numbers = (batch.identities[0], batch.key);
             return Err(format!("a producer got {code:?} ({error}) for {numbers:?}"));
         }
@@ -295,6 +305,12 @@ impl Producer {
         if preparing || self.refresh || (self.idempotent && self.producer_id.is_none()) {
             return;
         }
+        if self.is_draining {
+            if !self.asked.is_empty() {
+                return;
+            }
+            self.raise_epoch();
+        }
         while self.asked.len() < IN_FLIGHT_MAX {
             let batch = match self.again.front() {
                 // Failed batches go again when nothing else is under way, so that order is kept.
@@ -315,6 +331,22 @@ impl Producer {
                 self.read_back(wants, place);
             }
         }
+    }
+
+    /// Numbers the unacknowledged batches of all partitions from 0, whether or not they were appended.
+    fn raise_epoch(&mut self) {
+        (self.epoch, self.is_draining) = (self.epoch + 1, false);
+        self.next.values_mut().for_each(|(sequence, _)| *sequence = 0);
+        let mut batches = Vec::from(std::mem::take(&mut self.again));
+        batches.dedup_by_key(|batch| (batch.key, batch.identities[0]));
+        for batch in &mut batches {
+            let (sequence, _) = self.next.entry(batch.key).or_default();
+            let header = BatchHeader::decode(&batch.bytes).expect("its own batch");
+            let (producer_epoch, base_sequence) = (ProducerEpoch::new(self.epoch), *sequence);
+            seal(BatchHeader { producer_epoch, base_sequence, ..header }, &mut batch.bytes);
+            *sequence += header.record_count;
+        }
+        self.again = batches.into();
     }
 
     fn read_back(&mut self, wants: &mut Wants, (key, name): (Key, String)) {
@@ -358,7 +390,7 @@ impl Producer {
         let producer = match self.producer_id {
             Some(id) if self.idempotent => crate::record::Producer {
                 id: ProducerId::new(id),
-                epoch: ProducerEpoch::new(0),
+                epoch: ProducerEpoch::new(self.epoch),
                 base_sequence: *sequence,
             },
             _ => crate::record::Producer::NONE,

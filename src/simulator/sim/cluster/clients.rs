@@ -8,7 +8,7 @@ use super::layout::{CLIENT_PORT, CONTROLLER_PORT, endpoint, node_id, node_index}
 use super::network::{SocketId, SocketUser};
 use super::routes::{FramedRequest, frames};
 use super::{ClusterEvent, ClusterWorld, MILLISECOND};
-use crate::metadata::Image;
+use crate::metadata::{Image, NO_LEADER};
 use crate::protocol::ApiKey;
 use crate::sim::check::session;
 use crate::sim::client::{
@@ -17,7 +17,7 @@ use crate::sim::client::{
 };
 use crate::sim::model::{CLUSTER_PACE, Cleanup};
 use crate::sim::world::EPOCH_MILLIS;
-use crate::types::{NodeId, Timestamp};
+use crate::types::{NodeId, Timestamp, TopicPartition};
 
 /// Clients are on this many hosts, so that a partition can divide them.
 pub(super) const CLIENT_HOSTS: usize = 2;
@@ -43,12 +43,27 @@ pub(super) struct RoutedClient {
     /// By node.
     sockets: BTreeMap<usize, SocketId>,
     metadata: Option<Arc<Image>>,
+    /// Where the last batch for each partition went.
+    leaders: BTreeMap<TopicPartition, NodeId>,
     refresh_at: u64,
     route_at: Option<u64>,
     wake_at: Option<u64>,
 }
 
 impl RoutedClient {
+    /// A producer that knows no leader refreshes its metadata, and then stays with the broker that it
+    /// knew last: it never returns to an earlier leader.
+    fn leader_of(&mut self, id: TopicPartition, newest: &Arc<Image>, any: NodeId) -> NodeId {
+        let leader =
+            |image: &Image| Some(image.partition(id)?.leader).filter(|it| *it != NO_LEADER);
+        if self.metadata.as_deref().and_then(leader).is_none() {
+            self.metadata = Some(Arc::clone(newest));
+        }
+        let last = self.leaders.entry(id).or_insert(any);
+        *last = self.metadata.as_deref().and_then(leader).unwrap_or(*last);
+        *last
+    }
+
     /// The longest pause before a wave; it keeps a run small.
     fn pause_nanos_max(&self, winding_down: bool) -> u64 {
         match self.client {
@@ -111,6 +126,7 @@ impl ClusterWorld<'_> {
             wave: VecDeque::new(),
             sockets: BTreeMap::new(),
             metadata: None,
+            leaders: BTreeMap::new(),
             refresh_at: 0,
             route_at: None,
             wake_at: None,
@@ -201,6 +217,10 @@ impl ClusterWorld<'_> {
                 request.narrow_fetch(&newest, follower, &mut self.prng)
             } else if let Some(zombie) = self.zombie_for(&request) {
                 Some((zombie, frame.to_vec()))
+            } else if let Some(id) = request.produced(&newest)
+                && !self.layout.elects_uncleanly
+            {
+                Some((self.clients[index].leader_of(id, &newest, node_id(any)), frame.to_vec()))
             } else {
                 let is_fresh = request.is_read() || self.layout.elects_uncleanly;
                 let target = request.target(if is_fresh { &newest } else { &own });

@@ -17,7 +17,7 @@ use crate::protocol::messages::{
 };
 use crate::protocol::{ApiKey, Array, Message, RequestHeader, Writer, write_request};
 use crate::record::coordinator_partition;
-use crate::types::{NodeId, Uuid};
+use crate::types::{NodeId, PartitionIndex, TopicPartition, Uuid};
 
 /// Followers answer consumers from this version of Fetch on (KIP-392).
 const FOLLOWER_READS_FROM: i16 = 11;
@@ -65,6 +65,13 @@ impl<'a> FramedRequest<'a> {
 
     pub(super) fn is_acks_one(&self) -> bool {
         self.api == ApiKey::Produce && self.decode::<ProduceRequest<'_>>().acks == 1
+    }
+
+    /// The partition of a Produce request.
+    pub(super) fn produced(&self, image: &Image) -> Option<TopicPartition> {
+        let (name, id, index) = self.partition().filter(|_| self.api == ApiKey::Produce)?;
+        let topic = image.topic(id).or_else(|| image.topic_named(name))?.id;
+        Some(TopicPartition { topic, partition: PartitionIndex::new(index) })
     }
 
     pub(super) fn is_read(&self) -> bool {

@@ -1,6 +1,7 @@
 //! Idempotent producers of one partition (KIP-98): the last five batches of each, so that a retry
 //! is answered with the offset it already has, and gaps and old epochs are refused.
 
+mod gaps;
 mod snapshot;
 mod transactions;
 
@@ -9,7 +10,9 @@ use std::collections::VecDeque;
 
 use smallvec::SmallVec;
 
+use self::gaps::Gaps;
 use self::transactions::PartitionTransactions;
+use super::LeaderTerms;
 use crate::log::AbortedTransaction;
 use crate::planted::{Bug, planted};
 use crate::record::BatchHeader;
@@ -120,8 +123,9 @@ pub struct TooMany;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Producers {
     entries: Map<ProducerId, ProducerEntry>,
-    /// Unknown producers for whose batch the device had no space, the last refused last.
+    /// Unknown producers whose batch was refused, the last refused last.
     refused: VecDeque<Refused>,
+    gaps: Gaps,
     /// None until the partition meets its first transaction.
     transactions: Option<Box<PartitionTransactions>>,
 }
@@ -224,15 +228,35 @@ impl Producers {
         self.entries[&id].epoch
     }
 
+    /// Whether a batch that is out of order follows one that its producer will send again. `terms` are
+    /// those of a leader that had a predecessor.
+    pub fn awaits_earlier_batch(
+        &mut self,
+        header: &BatchHeader,
+        terms: Option<LeaderTerms>,
+        now: Now,
+    ) -> bool {
+        let entry = self.entries.get(&header.producer_id);
+        let newest = entry.and_then(|entry| Some((entry.epoch, entry.batches.last()?)));
+        let goes_back = newest.is_some_and(|(epoch, batch)| {
+            epoch == header.producer_epoch && !is_after(header.base_sequence, batch.last_sequence)
+        });
+        // A producer that has written in this leader epoch does not send to an earlier leader any more.
+        let terms = terms.filter(|it| newest.is_none_or(|(_, at)| at.last_offset < it.epoch_start));
+        !goes_back && self.gaps.may_close(header, terms.map(|it| it.elected_at), now.instant)
+    }
+
     /// Notes a batch that was refused, though its client may send it again.
     pub fn refused(&mut self, header: &BatchHeader, now: Now) {
-        let is_known =
-            self.entries.get(&header.producer_id).is_some_and(|it| !it.batches.is_empty());
-        if !header.has_producer() || !has_sequence(header) || is_known {
+        if !header.has_producer() || !has_sequence(header) {
             return;
         }
+        let producer = (header.producer_id, header.producer_epoch);
+        self.gaps.refused(producer, header.base_sequence, now.instant);
+        let is_known =
+            self.entries.get(&header.producer_id).is_some_and(|it| !it.batches.is_empty());
         // The first of several refused batches is the one that has to come again.
-        if self.check_first(header) == SequenceCheck::OutOfOrder {
+        if is_known || self.check_first(header) == SequenceCheck::OutOfOrder {
             return;
         }
         self.expect_first(Refused {
@@ -292,6 +316,7 @@ impl Producers {
                 entry.batches.remove(0);
             }
             entry.batches.push(ProducerBatch::of(header));
+            self.gaps.appended(header);
         }
         if !header.attributes.is_transactional() {
             return None;
@@ -350,6 +375,9 @@ impl Producers {
                 [entry.last_offset(), entry.last_marker_offset, entry.transaction_first_offset];
             let is_cut = written.into_iter().flatten().any(|written| written >= offset);
             let first_cut = entry.batches.iter().find(|batch| batch.last_offset >= offset).copied();
+            for cut in entry.batches.iter().filter(|batch| batch.last_offset >= offset) {
+                self.gaps.refused((id, entry.epoch), cut.first_sequence, now.instant);
+            }
             entry.batches.retain(|batch| batch.last_offset < offset);
             if let Some(first) = first_cut.filter(|_| entry.batches.is_empty()) {
                 let (epoch, base_sequence) = (entry.epoch, first.first_sequence);
@@ -385,6 +413,7 @@ impl Producers {
         let is_young = |seen: Timestamp| now.trusted.get().saturating_sub(seen.get()) < age;
         self.entries.retain(|_, entry| is_young(entry.seen) || !entry.may_be_forgotten());
         self.refused.retain(|refused| now.instant.since(refused.at) < REFUSED_AGE);
+        self.gaps.expire(now.instant);
         if let Some(transactions) = &mut self.transactions {
             transactions.expire_verifications(now.instant);
         }

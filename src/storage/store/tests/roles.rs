@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::partition::LeaderTerms;
+use crate::types::LeaderEpoch;
 
 const ACKS_ALL: u32 = 0;
 const ACKS_ONE: u32 = Reply::leader_only_item(0);
@@ -74,7 +75,7 @@ fn without_a_session_a_leader_accepts_only_what_followers_confirm() {
 fn a_new_leader_waits_a_while_for_a_producers_first_batch() {
     for (seconds, next_sequence) in [(0, 0), (5, 1)] {
         let mut world = leader(LeaderTerms::default());
-        assert_eq!(world.produce(ACKS_ONE, 1), [Err(AppendError::AwaitsFirstBatch)]);
+        assert_eq!(world.produce(ACKS_ONE, 1), [Err(AppendError::AwaitsEarlierBatch)]);
         world.now.instant = world.now.instant.after(Duration::from_secs(seconds));
         assert_eq!(world.produce(ACKS_ONE, next_sequence), [Ok(0)]);
     }
@@ -87,4 +88,62 @@ fn a_leader_without_a_session_sends_a_producer_elsewhere_instead_of_refusing_its
     assert_eq!(world.produce(ACKS_ALL, 7), [Err(AppendError::OutOfOrder)]);
     world.store.set_session(world.now.instant);
     assert_eq!(world.produce(ACKS_ALL, 7), [Err(AppendError::NotHere)]);
+}
+
+#[test]
+fn a_batch_behind_any_retriable_refusal_gets_a_retriable_error() {
+    let troubles: [fn(&mut World); 5] = [
+        |it| it.look_at_the_device(0),
+        |it| it.store.resign(0, it.now),
+        |it| {
+            let terms = LeaderTerms { lacks_in_sync: true, ..LeaderTerms::default() };
+            it.store.lead(0, terms, Offset::ZERO);
+        },
+        |it| {
+            let terms = LeaderTerms { is_stranded: true, ..LeaderTerms::default() };
+            it.store.lead(0, terms, Offset::ZERO);
+        },
+        |it| {
+            let terms = LeaderTerms { needs_session: true, ..LeaderTerms::default() };
+            it.store.lead(0, terms, Offset::ZERO);
+            it.store.set_session(it.now.instant);
+        },
+    ];
+    for trouble in troubles {
+        let mut world = leader(LeaderTerms::default());
+        assert_eq!(world.produce(ACKS_ONE, 0), [Ok(0)]);
+        trouble(&mut world);
+        let refusal = world.produce(ACKS_ALL, 1);
+        assert!(refusal[0].is_err());
+        assert_eq!(world.produce(ACKS_ALL, 2), refusal);
+        world.look_at_the_device(1 << 30);
+        world.store.set_session(Instant::new(u64::MAX));
+        world.store.lead(0, LeaderTerms::default(), Offset::ZERO);
+        assert_eq!(world.produce(ACKS_ALL, 3), [Err(AppendError::AwaitsEarlierBatch)]);
+        for sequence in 1..=3 {
+            assert_eq!(world.produce(ACKS_ONE, sequence), [Ok(sequence.into())]);
+        }
+        assert_eq!(world.produce(ACKS_ALL, 5), [Err(AppendError::OutOfOrder)]);
+    }
+}
+
+#[test]
+fn a_new_leader_waits_a_while_for_a_batch_that_its_predecessor_may_have_refused() {
+    for is_resent in [true, false] {
+        let mut world = leader(LeaderTerms::default());
+        assert_eq!(world.produce(ACKS_ONE, 0), [Ok(0)]);
+        let (epoch_start, elected_at) = (Offset::new(1), world.now.instant);
+        let terms = LeaderTerms { epoch_start, elected_at, ..LeaderTerms::default() };
+        world.store.set_leader_epoch(0, LeaderEpoch::new(2));
+        world.store.lead(0, terms, epoch_start);
+        // An idle producer learns of the election late.
+        world.now.instant = elected_at.after(Duration::from_secs(60));
+        assert_eq!(world.produce(ACKS_ONE, 2), [Err(AppendError::AwaitsEarlierBatch)]);
+        if is_resent {
+            assert_eq!([1, 2].map(|it| world.produce(ACKS_ONE, it)), [[Ok(1)], [Ok(2)]]);
+        } else {
+            world.now.instant = world.now.instant.after(Duration::from_secs(5));
+        }
+        assert_eq!(world.produce(ACKS_ONE, 4), [Err(AppendError::OutOfOrder)]);
+    }
 }

@@ -262,14 +262,12 @@ impl TransactionWriter {
             unreachable!("the caller has matched the step")
         };
         let partition = batches[frame.place].partition;
-        let follows_failure = batches[..frame.place]
-            .iter()
-            .any(|it| it.partition == partition && !it.is_acknowledged);
         match ErrorCode::from_code(result.error_code) {
             Some(ErrorCode::None) => {}
             _ if partition.0 == FLEETING => return Ok(StepOutcome::Failed),
-            Some(ErrorCode::OutOfOrderSequenceNumber) if follows_failure => {
-                return Ok(StepOutcome::Retry);
+            // The refusal of an earlier batch was final.
+            Some(ErrorCode::OutOfOrderSequenceNumber) if self.outcome == StepOutcome::Failed => {
+                return Ok(StepOutcome::Failed);
             }
             // If the marker that fenced it is truncated, the producer comes back from a snapshot, which has
             // only its last batch. So this error is allowed where being fenced is.
