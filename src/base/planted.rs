@@ -272,8 +272,10 @@ bugs! {
     NeverBeginAnew,
     /// A new leader reports a latest offset below one reported before (KIP-207).
     ListOffsetsTooEarly,
-    /// A leader without a session accepts acks=1.
+    /// A stranded leader accepts acks=1.
     LeadWithoutSession,
+    /// A leader without a session refuses acks=1 although its followers fetch.
+    RefuseWithoutSession,
     /// The batch behind a retriable refusal gets OUT_OF_ORDER_SEQUENCE_NUMBER.
     RefuseSequenceBehindRetry,
     /// A failed AlterPartition is not sent again.

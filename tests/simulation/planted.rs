@@ -53,7 +53,7 @@ fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
         Bug::RefuseSequenceBehindRetry => &["retriable", "duplicates", "order"],
         Bug::NeverRepair => &["repaired"],
         Bug::ListOffsetsTooEarly => &["latest"],
-        Bug::LeadWithoutSession => &["session"],
+        Bug::LeadWithoutSession | Bug::RefuseWithoutSession => &["session"],
         Bug::CoordinateAsFollower => &["commits", "pending", "atomic", "ends"],
         Bug::AnswerBeforeMetadataCommit => &["decided", "producer_ids", "complete"],
         Bug::ForgetRemoteMarker => &["ends", "isolated", "atomic"],

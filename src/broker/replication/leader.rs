@@ -207,11 +207,13 @@ impl Leadership {
     }
 
     /// A leader without a session serves on only while all in-sync followers fetch: one that stops may be
-    /// its successor. `fetched_since` is none while the session lasts. Returns whether this call stranded it.
+    /// its successor. So may a proposed one, if only the controller's response was lost. `fetched_since` is
+    /// none while the session lasts. Returns whether this call stranded it.
     pub fn check_contact(&mut self, fetched_since: Option<Instant>) -> bool {
         let terms = self.terms();
         self.is_stranded = fetched_since.is_some_and(|since| {
-            let mut in_sync = self.followers.iter().filter(|it| it.is_in_sync);
+            let mut in_sync =
+                self.followers.iter().filter(|it| it.is_in_sync || self.is_proposed(it.id.node));
             terms.lacks_in_sync
                 || terms.needs_session
                 || in_sync.any(|it| it.last_fetch.is_none_or(|(at, _)| at < since))

@@ -23,7 +23,7 @@ pub struct LeaderTerms {
     pub elected_at: Instant,
     /// Fewer replicas are in sync than `min.insync.replicas` demands.
     pub lacks_in_sync: bool,
-    /// No follower would notice that another leader was elected, so `acks=all` needs a session too.
+    /// No follower would notice that another leader was elected, so appends need a session.
     pub needs_session: bool,
     /// The broker has no session, and cannot commit: another leader has probably been elected.
     pub is_stranded: bool,

@@ -122,16 +122,25 @@ impl Store {
             return if partition.is_leader() { Err(AppendError::NotHere) } else { Ok(()) };
         }
         let is_leader_only = reply.is_some_and(Reply::is_leader_only);
-        let has_session =
-            now.instant < self.roles.session_until || planted(Bug::LeadWithoutSession);
+        let has_session = now.instant < self.roles.session_until;
         let error = match partition.replica.role {
             ReplicaRole::Follower if !planted(Bug::AppendOnFollower) => AppendError::NotHere,
-            ReplicaRole::Leader(it) if it.is_stranded => AppendError::NotHere,
-            ReplicaRole::Leader(it) if !has_session && (is_leader_only || it.needs_session) => {
+            ReplicaRole::Leader(_) if is_leader_only && planted(Bug::LeadWithoutSession) => {
+                self.wake_followers(slot);
+                return Ok(());
+            }
+            ReplicaRole::Leader(it) if it.is_stranded || !has_session && it.needs_session => {
                 AppendError::NotHere
             }
             ReplicaRole::Leader(it) if it.lacks_in_sync && !is_leader_only => {
                 AppendError::NotEnoughReplicas
+            }
+            // Too few followers fetch to show that no other leader was elected.
+            ReplicaRole::Leader(it) if !has_session && it.lacks_in_sync => AppendError::NotHere,
+            ReplicaRole::Leader(_)
+                if !has_session && is_leader_only && planted(Bug::RefuseWithoutSession) =>
+            {
+                AppendError::NotHere
             }
             ReplicaRole::Leader(it)
                 if now.instant < it.elected_at.after(AWAITS_FIRST_BATCHES_FOR)

@@ -214,5 +214,9 @@ fn a_leader_without_a_session_is_stranded_while_an_in_sync_follower_is_silent() 
     expect(&mut led, Some(600), true);
     expect(&mut led, None, false);
     // No other replica can be elected.
-    expect(&mut Led::new(&[1]), Some(600), false);
+    let mut led = Led::new(&[1]);
+    expect(&mut led, Some(600), false);
+    // The controller may have admitted this follower, and then elected it.
+    led.fetch(2, 10);
+    expect(&mut led, Some(600), true);
 }

@@ -1,20 +1,69 @@
-//! A broker that has lost its session with the controller refuses `acks=1`: its successor lacks such records.
+//! A leader needs no session for `acks=1` while its in-sync followers fetch. It refuses once it is stranded,
+//! and without a session if an unclean election could replace it unnoticed.
 
+use std::collections::BTreeMap;
+
+use crate::partition::{Partition, ReplicaRole};
 use crate::protocol::messages::produce::ProduceResponse;
-use crate::protocol::{ApiKey, Message, ResponseHeader};
+use crate::protocol::{ApiKey, ErrorCode, Message, ResponseHeader};
+use crate::types::{LeaderEpoch, TopicPartition};
 
-/// Checks the response to a request that was sent when the broker had been fenced for `fenced_millis`.
-pub(in crate::sim) fn check(
-    frame: &[u8],
-    version: i16,
-    (fenced_millis, session_millis): (u64, u64),
-) -> Result<(), String> {
-    let response = ResponseHeader::split_frame(frame, ApiKey::Produce, version)
-        .and_then(|(_, body)| ProduceResponse::decode(body, version))
-        .map_err(|error| error.to_string())?;
-    let mut results = response.responses.iter().flat_map(|topic| topic.partition_responses);
-    if fenced_millis > session_millis && results.any(|result| result.error_code == 0) {
-        return Err(format!("a broker accepts acks=1 {fenced_millis} ms after it was fenced"));
+/// What a replica has to do with a batch of `acks=1`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Duty {
+    Accept(LeaderEpoch),
+    Refuse,
+    /// The session may end at any moment, and decides.
+    Either,
+}
+
+/// The duty of each node's replicas, and since when they have it.
+#[derive(Debug, Default)]
+pub(in crate::sim) struct LeaderDuties(BTreeMap<(usize, TopicPartition), (Duty, u64)>);
+
+impl LeaderDuties {
+    /// To be called after each turn of the partition's shard.
+    pub(in crate::sim) fn note(
+        &mut self,
+        node: usize,
+        partition: &Partition,
+        has_session: bool,
+        now: u64,
+    ) {
+        let duty = match partition.replica.role {
+            ReplicaRole::Leader(it) if it.is_stranded => Duty::Refuse,
+            ReplicaRole::Leader(it) if !it.needs_session && !it.lacks_in_sync => {
+                Duty::Accept(partition.leader_epoch)
+            }
+            ReplicaRole::Leader(_) if !has_session => Duty::Refuse,
+            _ => Duty::Either,
+        };
+        let known = self.0.entry((node, partition.id)).or_insert((duty, now));
+        if known.0 != duty {
+            *known = (duty, now);
+        }
     }
-    Ok(())
+
+    /// Checks the response of a serving replica to a request of `version` that was sent at `sent`.
+    pub(in crate::sim) fn check(
+        &self,
+        replica: (usize, TopicPartition),
+        frame: &[u8],
+        (version, sent): (i16, u64),
+    ) -> Result<(), String> {
+        let response = ResponseHeader::split_frame(frame, ApiKey::Produce, version)
+            .and_then(|(_, body)| ProduceResponse::decode(body, version))
+            .map_err(|error| error.to_string())?;
+        let mut results = response.responses.iter().flat_map(|topic| topic.partition_responses);
+        let code = results.next().and_then(|result| ErrorCode::from_code(result.error_code));
+        match (self.0.get(&replica).filter(|(_, since)| *since < sent), code) {
+            (Some((Duty::Refuse, _)), Some(ErrorCode::None)) => {
+                Err("a leader accepts acks=1 although another one may have been elected".to_owned())
+            }
+            (Some((Duty::Accept(_), _)), Some(ErrorCode::NotLeaderOrFollower)) => {
+                Err("a leader refuses acks=1 although it accepts acks=all".to_owned())
+            }
+            _ => Ok(()),
+        }
+    }
 }

@@ -10,7 +10,6 @@ use super::routes::{FramedRequest, frames};
 use super::{ClusterEvent, ClusterWorld, MILLISECOND};
 use crate::metadata::{Image, NO_LEADER};
 use crate::protocol::ApiKey;
-use crate::sim::check::session;
 use crate::sim::client::{
     Client, Consumer, Deleter, Member, Mover, Operator, OperatorRules, Prober, Producer,
     SESSION_MILLIS, View, Wants, transactional_clients,
@@ -29,8 +28,8 @@ const ASSIGNMENT_TIMEOUT_NANOS: u64 = SESSION_MILLIS * CLUSTER_PACE * MILLISECON
 struct AwaitedResponse {
     node: usize,
     socket: SocketId,
-    /// The version and the time of a Produce request with `acks=1`.
-    unreplicated_produce: Option<(i16, u64)>,
+    /// The partition, the version and the time of a Produce request with `acks=1`.
+    unreplicated_produce: Option<(TopicPartition, i16, u64)>,
 }
 
 #[derive(Debug)]
@@ -239,7 +238,7 @@ impl ClusterWorld<'_> {
 
     /// A producer with `acks=1` notices no failover as long as its fenced leader believes that it leads.
     fn zombie_for(&self, request: &FramedRequest<'_>) -> Option<NodeId> {
-        self.seen.fenced_since.keys().copied().filter(|_| request.is_acks_one()).find(|id| {
+        self.seen.fenced.iter().copied().filter(|_| request.is_acks_one()).find(|id| {
             let node = node_index(*id).map(|index| &self.nodes[index]);
             let first = node.filter(|node| node.is_serving()).and_then(|node| node.shard(0));
             first.is_some_and(|first| request.target(first.image()) == Some(*id))
@@ -250,7 +249,8 @@ impl ClusterWorld<'_> {
         let from = (self.nodes.len() + index % CLIENT_HOSTS, SocketUser::Client(index));
         let known = self.clients[index].sockets.get(&node).copied();
         let socket = known.unwrap_or_else(|| self.connect(from, node, CLIENT_PORT));
-        let unreplicated_produce = of.is_acks_one().then_some((of.version, self.now));
+        let id = self.model.image().filter(|_| of.is_acks_one()).and_then(|it| of.produced(&it));
+        let unreplicated_produce = id.map(|id| (id, of.version, self.now));
         let routed = &mut self.clients[index];
         routed.sockets.insert(node, socket);
         routed.wave.push_back(AwaitedResponse { node, socket, unreplicated_produce });
@@ -265,12 +265,15 @@ impl ClusterWorld<'_> {
             let routed = &mut self.clients[index];
             routed.wave.pop_front();
             routed.route_at = routed.route_at.filter(|_| !routed.wave.is_empty());
-            if let Some((version, sent)) = awaited.unreplicated_produce
-                && let Some(since) = self.seen.fenced_since.get(&node_id(awaited.node))
+            let node = &self.nodes[awaited.node];
+            if let Some((id, version, sent)) = awaited.unreplicated_produce
+                && node.is_serving()
+                && node.replica(id).is_some()
+                && !self.model.deleted.contains(&id.topic)
             {
-                let fenced_millis = sent.saturating_sub(*since) / MILLISECOND;
-                let millis = (fenced_millis, self.layout.session_millis);
-                self.model.judge("session", session::check(&frame[4..], version, millis));
+                let result =
+                    self.seen.duties.check((awaited.node, id), &frame[4..], (version, sent));
+                self.model.judge("session", result);
             }
             self.with_client(index, |client, view| client.received(view, &frame));
         }

@@ -1,6 +1,6 @@
 //! Looks into a shard after each of its turns, for the properties that no client can see.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::layout::{node_id, node_index};
@@ -10,6 +10,7 @@ use crate::metadata::{Image, NO_LEADER, PartitionState};
 use crate::sim::check::complete::CommittedEnds;
 use crate::sim::check::one_leader::QuorumLeaders;
 use crate::sim::check::same_image::ImageHistory;
+use crate::sim::check::session::LeaderDuties;
 use crate::sim::check::{decided, decisions, memory, partitions_in, repaired, replicated};
 use crate::types::{NodeId, TopicPartition, Uuid};
 
@@ -26,7 +27,8 @@ pub(super) struct Observations {
     /// A node with a damaged file.
     pub(super) may_refuse_start: Option<usize>,
     pub(super) rotten_segment: Option<(usize, Rot)>,
-    pub(super) fenced_since: BTreeMap<NodeId, u64>,
+    pub(super) fenced: BTreeSet<NodeId>,
+    pub(super) duties: LeaderDuties,
 }
 
 impl ClusterWorld<'_> {
@@ -53,7 +55,9 @@ impl ClusterWorld<'_> {
             return;
         };
         self.model.judge("repaired", repaired::check_alarms(&self.model, shard.store()));
+        let has_session = shard.store().has_session(self.nodes[place.node].clock(self.now).instant);
         for partition in shard.store().partitions() {
+            self.seen.duties.note(place.node, partition, has_session, self.now);
             let id = partition.id;
             let Some(state) = image.partition(id) else { continue };
             let has_risen = self.seen.committed.note(node_id(place.node), partition);
@@ -117,13 +121,8 @@ impl ClusterWorld<'_> {
     fn image_committed(&mut self, before: &Image, image: &Image) {
         self.tell_changes(before, image);
         self.model.judge("decisions", decisions::check(before, image));
-        for broker in image.brokers.values() {
-            if broker.is_fenced {
-                self.seen.fenced_since.entry(broker.id).or_insert(self.now);
-            } else {
-                self.seen.fenced_since.remove(&broker.id);
-            }
-        }
+        self.seen.fenced =
+            image.brokers.values().filter(|it| it.is_fenced).map(|it| it.id).collect();
         for (id, state) in partitions_in(image) {
             let Some(old) = before.partition(id) else { continue };
             let is_elected = state.leader_epoch != old.leader_epoch && state.leader != NO_LEADER;

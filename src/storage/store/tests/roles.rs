@@ -59,15 +59,21 @@ fn too_few_in_sync_replicas_refuse_only_acks_all() {
 }
 
 #[test]
-fn without_a_session_a_leader_accepts_only_what_followers_confirm() {
-    for needs_session in [false, true] {
-        let mut world = leader(LeaderTerms { needs_session, ..LeaderTerms::default() });
-        world.store.set_session(world.now.instant);
-        assert_eq!(world.produce(ACKS_ONE, 0), [Err(AppendError::NotHere)]);
-        assert_eq!(
-            world.produce(ACKS_ALL, 0).pop(),
-            needs_session.then_some(Err(AppendError::NotHere))
-        );
+fn without_a_session_a_leader_accepts_acks_one_whenever_it_accepts_acks_all() {
+    let sound = LeaderTerms::default();
+    for terms in [
+        sound,
+        LeaderTerms { needs_session: true, ..sound },
+        LeaderTerms { is_stranded: true, ..sound },
+        LeaderTerms { lacks_in_sync: true, ..sound },
+    ] {
+        for item in [ACKS_ONE, ACKS_ALL] {
+            let mut world = leader(terms);
+            world.store.set_session(world.now.instant);
+            let is_refused = world.produce(item, 0).iter().any(Result::is_err);
+            assert_eq!(is_refused, terms != sound, "{terms:?}");
+            assert_eq!(world.store.partition(0).end().offset.get(), i64::from(!is_refused));
+        }
     }
 }
 
