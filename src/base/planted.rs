@@ -278,6 +278,8 @@ bugs! {
     RefuseWithoutSession,
     /// The batch behind a retriable refusal gets OUT_OF_ORDER_SEQUENCE_NUMBER.
     RefuseSequenceBehindRetry,
+    /// A leader on a full disk keeps its partitions.
+    LeadOnFullDisk,
     /// A failed AlterPartition is not sent again.
     ForgetInSyncRetry,
     /// A lagging follower stays in the in-sync set.

@@ -1,7 +1,7 @@
 //! DescribeLogDirs: the sizes of partitions on disk, and the space of the device.
 //!
 //! Behaviour: every directory is told of, whatever is asked for; partitions that do not exist are left
-//! out; null topics are all.
+//! out; null topics are all. A directory that refuses appends as full has 0 usable bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -123,11 +123,13 @@ impl DescribeLogDirs {
             }
             let found = ctx.store.directories().find(|it| it.directory.id == directory.id);
             let space = found.and_then(|found| found.space);
+            let is_full = ctx.leading.space.is_full(directory.id)
+                || ctx.store.refusing_directories(ctx.now.instant).any(|id| id == directory.id);
             DescribeLogDirsResult {
                 log_dir: &directory.path,
                 topics: Array::new(topics),
                 total_bytes: space.map_or(-1, |space| bytes(space.total_bytes)),
-                usable_bytes: space.map_or(-1, |space| bytes(space.free_bytes)),
+                usable_bytes: space.map_or(-1, |it| if is_full { 0 } else { bytes(it.free_bytes) }),
                 is_cordoned: ctx.settings.is_cordoned(&directory.path),
                 ..Default::default()
             }

@@ -11,6 +11,8 @@ use crate::types::{ConnectionId, LeaderEpoch, Map, Offset, PartitionIndex, Topic
 
 /// The partitions of all sessions of a shard: about 64 MiB.
 const PARTITIONS_MAX: usize = 1 << 19;
+/// A follower on a full disk asks for nothing, but may still take markers and the records of coordinators.
+const FULL_FOLLOWER_BYTES: u64 = 64 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct SessionPartition {
@@ -71,12 +73,19 @@ impl FollowerSession {
             offset: Offset::new(wanted.fetch_offset),
             last_epoch: LeaderEpoch::new(wanted.last_fetched_epoch),
             log_start: Offset::new(wanted.log_start_offset),
+            lacks_space: wanted.partition_max_bytes == 0,
         };
         let partition = self.partitions.entry(id).or_default();
-        // A follower ignores the last response of an epoch.
-        partition.told.take_if(|_| partition.position.leader_epoch != position.leader_epoch);
-        partition.position = position;
-        partition.bytes_max = u64::try_from(wanted.partition_max_bytes).unwrap_or(0).max(1);
+        let before = std::mem::replace(&mut partition.position, position);
+        // A follower ignores the last response before either change.
+        partition.told.take_if(|_| {
+            before.leader_epoch != position.leader_epoch
+                || before.lacks_space != position.lacks_space
+        });
+        partition.bytes_max = match position.lacks_space {
+            true => FULL_FOLLOWER_BYTES,
+            false => u64::try_from(wanted.partition_max_bytes).unwrap_or(1),
+        };
         self.set_due(id);
     }
 

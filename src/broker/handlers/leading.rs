@@ -12,6 +12,7 @@ use crate::metadata::METADATA_VERSION;
 use crate::planted::{Bug, planted};
 use crate::replication::{
     FollowerId, FollowerWatcher, LeaderFacts, Leadership, Leaderships, ReplicationThrottle,
+    SpaceWatch,
 };
 use crate::store::{ReadAnswer, ReadDone, ReadOutcome, Reply};
 use crate::types::{Instant, Offset, TopicPartition};
@@ -42,6 +43,7 @@ pub struct Leading {
     /// The sessions of this shard's connections, whichever shards own their partitions.
     pub sessions: FollowerSessions,
     pub throttle: ReplicationThrottle,
+    pub space: SpaceWatch,
     /// For the shard to deliver.
     pub wakes: Vec<FollowerWake>,
     pub answers: Vec<(Reply, Answer)>,
@@ -117,6 +119,7 @@ impl Context<'_> {
             log_start: partition.log.start_offset(),
             log_end: partition.end().offset,
             high_watermark: partition.high_watermark().offset,
+            lacks_space: partition.replica.lacks_space,
         };
         let result = input(leadership, &facts);
         self.store.lead(slot, leadership.terms(), leadership.replicated(&facts));

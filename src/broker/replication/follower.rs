@@ -50,6 +50,7 @@ pub struct FollowerLog<'a> {
     pub epochs: &'a LeaderEpochs,
     /// Compaction may have removed records in favour of others below this offset.
     pub compacted_end: Offset,
+    pub lacks_space: bool,
 }
 
 impl<'a> FollowerLog<'a> {
@@ -64,7 +65,8 @@ impl<'a> FollowerLog<'a> {
             false => start,
         };
         let (leader_epoch, epochs) = (partition.leader_epoch, &partition.epochs);
-        Self { leader_epoch, start, end, epochs, compacted_end }
+        let lacks_space = partition.replica.lacks_space;
+        Self { leader_epoch, start, end, epochs, compacted_end, lacks_space }
     }
 
     /// The leader's log may start within a batch. A new log then begins with that batch, but has to ask
@@ -78,6 +80,7 @@ impl<'a> FollowerLog<'a> {
                 .filter(|_| !planted(Bug::IgnoreDivergence))
                 .unwrap_or(LeaderEpoch::UNKNOWN),
             log_start: self.start,
+            lacks_space: self.lacks_space,
         }
     }
 

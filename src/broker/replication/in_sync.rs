@@ -25,6 +25,7 @@ pub struct Leaderships {
     retry_at: Instant,
     pause: RetryPause,
     counts: ReplicationFigures,
+    is_handover_refused: bool,
 }
 
 impl Leaderships {
@@ -103,6 +104,7 @@ impl Leaderships {
         // The image may have ended the proposal that this result is for.
         let sent = leadership.proposal.as_mut().filter(|it| it.stage == ProposalStage::Sent);
         let Some(proposal) = sent else { return };
+        let is_handover = proposal.is_handover;
         let code = ErrorCode::from_code(result.error_code);
         let is_done = matches!(code, Some(ErrorCode::None | ErrorCode::NewLeaderElected));
         self.counts.in_sync_failures += u64::from(!is_done);
@@ -115,6 +117,10 @@ impl Leaderships {
             Some(ErrorCode::IneligibleReplica | ErrorCode::OperationNotAttempted) => {
                 leadership.withdraw(now);
             }
+            Some(ErrorCode::InvalidRequest) if is_handover => {
+                leadership.withdraw_handover(now);
+                self.is_handover_refused = true;
+            }
             Some(
                 ErrorCode::None
                 | ErrorCode::UnknownTopicId
@@ -126,6 +132,11 @@ impl Leaderships {
             ) => proposal.stage = ProposalStage::AwaitsImage,
             _ => {}
         }
+    }
+
+    /// Whether the controller has refused a handover as invalid since the last call.
+    pub fn take_handover_refusal(&mut self) -> bool {
+        std::mem::take(&mut self.is_handover_refused)
     }
 
     /// The leader's part of the figures.

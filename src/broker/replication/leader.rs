@@ -13,6 +13,10 @@ use crate::types::{BrokerEpoch, ConnectionId, Instant, LeaderEpoch, NodeId, Offs
 
 /// After a refusal the image needs a moment to show the controller's reason.
 const REFUSAL_PAUSE: Duration = Duration::from_millis(100);
+/// A controller that does not know handovers is asked again after this time: it may have been upgraded.
+const HANDOVER_PAUSE: Duration = Duration::from_secs(60);
+/// A follower without space that takes nothing for this long has refused the records.
+const STUCK_AFTER: Duration = Duration::from_secs(1);
 const NO_LIMIT: Offset = Offset::new(i64::MAX);
 const UNKNOWN_BROKER_EPOCH: BrokerEpoch = BrokerEpoch::new(-1);
 
@@ -26,6 +30,8 @@ pub struct LeaderFacts<'a> {
     pub log_start: Offset,
     pub log_end: Offset,
     pub high_watermark: Offset,
+    /// The leader's log directory is full.
+    pub lacks_space: bool,
 }
 
 /// The topic's settings.
@@ -56,6 +62,9 @@ struct FollowerProgress {
     /// The time of its last fetch, and the leader's log end offset then.
     last_fetch: Option<(Instant, Offset)>,
     watcher: Option<FollowerWatcher>,
+    lacks_space: bool,
+    /// Since when it has fetched the same records without space for them.
+    stuck_since: Option<Instant>,
 }
 
 impl FollowerProgress {
@@ -82,8 +91,10 @@ pub(super) enum ProposalStage {
 /// A change of the in-sync replicas that the controller has not confirmed.
 #[derive(Debug)]
 pub(super) struct InSyncProposal {
-    /// With the leader.
+    /// With the leader, unless this is a handover.
     pub(super) members: Vec<FollowerId>,
+    /// Asks the controller to elect one of the members.
+    pub(super) is_handover: bool,
     pub(super) stage: ProposalStage,
 }
 
@@ -97,7 +108,10 @@ pub struct Leadership {
     epoch_start: Offset,
     elected_at: Instant,
     followers: SmallVec<[FollowerProgress; 2]>,
-    joins_from: Instant,
+    /// The first replica, which preferred elections choose while it is in sync.
+    preferred: Option<NodeId>,
+    proposes_from: Instant,
+    hands_over_from: Instant,
     is_stranded: bool,
 }
 
@@ -113,7 +127,9 @@ impl Leadership {
             epoch_start: log_end,
             elected_at: now,
             followers: SmallVec::new(),
-            joins_from: now,
+            preferred: None,
+            proposes_from: now,
+            hands_over_from: now,
             is_stranded: false,
         };
         leadership.update(now, state);
@@ -129,6 +145,7 @@ impl Leadership {
         if state.partition_epoch < self.partition_epoch {
             return false;
         }
+        self.preferred = state.replicas.first().copied();
         self.followers.retain(|it| state.replicas.contains(&it.id.node));
         for &node in &state.replicas {
             if node != self.node && !self.has_follower(node) {
@@ -155,7 +172,12 @@ impl Leadership {
 
     /// The controller has refused the proposal and changed nothing.
     pub(super) fn withdraw(&mut self, now: Instant) {
-        (self.proposal, self.joins_from) = (None, now.after(REFUSAL_PAUSE));
+        (self.proposal, self.proposes_from) = (None, now.after(REFUSAL_PAUSE));
+    }
+
+    /// The controller knows no handovers, and has changed nothing.
+    pub(super) fn withdraw_handover(&mut self, now: Instant) {
+        (self.proposal, self.hands_over_from) = (None, now.after(HANDOVER_PAUSE));
     }
 
     pub fn has_follower(&self, node: NodeId) -> bool {
@@ -178,7 +200,11 @@ impl Leadership {
             (true, false) => self.proposal.is_none() || !planted(Bug::ShrinkBeforeController),
             (true, true) => true,
             (false, true) => !planted(Bug::HighWatermarkIgnoresJoiner),
-            (false, false) => follower.is_caught_up(facts) && follower.is_eligible(facts.image),
+            (false, false) => {
+                !follower.lacks_space
+                    && follower.is_caught_up(facts)
+                    && follower.is_eligible(facts.image)
+            }
         }
     }
 
@@ -243,6 +269,10 @@ impl Leadership {
             // A late request of an earlier connection.
             return;
         }
+        let is_stuck =
+            position.lacks_space && follower.log_end == Some(offset) && offset < facts.log_end;
+        follower.stuck_since = is_stuck.then(|| follower.stuck_since.unwrap_or(facts.now));
+        follower.lacks_space = position.lacks_space;
         (follower.log_end, follower.log_start) = (Some(offset), position.log_start);
         let fetches =
             [follower.last_fetch.replace((facts.now, facts.log_end)), follower.last_fetch];
@@ -251,10 +281,60 @@ impl Leadership {
         let has_committed = offset >= facts.high_watermark.max(self.epoch_start)
             || planted(Bug::JoinBelowHighWatermark);
         let may_join = !follower.is_in_sync && has_committed && follower.is_eligible(facts.image);
+        // A follower without space joins only where it holds nothing up that would move without it.
+        let is_welcome = !position.lacks_space
+            || offset >= facts.log_end
+                && (facts.lacks_space || self.in_sync_count() < self.in_sync_min());
         // As the leader it would otherwise bring deleted records back.
-        if may_join && position.log_start >= facts.log_start && facts.now >= self.joins_from {
+        let has_deleted = position.log_start >= facts.log_start;
+        if may_join && is_welcome && has_deleted && facts.now >= self.proposes_from {
             self.propose(facts.image, |it| it.is_in_sync || it.id == id);
         }
+        self.drop_full_followers(facts);
+    }
+
+    /// Proposes to remove the followers without space, if enough replicas remain. A preferred replica that
+    /// refuses records goes in any case, or an election would give it the partition back.
+    fn drop_full_followers(&mut self, facts: &LeaderFacts<'_>) {
+        let in_sync = || self.followers.iter().filter(|it| it.is_in_sync);
+        let full = in_sync().filter(|it| it.lacks_space).count();
+        if full == 0 || facts.lacks_space || facts.now < self.proposes_from {
+            return;
+        }
+        let is_stuck = |it: &&FollowerProgress| {
+            it.stuck_since.is_some_and(|since| facts.now.since(since) >= STUCK_AFTER)
+        };
+        let stuck =
+            in_sync().filter(is_stuck).map(|it| it.id.node).find(|it| Some(*it) == self.preferred);
+        if self.in_sync_count() - full >= self.in_sync_min() {
+            self.propose(facts.image, |it| it.is_in_sync && !it.lacks_space);
+        } else if let Some(stuck) = stuck {
+            self.propose(facts.image, |it| it.is_in_sync && it.id.node != stuck);
+        }
+    }
+
+    /// Proposes that the in-sync followers with space take the partition over, once they have reached
+    /// `awaited_end`. Fewer of them than `min.insync.replicas` help only producers that wait for the leader
+    /// alone. Returns whether this call made the proposal.
+    pub fn hand_over(
+        &mut self,
+        facts: &LeaderFacts<'_>,
+        awaited_end: Offset,
+        serves_leader_only: bool,
+    ) -> bool {
+        let successors = self.followers.iter().filter(|it| it.is_in_sync && !it.lacks_space);
+        let needed = if serves_leader_only { 1 } else { self.in_sync_min().max(1) };
+        let is_due = self.proposal.is_none()
+            && facts.now >= self.proposes_from.max(self.hands_over_from)
+            && successors.clone().count() >= needed
+            && successors
+                .clone()
+                .all(|it| it.log_end >= Some(awaited_end) && it.is_eligible(facts.image));
+        if is_due {
+            let (members, stage) = (successors.map(|it| it.id).collect(), ProposalStage::Unsent);
+            self.proposal = Some(InSyncProposal { members, is_handover: true, stage });
+        }
+        is_due
     }
 
     /// Proposes to remove the followers that lag. Fetches of an idle partition are not counted, so a
@@ -269,6 +349,7 @@ impl Leadership {
         if lags && !planted(Bug::NeverShrink) {
             self.propose(facts.image, |it| it.is_in_sync && it.is_caught_up(facts));
         }
+        self.drop_full_followers(facts);
     }
 
     /// After an unclean election the controller waits for a proposal, even an unchanged one (KIP-704).
@@ -287,8 +368,8 @@ impl Leadership {
             node,
             broker_epoch: image.brokers.get(&node).map_or(UNKNOWN_BROKER_EPOCH, |it| it.epoch),
         });
-        self.proposal =
-            Some(InSyncProposal { members: members.collect(), stage: ProposalStage::Unsent });
+        let (members, stage) = (members.collect(), ProposalStage::Unsent);
+        self.proposal = Some(InSyncProposal { members, is_handover: false, stage });
     }
 
     /// Whether every follower that runs or may be elected has deleted the records before `offset`. Below the

@@ -6,6 +6,7 @@ mod follower;
 mod in_sync;
 mod leader;
 mod requests;
+mod space;
 #[cfg(test)]
 mod tests;
 mod throttle;
@@ -19,6 +20,7 @@ pub use self::follower::{FollowerLog, LogRepair, UnfitBatch};
 pub use self::in_sync::Leaderships;
 pub use self::leader::{FollowerWatcher, LeaderFacts, LeaderPolicy, Leadership};
 pub use self::requests::{copied_batches, fetch_copy};
+pub use self::space::SpaceWatch;
 pub use self::throttle::ReplicationThrottle;
 
 /// The process that sends a follower's requests.
@@ -38,6 +40,8 @@ pub struct FetchPosition {
     /// The epoch of its last batch; -1 without one.
     pub last_epoch: LeaderEpoch,
     pub log_start: Offset,
+    /// Its log directory is full. A fetch says so by asking for 0 bytes of the partition.
+    pub lacks_space: bool,
 }
 
 /// Replication on one shard. The counts of partitions are current; the others are cumulative.

@@ -83,7 +83,12 @@ pub(super) fn fetch(
         fetch_offset: position.offset.get(),
         last_fetched_epoch: position.last_epoch.get(),
         log_start_offset: position.log_start.get(),
-        partition_max_bytes: settings.partition_bytes_max,
+        // Leaders of Kafka and of older releases send one batch for 0 bytes as for 1.
+        partition_max_bytes: if position.lacks_space {
+            0
+        } else {
+            settings.partition_bytes_max.max(1)
+        },
         ..Default::default()
     });
     let partitions: Vec<_> = partitions.collect();

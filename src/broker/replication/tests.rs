@@ -47,3 +47,18 @@ fn a_throttle_keeps_its_rate_and_bounds_the_debt_of_in_sync_replicas() {
     throttle.set_rate(at(62_000), None);
     assert_eq!(throttle.pause(at(62_000)), None);
 }
+
+#[test]
+fn a_directory_is_full_until_all_shards_have_had_space_for_a_while() {
+    let (mut space, id) = (SpaceWatch::default(), Uuid::from_halves(2, 2));
+    assert!(!space.begin_review(at(0)));
+    assert!(space.found_full(at(0), id) && !space.found_full(at(500), id));
+    (0..2).for_each(|_| space.count(id, true));
+    assert!(space.begin_review(at(500)) && !space.begin_review(at(501)));
+    assert!(!space.hands_over(at(1499), id) && space.hands_over(at(1500), id));
+    assert_eq!([2499, 2500, 2500].map(|it| space.next_recovered(at(it))), [None, Some(id), None]);
+    space.count(id, false);
+    assert!(space.is_full(id));
+    space.count(id, false);
+    assert!(!space.is_full(id) && space.begin_review(at(2500)) && !space.begin_review(at(9000)));
+}

@@ -247,6 +247,7 @@ impl Shard {
             Message::Recovered { has_lost_records } => self.shard_recovered(now, has_lost_records),
             Message::Cluster(view) => self.take_view(*view),
             Message::DiskStalled(is_stalled) => self.count_stalled_shard(is_stalled),
+            Message::DirectoryFull { id, is_full } => self.parts.leading.space.count(id, is_full),
             Message::Stop => self.stop(now),
             Message::Serve => self.serve(now),
             Message::Used { usage } => {

@@ -88,6 +88,11 @@ pub enum Message {
     Cluster(Box<ClusterView>),
     /// The sender's disk has stalled, or responds again.
     DiskStalled(bool),
+    /// A log directory refuses the sender's appends for lack of space, or takes them again.
+    DirectoryFull {
+        id: Uuid,
+        is_full: bool,
+    },
     /// The node has left its cluster: finish and end.
     Stop,
     /// Accept connections.

@@ -378,6 +378,7 @@ impl Shard {
         } else {
             self.parts.store.end_turn(now);
         }
+        self.watch_space(now);
         self.tell_space();
         self.backlog.end_turn();
     }

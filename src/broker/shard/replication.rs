@@ -5,6 +5,7 @@ mod health;
 mod leading;
 mod repair;
 mod roles;
+mod space;
 
 pub(super) use self::following::Following;
 pub(super) use self::health::ShardHealth;
@@ -29,6 +30,7 @@ impl Shard {
         if self.serving && !self.stopping {
             self.parts.store.set_session(self.parts.cluster.session_until.unwrap_or_default());
             self.watch_session(now);
+            self.review_space(now);
             self.tick_leading(now);
             self.tick_following(now);
             self.parts.store.tick_scrubbing(now.instant);
@@ -66,6 +68,10 @@ impl Shard {
 
     /// A truncation has ended: the partition takes the role that it has by now.
     pub(super) fn truncated(&mut self, now: Now, id: TopicPartition) {
+        // Reviews pass over a partition during its truncation.
+        if let Some(slot) = self.parts.store.slot(id) {
+            self.note_space(slot);
+        }
         self.take_role(now, id);
         if let Some(leader) = self.following.leader_of(id) {
             return self.following.follow(now.instant, id, leader);

@@ -36,6 +36,10 @@ pub struct Replica {
     pub are_all_in_sync: bool,
     /// The replica was empty or in sync in this run. Until then it may come from an old backup.
     pub is_current: bool,
+    /// Its log directory is full, so it gives way to other replicas.
+    pub lacks_space: bool,
+    /// As the leader it has refused a batch of `acks=0` or `acks=1` for lack of space.
+    pub has_refused_leader_only: bool,
     /// Followers wait for the next change of the log.
     pub is_followed: bool,
     /// Followers wait for the high watermark to pass this offset.

@@ -1,12 +1,23 @@
 //! Appends on a full device. Clients' records are refused; groups and transactions go on in the reserves.
 
+use core::time::Duration;
+
 use super::append::{AppendClass, Lack, with_carried};
 use super::{AppendError, Batch, Outcome, Owner, Reply, Store};
 use crate::io::DiskQueue;
-use crate::types::Now;
+use crate::types::{Instant, Now, Uuid};
 use crate::wal::Urgency;
 
+/// Only an append shows whether a write-ahead log that cannot grow has room. Clients retry within this time.
+const LOG_FULL_FOR: Duration = Duration::from_secs(1);
+
 impl Store {
+    /// The log directories in which clients' records are refused. All depend on the write-ahead log.
+    pub fn refusing_directories(&self, now: Instant) -> impl Iterator<Item = Uuid> {
+        let is_log_full = self.log_lacks_space || now < self.roles.log_is_full_until;
+        self.directories().filter(move |it| it.is_full || is_log_full).map(|it| it.directory.id)
+    }
+
     /// Appends or refuses at once: a batch that waited for space would hold back all others.
     pub(super) fn append_to_full_device(
         &mut self,
@@ -27,8 +38,14 @@ impl Store {
                 false => may_borrow && self.borrow_reserve(slot, bytes),
             };
         if !is_admitted {
+            let partition = &mut self.partitions[slot as usize];
             if matches!(class, AppendClass::Ordinary) {
-                self.partitions[slot as usize].producers.refused(header, now);
+                partition.producers.refused(header, now);
+                partition.replica.has_refused_leader_only |=
+                    reply.is_some_and(Reply::is_leader_only);
+            }
+            if !self.directories.space_of(partition.log.log_directory()).is_full() {
+                self.roles.log_is_full_until = now.instant.after(LOG_FULL_FOR);
             }
             return Outcome::Answered(Err(AppendError::StorageFull));
         }

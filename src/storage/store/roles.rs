@@ -18,6 +18,8 @@ pub(super) struct Roles {
     pub(super) is_member: bool,
     /// After this instant the controller may have elected other leaders.
     session_until: Instant,
+    /// Until then the write-ahead log counts as full, after it has had no room for a batch.
+    pub(super) log_is_full_until: Instant,
     /// Partitions that have changed while followers waited for them.
     news: Vec<TopicPartition>,
 }
@@ -90,6 +92,7 @@ impl Store {
     pub fn resign(&mut self, slot: u32, now: Now) {
         let partition = &mut self.partitions[slot as usize];
         partition.replica.role = ReplicaRole::Follower;
+        partition.replica.has_refused_leader_only = false;
         partition.unsettled.end = partition.end().offset;
         let high_watermark = partition.high_watermark().offset;
         self.set_replicated(slot, Some(high_watermark));

@@ -114,6 +114,7 @@ fn log(start: i64, end: i64, epochs: &LeaderEpochs) -> FollowerLog<'_> {
         end: Offset::new(end),
         epochs,
         compacted_end: Offset::ZERO,
+        lacks_space: false,
     }
 }
 

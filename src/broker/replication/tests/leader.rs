@@ -14,6 +14,7 @@ struct Led {
     millis: u64,
     log_end: i64,
     high_watermark: i64,
+    lacks_space: bool,
 }
 
 fn state(partition_epoch: i32, in_sync: &[i32]) -> PartitionState {
@@ -31,7 +32,14 @@ impl Led {
         let mut leaderships = Leaderships::default();
         let leadership = Leadership::new(at(0), &state(0, in_sync), Offset::new(10));
         leaderships.by_partition.insert(partition(0), leadership);
-        Self { leaderships, image: image(), millis: 0, log_end: 10, high_watermark: 0 }
+        Self {
+            leaderships,
+            image: image(),
+            millis: 0,
+            log_end: 10,
+            high_watermark: 0,
+            lacks_space: false,
+        }
     }
 
     /// Returns the high watermark after an input.
@@ -43,6 +51,7 @@ impl Led {
             log_start: Offset::ZERO,
             log_end: Offset::new(self.log_end),
             high_watermark: Offset::new(self.high_watermark),
+            lacks_space: self.lacks_space,
         };
         let leadership = self.leaderships.by_partition.get_mut(&partition(0)).unwrap();
         input(leadership, &facts);
@@ -54,6 +63,22 @@ impl Led {
 
     fn fetch(&mut self, node: i32, offset: i64) -> i64 {
         self.with(|it, facts| it.fetched(facts, broker(node), &position(offset)))
+    }
+
+    fn fetch_without_space(&mut self, node: i32, offset: i64) -> i64 {
+        let position = FetchPosition { lacks_space: true, ..position(offset) };
+        self.with(|it, facts| it.fetched(facts, broker(node), &position))
+    }
+
+    fn needing(mut self, in_sync_min: usize) -> Self {
+        self.with(|it, _| it.policy.in_sync_min = in_sync_min);
+        self
+    }
+
+    fn hand_over(&mut self, serves_leader_only: bool) -> Option<Vec<i32>> {
+        self.lacks_space = true;
+        self.with(|it, facts| _ = it.hand_over(facts, facts.log_end, serves_leader_only));
+        self.proposed()
     }
 
     fn check_at(&mut self, millis: u64) -> i64 {
@@ -219,4 +244,83 @@ fn a_leader_without_a_session_is_stranded_while_an_in_sync_follower_is_silent() 
     // The controller may have admitted this follower, and then elected it.
     led.fetch(2, 10);
     expect(&mut led, Some(600), true);
+}
+
+#[test]
+fn a_full_follower_leaves_at_once_if_enough_remain_and_returns_with_space() {
+    let mut led = Led::new(&[1, 2, 3]).needing(2);
+    led.fetch_without_space(3, 10);
+    assert_eq!(led.proposed(), Some(vec![1, 2]));
+    led.answer(ErrorCode::None, &[1, 2]);
+    led.fetch_without_space(3, 10);
+    led.log_end = 20;
+    assert_eq!((led.fetch(2, 20), led.proposed()), (20, None));
+    led.fetch_without_space(2, 20);
+    assert_eq!(led.proposed(), None);
+    led.fetch(3, 20);
+    assert_eq!(led.proposed(), Some(vec![1, 2, 3]));
+}
+
+#[test]
+fn a_full_follower_that_has_everything_joins_where_it_holds_nothing_up() {
+    for (in_sync_min, lacks_space, offset, joins) in
+        [(1, false, 20, false), (2, false, 20, true), (1, true, 20, true), (2, false, 10, false)]
+    {
+        let mut led = Led::new(&[1]).needing(in_sync_min);
+        (led.log_end, led.lacks_space) = (20, lacks_space);
+        led.fetch_without_space(2, offset);
+        assert_eq!(led.proposed().is_some(), joins, "{in_sync_min} {lacks_space} {offset}");
+    }
+}
+
+#[test]
+fn a_preferred_replica_that_refuses_records_leaves_although_too_few_remain() {
+    for (preferred, proposed) in [(1, None), (2, Some(vec![1]))] {
+        let mut led = Led::new(&[1, 2]).needing(2);
+        let mut state = state(0, &[1, 2]);
+        state.replicas.swap(0, preferred - 1);
+        led.leaderships.update(at(0), partition(0), &state);
+        led.log_end = 20;
+        for millis in [0, 10, 1010] {
+            assert_eq!(led.proposed(), None);
+            led.millis = millis;
+            led.fetch_without_space(2, 10);
+        }
+        assert_eq!(led.proposed(), proposed);
+    }
+}
+
+#[test]
+fn a_full_leader_hands_over_to_followers_that_have_space_and_all_records() {
+    let mut led = Led::new(&[1, 2, 3]).needing(2);
+    assert_eq!(led.hand_over(true), None, "the followers may be full too");
+    led.fetch(2, 10);
+    led.fetch(3, 9);
+    assert_eq!(led.hand_over(false), None);
+    led.fetch(3, 10);
+    assert_eq!(led.hand_over(false), Some(vec![2, 3]));
+
+    let mut led = Led::new(&[1, 2, 3]).needing(2);
+    led.lacks_space = true;
+    led.fetch_without_space(2, 10);
+    led.fetch_without_space(3, 10);
+    assert_eq!(led.hand_over(true), None, "all are full");
+    led.fetch(3, 10);
+    assert_eq!((led.hand_over(false), led.hand_over(true)), (None, Some(vec![3])));
+}
+
+#[test]
+fn a_handover_that_the_controller_does_not_know_blocks_no_other_change() {
+    let mut led = Led::new(&[1, 2]);
+    led.fetch(2, 10);
+    assert_eq!(led.hand_over(false), Some(vec![2]));
+    led.answer(ErrorCode::InvalidRequest, &[]);
+    assert!(led.leaderships.take_handover_refusal());
+    led.millis = 59_000;
+    assert_eq!(led.hand_over(false), None);
+    led.fetch(3, 10);
+    assert_eq!(led.proposed(), Some(vec![1, 2, 3]));
+    led.answer(ErrorCode::None, &[1, 2, 3]);
+    led.millis = 60_000;
+    assert_eq!(led.hand_over(false), Some(vec![2, 3]));
 }

@@ -4,7 +4,8 @@ use core::time::Duration;
 
 use crate::peers::Lane;
 use crate::protocol::CallResult;
-use crate::shard::{Message, Shard};
+use crate::shard::{Effect, Message, Shard};
+use crate::trace::Event;
 use crate::types::{Instant, Now, TopicPartition};
 
 /// A follower leaves the in-sync replicas at most two checks after `replica.lag.time.max.ms`.
@@ -86,6 +87,11 @@ impl Shard {
             self.parts.context(now, 0).with_leadership(id, |_, _| ());
             // The next follower may be ready to join.
             self.parts.leading.wake_followers(id);
+        }
+        if self.parts.leading.leaderships.take_handover_refusal() {
+            let problem = "the controller does not move leaderships off a full disk, as it is Apache \
+                           Kafka or an older release: free space, or reassign the partitions";
+            self.effects.push(Effect::Log(Event::ClusterProblem(problem.to_owned())));
         }
     }
 }

@@ -30,6 +30,10 @@ impl Shard {
         }
         let image = std::sync::Arc::clone(&self.parts.image);
         let Some(state) = image.partition(id) else { return };
+        // A replica that has a role already is left to the next review, which also tells its peers.
+        if self.following.leader_of(id).is_none() && !self.parts.store.leads(slot) {
+            self.note_space(slot);
+        }
         let replica = &mut self.parts.store.partition_mut(slot).replica;
         replica.are_all_in_sync = state.in_sync_replicas.len() == state.replicas.len();
         replica.is_current |= state.in_sync_replicas.contains(&self.parts.identity.node);

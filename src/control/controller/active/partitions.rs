@@ -10,7 +10,8 @@ use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicPartition, Uuid};
 /// As in Kafka: bounds the partitions whose clients look for a new leader at the same time.
 const PREFERRED_ELECTIONS_MAX: usize = 1000;
 
-/// The in-sync replicas that a leader asks for.
+/// The in-sync replicas that a leader asks for. A leader that leaves itself out hands the partition over to
+/// them. Kafka's controller refuses that.
 #[derive(Clone, Debug)]
 pub struct InSyncProposal {
     pub leader: NodeId,
@@ -30,8 +31,10 @@ pub enum ElectionKind {
 impl InSyncProposal {
     fn check(&self, state: &PartitionState, members: &[NodeId]) -> Result<(), ControlError> {
         let replicas = state.replicas.iter().filter(|replica| members.contains(replica));
+        let may_succeed =
+            !members.is_empty() && members.iter().all(|it| state.in_sync_replicas.contains(it));
         let is_valid = replicas.count() == members.len()
-            && members.contains(&self.leader)
+            && (members.contains(&self.leader) || may_succeed)
             && (!self.is_recovering || state.is_recovering && members.len() == 1);
         let is_stale = self.partition_epoch < state.partition_epoch;
         if self.leader_epoch > state.leader_epoch || self.partition_epoch > state.partition_epoch {
@@ -131,8 +134,16 @@ impl ActiveController {
             }
         }
         let is_recovering = proposal.is_recovering;
-        let next = rules
-            .settle(state, PartitionState { in_sync_replicas, is_recovering, ..state.clone() });
+        let mut next = PartitionState { in_sync_replicas, is_recovering, ..state.clone() };
+        let in_sync_min = rules.settings.in_sync_min.min(state.replicas.len());
+        if !next.in_sync_replicas.contains(&state.leader)
+            && next.in_sync_replicas.len() < in_sync_min
+        {
+            // The high watermark would stand without the old leader, so only the leadership moves.
+            next.leader = next.in_sync_replicas[0];
+            next.in_sync_replicas.clone_from(&state.in_sync_replicas);
+        }
+        let next = rules.settle(state, next);
         self.write_partition(id, &next);
         let state = self.head().partition(id).filter(|state| state.leader == proposal.leader);
         state.ok_or(ControlError::NewLeaderElected)

@@ -384,9 +384,23 @@ fn stale_and_invalid_in_sync_changes_are_refused() {
     );
     assert!(matches!(refusal(|it| it.leader = NodeId::new(2)), ControlError::InvalidRequest(_)));
     assert!(matches!(refusal(|it| it.is_recovering = true), ControlError::InvalidRequest(_)));
-    for members in [&[2][..], &[1, 1], &[1, 3], &[]] {
+    for members in [&[3][..], &[1, 1], &[1, 3], &[]] {
         assert!(matches!(bench.sync(id, members), Err(ControlError::InvalidRequest(_))));
     }
+}
+
+#[test]
+fn a_leader_hands_over_to_in_sync_replicas_and_leaves_them_if_enough_remain() {
+    let mut bench = ControlBench::with_brokers(3, TWO_IN_SYNC);
+    let id = bench.assign(&[1, 2, 3]);
+    assert_eq!(bench.sync(id, &[2, 3]), Err(ControlError::NewLeaderElected));
+    assert_eq!(bench.show(id), "123/2/23/");
+    let elected = bench.controller.elect(id, ElectionKind::Preferred);
+    assert_eq!(elected, Err(ControlError::PreferredUnavailable));
+    assert!(matches!(bench.sync(id, &[1, 3]), Err(ControlError::InvalidRequest(_))));
+    assert_eq!(bench.sync(id, &[3]), Err(ControlError::NewLeaderElected));
+    assert_eq!(bench.show(id), "123/3/23/");
+    assert_eq!(bench.state(id).leader_epoch, LeaderEpoch::new(2));
 }
 
 #[test]

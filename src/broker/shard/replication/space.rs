@@ -1,0 +1,81 @@
+//! Replicas in a full log directory give way: followers report it to their leaders, and leaders hand their
+//! partitions over.
+
+use crate::planted::{Bug, planted};
+use crate::shard::{Effect, Message, Shard};
+use crate::trace::Event;
+use crate::types::{Now, TopicPartition};
+
+impl Shard {
+    /// Reports to all shards which directories refuse this shard's appends.
+    pub(in crate::shard) fn watch_space(&mut self, now: Now) {
+        if !self.serving || self.stopping {
+            return;
+        }
+        let (store, space) = (&self.parts.store, &mut self.parts.leading.space);
+        let mut news = Vec::new();
+        for id in store.refusing_directories(now.instant) {
+            news.extend(space.found_full(now.instant, id).then_some((id, true)));
+        }
+        while let Some(id) = space.next_recovered(now.instant) {
+            news.push((id, false));
+        }
+        for (id, is_full) in news {
+            self.send_to_all(|| Message::DirectoryFull { id, is_full });
+        }
+    }
+
+    pub(super) fn review_space(&mut self, now: Now) {
+        if !self.parts.leading.space.begin_review(now.instant) {
+            return;
+        }
+        let all: Vec<TopicPartition> = self.parts.store.partitions().map(|it| it.id).collect();
+        let count = all.into_iter().filter(|id| self.review_replica(now, *id)).count();
+        if count > 0 {
+            self.effects.push(Effect::Log(Event::Cluster(format!(
+                "a log directory is full: asking the controller to move the leadership of {count} \
+                 partition(s) to other brokers"
+            ))));
+        }
+    }
+
+    /// Brings a replica in line with its directory. Returns whether that has changed it.
+    pub(super) fn note_space(&mut self, slot: u32) -> bool {
+        let partition = self.parts.store.partition_mut(slot);
+        let is_full = self.parts.leading.space.is_full(partition.log.log_directory().id);
+        partition.replica.has_refused_leader_only &= is_full;
+        std::mem::replace(&mut partition.replica.lacks_space, is_full) != is_full
+    }
+
+    /// Returns whether the partition is being handed over from now on.
+    fn review_replica(&mut self, now: Now, id: TopicPartition) -> bool {
+        let store = &self.parts.store;
+        let Some(slot) = store.slot(id).filter(|slot| !store.is_truncating(*slot)) else {
+            return false;
+        };
+        if self.note_space(slot) {
+            // An idle partition has no other reason for a fetch that counts.
+            match self.following.leader_of(id) {
+                Some(leader) => self.following.follow(now.instant, id, leader),
+                None => self.parts.leading.wake_followers(id),
+            }
+        }
+        let partition = self.parts.store.partition(slot);
+        let directory = partition.log.log_directory().id;
+        if !self.parts.leading.space.hands_over(now.instant, directory)
+            || planted(Bug::LeadOnFullDisk)
+        {
+            return false;
+        }
+        // Records of `acks=1` have to reach the successor first. Coordinators have none, and go on writing.
+        let awaited_end = match partition.settings.is_internal {
+            true => partition.high_watermark().offset,
+            false => partition.end().offset,
+        };
+        let serves_leader_only = partition.replica.has_refused_leader_only;
+        let is_proposed = self.parts.context(now, 0).with_leadership(id, |leadership, facts| {
+            leadership.hand_over(facts, awaited_end, serves_leader_only)
+        });
+        is_proposed == Some(true)
+    }
+}
