@@ -51,6 +51,7 @@ fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
         Bug::ReviveRemovedReplica => &["recovery", "equal", "complete"],
         Bug::NeverBeginAnew | Bug::ForgetInSyncRetry | Bug::NeverShrink => &["healed"],
         Bug::RefuseSequenceBehindRetry => &["retriable", "duplicates", "order"],
+        Bug::LeadOnFullDisk => &["gives_way"],
         Bug::NeverRepair => &["repaired"],
         Bug::ListOffsetsTooEarly => &["latest"],
         Bug::LeadWithoutSession | Bug::RefuseWithoutSession => &["session"],

@@ -7,9 +7,11 @@ use super::layout::{node_id, node_index};
 use super::network::Obstacle;
 use super::{ClusterEvent, ClusterWorld, MILLISECOND};
 use crate::handlers::owner;
-use crate::metadata::Image;
+use crate::metadata::{IN_SYNC_MIN_SETTING, Image};
 use crate::sim::check::kept::Starts;
-use crate::sim::check::{self, Contents, contents, equal, healed, partitions_in, repaired};
+use crate::sim::check::{
+    self, Contents, contents, equal, gives_way, healed, partitions_in, repaired,
+};
 use crate::sim::client::{Client, TOPICS};
 use crate::sim::report::{RunReport, Violation};
 use crate::types::{NodeId, TopicPartition};
@@ -23,6 +25,8 @@ pub(super) enum Expectation {
     HealthBefore(ClusterFault),
     /// The node behind this obstacle holds no high watermark back.
     OutOfSync(usize, Obstacle),
+    /// The full disk of this node blocks no partition that other nodes could serve.
+    GivenWay(usize),
     /// The cluster is healthy, all clients are done, and all replicas have caught up.
     End,
 }
@@ -36,6 +40,7 @@ impl ClusterWorld<'_> {
         self.tell(|_| format!("EXPECTING {expectation:?}"));
         let within = match expectation {
             Expectation::OutOfSync(..) => healed::OUT_OF_SYNC_WITHIN_NANOS,
+            Expectation::GivenWay(_) => gives_way::WITHIN_NANOS,
             _ => healed::WITHIN_NANOS,
         };
         self.expected = Some((expectation, self.now + nanos + within));
@@ -48,10 +53,14 @@ impl ClusterWorld<'_> {
         let (expectation, deadline) = self.expected.expect("a check is planned only for one");
         let result = match expectation {
             Expectation::OutOfSync(node, _) => self.check_out_of_sync(node),
+            Expectation::GivenWay(_) => Ok(()),
             _ => self.check_health(),
         };
         let result = result.map_err(Violation::of("healed")).and_then(|()| match expectation {
             Expectation::End => self.check_end(),
+            Expectation::GivenWay(node) => {
+                self.check_given_way(node).map_err(Violation::of("gives_way"))
+            }
             _ => self.check_repaired().map_err(Violation::of("repaired")),
         });
         match result {
@@ -67,6 +76,10 @@ impl ClusterWorld<'_> {
             Expectation::HealthBefore(fault) => self.inject(fault),
             Expectation::OutOfSync(_, obstacle) => {
                 self.repair(Repair::Network(obstacle));
+                self.plan_next_fault();
+            }
+            Expectation::GivenWay(node) => {
+                self.repair(Repair::Disks(node));
                 self.plan_next_fault();
             }
             Expectation::End => self.is_finished = true,
@@ -88,6 +101,23 @@ impl ClusterWorld<'_> {
             if lags && state.in_sync_replicas.contains(&node_id(node)) {
                 let (node, name) = (node_id(node), self.name_of(id));
                 return Err(format!("node {node} cannot fetch {name}, and stays in sync"));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_given_way(&self, index: usize) -> Result<(), String> {
+        let image = self.model.image().ok_or("no metadata is committed")?;
+        let (node, own) = (&self.nodes[index], node_id(index));
+        for shard in node.shards().filter(|_| node.is_serving()) {
+            for (id, state) in partitions_in(&image) {
+                let topic = image.topic(id.topic).expect("it has the partition");
+                let own_min =
+                    topic.settings.get(IN_SYNC_MIN_SETTING).and_then(|it| it.parse().ok());
+                let in_sync_min = own_min.unwrap_or(self.layout.min_in_sync);
+                gives_way::check((own, shard), (id, state), in_sync_min).map_err(|what| {
+                    format!("node {own} has a full disk, and {what} {}", self.name_of(id))
+                })?;
             }
         }
         Ok(())

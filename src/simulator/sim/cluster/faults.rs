@@ -12,6 +12,8 @@ use crate::sim::disks::Disks;
 use crate::sim::world::CAPACITY;
 
 const FAULTS: usize = 12;
+/// A broker has looked at its free space by then.
+const FULL_DISK_NOTICED_MILLIS: u64 = 600;
 /// Brokers refuse records that are an hour ahead of their clock.
 const CLOCK_ERROR_MILLIS_MAX: u64 = 55 * 60_000;
 
@@ -97,6 +99,13 @@ pub struct ClusterFault {
     seed: u16,
 }
 
+impl ClusterFault {
+    /// Whether this is a disk of a healthy cluster that stays full until its replicas have given way.
+    fn stays_full(self) -> bool {
+        self.kind == ClusterFaultKind::FullDisk && self.seed.is_multiple_of(2)
+    }
+}
+
 #[derive(Debug)]
 pub(super) enum Repair {
     Network(Obstacle),
@@ -148,7 +157,10 @@ impl ClusterWorld<'_> {
         };
         match fault.kind {
             kind if kind.loses_data() && self.layout.changes_voters => self.plan_next_fault(),
-            kind if kind.loses_data() || kind == ClusterFaultKind::LostLeaders => {
+            kind if kind.loses_data()
+                || kind == ClusterFaultKind::LostLeaders
+                || fault.stays_full() =>
+            {
                 self.expect(Expectation::HealthBefore(fault), 0);
             }
             _ => {
@@ -199,7 +211,7 @@ impl ClusterWorld<'_> {
                 return self.expect(Expectation::OutOfSync(node, obstacle), nanos);
             }
             Kind::SlowDisk | Kind::FullDisk | Kind::FailingDisk => {
-                self.harm_disk(fault, node, prng)
+                return self.harm_disk(fault, node, prng);
             }
             Kind::EmptiedDisk | Kind::RestoredDisk => {
                 self.crash(node, Crash { cuts_power: prng.percent(50), ..crash });
@@ -304,7 +316,15 @@ impl ClusterWorld<'_> {
             ClusterFaultKind::FullDisk => disk.set_capacity(disk.used() + prng.below(50_000)),
             _ => (disk.faults.sync_failures, disk.faults.write_failures) = (200_000, 50_000),
         }
+        // The other voters have to commit changes without the node.
+        let has_quorum = !self.layout.is_controller(node) || self.layout.controllers().count() > 2;
+        if fault.stays_full() && has_quorum {
+            self.open_faults += 1;
+            let nanos = (FULL_DISK_NOTICED_MILLIS + fault.lasts_millis) * MILLISECOND;
+            return self.expect(Expectation::GivenWay(node), nanos);
+        }
         self.plan_repair(fault, Repair::Disks(node));
+        self.plan_next_fault();
     }
 
     fn plan_repair(&mut self, fault: ClusterFault, repair: Repair) {

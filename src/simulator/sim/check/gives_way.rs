@@ -1,0 +1,35 @@
+//! A full disk blocks no partition that other brokers could serve: its replica neither leads nor stays in sync.
+
+use crate::metadata::PartitionState;
+use crate::shard::Shard;
+use crate::types::{NodeId, TopicPartition};
+
+pub(in crate::sim) const WITHIN_NANOS: u64 = 10_000_000_000;
+
+/// Checks the replica of `node` on its `shard` against the newest `state`. All other nodes are healthy.
+pub(in crate::sim) fn check(
+    (node, shard): (NodeId, &Shard),
+    (id, state): (TopicPartition, &PartitionState),
+    in_sync_min: usize,
+) -> Result<(), &'static str> {
+    let store = shard.store();
+    let Some(slot) = store.slot(id) else { return Ok(()) };
+    let directory = store.partition(slot).log.log_directory().id;
+    let is_full = store.directories().any(|it| it.is_full && it.directory.id == directory);
+    // A broker without space for its journal cannot follow the metadata.
+    let known = shard.image().partition(id).map(|known| known.partition_epoch);
+    let others = state.in_sync_replicas.iter().filter(|replica| **replica != node).count();
+    if !is_full || known != Some(state.partition_epoch) || others < in_sync_min {
+        return Ok(());
+    }
+    // A follower reports nothing while records that it has taken cannot become durable.
+    let may_fetch =
+        store.partitions().filter_map(|it| store.slot(it.id)).all(|it| store.is_settled(it));
+    if state.leader == node {
+        Err("still leads")
+    } else if may_fetch && state.in_sync_replicas.contains(&node) {
+        Err("stays in sync for")
+    } else {
+        Ok(())
+    }
+}
