@@ -52,7 +52,8 @@ def lost_majority(cluster):
     survivor.kill()
     ahead.stop()
     cluster.start(ahead)
-    admin.create(cluster, "forgotten", [[5]])
+    admin.create(cluster, "forgotten", [[4, 5]])
+    admin.write(cluster, "forgotten", *RECORDS)
     expect_refusal(survivor, "the quorum works")
     emptied.kill()
     old.kill()
@@ -72,7 +73,8 @@ def lost_majority(cluster):
     recover(old.data, "--rejoin", "--execute")
     cluster.start(emptied, ahead, old)
     expect("the voters", sorted(cluster.voters()), [1, 2, 3])
-    expect("the running broker has a log line", bool(steady.says("fetched the metadata snapshot")), True)
+    for node in (steady, ahead):
+        cluster.wait(f"a stray on {node}", lambda node=node: any(node.data.glob("forgotten-0*-stray")))
     for topic in topics:
         admin.write(cluster, topic, "after")
         expect(f"the records of {topic}", admin.read(cluster, topic), [*RECORDS, "after"])

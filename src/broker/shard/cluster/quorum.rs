@@ -86,26 +86,24 @@ impl ClusterNode {
         self.report_fitness(end);
     }
 
-    /// A running broker deletes the replicas that its cluster drops, whereas a start sets them
-    /// aside. So a broker restarts if a recovered quorum has forgotten some of its replicas.
+    /// A broker registers once in a run, so it restarts if a recovered quorum has forgotten that.
     fn load_snapshot(
         &mut self,
         own: NodeId,
         (end, epoch): (Offset, i32),
         records: &[Vec<u8>],
     ) -> Result<(), String> {
-        let (before, applied) = (Arc::clone(self.loader.image()), self.loader.applied());
+        let incarnation = self.incarnation;
+        let is_registered = |loader: &Loader| {
+            loader.image().brokers.get(&own).is_some_and(|it| it.incarnation == incarnation)
+        };
+        let (was_registered, applied) = (is_registered(&self.loader), self.loader.applied());
         self.loader.load_snapshot(end, epoch, records)?;
         self.took_records(end, epoch);
-        let has_run = before.brokers.get(&own).is_some_and(|it| it.incarnation == self.incarnation);
-        if has_run
-            && has_recovery_between(applied, end)
-            && !self.loader.image().keeps_broker_of(&before, own)
-        {
+        if was_registered && has_recovery_between(applied, end) && !is_registered(&self.loader) {
             return Err(format!(
-                "the metadata quorum was recovered from a log that lacks the registration or some \
-                 replicas of broker {own}. Nothing was deleted: start this broker again, and it \
-                 joins the recovered cluster"
+                "the metadata quorum was recovered from a log that lacks the last registration of \
+                 broker {own}: start this broker again, and it joins the recovered cluster"
             ));
         }
         Ok(())

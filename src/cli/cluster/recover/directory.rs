@@ -15,6 +15,7 @@ use crate::types::{ClusterId, NodeId, Uuid};
 
 const META_PROPERTIES: &str = "meta.properties";
 const LOCK: &str = ".lock";
+const RESTORED_MARKER: &str = "restored";
 
 #[derive(Debug)]
 pub(super) struct StoppedNode {
@@ -22,6 +23,8 @@ pub(super) struct StoppedNode {
     pub(super) id: NodeId,
     pub(super) cluster_id: ClusterId,
     pub(super) directory_id: Uuid,
+    /// Set if the operator has marked the directory as a backup.
+    pub(super) is_restored: bool,
     /// The user and group of the directory. The command may run as root, and the node as another user.
     owner: (u32, u32),
     _lock: File,
@@ -80,6 +83,7 @@ impl StoppedNode {
             cluster_id: ClusterId::parse(text("cluster.id"))
                 .ok_or_else(|| invalid("cluster.id"))?,
             directory_id: text("directory.id").parse().map_err(|_| invalid("directory.id"))?,
+            is_restored: path.join(RESTORED_MARKER).exists(),
             root,
             owner,
             _lock: lock,

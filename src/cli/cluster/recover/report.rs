@@ -56,7 +56,7 @@ impl RecoveryReport<'_> {
         let states = topics.into_iter().flat_map(|topic| topic.states().map(move |it| (topic, it)));
         let rows = states.filter_map(|(topic, (id, state))| {
             let complete = state.complete_replicas();
-            (!complete.contains(&self.node.id)).then(|| {
+            (self.node.is_restored || !complete.contains(&self.node.id)).then(|| {
                 Json::object([
                     ("topic", Json::text(&topic.name)),
                     ("partition", id.partition.get().into()),
@@ -130,6 +130,11 @@ impl RecoveryReport<'_> {
         if let Some(damage) = self.log.damage() {
             text += &format!("- The end of this metadata log, which is damaged: {damage}.\n");
         }
+        if self.node.is_restored {
+            text += &format!(
+                "- Everything after the backup: node {id} is marked as restored, and does not count as in sync.\n"
+            );
+        }
         let rows = self.partitions_at_risk(|nodes| Json::Text(ids_text(nodes)));
         let (count, all) = (rows.len(), units::count(self.partition_count() as u64, "partition"));
         let Some(table) = Json::list(rows.into_iter().take(SHOWN_MAX)).table() else {
@@ -152,7 +157,8 @@ impl RecoveryReport<'_> {
         let id = self.node.id;
         let next = format!(
             "Start node {id} with the controller role, then the surviving brokers, then replacements \
-             for the lost nodes with empty directories.\n\n{OLD_VOTERS}\n"
+             for the lost nodes with empty directories. Until min.insync.replicas are in sync, a \
+             partition refuses acks=all, and may not be readable.\n\n{OLD_VOTERS}\n"
         );
         match self.outcome {
             RecoveryOutcome::Planned => format!(

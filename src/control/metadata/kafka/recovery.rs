@@ -55,16 +55,6 @@ impl Image {
         image.next_producer_id = ProducerId::new(next);
         image.kafka_records()
     }
-
-    /// Whether this image has the registration and all replicas that `node` has in `before`.
-    pub fn keeps_broker_of(&self, before: &Self, node: NodeId) -> bool {
-        let epoch = |image: &Self| image.brokers.get(&node).map(|broker| broker.epoch);
-        let states = before.topics().flat_map(|topic| topic.states());
-        let mut replicas = states.filter(|(_, state)| state.replicas.contains(&node));
-        epoch(self) == epoch(before)
-            && replicas
-                .all(|(id, _)| self.partition(id).is_some_and(|it| it.replicas.contains(&node)))
-    }
 }
 
 #[cfg(test)]
