@@ -94,3 +94,26 @@ def replaced_disk(cluster):
     admin.write(cluster, "alone", "new")
     expect("the records", [admin.read(cluster, topic) for topic in ("copied", "alone")], [["old"], ["new"]])
     return "2 replicas on the new disk"
+
+
+@case("chaos")
+def given_up_last_replica(cluster):
+    """The last in-sync replica is set aside. It does not lead again, so the other replica keeps its records."""
+    controller = cluster.add(9, "controller", (9,))
+    first, second = (cluster.add(number, "broker", (9,)) for number in (1, 2))
+    cluster.start(controller, first, second)
+    admin.create(cluster, "events", [[1, 2]], {"min.insync.replicas": 1})
+    admin.write(cluster, "events", "copied")
+    second.stop()
+    cluster.wait_in_sync("events", [1])
+    first.stop()
+    (first.replica("events", 0) / "set-aside").touch()
+    first.start()
+    second.start()
+    cluster.wait("both brokers", lambda: len(cluster.metadata().brokers) == 2)
+    expect("the leader", cluster.partition("events").leader_id, -1)
+    admin.configure(cluster, admin.TOPIC, "events", {"unclean.leader.election.enable": "true"})
+    cluster.wait_in_sync("events", [1, 2])
+    expect("the records", admin.read(cluster, "events"), ["copied"])
+    expect("the strays", list(kept(first)), ["events-0"])
+    return "the other replica leads"

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use crate::log::Finding;
-use crate::metadata::{DirectoryState, Image, MetadataRecord, PartitionState};
+use crate::metadata::{DirectoryState, Image, MetadataRecord, PartitionState, RESTORED_EPOCH};
 use crate::shard::{Effect, Shard};
 use crate::store::Sources;
 use crate::trace::Event;
@@ -31,12 +31,17 @@ fn begun_anew(image: &Image, id: TopicPartition, log_directory: Uuid) -> Metadat
 impl Shard {
     /// Goes on with the strays, once the image has what the operator gave up.
     pub(in crate::shard) fn amend_image(&mut self, image: Arc<Image>, sources: Sources) {
-        let mut records = Vec::new();
+        let (mut records, mut epoch) = (Vec::new(), BrokerEpoch::new(-1));
         for (partition, _) in
             self.boot().survey.findings.iter().filter(|it| it.1 == Finding::GivenUp)
         {
             let state = image.partition(partition.id).expect("the image named it");
             records.push(begun_anew(&image, partition.id, state.log_directory));
+            // The controller notices a new directory, but not an emptied replica. As the last in-sync one
+            // it would lead, and the others would delete their records.
+            if state.replicas.len() > 1 {
+                epoch = RESTORED_EPOCH;
+            }
         }
         let replacements = self.boot().others.replacements();
         for (old, new) in &replacements {
@@ -50,7 +55,7 @@ impl Shard {
         if records.is_empty() && replacements.is_empty() {
             return self.clear_strays(image, sources);
         }
-        records.extend(self.amended_broker(&image, &replacements));
+        records.extend(self.amended_broker(&image, &replacements, epoch));
         self.boot().has_lost_records = true;
         let image = self.apply_before_recovery(records);
         self.boot().amended = Some((image, sources));
@@ -61,6 +66,7 @@ impl Shard {
         &mut self,
         image: &Image,
         replacements: &[(Uuid, DirectoryState)],
+        epoch: BrokerEpoch,
     ) -> Option<MetadataRecord> {
         let mut broker = image.brokers.get(&self.parts.identity.node)?.clone();
         for directory in &mut broker.log_directories {
@@ -70,7 +76,7 @@ impl Shard {
         }
         if image.is_member {
             // The controller must not trust the empty replicas, even if this run ends before it registers.
-            broker.epoch = BrokerEpoch::new(-1);
+            broker.epoch = epoch.min(broker.epoch);
             broker.incarnation = Uuid::from_random(|| self.parts.prng.next_u64());
         }
         Some(MetadataRecord::Broker(broker))

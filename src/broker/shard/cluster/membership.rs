@@ -151,7 +151,7 @@ impl Shard {
                 && entry.topic.partitions.iter().any(|it| it.log_directory != Uuid::ZERO)
         });
         let own = image.brokers.get(&self.parts.identity.node);
-        own.filter(|_| is_whole && (is_clean || !uses_memory))
+        own.filter(|own| own.epoch == RESTORED_EPOCH || (is_whole && (is_clean || !uses_memory)))
             .map_or(BrokerEpoch::new(-1), |own| own.epoch)
     }
 
