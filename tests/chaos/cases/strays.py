@@ -24,7 +24,8 @@ def restored_controller(cluster):
     first, second = (cluster.add(number, "broker", (9,)) for number in (1, 2))
     cluster.start(controller, first, second)
     for topic, assignment in {"moved": [[1]], "grown": [[2]], "deleted": [[2]], "shrunk": [[1, 2]]}.items():
-        admin.create(cluster, topic, assignment, {"min.insync.replicas": 1})
+        # The restored controller may fence the brokers in either order.
+        admin.create(cluster, topic, assignment, {"min.insync.replicas": 1, "unclean.leader.election.enable": "true"})
         admin.write(cluster, topic, f"of {topic}")
     backup = controller.folder / "backup"
     with faults.stopped(cluster, controller):
