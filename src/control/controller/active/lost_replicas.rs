@@ -11,6 +11,16 @@ impl PartitionRules<'_> {
     /// Takes a replica off the lists that elections choose from, unless it is the only one. True if no
     /// candidate is left, so that only an unclean election can follow.
     pub(super) fn distrust(&self, state: &mut PartitionState, broker: NodeId) -> bool {
+        let is_lost = Self::strike_off(state, broker);
+        if is_lost || state.leader == NO_LEADER {
+            // An unclean election takes the first replica that is online, also one that was no candidate.
+            let order = [without(&state.replicas, &[broker]), vec![broker]].concat();
+            self.set_replicas(state, order);
+        }
+        is_lost
+    }
+
+    fn strike_off(state: &mut PartitionState, broker: NodeId) -> bool {
         let lists = [
             &mut state.in_sync_replicas,
             &mut state.eligible_leaders,
@@ -25,13 +35,7 @@ impl PartitionRules<'_> {
         }
         state.last_known_eligible.extend(state.eligible_leaders.first());
         state.last_known_eligible.truncate(1);
-        let is_lost = state.last_known_eligible.is_empty();
-        if is_lost {
-            // An unclean election takes the first replica that is online.
-            let order = [without(&state.replicas, &[broker]), vec![broker]].concat();
-            self.set_replicas(state, order);
-        }
-        is_lost
+        state.last_known_eligible.is_empty()
     }
 }
 
@@ -62,5 +66,31 @@ impl ActiveController {
                 self.name_of(*first)
             )));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::election::ElectionSettings;
+    use super::*;
+    use crate::metadata::{Image, Topic};
+    use crate::types::Uuid;
+
+    #[test]
+    fn all_emptied_replicas_of_an_offline_partition_come_after_the_intact_one() {
+        let (image, [one, two, intact]) = (Image::new(Uuid::ZERO), [1, 2, 3].map(NodeId::new));
+        let (partitions, settings) = Default::default();
+        let topic = Topic { id: Uuid::ZERO, name: "t".into(), partitions, settings };
+        let defaults = ElectionSettings { in_sync_min: 2, allows_unclean: false };
+        let rules = PartitionRules::new(&image, &topic, defaults);
+        let mut state = PartitionState {
+            replicas: vec![two, one, intact],
+            directories: vec![Uuid::ZERO; 3],
+            last_known_eligible: vec![two],
+            leader: NO_LEADER,
+            ..PartitionState::default()
+        };
+        assert_eq!([one, two].map(|emptied| rules.distrust(&mut state, emptied)), [false, true]);
+        assert_eq!(state.replicas, [intact, one, two]);
     }
 }
