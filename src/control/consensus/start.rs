@@ -2,7 +2,6 @@
 
 use super::layout::{self, ElectionState};
 use super::recovery::QuorumRecovery;
-use super::voter_list::VoterListWatch;
 use super::{Quorum, QuorumEvent, QuorumPhase, QuorumRole};
 use crate::io::DiskResult;
 use crate::planted::{Bug, planted};
@@ -126,7 +125,7 @@ impl Quorum {
         }
         self.report_at = self.after(self.settings.fetch_timeout * 2);
         self.schedule_snapshot();
-        self.voter_list = VoterListWatch::new(self.voter_ids(), self.voter_list_deadline());
+        self.note_voters(self.log.last() == self.log.start());
         self.suspect_copy();
         self.introduce();
         let is_alone = self.voters().is_only(self.own.key);

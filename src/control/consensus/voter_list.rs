@@ -10,14 +10,8 @@ pub(super) struct VoterListWatch {
     voters: Vec<NodeId>,
     /// When they are compared with the settings; none once that is done.
     compare_at: Option<Instant>,
-    /// Set once the voters have changed in this run: then more changes may follow.
-    have_changed: bool,
-}
-
-impl VoterListWatch {
-    pub(super) fn new(voters: Vec<NodeId>, compare_at: Instant) -> Self {
-        Self { voters, compare_at: Some(compare_at), have_changed: false }
-    }
+    /// Set if the quorum is new or its voters have changed in this run: more may be about to join.
+    is_changing: bool,
 }
 
 fn lacking(voters: &VoterSet, among: &VoterSet) -> VoterSet {
@@ -25,23 +19,22 @@ fn lacking(voters: &VoterSet, among: &VoterSet) -> VoterSet {
 }
 
 impl Quorum {
-    pub(super) fn voter_list_deadline(&self) -> Instant {
-        self.now.instant.after(self.settings.fetch_timeout * 2)
+    pub(super) fn note_voters(&mut self, is_changing: bool) {
+        let compare_at = Some(self.now.instant.after(self.settings.fetch_timeout * 2));
+        self.voter_list = VoterListWatch { voters: self.voter_ids(), compare_at, is_changing };
     }
 
     /// Warns once for each set of voters that differs from the settings, and lasts.
     pub(super) fn watch_voter_list(&mut self) {
         if !self.voters().keys().map(|key| key.node).eq(self.voter_list.voters.iter().copied()) {
-            let compare_at = Some(self.voter_list_deadline());
-            self.voter_list =
-                VoterListWatch { voters: self.voter_ids(), compare_at, have_changed: true };
+            self.note_voters(true);
         }
         let Some(at) = self.voter_list.compare_at else { return };
         let Some(text) = self.voter_list_problem() else {
             self.voter_list.compare_at = None;
             return;
         };
-        if (self.is_caught_up() && !self.voter_list.have_changed) || self.is_due(at) {
+        if (self.is_caught_up() && !self.voter_list.is_changing) || self.is_due(at) {
             self.voter_list.compare_at = None;
             self.warn(text);
         }

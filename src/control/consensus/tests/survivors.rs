@@ -138,7 +138,7 @@ fn the_second_of_two_recovered_nodes_does_not_lead() {
     (0..5).for_each(|index| world.kill(index));
     [3, 4].into_iter().for_each(|index| world.recover(index));
     world.start(3);
-    world.settle(ms(100));
+    world.settle(ms(5000));
     world.expect_failure(4, "two nodes were recovered");
     world.rejoin(4);
     world.settle(ms(1000));
