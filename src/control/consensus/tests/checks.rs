@@ -61,6 +61,11 @@ fn entry_of<T: Copy>(
 }
 
 impl QuorumLedger {
+    /// A node that sets its log aside forgets its votes too, and abstains until it has caught up.
+    pub(super) fn forget_votes(&mut self, voter: ReplicaKey) {
+        self.votes.retain(|(_, key), _| *key != voter);
+    }
+
     fn note_vote(&mut self, node: &mut QuorumNode, asked: &vote::PartitionData) {
         let candidate = NodeId::new(asked.replica_id);
         let first = *self.votes.entry((asked.replica_epoch, node.key)).or_insert(candidate);

@@ -57,7 +57,8 @@ impl QuorumWorld {
         let log = self.surviving_log(index);
         let node = &mut self.nodes[index];
         log.set_aside(&mut |op| node.perform(op)).unwrap();
-        node.promises = Default::default();
+        (node.promises, node.inherited) = Default::default();
+        self.ledger.forget_votes(node.key);
         self.start(index);
     }
 
