@@ -231,6 +231,15 @@ pub struct Shard {
     stopping: bool,
 }
 
+/// The windows of quotas, and of quotas for changes of partitions.
+fn windows_of(settings: &BrokerSettings) -> (Windows, Windows) {
+    let quotas = settings.quotas;
+    (
+        Windows { count: quotas.windows, length: quotas.window },
+        Windows { count: quotas.mutation_windows, length: quotas.mutation_window },
+    )
+}
+
 impl Shard {
     /// A shard that has not begun.
     pub fn new(config: ShardConfig) -> Self {
@@ -244,10 +253,7 @@ impl Shard {
         });
         let sessions = settings.network.fetch_sessions_max.div_ceil(usize::from(shards));
         let idle_max = settings.network.idle_max;
-        let quotas = settings.quotas;
-        let windows = Windows { count: quotas.windows, length: quotas.window };
-        let mutation_windows =
-            Windows { count: quotas.mutation_windows, length: quotas.mutation_window };
+        let (windows, mutation_windows) = windows_of(&settings);
         let mut admission = Admission::new(windows);
         admission.set_limits(limits_of(&settings.network));
         let lent_bytes_max = config.request_memory_bytes / LENT_SHARE;

@@ -172,9 +172,7 @@ impl Shard {
                 self.answered_at_once(now, asked.api, connection, frame.len());
                 self.throttle_silently(now, connection, asked.api);
             }
-            Handled::Pending(kind) => {
-                self.wait(now, connection, &asked, kind, frame.len());
-            }
+            Handled::Pending(kind) => self.wait(now, connection, &asked, kind, frame.len()),
             Handled::NoRoom => return self.wait_for_room(now, connection),
             Handled::Close(problem) => {
                 self.refuse_request(now, connection, (ClientFault::Malformed, problem), frame);
