@@ -37,5 +37,5 @@ fn a_producer_is_served_in_the_middle_of_a_crowd() {
     }
     assert_eq!(producer.produce("small", Some(&batch)).code, 0);
     let answered = crowd.iter().filter(|client| is_answered(client)).count();
-    assert!(answered < crowd.len(), "the producer has waited for the whole crowd");
+    assert!(answered < crowd.len() / 2, "the producer has waited for {answered} of the crowd");
 }

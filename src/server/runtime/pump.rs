@@ -99,6 +99,8 @@ struct Pump {
     read_failures: u64,
     /// How long turns took, without the time asleep.
     turns: Histogram,
+    /// The last turn took longer than [`PHASE_MAX`].
+    was_long: bool,
     log: Log,
     /// Who asked for timestamps, in order.
     lookups: VecDeque<Sender<(ShardId, Vec<Option<Timestamp>>)>>,
@@ -133,6 +135,7 @@ pub(super) fn run(core: Core) -> io::Result<Exit> {
         sent_file_bytes: 0,
         read_failures: 0,
         turns: Histogram::default(),
+        was_long: false,
         log,
         lookups: VecDeque::new(),
     };
@@ -159,6 +162,9 @@ impl Pump {
         }
         let mut completions = std::mem::take(&mut self.completions);
         self.ring.turn(timeout, &mut completions)?;
+        if self.was_long {
+            self.collect_all(&mut completions)?;
+        }
         self.core.waker.is_awake();
         let begun = clock::now();
         self.look_for_suspension(begun);
@@ -187,7 +193,19 @@ impl Pump {
         self.answer_questions(now);
         let nanos = clock::instant().since(begun.instant).as_nanos() as u64;
         self.turns.record(nanos);
+        self.was_long = Duration::from_nanos(nanos) > PHASE_MAX;
         self.core.shard.turn_took(now, nanos);
+        Ok(())
+    }
+
+    /// Newer kernels report about 20 events for each call, the oldest first. While turns are long, an
+    /// event of another node or of the disk must not wait for a turn for every 20 clients of a crowd.
+    fn collect_all(&mut self, completions: &mut Vec<Completion<Name>>) -> io::Result<()> {
+        let (end, mut known) = (clock::instant().after(PHASE_MAX), 0);
+        while completions.len() > known && clock::instant() < end {
+            known = completions.len();
+            self.ring.turn(Some(Duration::ZERO), completions)?;
+        }
         Ok(())
     }
 
