@@ -48,6 +48,7 @@ impl NewControllers {
             };
             let mut quorum = Quorum::new(Now::new(Instant::new(0), Timestamp::new(0)), config);
             quorum.phase = QuorumPhase::Discovering(Box::default());
+            quorum.changed();
             quorum
         };
         let nodes = (1..=count).map(node).collect();
