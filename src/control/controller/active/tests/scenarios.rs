@@ -234,7 +234,7 @@ fn a_new_broker_needs_the_inter_broker_listener_and_an_address_of_its_own() {
     bench.start_as(2, |it| it.endpoints[0].port = 1);
     assert!(bench.problems().contains("brokers 1 and 2 advertise the same address, b:1"));
     // A broker that an earlier release has admitted keeps starting.
-    bench.kill(2);
+    bench.pass(10, &[1]);
     bench.start_as(2, rename);
     assert!(bench.problems().contains("broker 2 may be unable to replicate"));
 }
