@@ -60,7 +60,7 @@ impl SimNames {
         ([10, 0, self.moves[node], 1 + node as u8], 0).into()
     }
 
-    fn node_at(&self, ip: IpAddr) -> Option<usize> {
+    pub(super) fn node_at(&self, ip: IpAddr) -> Option<usize> {
         (0..self.moves.len()).find(|node| self.address_of(*node).ip() == ip)
     }
 

@@ -54,6 +54,8 @@ pub(super) struct SimSocket {
     /// The index of a node; higher numbers are hosts of clients.
     pub(super) host: usize,
     port: u16,
+    /// The address that a node has connected to. The host may have moved before the packet arrives.
+    dialed: Option<SocketAddr>,
     pub(super) user: SocketUser,
     /// Sent packets, each with its earliest arrival.
     in_flight: VecDeque<(u64, SimPacket)>,
@@ -141,6 +143,7 @@ impl ClusterWorld<'_> {
         self.network.sockets.extend(ends.map(|(host, user)| SimSocket {
             host,
             port,
+            dialed: None,
             user,
             in_flight: VecDeque::new(),
             is_sending: false,
@@ -158,6 +161,7 @@ impl ClusterWorld<'_> {
     pub(super) fn connect_shard(&mut self, place: ShardPlace, id: ConnectionId, to: SocketAddr) {
         let Some(node) = self.reach(place, id, to) else { return };
         let socket = self.connect((place.node, SocketUser::Shard(place, id)), node, to.port());
+        self.network.sockets[socket ^ 1].dialed = Some(to);
         self.core_at(place).expect("it has its turn").sockets.insert(id.get(), socket);
     }
 
@@ -275,7 +279,10 @@ impl ClusterWorld<'_> {
 
     /// A process binds its ports first, and accepts much later.
     fn answer_connect(&mut self, id: SocketId) {
-        let SimSocket { host, port, .. } = self.network.sockets[id];
+        let SimSocket { host, port, dialed, .. } = self.network.sockets[id];
+        if dialed.is_some_and(|at| self.names.node_at(at.ip()) != Some(host)) {
+            return self.transmit(id, SimPacket::Close);
+        }
         let is_bound = self.nodes[host].process.as_ref().is_some_and(|process| match port {
             CONTROLLER_PORT => self.layout.is_controller(host) && !process.is_standalone,
             _ => self.layout.is_broker(host),
