@@ -136,6 +136,7 @@ impl Bootstrap {
         let mut cluster = Cluster::new(&self.bootstrap)?;
         cluster.set_timeout(self.timeout.map_or(default, Duration::from_secs));
         cluster.set_warns_of_shared_address(true);
+        cluster.set_awaits_first_broker(self.timeout.is_some());
         Ok(cluster)
     }
 }

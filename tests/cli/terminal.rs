@@ -75,3 +75,12 @@ fn a_refused_connection_is_named_while_it_is_retried() {
     let said = format!("{} refuses connections; trying for", broker.address());
     assert!(message.contains(&said), "{message}");
 }
+
+#[test]
+fn a_given_timeout_waits_for_a_broker_that_does_not_listen_yet() {
+    let mut broker = Broker::start();
+    broker.stop();
+    let line = ["consume", "t", "--timeout", "3", "--brokers", &broker.address()];
+    let message = crate::broker::failure(millstream(&line));
+    assert!(message.contains("refuses connections; trying for"), "{message}");
+}

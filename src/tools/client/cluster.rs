@@ -116,6 +116,7 @@ pub struct Cluster {
     timeout: Duration,
     read_committed: bool,
     warns_of_shared_address: bool,
+    awaits_first_broker: bool,
 }
 
 impl Cluster {
@@ -156,6 +157,7 @@ impl Cluster {
             timeout: TIMEOUT,
             read_committed: false,
             warns_of_shared_address: false,
+            awaits_first_broker: false,
         })
     }
 
@@ -198,6 +200,11 @@ impl Cluster {
     /// follow from it do not name that cause.
     pub fn set_warns_of_shared_address(&mut self, warns: bool) {
         self.warns_of_shared_address = warns;
+    }
+
+    /// Makes the lookup of a topic wait for the whole timeout although no broker has answered yet.
+    pub fn set_awaits_first_broker(&mut self, awaits: bool) {
+        self.awaits_first_broker = awaits;
     }
 
     /// The newest protocol that all connected brokers have enabled.
@@ -514,8 +521,10 @@ impl Cluster {
                 }
                 Err(error) => error,
             };
-            // Nobody waits two minutes for what was never there.
-            if self.brokers.is_empty() && matches!(error, ClientError::Unreachable { .. }) {
+            // A wrong address is not worth the default timeout of two minutes.
+            let is_absent =
+                self.brokers.is_empty() && matches!(error, ClientError::Unreachable { .. });
+            if is_absent && !self.awaits_first_broker {
                 return Err(error);
             }
             if error.code() != Some(ErrorCode::UnknownTopicOrPartition) {
