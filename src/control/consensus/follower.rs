@@ -90,6 +90,8 @@ impl Quorum {
         let mut addresses = self.configured_addresses();
         addresses.extend(self.other_voters(|_| true).into_iter().map(|(_, address)| address));
         addresses.extend(self.standing.last_leader.clone());
+        // These are names, and only a call to the name itself strikes one off.
+        addresses.extend(self.standing.possible_rivals.iter().cloned());
         for address in addresses {
             if self.can_call(CallPurpose::Seek, &address) {
                 self.call(CallPurpose::Seek, address, self.fetch_call(Duration::ZERO, 1));

@@ -112,6 +112,19 @@ fn a_recovery_has_the_whole_log_and_happens_once() {
 }
 
 #[test]
+fn a_recovered_node_leads_although_the_other_names_have_several_addresses() {
+    let mut world = cluster(0, 3, 0);
+    (0..3).for_each(|index| world.kill(index));
+    world.recover(2);
+    world.start(2);
+    let (now, quorum) = (world.clock(2), world.nodes[2].quorum.as_mut().unwrap());
+    for host in ["host0", "host1"] {
+        quorum.resolved(now, host, vec![[127, 0, 0, 1].into(), [127, 0, 0, 2].into()]);
+    }
+    world.run_until(ms(5000), |world| world.leader() == Some(2));
+}
+
+#[test]
 fn old_voters_end_even_with_a_quorum_of_their_own_and_their_broker_changes_sides() {
     for (seed, controllers) in [(0, 3), (1, 3), (2, 5), (3, 5)] {
         let (mut world, broker) = (cluster(seed, controllers, 1), controllers);
