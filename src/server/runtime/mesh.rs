@@ -20,6 +20,8 @@ pub(super) struct Mesh {
     /// Messages for which the queue had no room, and those to the core itself.
     waiting: Vec<VecDeque<Message>>,
     wakers: Vec<Waker>,
+    /// The sender that is looked at first. It rotates, since a turn may end before all queues are empty.
+    next_sender: usize,
 }
 
 impl Mesh {
@@ -33,6 +35,7 @@ impl Mesh {
                 incoming: Vec::new(),
                 waiting: (0..count).map(|_| VecDeque::new()).collect(),
                 wakers: wakers.to_vec(),
+                next_sender: 0,
             })
             .collect();
         for from in 0..count {
@@ -69,19 +72,38 @@ impl Mesh {
     /// The next message, and who sent it.
     pub(super) fn receive(&mut self) -> Option<(ShardId, Message)> {
         let own = self.shard.index();
-        if let Some(message) = self.waiting[own].pop_front() {
-            return Some((self.shard, message));
+        for from in (self.next_sender..self.incoming.len()).chain(0..self.next_sender) {
+            let message = match from == own {
+                true => self.waiting[own].pop_front(),
+                false => self.incoming[from].pop().ok(),
+            };
+            if let Some(message) = message {
+                self.next_sender = from + 1;
+                return Some((ShardId::new(u16::try_from(from).expect("few cores")), message));
+            }
         }
-        let arrived = self.incoming.iter_mut().enumerate();
-        arrived.into_iter().find_map(|(from, queue)| {
-            let message = queue.pop().ok()?;
-            Some((ShardId::new(u16::try_from(from).expect("few cores")), message))
-        })
+        None
     }
 
     /// Whether anything waits to be received or handed over.
     pub(super) fn has_work(&self) -> bool {
         self.waiting.iter().any(|waiting| !waiting.is_empty())
             || self.incoming.iter().any(|queue| !queue.is_empty())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_busy_sender_does_not_starve_the_others() {
+        let mut meshes = Mesh::new(&[(); 3].map(|()| Waker::new().unwrap()));
+        for mesh in &mut meshes {
+            (0..2).for_each(|_| mesh.send(ShardId::new(1), Message::Serve));
+            mesh.flush();
+        }
+        let senders = core::iter::from_fn(|| meshes[1].receive()).map(|(from, _)| from.index());
+        assert_eq!(senders.collect::<Vec<_>>(), [0, 1, 2, 0, 1, 2]);
     }
 }
