@@ -156,6 +156,7 @@ fn unsent_responses_stay_within_the_bound_and_all_arrive() {
 fn clients_that_never_read_make_way_only_when_others_wait() {
     let mut node = wide_node();
     let first = node.deaf_client(&unequal(0));
+    let frugal = node.deaf_client(&metadata(&["one"], false));
     node.pass(20_000);
     assert!(node.is_connected(first));
     for client in 1..100 {
@@ -165,5 +166,6 @@ fn clients_that_never_read_make_way_only_when_others_wait() {
     let reader = node.client(&unequal(100));
     node.pass_until(1000, |node| !node.responses(reader).is_empty());
     assert!(!node.is_connected(first));
+    assert!(node.is_connected(frugal), "closing it frees next to nothing");
     assert!(node.unsent_bytes() < MEMORY_BYTES / 2);
 }

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 
 use super::unsent::Unsent;
 use crate::connection::{Inbox, Outbox, Permits, Pipeline};
-use crate::handlers::{Access, OperationId, PendingWrites, Software};
+use crate::handlers::{Access, LARGE_RESPONSE_BYTES, OperationId, PendingWrites, Software};
 use crate::planted::{Bug, planted};
 use crate::quota;
 use crate::types::{ConnectionId, Instant, Map};
@@ -323,12 +323,15 @@ impl Connections {
     pub(super) fn hoarding(&self, now: Instant) -> Vec<ConnectionId> {
         let Some(stall_max) = self.unsent.stall_max() else { return Vec::new() };
         let holders = self.connections.iter().filter_map(|(_, (id, open))| {
+            // A response that waits behind a pending request has not been offered to the client.
             let is_stalled = open.party == Party::Client
-                && open.unsent_bytes() > 0
+                && !open.outbox.is_empty()
                 && !open.flushing
                 && now.since(open.last_active) > stall_max;
+            // Records stay in tails and files, so closing a slow consumer would free nothing.
             let shared_bytes = if open.holds_shared { open.unsent_bytes() } else { 0 };
-            is_stalled.then_some((Reverse(open.counted_bytes as u64 + shared_bytes), *id))
+            let held = open.counted_bytes as u64 + shared_bytes;
+            (is_stalled && held > LARGE_RESPONSE_BYTES as u64).then_some((Reverse(held), *id))
         });
         let mut holders: Vec<_> = holders.collect();
         holders.sort_unstable();
