@@ -179,6 +179,8 @@ fn a_container_takes_the_variables_of_bitnamis_image() {
     let kept = overrides(&[]);
     assert!(!kept.contains("node.id") && kept.contains(" log.dirs=/var/lib/millstream "), "{kept}");
     fs::write(directory.join("meta.properties"), "node.id=2\n").unwrap();
+    assert!(!overrides(&[]).contains("controller.quorum.voters"), "its siblings would not join");
+    fs::create_dir(directory.join("__cluster_metadata-0")).unwrap();
     assert_eq!(
         (overrides(&[("KAFKA_CFG_LOG_DIRS", "/a")]), cluster_id()),
         (taken.into(), "\n".into())
