@@ -161,7 +161,11 @@ fn what_kafka_has_written_and_what_no_log_knows_ends_the_start() {
     fs::create_dir(data.join("added-0")).unwrap();
     assert!(refusal(&broker).contains("added-0"));
 
-    fs::remove_file(checkpoint).unwrap();
+    // After a start that has found nothing of Kafka's, its files say nothing about later crashes.
+    fs::remove_dir(data.join("added-0")).unwrap();
+    broker.restart();
+    broker.stop();
+    assert!(!checkpoint.exists() && checkpoint.with_extension("old").exists());
     fs::remove_dir_all(data.join("wal")).unwrap();
     fs::create_dir(data.join("wal")).unwrap();
     assert!(refusal(&broker).contains("no write-ahead log knows its segments"));

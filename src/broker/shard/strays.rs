@@ -13,7 +13,8 @@ use crate::io::{DiskOp, FileName};
 use crate::log::{Finding, LogDirectory, METADATA_BYTES_MAX, METADATA_FILE, topic_id_in};
 use crate::metadata::Image;
 use crate::store::{
-    DELETED_SUFFIX, FUTURE_SUFFIX, STRAY_SUFFIX, Sources, is_name_aside, name_aside,
+    DELETED_SUFFIX, FUTURE_SUFFIX, STRAY_SUFFIX, Sources, is_name_aside, kafka_checkpoints,
+    name_aside,
 };
 use crate::trace::Event;
 use crate::types::{PartitionIndex, TopicPartition, Uuid};
@@ -88,6 +89,14 @@ impl Shard {
         let (root, boot) = (self.root(), self.boot());
         let mut strays =
             Strays { marker_removals: boot.others.marker_removals(), ..Strays::default() };
+        let first = (boot.directory_id, &root, &boot.entries[..]);
+        for (_, parent, entries) in std::iter::once(first).chain(boot.others.readable()) {
+            for name in kafka_checkpoints(entries) {
+                let (from, to) = (parent.join(name), parent.join(&format!("{name}.old")));
+                let sync = DiskOp::SyncDirectory { path: parent.clone() };
+                strays.marker_removals.extend([DiskOp::Rename { from, to }, sync]);
+            }
+        }
         if boot.clean {
             // It goes before anything is appended, so that it never stands beside newer data.
             let remove = DiskOp::Remove { path: root.join(CLEAN_MARKER) };

@@ -75,7 +75,9 @@ pub use self::start::{
     DamagedRecord, PartitionSource, Recovery, RecoveryFault, Returning, Sources,
 };
 pub use self::strays::STRAY_SUFFIX;
-pub use self::survey::{LastUse, clean_marker, has_kafka_run, refuse_partitions_of_kafka};
+pub use self::survey::{
+    LastUse, clean_marker, has_kafka_run, kafka_checkpoints, refuse_partitions_of_kafka,
+};
 pub use crate::partition::Marker;
 
 /// Where an answer goes: an item of an operation of some shard.

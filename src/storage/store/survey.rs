@@ -16,8 +16,14 @@ const EMPTY_CHECKPOINT_BYTES: u64 = 4;
 
 /// Whether Apache Kafka has had partitions in the log directory with these entries.
 pub fn has_kafka_run(entries: &[DirectoryEntry]) -> bool {
-    let is_checkpoint = |entry: &&DirectoryEntry| KAFKA_CHECKPOINTS.contains(&&*entry.name);
-    entries.iter().filter(is_checkpoint).any(|entry| entry.len > EMPTY_CHECKPOINT_BYTES)
+    kafka_checkpoints(entries).next().is_some()
+}
+
+/// The names of the files that show it. A start that has passed the survey renames them, or the broker's
+/// own torn writes would count as Kafka's ever after.
+pub fn kafka_checkpoints(entries: &[DirectoryEntry]) -> impl Iterator<Item = &str> {
+    let filled = entries.iter().filter(|entry| entry.len > EMPTY_CHECKPOINT_BYTES);
+    filled.map(|entry| &*entry.name).filter(|name| KAFKA_CHECKPOINTS.contains(name))
 }
 
 /// Why the start ends if Kafka has added partitions to the log `directory`, which has these `names`. As
