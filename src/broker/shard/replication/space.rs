@@ -67,7 +67,8 @@ impl Shard {
         {
             return false;
         }
-        // Records of `acks=1` have to reach the successor first. Coordinators have none, and go on writing.
+        // The records of `acks=1` so far have to reach the successor first. Coordinators have none, and go on
+        // writing.
         let awaited_end = match partition.settings.is_internal {
             true => partition.high_watermark().offset,
             false => partition.end().offset,

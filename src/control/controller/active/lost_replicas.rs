@@ -59,9 +59,10 @@ impl ActiveController {
         }
         if let Some(first) = lost.first() {
             self.events.push(Event::ClusterProblem(format!(
-                "broker {broker} was restored from a backup, and was the last in-sync replica of {} \
-                 partition(s), such as {}. They have no leader, since other replicas may have newer \
-                 records: start those, then run `millstream cluster elect-leaders --unclean`",
+                "broker {broker} was restored from a backup or has set a replica aside, and was the \
+                 last in-sync replica of {} partition(s), such as {}. They have no leader, since \
+                 other replicas may have newer records. Compare them, then run `millstream cluster \
+                 elect-leaders TOPIC --unclean`: it elects broker {broker} only if no other replica runs",
                 lost.len(),
                 self.name_of(*first)
             )));
