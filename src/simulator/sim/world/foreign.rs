@@ -3,11 +3,11 @@
 
 use super::{FIRST_REPLICATED_SEED, World};
 use crate::io::{DiskDone, DiskOp, FileName};
-use crate::log::{FileKind, file_name};
+use crate::log::{FileKind, METADATA_FILE, file_name};
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
 use crate::record::{BatchBuilder, BatchOptions, NewRecord};
-use crate::sim::client::TOPICS;
+use crate::sim::client::{FLEETING, TOPICS};
 use crate::sim::settings::directories;
 use crate::trace::Event;
 use crate::types::{Offset, Timestamp};
@@ -62,12 +62,20 @@ impl World {
         }
     }
 
+    /// A crash can leave the directory of a deleted topic without its id. The next topic of that name cannot
+    /// tell whose segments those are.
+    fn is_of_deleted_topic(&mut self, directory: &str) -> bool {
+        directory.contains(FLEETING)
+            && !self.names_in(&FileName::new(directory)).iter().any(|name| name == METADATA_FILE)
+    }
+
     /// After a failed sync, a power cut may bring back files that the broker took for removed.
     pub(super) fn note_stray(&mut self, event: &Event) {
         if let Event::StraySegments { from, .. } = event
             && self.foreign.planted.as_deref() != Some(from)
             && self.disks.counts().syncs_failed == 0
             && !planted(Bug::ShortenUnsynced)
+            && !self.is_of_deleted_topic(from)
         {
             self.model.broken("recovery", format!("the broker set its own segments aside: {from}"));
         }
