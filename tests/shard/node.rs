@@ -10,7 +10,7 @@ use millstream::io::DiskRequest;
 use millstream::protocol::Response;
 use millstream::protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
 use millstream::protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
-use millstream::protocol::{Array, ResponseHeader};
+use millstream::protocol::{Array, CallFailure, ResponseHeader};
 use millstream::shard::{Effect, Input, Shard, ShardConfig};
 use millstream::types::{Address, ConnectionId, Instant, Now, ShardId, Timestamp, Uuid};
 
@@ -236,9 +236,10 @@ impl Node {
                 self.inputs.push_back(Input::Message { from: ShardId::FIRST, message });
             }
             // The controller's checks of the broker stay without a verdict.
-            Effect::Connect { address, .. } if address.port != 9093 => {}
+            Effect::Connect { address, .. } if address.port() != 9093 => {}
             Effect::Connect { connection, .. } if self.link == Link::Down => {
-                self.inputs.push_back(Input::NotConnected { connection, is_refused: true });
+                let failure = CallFailure::Refused;
+                self.inputs.push_back(Input::NotConnected { connection, failure });
             }
             Effect::Connect { connection, .. } => {
                 let other =
