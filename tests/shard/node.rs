@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 use millstream::config::Endpoint;
 use millstream::connection::Piece;
 use millstream::io::DiskRequest;
+use millstream::peers::NameLookup;
 use millstream::protocol::Response;
 use millstream::protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
 use millstream::protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
@@ -234,6 +235,10 @@ impl Node {
             }
             Effect::Send { message, .. } => {
                 self.inputs.push_back(Input::Message { from: ShardId::FIRST, message });
+            }
+            Effect::Resolve(host) => {
+                let result = Ok(vec![(Ipv4Addr::LOCALHOST, 0).into()]);
+                self.inputs.push_back(Input::Resolved(NameLookup { host, result }.into()));
             }
             // The controller's checks of the broker stay without a verdict.
             Effect::Connect { address, .. } if address.port() != 9093 => {}
