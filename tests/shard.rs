@@ -7,6 +7,8 @@ mod allocations;
 mod controller_away;
 #[path = "shard/crowds.rs"]
 mod crowds;
+#[path = "shard/journal.rs"]
+mod journal;
 #[path = "shard/node.rs"]
 mod node;
 #[path = "shard/stopping.rs"]

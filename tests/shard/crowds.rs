@@ -136,7 +136,8 @@ fn equal_metadata_responses_share_their_bytes_until_the_image_changes() {
 #[test]
 fn unsent_responses_stay_within_the_bound_and_all_arrive() {
     let small = |_| metadata(&["one"], false).repeat(300);
-    let kinds: [(&dyn Fn(usize) -> Vec<u8>, usize); 3] =
+    type RequestOf<'a> = &'a dyn Fn(usize) -> Vec<u8>;
+    let kinds: [(RequestOf<'_>, usize); 3] =
         [(&unequal, 1), (&|_| log_directories(), 1), (&small, 300)];
     for (request, responses) in kinds {
         let mut node = wide_node();

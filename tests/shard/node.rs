@@ -45,6 +45,9 @@ struct End {
 pub struct Node {
     pub shard: Shard,
     pub link: Link,
+    /// Requests to the disk wait for [`Node::answer_stalled`].
+    pub is_disk_stalled: bool,
+    stalled: Vec<DiskRequest>,
     disk: Disk,
     inputs: VecDeque<Input>,
     ends: BTreeMap<ConnectionId, End>,
@@ -75,6 +78,8 @@ impl Node {
         let mut node = Self {
             shard: Shard::new(config),
             link: Link::Up,
+            is_disk_stalled: false,
+            stalled: Vec::new(),
             disk: Disk::default(),
             inputs: [Input::Start].into(),
             ends: BTreeMap::new(),
@@ -148,6 +153,14 @@ impl Node {
         let pieces = outboxes.flat_map(|outbox| outbox.pieces().map(bytes_of));
         let distinct: BTreeSet<_> = pieces.map(|bytes| (bytes.as_ptr(), bytes.len())).collect();
         distinct.iter().map(|(_, len)| len).sum()
+    }
+
+    /// Answers the disk requests that have waited so far.
+    pub fn answer_stalled(&mut self) {
+        for DiskRequest { owner, token, op } in std::mem::take(&mut self.stalled) {
+            self.inputs.push_back(Input::Disk { owner, token, result: self.disk.perform(op) });
+        }
+        self.settle();
     }
 
     /// Moves the clock without a turn.
@@ -230,6 +243,7 @@ impl Node {
 
     fn carry_out(&mut self, effect: Effect) {
         match effect {
+            Effect::Disk(request) if self.is_disk_stalled => self.stalled.push(request),
             Effect::Disk(DiskRequest { owner, token, op }) => {
                 self.inputs.push_back(Input::Disk { owner, token, result: self.disk.perform(op) });
             }

@@ -63,9 +63,16 @@ fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
     }
 }
 
-/// Whether the unit tests of `consensus`, `controller` or `replication` catch the bug instead.
+/// Whether a unit test or `tests/shard` catches the bug instead.
 fn is_for_unit_tests(bug: &Bug) -> bool {
-    *bug == Bug::AcceptStaleFetch
+    // Few seeds meet the last three, so each change of the simulator would need a long search.
+    let named = [
+        Bug::AcceptStaleFetch,
+        Bug::DecideBeforeCommit,
+        Bug::ShortenBeforeCommit,
+        Bug::SortCarriedFirst,
+    ];
+    named.contains(bug)
         || ["Quorum", "Controller"].iter().any(|prefix| format!("{bug:?}").starts_with(prefix))
 }
 

@@ -433,3 +433,39 @@ fn apply(
     state.sequence = sequence;
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::io::MemoryRange;
+    use crate::planted::plant;
+    use crate::types::{PartitionIndex, Position};
+
+    fn sorted(unsorted: [(u64, EntryKind); 3]) -> [(u64, EntryKind); 3] {
+        let mut entries = unsorted.map(|(sequence, kind)| ReplayedEntry {
+            meta: EntryMeta {
+                kind,
+                partition: TopicPartition { topic: Uuid::ZERO, partition: PartitionIndex::new(0) },
+                sequence: PartitionSequence::new(sequence),
+                segment_base_offset: Offset::ZERO,
+                position: Position::ZERO,
+            },
+            lsn: Lsn::new(0),
+            payload: MemoryRange::copy_of(&[]),
+        });
+        sort(&mut entries);
+        entries.map(|entry| (entry.meta.sequence.get(), entry.meta.kind))
+    }
+
+    /// Replayed first, a block would bring its batches back as raw bytes, without index entries.
+    #[test]
+    fn a_carried_block_is_replayed_after_the_batches_that_it_holds() {
+        let [first, block, second] =
+            [(1, EntryKind::Append), (1, EntryKind::Carry), (2, EntryKind::Append)];
+        assert_eq!(sorted([second, block, first]), [first, block, second]);
+        plant(Some(Bug::SortCarriedFirst));
+        let wrong = sorted([second, block, first]);
+        plant(None);
+        assert_ne!(wrong, [first, block, second]);
+    }
+}

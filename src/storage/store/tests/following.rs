@@ -277,12 +277,21 @@ fn a_power_cut_leaves_the_log_before_or_after_a_change() {
     (0..40).for_each(run);
 }
 
+fn is_noticed(bug: Bug) -> bool {
+    plant(Some(bug));
+    let result = std::panic::catch_unwind(|| (0..400).for_each(run));
+    plant(None);
+    result.is_err()
+}
+
 #[test]
 fn the_entries_of_a_removed_replica_would_be_noticed() {
-    plant(Some(Bug::ReviveRemovedReplica));
-    let result = std::panic::catch_unwind(|| (0..40).for_each(run));
-    plant(None);
-    assert!(result.is_err());
+    assert!(is_noticed(Bug::ReviveRemovedReplica));
+}
+
+#[test]
+fn a_shortening_before_its_commit_would_be_noticed() {
+    assert!(is_noticed(Bug::ShortenBeforeCommit));
 }
 
 #[test]
