@@ -59,22 +59,22 @@ def divergence(cluster):
 
 @case("chaos")
 def zombie_leader(cluster):
-    """A leader that was frozen for longer than its session acknowledges nothing when it wakes up."""
+    """A leader that was frozen for longer than its session acknowledges no acks=all, and soon no acks=1 either."""
     three_brokers(cluster, {})
     admin.create(cluster, "events", [[1, 2, 3]])
     admin.write(cluster, "events", "before")
     zombie = cluster.leader("events")
-    streams = {acks: socket.create_connection((zombie.host, CLIENT_PORT), 60) for acks in (1, -1)}
+    stream = socket.create_connection((zombie.host, CLIENT_PORT), 60)
     with faults.cut_off(cluster, zombie):
         zombie.freeze()
         cluster.settle()
         admin.write(cluster, "events", "after")
-        responses = {
-            acks: wire.send(stream, "Produce", 11, **admin.production("events", "zombie", acks, 500))
-            for acks, stream in streams.items()
-        }
+        receive = wire.send(stream, "Produce", 11, **admin.production("events", "zombie", -1, 500))
         zombie.thaw()
-        expect("acknowledged acks", [acks for acks, receive in responses.items() if not wire.errors(receive())], [])
+        expect("acks=all is refused", bool(wire.errors(receive())), True)
+        cluster.wait("the leader to be stranded", lambda: zombie.says("lacks in-sync followers"))
+        refusal = admin.offer(zombie, "events", "zombie", acks=1).error_code
+        expect("the error of acks=1", refusal, codes.NOT_LEADER_OR_FOLLOWER)
     expect("the records", admin.read(cluster, "events"), ["before", "after"])
     return compare_replicas(cluster)
 
