@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::context::{Context, Frame, Handled};
 use super::operation::Kind;
 use super::peer::{Answer, Ask, PartitionSize};
+use crate::metadata::DirectoryState;
 use crate::protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse,
     DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -103,6 +104,7 @@ impl DescribeLogDirs {
     pub(super) fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32) {
         let broker = ctx.image.brokers.get(&ctx.identity.node);
         let directories = broker.map_or(&[][..], |broker| &broker.log_directories);
+        let directories: Vec<_> = directories.iter().filter(|it| !is_retired(ctx, it)).collect();
         let partitions: Vec<_> = directories.iter().map(|it| self.partitions_in(it.id)).collect();
         let topics: Vec<Vec<DescribeLogDirsTopic<'_>>> = partitions
             .iter()
@@ -150,6 +152,15 @@ impl DescribeLogDirs {
         });
         topics.filter(|(_, partitions)| !partitions.is_empty()).collect()
     }
+}
+
+/// An offline directory is no longer a problem once it has left `log.dirs` and its replicas are elsewhere.
+fn is_retired(ctx: &Context<'_>, directory: &DirectoryState) -> bool {
+    let path = directory.path.trim_end_matches('/');
+    let mut states = ctx.image.topics().flat_map(|topic| &topic.partitions);
+    !directory.is_online
+        && ctx.settings.log_directories.iter().all(|it| it.trim_end_matches('/') != path)
+        && states.all(|state| state.log_directory != directory.id)
 }
 
 impl Item {

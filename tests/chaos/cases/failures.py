@@ -360,6 +360,7 @@ def failed_directory(cluster):
         with faults.killed(cluster, node):
             disk.power_on()
             node.settings["log.dirs"] = directories
+    cluster.run("cluster", "health", "--wait", "60s")
     return traffic.finish()
 
 
