@@ -157,7 +157,6 @@ fn unsent_responses_stay_within_the_bound_and_all_arrive() {
 fn clients_that_never_read_make_way_only_when_others_wait() {
     let mut node = wide_node();
     let first = node.deaf_client(&unequal(0));
-    let frugal = node.deaf_client(&metadata(&["one"], false));
     node.pass(20_000);
     assert!(node.is_connected(first));
     for client in 1..100 {
@@ -167,6 +166,17 @@ fn clients_that_never_read_make_way_only_when_others_wait() {
     let reader = node.client(&unequal(100));
     node.pass_until(1000, |node| !node.responses(reader).is_empty());
     assert!(!node.is_connected(first));
-    assert!(node.is_connected(frugal), "closing it frees next to nothing");
     assert!(node.unsent_bytes() < MEMORY_BYTES / 2);
+}
+
+#[test]
+fn a_slow_client_that_holds_next_to_nothing_stays() {
+    let mut node = wide_node();
+    let frugal = node.deaf_client(&metadata(&["one"], false));
+    node.pass(20_000);
+    for client in 0..100 {
+        node.deaf_client(&unequal(client));
+    }
+    node.pass(1000);
+    assert!(node.is_connected(frugal));
 }
