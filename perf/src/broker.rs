@@ -22,12 +22,13 @@ const PORTS: Range<u32> = 20_000..30_000;
 /// Lines of its log that are shown when it does not start.
 const LOG_LINES: usize = 10;
 
-/// A running broker.
+/// A running broker. In a cluster it is the first node, and its methods cover all nodes.
 pub(crate) struct Broker {
     pub(crate) address: String,
     child: Child,
     started: Instant,
     log: PathBuf,
+    other_nodes: Vec<Broker>,
 }
 
 /// An address on loopback that nobody uses. It is none of those that the kernel gives to clients:
@@ -65,7 +66,24 @@ impl Broker {
         let started = Instant::now();
         let name = command.get_program().to_string_lossy().into_owned();
         let child = command.spawn().map_err(|error| format!("{name}: {error}"))?;
-        Ok(Self { address: address.to_owned(), child, started, log: log.to_owned() })
+        let (address, log) = (address.to_owned(), log.to_owned());
+        Ok(Self { address, child, started, log, other_nodes: Vec::new() })
+    }
+
+    pub(crate) fn add_node(&mut self, node: Self) {
+        self.other_nodes.push(node);
+    }
+
+    fn nodes(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(&self.other_nodes)
+    }
+
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = &str> {
+        self.nodes().map(|node| node.address.as_str())
+    }
+
+    pub(crate) fn pids(&self) -> impl Iterator<Item = u32> {
+        self.nodes().map(|node| node.child.id())
     }
 
     /// Waits for the first ApiVersions answer; the time since the process was started.
@@ -82,6 +100,9 @@ impl Broker {
             }
             std::thread::sleep(Duration::from_micros(200));
         }
+        for node in &mut self.other_nodes {
+            node.await_answer()?;
+        }
         Ok(self.started.elapsed())
     }
 
@@ -89,7 +110,7 @@ impl Broker {
     /// since the process was started.
     pub(crate) fn await_topics(&self) -> Result<Duration> {
         let mut cluster = Cluster::new(&self.address)?;
-        while cluster.brokers().map_or(true, BTreeMap::is_empty) {
+        while cluster.brokers().map_or(0, BTreeMap::len) < self.nodes().count() {
             if self.started.elapsed() > PATIENCE {
                 return Err("the broker does not join its cluster".into());
             }
@@ -120,18 +141,26 @@ impl Broker {
     }
 
     fn memory(&self, name: &str) -> Result<u64> {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
-        let line = status.lines().find_map(|line| line.strip_prefix(name));
-        let kib = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
-        Ok(kib.ok_or("the broker ended")? * 1024)
+        let of_node = |pid| -> Result<u64> {
+            let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+            let line = status.lines().find_map(|line| line.strip_prefix(name));
+            let kib = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
+            Ok(kib.ok_or("the broker ended")? * 1024)
+        };
+        self.pids().map(of_node).sum()
     }
 
     /// Ends it in order.
     pub(crate) fn stop(mut self) -> Result<()> {
-        kill_process(Pid::from_child(&self.child), Signal::TERM)?;
+        for node in self.nodes() {
+            kill_process(Pid::from_child(&node.child), Signal::TERM)?;
+        }
         let asked = Instant::now();
-        while self.child.try_wait()?.is_none() && asked.elapsed() < PATIENCE {
-            std::thread::sleep(Duration::from_millis(5));
+        let others = self.other_nodes.iter_mut().map(|node| &mut node.child);
+        for child in others.chain([&mut self.child]) {
+            while child.try_wait()?.is_none() && asked.elapsed() < PATIENCE {
+                std::thread::sleep(Duration::from_millis(5));
+            }
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use crate::Result;
 pub(crate) type Figures = BTreeMap<String, f64>;
 
 /// Their names in the order in which people read them.
-pub(crate) const NAMES: [&str; 38] = [
+pub(crate) const NAMES: [&str; 42] = [
     "topics made ms",
     "start ms",
     "all partitions served ms",
@@ -27,6 +27,7 @@ pub(crate) const NAMES: [&str; 38] = [
     "ack p50 ms",
     "ack p99 ms",
     "ack p99.9 ms",
+    ACK_MAX,
     "end to end p50 ms",
     "end to end p99 ms",
     "end to end p99.9 ms",
@@ -42,16 +43,25 @@ pub(crate) const NAMES: [&str; 38] = [
     "peak memory MiB",
     "memory KiB each",
     "context switches per MiB",
+    PAGE_FAULTS,
     "device bytes per byte",
+    DEVICE_WRITES,
+    DEVICE_READS,
     "generator CPU s/GiB",
     GENERATOR_LATE,
     "cores taken by the host %",
     "ack p99, last quarter by first",
     "CPU, last quarter by first",
     MEMORY_GROWTH,
-    "errors",
+    ERRORS,
     FAILURES,
 ];
+pub(crate) const ACK_MAX: &str = "ack max ms";
+pub(crate) const PAGE_FAULTS: &str = "page faults per MiB";
+pub(crate) const DEVICE_WRITES: &str = "device writes MB/s";
+pub(crate) const DEVICE_READS: &str = "device reads MB/s";
+/// Refused, unanswered and lost requests, including those of the warm-up.
+pub(crate) const ERRORS: &str = "errors";
 /// How late the generator was with 1 in 1,000 records, which its latencies have in them.
 const GENERATOR_LATE: &str = "generator late p99.9 ms";
 /// The memory that a broker holds, when it has had time to settle.
@@ -70,7 +80,7 @@ pub(crate) fn of(part: &Part, resident_bytes_max: u64) -> Figures {
         ("consumed MB/s", part.consumed.mb_per_second),
         ("peak memory MiB", mib(resident_bytes_max as f64)),
         ("generator CPU s/GiB", part.generator_cpu_seconds / part.gib()),
-        ("errors", part.errors.values().sum::<u64>() as f64),
+        (ERRORS, part.errors.values().sum::<u64>() as f64),
         (FAILURES, part.errors.get(&Fault::GivenUp.to_string()).copied().unwrap_or(0) as f64),
     ];
     if let Some(used) = part.brokers {
@@ -82,6 +92,7 @@ pub(crate) fn of(part: &Part, resident_bytes_max: u64) -> Figures {
             ("cores busy", used.cpu_seconds / part.seconds),
             ("context switches per MiB", used.context_switches as f64 / mib(bytes)),
             ("device bytes per byte", used.device_bytes as f64 / bytes),
+            (DEVICE_WRITES, used.device_bytes as f64 / 1e6 / part.seconds),
         ]);
     }
     let mut figures: Figures =
@@ -89,6 +100,7 @@ pub(crate) fn of(part: &Part, resident_bytes_max: u64) -> Figures {
     for (name, of) in [("ack", &part.ack), ("end to end", &part.end_to_end)] {
         figures.extend(latencies(name, of));
     }
+    figures.extend(part.ack.quantiles_ms.get("max").map(|ms| (ACK_MAX.to_owned(), *ms)));
     if let Some(transactions) = &part.transactions {
         figures.insert("transactions a second".to_owned(), transactions.per_second);
         figures.extend(latencies("commit", &transactions.commit));

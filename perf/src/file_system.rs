@@ -43,7 +43,7 @@ impl JournaledFileSystem {
 pub(crate) fn isolate_mounts() -> Result<()> {
     // SAFETY: only the mount table is unshared; descriptors and memory stay as they are.
     unsafe { unshare_unsafe(UnshareFlags::NEWNS) }
-        .map_err(|error| format!("--file-systems needs root to mount them: {error}"))?;
+        .map_err(|error| format!("mounting file systems needs root: {error}"))?;
     output_of(Command::new("mount").args(["--make-rprivate", "/"])).map(drop)
 }
 

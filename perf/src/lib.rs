@@ -1,20 +1,25 @@
 //! Measures brokers beside each other; `perf/README.md` says how to use it. The program is
 //! `examples/perf.rs`.
 
+mod background;
 mod broker;
 mod chart;
+mod counters;
 mod figures;
 mod file_system;
 mod foreign_load;
 mod groups;
 mod kafka;
 mod limit;
+mod lines;
 mod load;
 mod memory;
 mod nats;
 mod peer;
 mod run;
+mod site;
 mod table;
+mod throttle;
 mod turn;
 mod workload;
 
@@ -37,6 +42,7 @@ struct CommandLine {
 #[derive(Subcommand)]
 enum Command {
     Run(run::RunArgs),
+    Lines(lines::LinesArgs),
     /// `millstream serve`, built from this source
     #[command(hide = true)]
     Serve(ServeArgs),
@@ -53,6 +59,7 @@ enum Command {
 pub fn run() -> ExitCode {
     let result = match CommandLine::parse().command {
         Command::Run(args) => run::run(&args),
+        Command::Lines(args) => lines::run(&args),
         Command::Serve(args) => serve::run(&args).map_err(Into::into),
         Command::Bench(args) => bench::run(&args).map_err(Into::into),
         Command::Consumers(args) => groups::consumers::run(&args),

@@ -7,6 +7,7 @@ use std::process::Command;
 use serde::Deserialize;
 
 use crate::broker::Broker;
+use crate::site::{Layout, Node, Site};
 use crate::{Result, kafka, nats};
 
 /// A broker with settings of its own.
@@ -21,6 +22,9 @@ pub(crate) struct Peer {
     settings: Vec<String>,
     #[serde(default)]
     cpus: Vec<usize>,
+    /// For Millstream only.
+    #[serde(default)]
+    pub(crate) layout: Layout,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
@@ -51,27 +55,51 @@ impl Peer {
         Ok(Self { binary, ..peer.clone() })
     }
 
-    /// Starts the broker in a directory of its own; what is there already is used. Nothing has been
-    /// awaited when this returns.
-    pub(crate) fn start(
-        &self,
-        directory: &Path,
-        address: &str,
-        settings: &[String],
-    ) -> Result<Broker> {
+    /// The same peer as another build, if it is Millstream and names no build of its own.
+    pub(crate) fn or_binary(self, binary: Option<&Path>) -> Self {
+        let binary = binary.filter(|_| self.program == Program::Millstream).map(Path::to_owned);
+        Self { binary: self.binary.clone().or(binary), ..self }
+    }
+
+    /// Starts all nodes; data that the site has already is used. Nothing has been awaited when this
+    /// returns.
+    pub(crate) fn start(&self, site: &Site, settings: &[String]) -> Result<Broker> {
         let settings = [&self.settings[..], settings].concat();
-        let command = match self.program {
-            Program::Kafka => kafka::serve(&directory.join("kafka"), address, &settings)?,
-            Program::Nats => nats::serve(&directory.join("nats"), address, &settings)?,
-            Program::Millstream => {
-                let this = std::env::current_exe()?;
-                let mut command = Command::new(self.binary.as_ref().unwrap_or(&this));
-                command.args(["serve", "--listen", address, "--data"]).arg(directory.join("data"));
-                command.args(settings.iter().flat_map(|setting| ["--set", setting]));
-                command
-            }
-        };
-        Broker::start(command, address, &self.cpus, &directory.join("log"))
+        let mut nodes = site.nodes.iter().map(|node| -> Result<Broker> {
+            let Node { directory, address, .. } = node;
+            let command = match self.program {
+                Program::Kafka => kafka::serve(&directory.join("kafka"), address, &settings)?,
+                Program::Nats => nats::serve(&directory.join("nats"), address, &settings)?,
+                Program::Millstream => self.serve(site, node, &settings)?,
+            };
+            Broker::start(command, address, &self.cpus, &directory.join("log"))
+        });
+        let mut broker = nodes.next().ok_or("a peer needs at least one node")??;
+        for node in nodes {
+            broker.add_node(node?);
+        }
+        site.throttle(&broker)?;
+        Ok(broker)
+    }
+
+    /// The command that runs a node of Millstream.
+    fn serve(&self, site: &Site, node: &Node, settings: &[String]) -> Result<Command> {
+        let this = std::env::current_exe()?;
+        let mut command = Command::new(self.binary.as_ref().unwrap_or(&this));
+        command.args(["serve", "--listen", &node.address]);
+        command.args(["--set", &format!("log.dirs={}", node.log_dirs.join(","))]);
+        if let Some(controller) = &node.controller {
+            let all: Vec<&str> =
+                site.nodes.iter().filter_map(|it| it.controller.as_deref()).collect();
+            command.args(["--node-id", &node.id.to_string(), "--controller-listen", controller]);
+            command.args(["--join", &all.join(",")]);
+        }
+        command.args(settings.iter().flat_map(|setting| ["--set", setting]));
+        Ok(command)
+    }
+
+    pub(crate) fn is_kafka(&self) -> bool {
+        self.program == Program::Kafka
     }
 
     /// Whether it speaks a protocol that our generator does not.

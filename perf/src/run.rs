@@ -27,18 +27,25 @@ pub(crate) struct RunArgs {
     /// system calls do. Ratios are to the first [default: the workload's, mostly millstream,kafka]
     #[arg(long, value_delimiter = ',')]
     peers: Vec<String>,
+    /// Seconds of the same load before the measured ones: Kafka's first ones go into compiling itself
+    #[arg(long, default_value_t = 10)]
+    warm_up: u64,
+    #[command(flatten)]
+    options: RoundOptions,
+}
+
+/// The options that `run` and `lines` share.
+#[derive(Debug, Args)]
+pub(crate) struct RoundOptions {
     /// How often each peer has its turn
     #[arg(long, default_value_t = 3)]
     rounds: usize,
     /// Seconds that are measured in each turn [default: the workload's, or 10]
     #[arg(long)]
     seconds: Option<u64>,
-    /// Seconds of the same load before that: Kafka's first ones go into compiling itself
-    #[arg(long, default_value_t = 10)]
-    warm_up: u64,
     /// Who generates the load: `millstream bench`, or kafka-producer-perf-test for workloads that it can do
     #[arg(long, value_enum, default_value = "millstream")]
-    generator: Generator,
+    pub(crate) generator: Generator,
     /// Where brokers keep their data meanwhile
     #[arg(long, default_value = "target/perf")]
     data: PathBuf,
@@ -47,7 +54,25 @@ pub(crate) struct RunArgs {
     file_systems: Vec<JournaledFileSystem>,
     /// Keep the results in this directory, as JSON, as a table and as a picture
     #[arg(long)]
-    results: Option<PathBuf>,
+    pub(crate) results: Option<PathBuf>,
+}
+
+impl RoundOptions {
+    /// The file systems to measure on; `None` is the one of `--data`.
+    pub(crate) fn prepare_file_systems(&self) -> Result<Vec<Option<JournaledFileSystem>>> {
+        if self.file_systems.is_empty() {
+            return Ok(vec![None]);
+        }
+        isolate_mounts()?;
+        Ok(self.file_systems.iter().copied().map(Some).collect())
+    }
+}
+
+/// Seconds of load before the measured ones.
+#[derive(Clone, Copy)]
+pub(crate) struct WarmUp {
+    pub(crate) kafka: u64,
+    pub(crate) others: u64,
 }
 
 /// What is kept of a workload.
@@ -69,52 +94,73 @@ struct PeerResults<'a> {
 }
 
 /// A workload, and what has been measured with it so far.
-struct Measured {
+pub(crate) struct Measured {
     workload: Workload,
-    file_system: Option<JournaledFileSystem>,
+    /// The workload's name, followed by that of the file system if one was chosen.
+    title: String,
+    pub(crate) file_system: Option<JournaledFileSystem>,
     peers: Vec<Contender>,
     rounds: Vec<(String, Vec<Figures>)>,
     /// Of each peer's last turn.
     manifests: Vec<Manifest>,
+    /// The errors of each peer's failed turns.
+    failures: Vec<Vec<String>>,
 }
 
-/// Runs all that was asked for. Each round has all workloads, so that what a machine's neighbours do for
-/// some minutes falls on all of them alike.
+/// Runs all that was asked for.
 ///
 /// # Errors
 /// There is no such workload or peer, or a turn failed.
 pub(crate) fn run(args: &RunArgs) -> Result<()> {
     let found =
         args.workloads.iter().map(|text| workload::find(text)).collect::<Result<Vec<_>>>()?;
-    let mut file_systems: Vec<_> = args.file_systems.iter().copied().map(Some).collect();
-    if file_systems.is_empty() {
-        file_systems.push(None);
-    } else {
-        isolate_mounts()?;
-    }
+    let file_systems = args.options.prepare_file_systems()?;
     let mut all = Vec::new();
     for workload in found.iter().flatten() {
         for file_system in &file_systems {
-            all.push(Measured::new(workload.clone(), *file_system, &args.peers)?);
+            let mut measured = Measured::new(workload.clone(), *file_system);
+            for name in if args.peers.is_empty() { &workload.peers } else { &args.peers } {
+                measured.add_peer(name, Contender::find(name)?);
+            }
+            all.push(measured);
         }
     }
-    let mut failed = 0;
-    for round in 1..=args.rounds {
-        for measured in &mut all {
-            eprintln!("{}: {round} of {}", measured.workload.name, args.rounds);
-            failed += measured.take_turns(args);
-            if let Some(directory) = &args.results {
+    take_rounds(&mut all, &args.options, WarmUp { kafka: args.warm_up, others: args.warm_up })?;
+    check_turns(&all)
+}
+
+/// Measures, and prints a table for each workload. Each round has all workloads, so that what a
+/// machine's neighbours do for some minutes falls on all of them alike.
+///
+/// # Errors
+/// The results could not be written. Failed turns are only recorded: see [`check_turns`].
+pub(crate) fn take_rounds(
+    all: &mut [Measured],
+    options: &RoundOptions,
+    warm_up: WarmUp,
+) -> Result<()> {
+    for round in 1..=options.rounds {
+        for measured in &mut *all {
+            eprintln!("{}: {round} of {}", measured.title, options.rounds);
+            measured.take_turns(options, warm_up);
+            if let Some(directory) = &options.results {
                 measured.keep(directory)?;
             }
         }
     }
-    for measured in &all {
+    for measured in all {
         println!("{}\n\n{}", measured.workload.asks, measured.table());
     }
-    if failed > 0 {
-        return Err(format!("{failed} turns failed").into());
-    }
     Ok(())
+}
+
+/// # Errors
+/// A turn failed.
+pub(crate) fn check_turns(all: &[Measured]) -> Result<()> {
+    match all.iter().flat_map(|measured| &measured.failures).flatten().count() {
+        0 => Ok(()),
+        failed => Err(format!("{failed} turns failed").into()),
+    }
 }
 
 /// What says something on other machines too: where things lay on this one does not.
@@ -124,33 +170,41 @@ fn without_paths(mut manifest: Manifest) -> Manifest {
 }
 
 impl Measured {
-    /// Nothing yet, with these peers or else with the workload's own.
-    fn new(
-        mut workload: Workload,
-        file_system: Option<JournaledFileSystem>,
-        peers: &[String],
-    ) -> Result<Self> {
-        if let Some(kind) = file_system {
-            workload.name = format!("{}-{}", workload.name, kind.name());
-        }
-        let names = if peers.is_empty() { &workload.peers[..] } else { peers };
-        let peers = names.iter().map(|name| Contender::find(name)).collect::<Result<Vec<_>>>()?;
-        let rounds = names.iter().map(|name| (name.clone(), Vec::new())).collect();
-        let manifests = vec![Manifest::new(); peers.len()];
-        Ok(Self { workload, file_system, peers, rounds, manifests })
+    /// Without peers yet.
+    pub(crate) fn new(workload: Workload, file_system: Option<JournaledFileSystem>) -> Self {
+        let name = &workload.name;
+        let title = file_system.map_or(name.clone(), |kind| format!("{name}-{}", kind.name()));
+        let (peers, rounds, manifests, failures) = Default::default();
+        Self { workload, title, file_system, peers, rounds, manifests, failures }
     }
 
-    /// Lets each peer have a turn. Answers how many failed.
-    fn take_turns(&mut self, args: &RunArgs) -> usize {
-        let turn = Turn {
-            seconds: args.seconds.or(self.workload.seconds).unwrap_or(SECONDS),
-            warm_up: args.warm_up,
-            generator: args.generator,
-            directory: args.data.join("turn"),
-            file_system: self.file_system,
-        };
-        let mut failed = 0;
+    pub(crate) fn add_peer(&mut self, name: &str, peer: Contender) {
+        self.peers.push(peer);
+        self.rounds.push((name.to_owned(), Vec::new()));
+        self.manifests.push(Manifest::new());
+        self.failures.push(Vec::new());
+    }
+
+    pub(crate) fn workload_name(&self) -> &str {
+        &self.workload.name
+    }
+
+    /// Each peer's name, the figures of its good turns, and the errors of its failed ones.
+    pub(crate) fn outcomes(&self) -> impl Iterator<Item = (&str, &[Figures], &[String])> {
+        let peers = self.rounds.iter().zip(&self.failures);
+        peers.map(|((name, rounds), failures)| (name.as_str(), &rounds[..], &failures[..]))
+    }
+
+    /// Lets each peer have a turn.
+    fn take_turns(&mut self, options: &RoundOptions, warm_up: WarmUp) {
         for (at, peer) in self.peers.iter().enumerate() {
+            let turn = Turn {
+                seconds: options.seconds.or(self.workload.seconds).unwrap_or(SECONDS),
+                warm_up: if peer.is_kafka() { warm_up.kafka } else { warm_up.others },
+                generator: options.generator,
+                directory: options.data.join("turn"),
+                file_system: self.file_system,
+            };
             match peer.take_turn(&self.workload, &turn) {
                 Ok((figures, manifest)) => {
                     self.rounds[at].1.push(figures);
@@ -159,15 +213,14 @@ impl Measured {
                 // The others may take hours, and their figures are good.
                 Err(error) => {
                     eprintln!("perf: {}: {error}", self.rounds[at].0);
-                    failed += 1;
+                    self.failures[at].push(error.to_string());
                 }
             }
         }
-        failed
     }
 
     fn table(&self) -> String {
-        table(&self.workload.name, &self.rounds)
+        table(&self.title, &self.rounds)
     }
 
     fn keep(&self, directory: &Path) -> Result<()> {
@@ -176,7 +229,7 @@ impl Measured {
             PeerResults { name, medians: figures::medians(rounds), rounds, manifest }
         });
         let peers = peers.collect();
-        let Workload { name, asks, .. } = &self.workload;
+        let (name, asks) = (&self.title, &self.workload.asks);
         let text = format!("{asks}\n\n    perf {command}\n\n{}", self.table());
         let results = Results { workload: name, asks, command, peers };
         fs::create_dir_all(directory)?;

@@ -1,28 +1,22 @@
 //! One measurement: a new broker, what comes before, and the load itself.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::sync::mpsc::{RecvTimeoutError, channel};
-use std::thread;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use millstream::client::{Cluster, Patience};
 use millstream::load::report::Manifest;
-use rustix::fs::{Advice, fadvise};
 
-use crate::broker::{Broker, free_address};
-use crate::figures::{self, Figures};
+use crate::broker::Broker;
+use crate::figures::{self, Figures, PAGE_FAULTS};
 use crate::file_system::{JournaledFileSystem, LoopMount};
-use crate::limit::Limit;
+use crate::limit::{Limit, Trial};
 use crate::load::{Load, Seen};
 use crate::peer::Peer;
+use crate::site::Site;
 use crate::workload::{End, Workload};
-use crate::{Result, kafka, memory, nats};
+use crate::{Result, background, counters, kafka, memory, nats};
 
-/// In the paths of partitions whose data are cold.
-const OLD: &str = "/old-";
-/// A fast reader reads some hundred megabytes in that time.
-const COLD_INTERVAL: Duration = Duration::from_millis(300);
 /// How long topics may take to be there.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -58,6 +52,15 @@ impl Contender {
         })
     }
 
+    pub(crate) fn is_kafka(&self) -> bool {
+        matches!(self, Self::Broker(peer) if peer.is_kafka())
+    }
+
+    /// Whether it brings file systems of its own.
+    pub(crate) fn has_disks(&self) -> bool {
+        matches!(self, Self::Broker(peer) if peer.layout.disk_bytes_per_second.is_some())
+    }
+
     pub(crate) fn take_turn(
         &self,
         workload: &Workload,
@@ -67,8 +70,8 @@ impl Contender {
             fs::remove_dir_all(&turn.directory)?;
         }
         fs::create_dir_all(&turn.directory)?;
-        let mount = turn.file_system.map(|kind| LoopMount::over(&turn.directory, kind));
-        let mount = mount.transpose()?;
+        let kind = turn.file_system.filter(|_| !self.has_disks());
+        let mount = kind.map(|kind| LoopMount::over(&turn.directory, kind)).transpose()?;
         // The device is still busy with what the one before has left.
         rustix::fs::sync();
         let figures = match self {
@@ -77,7 +80,12 @@ impl Contender {
             }
             Self::Broker(peer) => drive(peer, workload, turn),
             Self::Limit(limit) => {
-                let figures = limit.run(&turn.directory, turn.seconds, &workload.load);
+                let figures = limit.run(&Trial {
+                    directory: &turn.directory,
+                    warm_up: Duration::from_secs(turn.warm_up),
+                    time: Duration::from_secs(turn.seconds),
+                    load: &workload.load,
+                });
                 figures.map(|figures| (figures, Manifest::new()))
             }
         };
@@ -101,10 +109,10 @@ struct Prepared {
 }
 
 /// Starts a broker, and does what comes before the load.
-fn prepare(peer: &Peer, workload: &Workload, directory: &Path) -> Result<Prepared> {
-    let address = free_address()?;
-    let start = || peer.start(directory, &address, &workload.settings);
+fn prepare(peer: &Peer, workload: &Workload, site: &Site) -> Result<Prepared> {
+    let start = || peer.start(site, &workload.settings);
     let mut broker = start()?;
+    let address = broker.address.clone();
     let mut times = vec![("start ms", broker.await_answer()?)];
     broker.await_topics()?;
     let resident_before = broker.resident_bytes()?;
@@ -123,7 +131,7 @@ fn prepare(peer: &Peer, workload: &Workload, directory: &Path) -> Result<Prepare
             End::Stop => broker.stop()?,
             End::Kill => drop(broker),
         }
-        forget(directory, "")?;
+        background::forget_all(&site.directory);
         broker = start()?;
         times = vec![("start ms", broker.await_answer()?)];
         times.push(("all partitions served ms", broker.await_topics()?));
@@ -145,27 +153,25 @@ fn create(workload: &Workload, address: &str) -> Result<String> {
 }
 
 fn drive(peer: &Peer, workload: &Workload, turn: &Turn) -> Result<(Figures, Manifest)> {
-    let directory = fs::canonicalize(&turn.directory)?;
-    let prepared = prepare(peer, workload, &directory)?;
+    // Declared first, so that the broker ends before its disks go.
+    let site = Site::new(turn, peer.layout)?;
+    let prepared = prepare(peer, workload, &site)?;
     let Prepared { broker, cpus, topics, .. } = &prepared;
     let beside = workload.beside.as_ref();
     let beside = beside.map(|load| Load::begin(&broker.address, &format!("{load}{topics}"), cpus));
     let beside = beside.transpose()?;
-    let measured = match turn.generator {
-        Generator::Millstream if workload.cold => {
-            while_cold(&directory, || measure(&prepared, workload, turn))
-        }
+    let measured = background::during(workload, &site, || match turn.generator {
         Generator::Millstream => measure(&prepared, workload, turn),
         Generator::Kafka => {
-            let figures = kafka::produce(broker, &workload.load, turn.seconds, (&directory, cpus));
+            let figures = kafka::produce(broker, &workload.load, turn, (&site.directory, cpus));
             figures.map(|figures| (figures, Manifest::new()))
         }
-    };
+    });
     let seen_beside = beside.map(Load::end).transpose()?;
     let (mut figures, manifest) = measured?;
     if let Some(seen) = seen_beside {
         // The broker's work for the other load is in them.
-        let mixed = ["CPU s/GiB", "records per CPU s", "context switches per MiB"];
+        let mixed = ["CPU s/GiB", "records per CPU s", "context switches per MiB", PAGE_FAULTS];
         figures.retain(|name, _| !mixed.contains(&name.as_str()));
         for (name, value) in seen {
             *figures.entry(name).or_default() += value;
@@ -184,11 +190,13 @@ fn measure(prepared: &Prepared, workload: &Workload, turn: &Turn) -> Result<(Fig
     let (load, Turn { seconds, warm_up, .. }) = (&workload.load, turn);
     let load = format!("{load}{topics} --duration {seconds} --warm-up {warm_up}");
     let load = Load::begin(&broker.address, &load, cpus)?;
-    let (seen, memory) = memory::watch(broker, *seconds, workload.steady, || load.outcome());
+    let outcome = || counters::watch(broker, turn, || load.outcome());
+    let ((seen, counted), memory) = memory::watch(broker, *seconds, workload.steady, outcome);
     let (mut figures, manifest) = match seen? {
         Seen::Groups(figures) => (figures, Manifest::new()),
         Seen::Bench(part, manifest) => {
             let mut figures = figures::of(&part, broker.resident_bytes_max()?);
+            figures.extend(counted.iter().flat_map(|counted| counted.figures(&part)));
             if let Some((each, used)) = workload.each.zip(part.brokers) {
                 let more = used.resident_bytes.saturating_sub(*resident_before) as f64;
                 figures.insert("memory KiB each".to_owned(), more / 1024.0 / each as f64);
@@ -198,38 +206,4 @@ fn measure(prepared: &Prepared, workload: &Workload, turn: &Turn) -> Result<(Fig
     };
     figures.extend(memory);
     Ok((figures, manifest))
-}
-
-/// Lets the kernel drop the files of old data again and again meanwhile: the first reader would bring
-/// them into its memory for the next one.
-fn while_cold<T>(directory: &Path, work: impl FnOnce() -> T) -> T {
-    let (end, ended) = channel::<()>();
-    let drop_old = move || {
-        while ended.recv_timeout(COLD_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-            // Files may go while they are looked for.
-            let _ = forget(directory, OLD);
-        }
-    };
-    thread::scope(|scope| {
-        scope.spawn(drop_old);
-        let done = work();
-        drop(end);
-        done
-    })
-}
-
-/// Lets the kernel drop files from its memory, so that they are read from the device: those with this
-/// in their paths.
-fn forget(directory: &Path, part: &str) -> Result<()> {
-    for entry in fs::read_dir(directory)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            forget(&path, part)?;
-        } else if path.to_string_lossy().contains(part) {
-            let file = fs::File::open(path)?;
-            file.sync_all()?;
-            fadvise(&file, 0, None, Advice::DontNeed)?;
-        }
-    }
-    Ok(())
 }

@@ -40,6 +40,9 @@ pub(crate) struct Workload {
     /// What topics named `old` have is read from the device each time.
     #[serde(default)]
     pub(crate) cold: bool,
+    /// A topic that moves between the broker's first two log directories, back and forth.
+    #[serde(default)]
+    pub(crate) moves: Option<String>,
     /// Settings of the brokers.
     #[serde(default)]
     pub(crate) settings: Vec<String>,
@@ -77,7 +80,7 @@ impl Workload {
     /// Whether it is a load for a new broker, and nothing else.
     pub(crate) fn is_plain(&self) -> bool {
         let is_alone = self.beside.is_none() && self.before.is_empty() && self.restart.is_none();
-        is_alone && self.topics.is_empty() && self.settings.is_empty()
+        is_alone && self.moves.is_none() && self.topics.is_empty() && self.settings.is_empty()
     }
 }
 

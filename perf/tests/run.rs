@@ -106,6 +106,25 @@ fn a_turn_runs_on_the_file_system_that_was_asked_for() {
     assert!(!directory.join("data/turn").exists());
 }
 
+#[test]
+fn the_figures_of_a_cluster_are_sums_over_its_nodes() {
+    let directory = scratch("cluster");
+    let text = "asks = 'Are all counted?'\nload = '--rate 1000 --partitions 3 --groups 0'\n";
+    run(&directory, "three", text, "--peers millstream-3-nodes --seconds 2");
+    let round = round(&directory, "three");
+    assert!(round["device bytes per byte"].as_f64().unwrap() >= 3.0, "{round}");
+    are_there(&round, &["ack max ms", "page faults per MiB"]);
+}
+
+#[test]
+fn goals_that_cannot_be_measured_are_reported_and_are_not_an_error() {
+    let options = ["lines", "1", "--generator", "kafka"];
+    let output = Command::new(program()).args(options).output().unwrap();
+    let said = String::from_utf8(output.stdout).unwrap();
+    assert!(output.status.success(), "{said}");
+    assert!(said.contains("| 0 of 3 | not measured (Kafka's generator cannot"), "{said}");
+}
+
 const TOPICS: &str = "[[topics]]\nname = 'few'\ncount = 1\npartitions = 4\n";
 
 #[test]

@@ -1,8 +1,10 @@
 //! Kafka's own load generator in place of ours: a second opinion.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 use std::str::FromStr;
+use std::time::Instant;
 
 use millstream::client::Cluster;
 use millstream::client::admin::{NewTopic, create_topic};
@@ -12,8 +14,9 @@ use millstream::prng::Prng;
 use super::java;
 use crate::Result;
 use crate::broker::{Broker, end_with_this_process};
-use crate::figures::{self, Figures};
+use crate::figures::{self, ACK_MAX, DEVICE_WRITES, ERRORS, Figures};
 use crate::foreign_load::ForeignLoad;
+use crate::turn::Turn;
 
 const TOPIC: &str = "second-opinion";
 /// Records before those that count, and by which it is known how many those have to be.
@@ -23,9 +26,11 @@ const PAYLOADS: usize = 1_000;
 /// What `kafka-producer-perf-test` says at its end.
 #[derive(PartialEq, Debug)]
 struct Summary {
+    /// Records whose send failed are not among them.
+    records: f64,
     records_per_second: f64,
-    /// p50, p99 and p99.9
-    latencies_ms: [f64; 3],
+    /// p50, p99, p99.9 and the maximum
+    latencies_ms: [f64; 4],
 }
 
 impl FromStr for Summary {
@@ -38,25 +43,38 @@ impl FromStr for Summary {
         };
         let found = || {
             Some(Self {
+                records: number("records sent")?,
                 records_per_second: number("records/sec")?,
-                latencies_ms: [number("ms 50th")?, number("ms 99th")?, number("ms 99.9th")?],
+                latencies_ms: [
+                    number("ms 50th")?,
+                    number("ms 99th")?,
+                    number("ms 99.9th")?,
+                    number("ms max")?,
+                ],
             })
         };
         found().ok_or_else(|| format!("kafka-producer-perf-test ended with\n{text}"))
     }
 }
 
-/// Produces for about so many seconds.
-pub(crate) fn produce(
-    broker: &Broker,
-    load: &str,
-    seconds: u64,
-    (directory, cpus): (&Path, &[usize]),
-) -> Result<Figures> {
+/// # Errors
+/// Kafka's generator cannot make this load.
+pub(crate) fn parse_load(load: &str) -> Result<ForeignLoad> {
     let load = ForeignLoad::parse(load)?;
     if load.groups > 0 {
         return Err("Kafka's generator has no consumers".into());
     }
+    Ok(load)
+}
+
+/// Produces for about the seconds of the turn.
+pub(crate) fn produce(
+    broker: &Broker,
+    load: &str,
+    turn: &Turn,
+    (directory, cpus): (&Path, &[usize]),
+) -> Result<Figures> {
+    let load = parse_load(load)?;
     let (partitions, replication_factor) = (Some(load.partitions), None);
     let topic = NewTopic { name: TOPIC, partitions, replication_factor, settings: &[] };
     create_topic(&mut Cluster::new(&broker.address)?, &topic)?;
@@ -70,20 +88,30 @@ pub(crate) fn produce(
         let text = String::from_utf8_lossy(&output.stdout);
         Ok(text.lines().last().unwrap_or_default().parse()?)
     };
-    let warm_up = run(WARM_UP_RECORDS.min(rate.map_or(u64::MAX, |rate| rate as u64 * 3)))?;
-    let records = (rate.unwrap_or(warm_up.records_per_second) * seconds as f64) as u64;
-    let processes = BrokerProcesses::find([&broker.address.parse()?]);
+    let warm_up_records = WARM_UP_RECORDS.min(rate.map_or(u64::MAX, |rate| rate as u64 * 3));
+    let begun = Instant::now();
+    let mut warm_up = run(warm_up_records)?;
+    while begun.elapsed().as_secs() < turn.warm_up {
+        warm_up = run(warm_up_records)?;
+    }
+    let records = (rate.unwrap_or(warm_up.records_per_second) * turn.seconds as f64) as u64;
+    let addresses: Vec<SocketAddr> = broker.addresses().flat_map(str::parse).collect();
+    let processes = BrokerProcesses::find(&addresses);
     let before = processes.used().ok_or("the broker ended")?;
     let summary = run(records)?;
     let used = processes.used().ok_or("the broker ended")?.since(before);
     let bytes = (records * load.record_size as u64) as f64;
-    let [p50, p99, p999] = summary.latencies_ms;
+    let [p50, p99, p999, max] = summary.latencies_ms;
     let mut figures = figures::of_processes(used, bytes, broker.resident_bytes_max()?);
+    let produced = summary.records_per_second * load.record_size as f64 / 1e6;
     let timed = [
-        ("produced MB/s", summary.records_per_second * load.record_size as f64 / 1e6),
+        ("produced MB/s", produced),
+        (DEVICE_WRITES, produced * used.device_bytes as f64 / bytes),
         ("ack p50 ms", p50),
         ("ack p99 ms", p99),
         ("ack p99.9 ms", p999),
+        (ACK_MAX, max),
+        (ERRORS, records as f64 - summary.records),
     ];
     figures.extend(timed.map(|(name, value)| (name.to_owned(), value)));
     Ok(figures)
@@ -126,7 +154,11 @@ mod tests {
     fn a_summary_is_read() {
         let text = "300000 records sent, 51234.5 records/sec (50.03 MB/sec), 400.12 ms avg latency, \
             900.00 ms max latency, 390 ms 50th, 800 ms 95th, 850 ms 99th, 890 ms 99.9th.";
-        let summary = Summary { records_per_second: 51234.5, latencies_ms: [390.0, 850.0, 890.0] };
+        let summary = Summary {
+            records: 300_000.0,
+            records_per_second: 51234.5,
+            latencies_ms: [390.0, 850.0, 890.0, 900.0],
+        };
         assert_eq!(text.parse(), Ok(summary));
         assert!("org.apache.kafka.common.errors.TimeoutException".parse::<Summary>().is_err());
     }

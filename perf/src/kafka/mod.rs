@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-pub(crate) use self::generator::produce;
+pub(crate) use self::generator::{parse_load, produce};
 use crate::Result;
 use crate::broker::free_address;
 use crate::peer::cache;

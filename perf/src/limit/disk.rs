@@ -6,15 +6,15 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use rustix::fs::OFlags;
+use rustix::fs::{Advice, OFlags, fadvise};
 
-use super::Used;
+use super::{Trial, Used};
 use crate::Result;
 use crate::figures::{Figures, of_histogram};
 
 /// A file of zeros is written over and over, as a write-ahead log is.
-const FILE_BYTES: usize = 256 << 20;
-const DEVICE_BLOCK_BYTES: usize = 4096;
+pub(super) const FILE_BYTES: usize = 256 << 20;
+pub(super) const DEVICE_BLOCK_BYTES: usize = 4096;
 const RECORD_BYTES: usize = 1 << 10;
 /// A log begins a new file after so much.
 const SEGMENT_BYTES: usize = 1 << 30;
@@ -31,17 +31,24 @@ struct Durable {
     position: usize,
 }
 
+/// Creates a file of [`FILE_BYTES`] zeros, and opens it for direct writes with this `sync` flag.
+pub(super) fn open_durable(directory: &Path, sync: OFlags) -> Result<File> {
+    let path = directory.join("durable");
+    let zeros = vec![0; 1 << 20];
+    let file = File::create(&path)?;
+    for at in (0..FILE_BYTES).step_by(zeros.len()) {
+        file.write_all_at(&zeros, at as u64)?;
+    }
+    file.sync_all()?;
+    // A direct write would first have to evict the cached pages that it covers.
+    fadvise(&file, 0, None, Advice::DontNeed)?;
+    let flags = (OFlags::DIRECT | sync).bits() as i32;
+    Ok(File::options().write(true).custom_flags(flags).open(path)?)
+}
+
 impl Durable {
     fn new(directory: &Path, bytes_max: usize, sync: OFlags) -> Result<Self> {
-        let path = directory.join("durable");
-        let zeros = vec![0; 1 << 20];
-        let file = File::create(&path)?;
-        for at in (0..FILE_BYTES).step_by(zeros.len()) {
-            file.write_all_at(&zeros, at as u64)?;
-        }
-        file.sync_all()?;
-        let flags = (OFlags::DIRECT | sync).bits() as i32;
-        let file = File::options().write(true).custom_flags(flags).open(path)?;
+        let file = open_durable(directory, sync)?;
         let memory = vec![7; bytes_max + DEVICE_BLOCK_BYTES];
         let from = memory.as_ptr().align_offset(DEVICE_BLOCK_BYTES);
         Ok(Self { file, memory, from, position: 0 })
@@ -75,13 +82,13 @@ pub(super) fn write_durably(directory: &Path, time: Duration, block: usize) -> R
 }
 
 /// So many records a second, all that are due in one write. Latencies count from when each was due.
-pub(super) fn write_at_rate(
-    directory: &Path,
-    time: Duration,
-    rate: u64,
-    sync: OFlags,
-) -> Result<Figures> {
-    let mut target = Durable::new(directory, FILE_BYTES / 4, sync)?;
+pub(super) fn write_at_rate(trial: &Trial<'_>, rate: u64, sync: OFlags) -> Result<Figures> {
+    let mut target = Durable::new(trial.directory, FILE_BYTES / 4, sync)?;
+    keep_rate(&mut target, trial.warm_up, rate)?;
+    keep_rate(&mut target, trial.time, rate)
+}
+
+fn keep_rate(target: &mut Durable, time: Duration, rate: u64) -> Result<Figures> {
     let (start, used, mut took) = (Instant::now(), Used::now()?, histogram()?);
     let due = |count: u64| start + Duration::from_nanos(count * 1_000_000_000 / rate);
     let mut written = 0;

@@ -4,6 +4,7 @@ mod copy;
 mod disk;
 mod echo;
 mod network;
+mod parallel;
 
 use std::fs;
 use std::path::Path;
@@ -17,28 +18,38 @@ use self::echo::Shape;
 use crate::Result;
 use crate::figures::Figures;
 
-/// Runs for some time, with a directory of its own. Some are told by the workload's load what to do.
-type Program = fn(&Path, Duration, &str) -> Result<Figures>;
+/// The conditions under which a limit runs.
+pub(crate) struct Trial<'a> {
+    pub(crate) directory: &'a Path,
+    /// Used by the writers at a rate and the parallel ones; the others have nothing to warm up.
+    pub(crate) warm_up: Duration,
+    pub(crate) time: Duration,
+    /// The workload's load, from which some limits take their options.
+    pub(crate) load: &'a str,
+}
 
-const PROGRAMS: [(&str, Program); 16] = [
-    ("write-16k", |directory, time, _| disk::write_durably(directory, time, 16 << 10)),
-    ("write-1m", |directory, time, _| disk::write_durably(directory, time, 1 << 20)),
-    ("write-5000", |directory, time, _| disk::write_at_rate(directory, time, 5_000, DSYNC)),
-    ("write-100", |directory, time, _| disk::write_at_rate(directory, time, 100, DSYNC)),
-    ("write-100-sync", |directory, time, _| {
-        disk::write_at_rate(directory, time, 100, OFlags::SYNC)
-    }),
-    ("pwrite-16k", |directory, time, _| disk::write_to_cache(directory, time, 16 << 10)),
-    ("pwrite-1m", |directory, time, _| disk::write_to_cache(directory, time, 1 << 20)),
-    ("copy", |_, time, _| copy::copy(time)),
-    ("send", |_, time, _| network::send(time)),
-    ("sendfile", |directory, time, _| network::send_file(directory, time)),
-    ("fetch", |directory, time, _| network::fetch(directory, time)),
-    ("echo-1", |_, time, _| echo::by_epoll(time, Shape::new(1))),
-    ("echo-5", |_, time, _| echo::by_epoll(time, Shape::new(5))),
-    ("epoll", |_, time, load| echo::by_epoll(time, Shape::parse(load)?)),
-    ("ring", |_, time, load| echo::by_ring(time, Shape::parse(load)?)),
-    ("glommio", |_, time, load| echo::by_glommio(time, Shape::parse(load)?)),
+type Program = fn(&Trial<'_>) -> Result<Figures>;
+
+const PROGRAMS: [(&str, Program); 19] = [
+    ("write-16k", |it| disk::write_durably(it.directory, it.time, 16 << 10)),
+    ("write-1m", |it| disk::write_durably(it.directory, it.time, 1 << 20)),
+    ("write-parallel", parallel::write),
+    ("write-transactions", parallel::commit_transactions),
+    ("write-5000", |it| disk::write_at_rate(it, 5_000, DSYNC)),
+    ("write-1000", |it| disk::write_at_rate(it, 1_000, DSYNC)),
+    ("write-100", |it| disk::write_at_rate(it, 100, DSYNC)),
+    ("write-100-sync", |it| disk::write_at_rate(it, 100, OFlags::SYNC)),
+    ("pwrite-16k", |it| disk::write_to_cache(it.directory, it.time, 16 << 10)),
+    ("pwrite-1m", |it| disk::write_to_cache(it.directory, it.time, 1 << 20)),
+    ("copy", |it| copy::copy(it.time)),
+    ("send", |it| network::send(it.time)),
+    ("sendfile", |it| network::send_file(it.directory, it.time)),
+    ("fetch", |it| network::fetch(it.directory, it.time)),
+    ("echo-1", |it| echo::by_epoll(it.time, Shape::new(1))),
+    ("echo-5", |it| echo::by_epoll(it.time, Shape::new(5))),
+    ("epoll", |it| echo::by_epoll(it.time, Shape::parse(it.load)?)),
+    ("ring", |it| echo::by_ring(it.time, Shape::parse(it.load)?)),
+    ("glommio", |it| echo::by_glommio(it.time, Shape::parse(it.load)?)),
 ];
 
 /// One of them.
@@ -53,8 +64,8 @@ impl Limit {
         Ok(Self(*program))
     }
 
-    pub(crate) fn run(self, directory: &Path, seconds: u64, load: &str) -> Result<Figures> {
-        (self.0)(directory, Duration::from_secs(seconds), load)
+    pub(crate) fn run(self, trial: &Trial<'_>) -> Result<Figures> {
+        (self.0)(trial)
     }
 }
 

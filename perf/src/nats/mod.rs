@@ -10,10 +10,10 @@ use std::process::Command;
 
 use self::connection::Connection;
 use crate::Result;
-use crate::broker::free_address;
 use crate::figures::Figures;
 use crate::foreign_load::ForeignLoad;
 use crate::peer::{Peer, cache};
+use crate::site::Site;
 use crate::turn::Turn;
 use crate::workload::Workload;
 
@@ -68,9 +68,8 @@ pub(crate) fn take_turn(peer: &Peer, workload: &Workload, turn: &Turn) -> Result
         return Err("NATS takes workloads that are a load alone".into());
     }
     let load = ForeignLoad::parse(&workload.load)?;
-    let directory = fs::canonicalize(&turn.directory)?;
-    let address = free_address()?;
-    let broker = peer.start(&directory, &address, &[])?;
-    let mut control = Connection::await_server(&address)?;
+    let site = Site::new(turn, peer.layout)?;
+    let broker = peer.start(&site, &[])?;
+    let mut control = Connection::await_server(&broker.address)?;
     generator::run(&broker, &mut control, &load, turn)
 }

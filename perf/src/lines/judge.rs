@@ -1,0 +1,259 @@
+//! Decides from figures whether goals are reached. Performs no I/O.
+
+use std::collections::BTreeMap;
+
+use super::goals::{Condition, Goal, Pairing, Reading};
+use crate::figures::{ERRORS, Figures, Spread};
+
+/// The figures of each round, or the reason why there are none.
+pub(super) type Outcomes = BTreeMap<Pairing, Result<Vec<Figures>, String>>;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Verdict {
+    Reached,
+    /// With a reason if the figures alone do not show it.
+    NotReached(Option<String>),
+    NotMeasured(String),
+}
+
+impl Verdict {
+    /// The verdict on several goals that must all be reached.
+    pub(super) fn of_all<'a>(verdicts: impl IntoIterator<Item = &'a Self>) -> Self {
+        let mut all = Self::Reached;
+        for verdict in verdicts {
+            match verdict {
+                Self::NotReached(_) => return Self::NotReached(None),
+                Self::NotMeasured(_) if all == Self::Reached => all = verdict.clone(),
+                Self::NotMeasured(_) | Self::Reached => {}
+            }
+        }
+        all
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct JudgedCondition {
+    pub(super) condition: Condition,
+    pub(super) ours: Option<f64>,
+    pub(super) reference: Option<f64>,
+    pub(super) verdict: Verdict,
+}
+
+#[derive(Debug)]
+pub(super) struct JudgedGoal {
+    pub(super) first: JudgedCondition,
+    pub(super) alternative: Option<JudgedCondition>,
+}
+
+impl JudgedGoal {
+    /// Either condition is enough. A miss is certain only if both were measured.
+    pub(super) fn verdict(&self) -> &Verdict {
+        match (&self.first.verdict, self.alternative.as_ref().map(|it| &it.verdict)) {
+            (_, Some(other @ Verdict::Reached))
+            | (Verdict::NotReached(_), Some(other @ Verdict::NotMeasured(_))) => other,
+            (first, _) => first,
+        }
+    }
+}
+
+pub(super) fn judge(goal: &Goal, outcomes: &Outcomes) -> JudgedGoal {
+    let first = judge_condition(goal.condition(), outcomes);
+    let mut alternative = goal.alternative().map(|it| judge_condition(it, outcomes));
+    if goal.or.as_ref().is_some_and(|or| or.if_reference_misses)
+        && let Some(judged) = alternative.as_mut().filter(|it| it.verdict == Verdict::Reached)
+        && let Some(stand_in) = judged.condition.reference.clone()
+    {
+        let reason = format!("does not apply: {} meets the bound above", stand_in.of.peer);
+        let in_our_place = Condition { ours: stand_in, ..goal.condition() };
+        judged.verdict = match judge_condition(in_our_place, outcomes).verdict {
+            Verdict::Reached => Verdict::NotReached(Some(reason)),
+            Verdict::NotReached(_) => Verdict::Reached,
+            unknown @ Verdict::NotMeasured(_) => unknown,
+        };
+    }
+    JudgedGoal { first, alternative }
+}
+
+fn judge_condition(condition: Condition, outcomes: &Outcomes) -> JudgedCondition {
+    let ours = values(&condition.ours, outcomes);
+    let reference = condition.reference.as_ref().map(|it| values(it, outcomes)).transpose();
+    let unknown = ours.as_ref().err().or(reference.as_ref().err()).cloned();
+    let (ours, reference) = (ours.unwrap_or_default(), reference.ok().flatten());
+    let (ours, reference) = match &unknown {
+        None if condition.worst_round => worst_round(&condition, &ours, reference.as_deref()),
+        _ => (median(ours), reference.and_then(median)),
+    };
+    let judged = ours.map(|ours| ours / reference.unwrap_or(1.0)).filter(|it| it.is_finite());
+    let verdict = match (errors(&condition, outcomes), unknown, judged) {
+        (Some(errors), ..) => Verdict::NotReached(Some(errors)),
+        (_, Some(reason), _) => Verdict::NotMeasured(reason),
+        (.., None) => Verdict::NotMeasured("the reference is 0".to_owned()),
+        (.., Some(judged)) if condition.bound.holds(judged) => Verdict::Reached,
+        _ => Verdict::NotReached(None),
+    };
+    JudgedCondition { condition, ours, reference, verdict }
+}
+
+/// The figure in each round. Fails unless every round has it.
+fn values(reading: &Reading, outcomes: &Outcomes) -> Result<Vec<f64>, String> {
+    let Reading { of, figure } = reading;
+    let rounds = outcomes.get(of).map(Result::as_ref).transpose().map_err(Clone::clone)?;
+    let rounds = rounds.filter(|rounds| !rounds.is_empty());
+    let rounds = rounds.ok_or_else(|| format!("{} had no turn", of.peer))?;
+    let values: Option<Vec<f64>> = rounds.iter().map(|it| it.get(figure).copied()).collect();
+    values.ok_or_else(|| format!("a turn of {} has no {figure}", of.peer))
+}
+
+fn median(values: Vec<f64>) -> Option<f64> {
+    Spread::over(values).map(|spread| spread.median)
+}
+
+/// Our value and the reference's in the round with the worst ratio.
+fn worst_round(
+    condition: &Condition,
+    ours: &[f64],
+    reference: Option<&[f64]>,
+) -> (Option<f64>, Option<f64>) {
+    let reference_at = |round: usize| reference.and_then(|values| values.get(round).copied());
+    let badness =
+        |round: usize| condition.bound.badness(ours[round] / reference_at(round).unwrap_or(1.0));
+    let worst = (0..ours.len()).max_by(|a, b| badness(*a).total_cmp(&badness(*b)));
+    (worst.map(|round| ours[round]), worst.and_then(reference_at))
+}
+
+/// The errors of our build in any round, on either side. Those of other peers do not count: Kafka
+/// refuses transactional requests in normal operation.
+fn errors(condition: &Condition, outcomes: &Outcomes) -> Option<String> {
+    let mut pairings = condition.readings().map(|it| &it.of).filter(|of| of.is_ours());
+    pairings.find_map(|of| {
+        let rounds = outcomes.get(of)?.as_ref().ok()?;
+        let count: f64 = rounds.iter().filter_map(|round| round.get(ERRORS)).sum();
+        (count > 0.0).then(|| format!("{count} errors with {} in {}", of.peer, of.workload))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MISSED: Verdict = Verdict::NotReached(None);
+    const HALF_OF_KAFKA: &str = "reference = { peer = 'kafka' }\nbound = '<= 0.5'";
+
+    /// Each peer's figure `x`, round by round.
+    fn outcomes(peers: &[(&str, &[f64])]) -> Outcomes {
+        let round = |value: &f64| Figures::from([("x".to_owned(), *value)]);
+        peers.iter().map(|(peer, x)| (pairing(peer), Ok(x.iter().map(round).collect()))).collect()
+    }
+
+    fn pairing(peer: &str) -> Pairing {
+        Pairing { workload: "w".to_owned(), peer: peer.to_owned() }
+    }
+
+    fn add_error(outcomes: &mut Outcomes, peer: &str) {
+        let rounds = outcomes.get_mut(&pairing(peer)).unwrap().as_mut().unwrap();
+        rounds[0].insert(ERRORS.to_owned(), 1.0);
+    }
+
+    fn verdict(goal: &str, outcomes: &Outcomes) -> Verdict {
+        let goal = toml::from_str(&format!("workload = 'w'\nfigure = 'x'\n{goal}")).unwrap();
+        judge(&goal, outcomes).verdict().clone()
+    }
+
+    #[test]
+    fn the_ratio_of_the_medians_is_judged() {
+        let with = |ours| outcomes(&[("millstream", ours), ("kafka", &[1.0, 10.0, 11.0])]);
+        assert_eq!(verdict(HALF_OF_KAFKA, &with(&[90.0, 5.0, 4.0])), Verdict::Reached);
+        assert_eq!(verdict(HALF_OF_KAFKA, &with(&[0.1, 5.1, 6.0])), MISSED);
+    }
+
+    #[test]
+    fn without_a_reference_the_figure_itself_is_judged() {
+        assert_eq!(
+            verdict("bound = '<= 1.15'", &outcomes(&[("millstream", &[1.1])])),
+            Verdict::Reached
+        );
+        assert_eq!(verdict("bound = '<= 1.15'", &outcomes(&[("millstream", &[1.2])])), MISSED);
+    }
+
+    #[test]
+    fn the_worst_round_has_the_worst_ratio() {
+        let all = outcomes(&[("millstream", &[40.0, 6.0, 1.0]), ("kafka", &[100.0, 10.0, 20.0])]);
+        assert_eq!(verdict(HALF_OF_KAFKA, &all), Verdict::Reached);
+        assert_eq!(verdict(&format!("{HALF_OF_KAFKA}\nworst_round = true"), &all), MISSED);
+        assert_eq!(verdict("bound = '>= 2'\nworst_round = true", &all), MISSED);
+    }
+
+    #[test]
+    fn our_errors_in_any_round_are_a_miss() {
+        let mut all = outcomes(&[("millstream", &[1.0, 1.0, 1.0]), ("kafka", &[10.0])]);
+        add_error(&mut all, "kafka");
+        assert_eq!(verdict(HALF_OF_KAFKA, &all), Verdict::Reached);
+        add_error(&mut all, "millstream");
+        assert!(matches!(verdict(HALF_OF_KAFKA, &all), Verdict::NotReached(Some(_))));
+    }
+
+    #[test]
+    fn errors_of_the_reference_count_only_if_it_is_our_build() {
+        for (peer, counts) in [("millstream-1-disk", true), ("millstream@released", false)] {
+            let mut all = outcomes(&[("millstream", &[1.0]), (peer, &[1.0])]);
+            add_error(&mut all, peer);
+            let goal = format!("reference = {{ peer = '{peer}' }}\nbound = '<= 1'");
+            assert_eq!(verdict(&goal, &all) != Verdict::Reached, counts, "{peer}");
+        }
+    }
+
+    #[test]
+    fn a_missing_side_is_not_measured_and_has_a_reason() {
+        let unknown = |reason: &str| Verdict::NotMeasured(reason.to_owned());
+        let mut all = outcomes(&[("millstream", &[1.0])]);
+        assert_eq!(verdict(HALF_OF_KAFKA, &all), unknown("kafka had no turn"));
+        for (kafka, reason) in [
+            (Err("no Java".to_owned()), "no Java"),
+            (Ok(vec![Figures::new()]), "a turn of kafka has no x"),
+            (Ok(vec![[("x".to_owned(), 0.0)].into()]), "the reference is 0"),
+        ] {
+            all.insert(pairing("kafka"), kafka);
+            assert_eq!(verdict(HALF_OF_KAFKA, &all), unknown(reason));
+        }
+    }
+
+    #[test]
+    fn either_condition_reaches_a_goal() {
+        let goal =
+            format!("{HALF_OF_KAFKA}\nor = {{ reference = {{ peer = 'disk' }}, bound = '<= 2' }}");
+        let with = |ours, disk| {
+            verdict(
+                &goal,
+                &outcomes(&[("millstream", &[ours]), ("kafka", &[10.0]), ("disk", disk)]),
+            )
+        };
+        assert_eq!(with(4.0, &[1.0]), Verdict::Reached);
+        assert_eq!(with(8.0, &[4.0]), Verdict::Reached);
+        assert_eq!(with(9.0, &[4.0]), MISSED);
+        assert_eq!(with(4.0, &[]), Verdict::Reached);
+        assert!(matches!(with(9.0, &[]), Verdict::NotMeasured(_)));
+    }
+
+    #[test]
+    fn the_disk_is_an_excuse_only_if_it_misses_the_goal_itself() {
+        let goal = "reference = { peer = 'kafka' }\nbound = '< 1'\n\
+                    or = { reference = { peer = 'disk' }, bound = '<= 2', if_reference_misses = true }";
+        let with = |ours, disk| {
+            verdict(
+                goal,
+                &outcomes(&[("millstream", &[ours]), ("kafka", &[10.0]), ("disk", &[disk])]),
+            )
+        };
+        assert_eq!(with(15.0, 11.0), Verdict::Reached);
+        assert_eq!(with(15.0, 9.0), MISSED);
+        assert_eq!(with(23.0, 11.0), MISSED);
+    }
+
+    #[test]
+    fn a_line_needs_all_of_its_goals() {
+        let unknown = Verdict::NotMeasured("why".to_owned());
+        assert_eq!(Verdict::of_all(&[Verdict::Reached, Verdict::Reached]), Verdict::Reached);
+        assert_eq!(Verdict::of_all([&unknown, &Verdict::Reached]), unknown);
+        assert_eq!(Verdict::of_all([&unknown, &MISSED, &Verdict::Reached]), MISSED);
+    }
+}
