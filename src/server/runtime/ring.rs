@@ -34,6 +34,10 @@ const MEMORY_PAUSE: Duration = Duration::from_millis(10);
 /// Zeros that are written at once where no space can be reserved.
 const ZEROS_BYTES: usize = 1 << 20;
 
+/// Reads of this size go to a kernel thread at once. Otherwise the core itself allocates the pages that the
+/// kernel reads ahead into, and copies them, while its clients wait.
+const LARGE_READ_BYTES: usize = 256 << 10;
+
 const KIND_SHIFT: u32 = 56;
 const KIND_DISK: u64 = 1;
 const KIND_READABLE: u64 = 2;
@@ -195,9 +199,12 @@ impl<T> Ring<T> {
             RingOp::Read { file, position, len } => {
                 let buffer = request.buffer.as_mut().expect("made with the request");
                 let rest = u32::try_from(*len - request.done).expect("reads stay below 4 GiB");
+                let is_large = *len >= LARGE_READ_BYTES;
+                let flags = if is_large { squeue::Flags::ASYNC } else { squeue::Flags::empty() };
                 opcode::Read::new(Fd(RuntimeFile::raw(file)), buffer.spare().as_mut_ptr(), rest)
                     .offset(*position + request.done as u64)
                     .build()
+                    .flags(flags)
             }
             RingOp::Sync { file } => {
                 opcode::Fsync::new(Fd(RuntimeFile::raw(file))).flags(FsyncFlags::DATASYNC).build()

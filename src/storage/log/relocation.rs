@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use super::active::Active;
 use super::segment::{FileKind, INDEXES, SealedSegment, file_name};
+use super::writer::UNSYNCED_BYTES_MAX;
 use super::{Directory, Log, LogDirectory, METADATA_FILE, Names, Place, ReadError};
 use crate::io::{
     DiskDone, DiskError, DiskOp, DiskResult, FileHandle, FileName, MemoryRange, OpenMode,
@@ -51,6 +52,7 @@ struct Open {
     target: Option<FileHandle>,
     /// How far it is written.
     position: u64,
+    synced: u64,
     unwritten: Option<MemoryRange>,
     is_read: bool,
 }
@@ -164,7 +166,7 @@ impl Relocation {
         if let Some(bytes) = open.unwritten.clone() {
             return (Asked::Write, DiskOp::Write { file, position, bytes });
         }
-        if open.is_read {
+        if open.is_read || position - open.synced >= UNSYNCED_BYTES_MAX {
             return (Asked::Sync, DiskOp::Sync { file });
         }
         (Asked::Read, DiskOp::Read { file: open.source.clone(), position, len: PIECE_BYTES })
@@ -192,9 +194,15 @@ impl Relocation {
         match (&mut self.open, done) {
             (None, DiskDone::Opened { file: source, .. }) => {
                 let wanted = self.files.pop_front().expect("its file was opened");
-                let (target, unwritten) = (None, None);
-                let open = Open { wanted, source, target, position: 0, unwritten, is_read: false };
-                self.open = Some(open);
+                self.open = Some(Open {
+                    wanted,
+                    source,
+                    target: None,
+                    position: 0,
+                    synced: 0,
+                    unwritten: None,
+                    is_read: false,
+                });
             }
             (Some(open), DiskDone::Opened { file, .. }) => open.target = Some(file),
             (Some(open), DiskDone::Read(bytes)) => return open.read(bytes),
@@ -205,6 +213,9 @@ impl Relocation {
                 if planted(Bug::MoveUnsynced) && open.is_read {
                     self.file_copied();
                 }
+            }
+            (Some(open), _) if self.asked == Asked::Sync && !open.is_read => {
+                open.synced = open.position;
             }
             (Some(_), _) if self.asked == Asked::Sync => self.file_copied(),
             _ => {}

@@ -18,6 +18,9 @@ const WRITES_MAX: usize = 4;
 /// The first reservation of a segment's space; later ones double up to the largest.
 pub(crate) const RESERVATION_BYTES_MIN: u64 = 64 << 10;
 const RESERVATION_BYTES_MAX: u64 = 64 << 20;
+/// A segment that is written through the page cache is synced in steps of this size. One sync at its end
+/// would stall the device's commits for as long as the whole segment takes.
+pub(super) const UNSYNCED_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Debug)]
 enum FileState {

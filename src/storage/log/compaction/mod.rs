@@ -28,6 +28,7 @@ use super::segment::{
     FileKind, INDEX_BYTES_MAX, INDEXES, REPLACED_INDEXES, SealedSegment, cleaned_name, file_name,
     swap_name,
 };
+use super::writer::UNSYNCED_BYTES_MAX;
 use super::{AbortedTransaction, LogSettings, ReadError, SegmentScan};
 use crate::io::{
     DiskDone, DiskError, DiskOp, DiskResult, FileHandle, FileName, MemoryRange, OpenMode,
@@ -146,6 +147,13 @@ struct Keep {
     output: Option<SegmentIndexer>,
     unwritten: Option<MemoryRange>,
     written: u64,
+    synced: u64,
+}
+
+impl Keep {
+    fn wants_sync(&self) -> bool {
+        self.written - self.synced >= UNSYNCED_BYTES_MAX
+    }
 }
 
 #[derive(Debug)]
@@ -288,6 +296,7 @@ impl Compaction {
             output: Some(SegmentIndexer::default()),
             unwritten: None,
             written: 0,
+            synced: 0,
         });
     }
 
@@ -310,6 +319,9 @@ impl Compaction {
         if let Some(bytes) = keep.unwritten.clone() {
             let position = keep.written;
             return Some(CompactionWant::Disk(DiskOp::Write { file, position, bytes }));
+        }
+        if keep.wants_sync() {
+            return Some(CompactionWant::Disk(DiskOp::Sync { file }));
         }
         if let Some(bytes) = self.batches.take() {
             let output = keep.output.take().expect("no step is under way");
@@ -428,6 +440,11 @@ impl Compaction {
                         self.bytes += bytes.len() as u64;
                     }
                 }
+                Ok(())
+            }
+            Phase::Keep(keep) if keep.wants_sync() => {
+                result.map_err(failed)?;
+                keep.synced = keep.written;
                 Ok(())
             }
             Phase::Keep(_) => self.scanned(result),

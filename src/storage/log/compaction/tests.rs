@@ -19,6 +19,8 @@ impl crate::io::OpenFile for Opened {
 struct Directory {
     names: BTreeMap<String, usize>,
     files: Vec<Vec<u8>>,
+    /// Bytes written since the last sync, and the most that one sync had to flush.
+    unsynced: (usize, usize),
 }
 
 impl Directory {
@@ -56,6 +58,7 @@ impl Directory {
                 return Ok(DiskDone::Read(MemoryRange::copy_of(&file[start..end])));
             }
             DiskOp::Write { file, position, bytes } => {
+                self.unsynced.0 += bytes.len();
                 let file = self.file(&file);
                 file.truncate(usize::try_from(position).unwrap());
                 file.extend_from_slice(&bytes);
@@ -71,7 +74,8 @@ impl Directory {
             DiskOp::Remove { path } => {
                 self.names.remove(&Self::name(&path)).ok_or(DiskError::NotFound)?;
             }
-            DiskOp::Sync { .. } | DiskOp::SyncDirectory { .. } => {}
+            DiskOp::Sync { .. } => self.unsynced = (0, self.unsynced.0.max(self.unsynced.1)),
+            DiskOp::SyncDirectory { .. } => {}
             other => panic!("{other:?}"),
         }
         Ok(DiskDone::Done)
@@ -80,6 +84,10 @@ impl Directory {
 
 /// Three segments of ten records each, of which the last three stay, and what compacts them.
 fn log() -> (Directory, CompactionPlan) {
+    log_of(3, b"value")
+}
+
+fn log_of(keys: i64, value: &[u8]) -> (Directory, CompactionPlan) {
     let mut directory = Directory::default();
     let mut segments = Vec::new();
     for base in [0, 10, 20] {
@@ -88,8 +96,8 @@ fn log() -> (Directory, CompactionPlan) {
             let base_offset = Offset::new(offset);
             let options = BatchOptions { base_offset, ..BatchOptions::default() };
             let mut builder = BatchBuilder::new(options);
-            let (timestamp, key) = (Timestamp::new(offset), [b'0' + (offset % 3) as u8]);
-            let value = Some(&b"value"[..]);
+            let (timestamp, key) = (Timestamp::new(offset), [b'0' + (offset % keys) as u8]);
+            let value = Some(value);
             builder.append(&NewRecord { timestamp, key: Some(&key), value, headers: &[] }).unwrap();
             builder.finish(&mut bytes).unwrap();
         }
@@ -150,6 +158,17 @@ fn run(
             return Err((error, replaced));
         }
     }
+}
+
+#[test]
+fn a_large_segment_is_synced_in_steps() {
+    let (mut directory, mut plan) = log_of(30, &vec![7; 300 << 10]);
+    plan.settings.segment_bytes = 1 << 30;
+    assert_eq!(run(&mut directory, plan, (0, DiskError::Full)), Ok(Offset::new(30)));
+    let log = directory.content()[&*file_name(Offset::ZERO, FileKind::Log)];
+    assert_eq!(Batches::new(log).count(), 30);
+    let (left, most) = directory.unsynced;
+    assert!(left == 0 && most < 3 << 20, "{left}, {most}");
 }
 
 #[test]
