@@ -28,6 +28,8 @@ Stages:
   commit   until that was on disk
   answer   the rest, until the answer was ready
 
+(checkpoint) marks a request that mostly waited for the store during a checkpoint.
+
 Examples:
   millstream slowlog
   millstream slowlog --api Produce --json")]
@@ -77,7 +79,10 @@ fn row(slow: &SlowStatus, json: bool) -> Json {
         ("total_seconds".to_owned(), Json::Nanos(own_nanos(slow))),
     ];
     match json {
-        true => row.extend(stages(slow).map(of_stage)),
+        true => {
+            row.extend(stages(slow).map(of_stage));
+            row.push(("during_checkpoint".to_owned(), Json::Bool(slow.during_checkpoint)));
+        }
         false => row.push(("where".to_owned(), Json::text(places(slow)))),
     }
     row.extend([
@@ -99,5 +104,6 @@ pub(super) fn places(slow: &SlowStatus) -> String {
         0 => (*stage).to_owned(),
         all => format!("{stage} {} %", nanos * 100 / all),
     };
-    long.iter().map(part).collect::<Vec<_>>().join(", ")
+    let cause = if slow.during_checkpoint { " (checkpoint)" } else { "" };
+    long.iter().map(part).collect::<Vec<_>>().join(", ") + cause
 }

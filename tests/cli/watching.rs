@@ -32,6 +32,28 @@ fn the_slowest_requests_say_what_they_waited_for() {
 }
 
 #[test]
+fn requests_that_waited_during_a_checkpoint_say_so() {
+    let named = |interval: &str| {
+        let broker = Broker::start_with(&["--set", &format!("checkpoint.interval.ms={interval}")]);
+        let checkpoints = || broker.metrics()["millstream_checkpoint_seconds_count"];
+        let has_started = (0..3000).any(|_| {
+            std::thread::sleep(std::time::Duration::from_millis(10));
+            checkpoints() > 0.0
+        });
+        assert!(has_started, "the start ends with a checkpoint");
+        broker.run(&["bench", "--rate", "500", "--groups", "0", "--warm-up", "0", "-d", "1"]);
+        let json = broker.watch(&["slowlog", "--api", "produce", "--json"]);
+        let table = broker.watch(&["slowlog", "--api", "produce"]);
+        let rows: Vec<Value> = serde_json::from_str(&json).unwrap();
+        let count = rows.iter().filter(|row| row["during_checkpoint"] == true).count();
+        assert_eq!(table.matches("(checkpoint)").count(), count, "{table}");
+        count
+    };
+    assert!((0..5).any(|_| named("600000") == 0));
+    assert!((0..5).any(|_| named("10") > 0));
+}
+
+#[test]
 fn top_shows_what_happened_between_two_looks() {
     let broker = Broker::start();
     let views = broker.watch(&["top", "--count", "2", "--interval", "0.2"]);

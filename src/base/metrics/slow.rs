@@ -28,6 +28,8 @@ pub struct SlowRequest {
     pub partitions: usize,
     /// Where its time went.
     pub times: Times,
+    /// See [`Stamps::waited_for_checkpoint`](super::Stamps::waited_for_checkpoint).
+    pub during_checkpoint: bool,
     /// Requests that waited for the same stall, as far as they were among the slowest; this one
     /// included. It is the slowest of them.
     pub requests: u64,
@@ -124,6 +126,7 @@ mod tests {
             bytes: 1,
             partitions: 1,
             times: Times { answer, wait: 1_000_000, ..Times::default() },
+            during_checkpoint: false,
             requests: 1,
         }
     }

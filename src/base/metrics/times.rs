@@ -84,9 +84,17 @@ pub struct Stamps {
     pub appended: Instant,
     /// The last was durable.
     pub durable: Instant,
+    /// The last moment at which the shard of one of its batches ran a checkpoint.
+    pub checkpoint_until: Instant,
 }
 
 impl Stamps {
+    /// Whether the request spent most of its time on the store, while a checkpoint ran there.
+    pub fn waited_for_checkpoint(&self, times: &Times) -> bool {
+        let in_store = times.room + times.append + times.commit;
+        self.checkpoint_until > self.received && in_store > times.own() / 2
+    }
+
     /// Where the time went of a request whose answer is ready now, `wait` nanoseconds of which it
     /// wanted to wait.
     pub fn times(&self, now: Instant, wait: u64) -> Times {
@@ -130,6 +138,19 @@ mod tests {
         assert!(!long.is_same(&stall(10_000, 5, 900)), "another stage");
         let waited = Times { wait: 1_000 * MILLI, ..Times::default() };
         assert!(!long.is_same(&Stall::of(Timestamp::new(10_000), &waited)), "the client's wish");
+    }
+
+    #[test]
+    fn a_checkpoint_is_named_if_it_ran_while_the_request_waited_for_the_store() {
+        let at = Instant::new;
+        let named = |checkpoint_until, answered| {
+            let stamps = Stamps { received: at(100), durable: at(400), ..Stamps::default() };
+            let stamps = Stamps { checkpoint_until: at(checkpoint_until), ..stamps };
+            stamps.waited_for_checkpoint(&stamps.times(at(answered), 0))
+        };
+        assert!(named(300, 410));
+        assert!(!named(90, 410), "it was over before the request came");
+        assert!(!named(300, 2000), "the time went elsewhere");
     }
 
     #[test]

@@ -208,6 +208,7 @@ impl Operation {
             let stamps = &mut self.stamps;
             stamps.appended = stamps.appended.max(appended.at.0);
             stamps.durable = stamps.durable.max(appended.at.1);
+            stamps.checkpoint_until = stamps.checkpoint_until.max(appended.checkpoint_until);
         }
         let done = match &mut self.kind {
             Kind::Produce(produce) => produce.answered(item, answer, self.version),

@@ -2,7 +2,7 @@
 
 use super::Shard;
 use crate::handlers::Operation;
-use crate::metrics::{SlowRequest, SlowRequests, Times};
+use crate::metrics::{SlowRequest, SlowRequests, Stamps, Times};
 use crate::protocol::ApiKey;
 use crate::types::{ConnectionId, Now};
 
@@ -35,7 +35,7 @@ impl Shard {
                 0 => self.metrics.answered_at_once(api.key(), nanos),
                 _ => self.metrics.answered(api.key(), &times),
             }
-            self.note_if_slow(now, api, connection, (bytes, 0), times);
+            self.note_if_slow(now, api, connection, (bytes, 0), times, None);
         }
         self.timing.at_once.clear();
     }
@@ -63,8 +63,9 @@ impl Shard {
     pub(super) fn answered(&mut self, now: Now, operation: &Operation) {
         let times = operation.times(now.instant);
         self.metrics.answered(operation.api.key(), &times);
+        let stamps = Some(&operation.stamps);
         let size = (operation.bytes, operation.kind.partitions());
-        self.note_if_slow(now, operation.api, operation.connection, size, times);
+        self.note_if_slow(now, operation.api, operation.connection, size, times, stamps);
     }
 
     fn note_if_slow(
@@ -74,15 +75,24 @@ impl Shard {
         connection: ConnectionId,
         (bytes, partitions): (usize, usize),
         times: Times,
+        stamps: Option<&Stamps>,
     ) {
         if !self.timing.slow.is_slow(api.key(), times.own(), now.instant) {
             return;
         }
         // Whoever has gone need not be told of.
         let Some(open) = self.connections.get(connection) else { return };
-        let (client, address) = (open.client.clone(), open.peer.ip());
-        let (api, at) = (api.key(), now.timestamp);
-        let slow = SlowRequest { api, at, client, address, bytes, partitions, times, requests: 1 };
+        let slow = SlowRequest {
+            api: api.key(),
+            at: now.timestamp,
+            client: open.client.clone(),
+            address: open.peer.ip(),
+            bytes,
+            partitions,
+            times,
+            during_checkpoint: stamps.is_some_and(|it| it.waited_for_checkpoint(&times)),
+            requests: 1,
+        };
         self.timing.slow.add(slow, now.instant);
     }
 }

@@ -108,6 +108,9 @@ pub struct SlowStatus {
     pub partitions: usize,
     /// Where its time went, in nanoseconds, by [`Times::STAGES`].
     pub stage_nanos: [u64; Times::STAGES.len()],
+    /// It mostly waited for a store that was running a checkpoint.
+    #[serde(default)]
+    pub during_checkpoint: bool,
     /// Requests that waited for the same stall, as far as they were among the slowest; this one
     /// included.
     #[serde(default = "one")]
@@ -172,6 +175,7 @@ impl Status {
                     bytes: slow.bytes,
                     partitions: slow.partitions,
                     stage_nanos: slow.times.stages(),
+                    during_checkpoint: slow.during_checkpoint,
                     requests: slow.requests,
                 })
                 .collect(),

@@ -28,6 +28,8 @@ pub struct Appended {
     pub log_start_offset: Offset,
     /// When it was appended, and when that was durable; zero for what was there before.
     pub at: (Instant, Instant),
+    /// The last moment, up to then, at which a checkpoint of its shard was running.
+    pub checkpoint_until: Instant,
 }
 
 /// Why a batch was not appended.
@@ -516,6 +518,7 @@ impl Store {
             log_append_time: batch.log_append_time.unwrap_or(Timestamp::NONE),
             log_start_offset: partition.log.start_offset(),
             at: (now.instant, now.instant),
+            checkpoint_until: self.checkpointer.ran_until(now.instant),
         };
         let early = partition.acknowledges_from_memory(batch.header)
             || planted(Bug::AcknowledgeBeforeCommit);
@@ -688,6 +691,7 @@ impl Store {
             self.show(slot);
             if let Some((reply, mut appended)) = answer {
                 appended.at.1 = now.instant;
+                appended.checkpoint_until = self.checkpointer.ran_until(now.instant);
                 if let Outcome::Answered(answer) = self.acknowledge(slot, Some(reply), appended) {
                     self.events.push(StoreEvent::Appended(reply, answer));
                 }

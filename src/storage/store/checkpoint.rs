@@ -52,6 +52,7 @@ pub(super) struct Checkpointer {
     builder: FlatBufferBuilder<'static>,
     number: u64,
     last_begin: Instant,
+    last_end: Instant,
     last_bytes: u64,
     /// The newest generation of the write-ahead log when the last one began.
     last_generation: u64,
@@ -94,6 +95,7 @@ impl Checkpointer {
             builder: FlatBufferBuilder::new(),
             number: 0,
             last_begin: Instant::new(0),
+            last_end: Instant::new(0),
             last_bytes: 0,
             last_generation: 0,
             last_free_bytes: 0,
@@ -142,6 +144,12 @@ impl Checkpointer {
 
     pub(super) fn changed_count(&self) -> usize {
         self.changed.len()
+    }
+
+    /// `now` while a checkpoint runs, else the end of the last one.
+    #[inline]
+    pub(super) fn ran_until(&self, now: Instant) -> Instant {
+        if matches!(self.phase, Phase::Idle) { self.last_end } else { now }
     }
 
     /// Somebody waits for what a checkpoint frees.
@@ -420,6 +428,7 @@ impl Store {
         };
         let freed = self.wal.recycle(generation);
         self.figures.checkpointed(self.checkpointer.last_begin, now.instant);
+        self.checkpointer.last_end = now.instant;
         self.checkpointer.phase = Phase::Idle;
         // What keeps room now may be about to give it.
         let is_last = self.bypass.is_empty() && self.wal.is_starved();
