@@ -1,11 +1,20 @@
 //! The memory of a shard's tails: blocks of a few sizes, bounded in total, used again.
 
+use core::time::Duration;
 use std::collections::VecDeque;
 
 use crate::io::{BLOCK_BYTES, Buffer};
+use crate::types::Instant;
 
 /// Chunk sizes, each four times the one before: a partition climbs while it is busy.
 const SIZES: [usize; 5] = [BLOCK_BYTES, 16 << 10, 64 << 10, 256 << 10, 1 << 20];
+
+/// Touching a page for the first time costs more than receiving and writing its bytes. So tails take this much
+/// at once, and then grow at a limited rate; faster producers get chunks that were used before.
+const FIRST_BYTES: usize = 64 << 20;
+const GROWTH_BYTES_PER_MILLISECOND: usize = 32 << 10;
+/// Growth that was not used expires after this time.
+const GROWTH_SAVED_MAX: Duration = Duration::from_secs(1);
 
 /// The place of a partition on the ladder of sizes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -44,6 +53,9 @@ pub struct Chunks {
     free: [Vec<Buffer>; SIZES.len()],
     free_bytes: usize,
     retired: VecDeque<Buffer>,
+    /// What the tails may hold by now, and when that was last raised.
+    allowed_bytes: usize,
+    raised_at: Instant,
 }
 
 impl Chunks {
@@ -55,6 +67,8 @@ impl Chunks {
             free: Default::default(),
             free_bytes: 0,
             retired: VecDeque::new(),
+            allowed_bytes: FIRST_BYTES,
+            raised_at: Instant::new(0),
         }
     }
 
@@ -74,6 +88,20 @@ impl Chunks {
             self.collect();
         }
         self.bytes_used + bytes <= self.bytes_max
+    }
+
+    /// The bytes in use beyond the size that the tails may have grown to by `now`.
+    pub fn excess_bytes(&mut self, now: Instant) -> usize {
+        if self.bytes_used <= self.allowed_bytes {
+            return 0;
+        }
+        self.collect();
+        let millis = now.since(self.raised_at).min(GROWTH_SAVED_MAX).as_millis() as usize;
+        if millis > 0 {
+            self.allowed_bytes += millis * GROWTH_BYTES_PER_MILLISECOND;
+            self.raised_at = now;
+        }
+        self.bytes_used.saturating_sub(self.allowed_bytes)
     }
 
     /// The largest size, up to `wanted`, of which a quarter of the memory that is left holds one

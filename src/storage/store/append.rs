@@ -565,10 +565,10 @@ impl Store {
         partition.appended(prepared, bytes.1, now);
         let space = self.directories.space_of(partition.log.log_directory());
         space.reserved(before, partition.log.unreserved_bytes());
-        if filled {
-            self.chunk_filled(slot);
-        }
         self.note_full_chunks(slot, full_chunks);
+        if filled {
+            self.chunk_filled(slot, now.instant);
+        }
     }
 
     /// Logs a batch of a partition.

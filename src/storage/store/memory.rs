@@ -4,9 +4,12 @@ use super::{Owner, Store};
 use crate::io::{BLOCK_BYTES, DiskQueue};
 use crate::log::ChunkSize;
 use crate::planted::{Bug, planted};
+use crate::types::Instant;
 
 /// How many partitions one append asks for memory.
 const EVICTIONS_MAX: usize = 64;
+/// How many are asked when a chunk is full and the tails grow too fast.
+const GROWTH_EVICTIONS_MAX: usize = 8;
 
 impl Store {
     /// Whether there is memory for `bytes` more, in smaller chunks if need be.
@@ -37,11 +40,7 @@ impl Store {
     /// Gives up chunks that are in their segments, the oldest first, until `bytes` are free.
     pub(super) fn evict(&mut self, bytes: usize) -> bool {
         for _ in 0..self.grown.len().min(EVICTIONS_MAX) {
-            let Some(slot) = self.grown.pop_front() else { break };
-            let Some(partition) = self.partitions.get_mut(slot as usize) else { continue };
-            if !partition.log.evict(&mut self.chunks) && partition.log.full_chunks() > 0 {
-                self.grown.push_back(slot);
-            }
+            self.evict_oldest();
             if self.chunks.has_room(bytes) {
                 return true;
             }
@@ -61,7 +60,32 @@ impl Store {
         self.grown.extend(core::iter::repeat_n(slot, full.saturating_sub(known)));
     }
 
-    pub(super) fn chunk_filled(&mut self, slot: u32) {
+    /// Gives up the oldest chunks for reuse while the tails grow faster than [`Chunks::excess_bytes`] allows.
+    /// Chunks that are not synced stay, so appends never wait for this.
+    ///
+    /// [`Chunks::excess_bytes`]: crate::log::Chunks::excess_bytes
+    fn limit_growth(&mut self, now: Instant) {
+        for _ in 0..GROWTH_EVICTIONS_MAX {
+            if self.chunks.excess_bytes(now) == 0 || !self.evict_oldest() {
+                break;
+            }
+        }
+    }
+
+    /// Returns `false` if no partition has a full chunk.
+    fn evict_oldest(&mut self) -> bool {
+        let Some(slot) = self.grown.pop_front() else { return false };
+        if let Some(partition) = self.partitions.get_mut(slot as usize)
+            && !partition.log.evict(&mut self.chunks)
+            && partition.log.full_chunks() > 0
+        {
+            self.grown.push_back(slot);
+        }
+        true
+    }
+
+    pub(super) fn chunk_filled(&mut self, slot: u32, now: Instant) {
+        self.limit_growth(now);
         let busy = self.checkpointer.changed_count().max(1);
         let partition = &mut self.partitions[slot as usize];
         let size = self.chunks.affordable(ChunkSize::LARGEST, busy);
