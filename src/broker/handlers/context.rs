@@ -255,9 +255,13 @@ impl Outbound {
     }
 
     /// Whether `bytes` more may be lent. What is larger than all that may be, may alone.
+    ///
+    /// Memory that has come back is for the requests that wait for it. A request that does not fit yet holds
+    /// up no others: a stalled partition may keep its share for long.
     pub fn may_lend(&mut self, bytes: usize) -> bool {
         let lent = self.lent_bytes();
-        let may = lent == 0 || lent + bytes <= self.lent_bytes_max;
+        let fits = |bytes| lent == 0 || lent + bytes <= self.lent_bytes_max;
+        let may = fits(bytes) && !self.wanted.is_some_and(fits);
         if !may {
             self.wanted = Some(self.wanted.map_or(bytes, |wanted| wanted.min(bytes)));
         }
@@ -535,6 +539,17 @@ mod tests {
         held.clear();
         assert_eq!(outbound.lent_bytes(), 0);
         assert!(outbound.may_lend(65 * MIB), "alone, whatever its size");
+    }
+
+    #[test]
+    fn returned_memory_goes_to_the_request_that_waits_for_it() {
+        let mut outbound = Outbound::new(8 * MIB);
+        let held = outbound.copy(&vec![7; 6 * MIB]);
+        assert!(!outbound.may_lend(4 * MIB) && !outbound.may_lend_again());
+        assert!(outbound.may_lend(MIB), "the large request cannot use this memory");
+        drop(held);
+        assert!(!outbound.may_lend(MIB), "the waiting request has not been woken yet");
+        assert!(outbound.may_lend_again() && outbound.may_lend(4 * MIB));
     }
 
     #[test]

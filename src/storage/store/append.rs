@@ -161,6 +161,8 @@ pub(super) struct Commits {
     /// Appends to partitions that are about to go on in another log directory, or have too much on its
     /// way to their segments: nobody else waits for them.
     held_back: VecDeque<Queued>,
+    /// [`Store::has_room`] has turned a request away since the last [`StoreEvent::Room`].
+    pub(super) requests_wait: bool,
 }
 
 impl Commits {
@@ -468,14 +470,20 @@ impl Store {
         self.commits.queued = queued;
     }
 
-    /// Whether appends of `bytes` together have room now, or are refused at once; if not,
-    /// [`StoreEvent::Room`] follows.
+    /// Whether a request with appends of `bytes` together may go ahead: they have room, are refused at once,
+    /// or take their place in the queue. If not, [`StoreEvent::Room`] follows.
+    ///
+    /// Requests are served in the order of their arrival. Other cores may keep the queue filled for ever, so a
+    /// request does not wait for its end. Room that comes free is for the requests that were turned away.
     pub fn has_room(&mut self, bytes: usize) -> bool {
+        if self.commits.has_queued() {
+            return true;
+        }
         // Requests that are larger are taken when half is free; their batches wait one by one.
         let bytes = (bytes + ROOM_SLACK_BYTES).min(self.chunks.bytes_max() / 2);
-        let queued = self.commits.has_queued().then_some(Lack::Commit);
-        let lack = queued.or_else(|| self.lacks(bytes));
+        let lack = self.lacks(bytes).or(self.commits.requests_wait.then_some(Lack::Commit));
         if let Some(lack) = lack {
+            self.commits.requests_wait = true;
             self.wait_for(lack, bytes);
         }
         lack.is_none()

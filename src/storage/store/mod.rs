@@ -408,7 +408,8 @@ impl Store {
         if told && waits && (self.commits.has_queued() || self.has_room_again()) {
             (self.room_wanted, self.room_wanted_bytes) = (None, 0);
             self.append_queued(now);
-            if self.room_wanted.is_none() {
+            let requests_wait = std::mem::take(&mut self.commits.requests_wait);
+            if self.room_wanted.is_none() || requests_wait {
                 self.events.push(StoreEvent::Room);
             }
         }
