@@ -11,6 +11,8 @@ mod broker;
 mod cluster;
 #[path = "cli/compaction.rs"]
 mod compaction;
+#[path = "cli/costs.rs"]
+mod costs;
 #[path = "cli/groups.rs"]
 mod groups;
 #[path = "cli/inspect.rs"]

@@ -260,6 +260,7 @@ fn store_config() -> StoreConfig {
         shard: ShardId::FIRST,
         wal: WAL_LIMITS,
         group_bytes_min: 4096,
+        background_piece_bytes: 0,
         tail_bytes_max: 1 << 24,
         checkpoint_bytes: 1 << 20,
         checkpoint_interval: Duration::from_secs(1),

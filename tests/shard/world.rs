@@ -468,6 +468,7 @@ pub fn config(overrides: &[&str]) -> ShardConfig {
                 commit_bytes_max: 1 << 20,
             },
             group_bytes_min: 64 << 10,
+            background_piece_bytes: 0,
             // Small, so that a long run uses memory again instead of asking the system for more.
             tail_bytes_max: 32 << 20,
             checkpoint_bytes: 8 << 20,

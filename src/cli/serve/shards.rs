@@ -19,6 +19,8 @@ const FIRST_FILE_BYTES: u64 = 4 << 20;
 /// A sync of its own costs a partition as much as logging this part of a commit: with 128 KiB batches,
 /// 64 KiB took 274 MB/s where 256 KiB took 206.
 const COMMITS_PER_GROUP: usize = 16;
+/// Smaller pieces did not shorten the tail latency further: docs/decisions.md.
+const BACKGROUND_PIECE_BYTES: usize = 256 << 10;
 /// Of `memory.bytes`, requests that are not complete may hold one part in four.
 const REQUESTS_SHARE: usize = 4;
 
@@ -50,6 +52,7 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
                 shard: ShardId::new(shard),
                 wal,
                 group_bytes_min: wal.commit_bytes_max / COMMITS_PER_GROUP,
+                background_piece_bytes: BACKGROUND_PIECE_BYTES,
                 tail_bytes_max,
                 checkpoint_bytes: checkpoint_bytes(storage, wal.bytes_max),
                 checkpoint_interval: storage.checkpoint_interval,

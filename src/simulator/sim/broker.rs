@@ -125,6 +125,7 @@ pub(super) fn shard_configs(
                 shard: ShardId::new(shard),
                 wal,
                 group_bytes_min,
+                background_piece_bytes: wal.commit_bytes_max / 2,
                 tail_bytes_max,
                 checkpoint_bytes,
                 checkpoint_interval: core::time::Duration::from_millis(20),

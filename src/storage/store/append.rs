@@ -270,7 +270,7 @@ impl Store {
         }
         let bypasses = match class {
             AppendClass::Follower { is_bulk: true, .. } if self.may_begin_bypass(slot) => true,
-            _ => self.bypasses(slot),
+            _ => self.bypasses(slot, bytes),
         };
         if let Some(lack) = self.make_room(slot, bytes, bypasses) {
             self.wait_for(lack, with_carried(bytes));

@@ -13,10 +13,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::append::Lack;
-use super::directories::FIRST;
 use super::{AppendError, Appended, Owner, Reply, Store, StoreEvent, record};
 use crate::io::{BLOCK_BYTES, DiskQueue};
-use crate::log::Place;
+use crate::log::{Log, Place};
 use crate::partition::{LogEnd, Partition};
 use crate::planted::{Bug, planted};
 use crate::types::{Offset, PartitionSequence};
@@ -53,6 +52,7 @@ pub(super) struct Unlogged {
 #[derive(Debug)]
 struct Group {
     appends: VecDeque<Unlogged>,
+    bytes: usize,
     /// Where the whole blocks end that have to be synced.
     synced: Place,
     /// The state behind them, which follows the change with this number.
@@ -99,10 +99,28 @@ impl Bypass {
         self.busy.contains_key(&slot)
     }
 
+    pub(super) fn slots(&self) -> impl Iterator<Item = u32> {
+        self.busy.keys().copied()
+    }
+
+    /// Whether the partition has no state for a checkpoint until its disk has answered.
+    pub(super) fn awaits_segment(&self, slot: u32, log: &Log) -> bool {
+        let group = self.busy.get(&slot).and_then(|it| it.group.as_ref());
+        group.is_some_and(|group| log.synced() < group.synced)
+            && !log.is_starved()
+            && !self.logged.contains_key(&slot)
+    }
+
     /// Appends that are not durable yet.
     pub(super) fn waiting(&self) -> usize {
         let grouped = |it: &Bypassing| it.group.as_ref().map_or(0, |group| group.appends.len());
         self.busy.values().map(|it| it.waiting.len() + grouped(it)).sum()
+    }
+
+    /// The bytes of those appends.
+    fn pending_bytes(&self) -> usize {
+        let grouped = |it: &Bypassing| it.group.as_ref().map_or(0, |group| group.bytes);
+        self.busy.values().map(|it| it.waiting_bytes + grouped(it)).sum()
     }
 
     /// A checkpoint needs the partition's state: if the write-ahead log has none, it is about to.
@@ -125,10 +143,13 @@ impl Bypass {
 }
 
 impl Store {
-    /// Whether the next append to a partition is not logged now. While a commit is under way, that would
+    /// Whether an append of `bytes` to a partition is not logged now. While a commit is in flight, that would
     /// bring nothing: when it ends, it is known how much has come.
-    pub(super) fn bypasses(&mut self, slot: u32) -> bool {
+    pub(super) fn bypasses(&mut self, slot: u32, bytes: usize) -> bool {
         if self.bypass.has(slot) {
+            return true;
+        }
+        if bytes >= self.config.group_bytes_min && self.is_worth_a_sync(slot, bytes) {
             return true;
         }
         if !self.wal.is_committing() {
@@ -138,11 +159,20 @@ impl Store {
         let partition = &mut self.partitions[slot as usize];
         let state_costs = state_costs(partition);
         let enough = self.config.group_bytes_min.max(state_costs) as u64;
-        // Another device's writes do not keep those of the log waiting.
-        partition.log.log_directory().index == FIRST
-            && partition.bytes_since_commit(commits) >= enough
+        partition.bytes_since_commit(commits) >= enough
             && self.wal.staged().1 >= self.config.group_bytes_min * GROUPS_LOGGED
             && !partition.must_carry()
+    }
+
+    /// Whether a batch is worth a sync by itself, and the disk has enough to do to pay for the wait. Large
+    /// batches of other disks always are: the disk of the write-ahead log would be the limit for all of them.
+    fn is_worth_a_sync(&self, slot: u32, bytes: usize) -> bool {
+        let logged_bytes = self.wal.staged().1 + self.wal.committing_bytes();
+        let load_bytes = match self.is_beside_wal(slot) {
+            true => bytes + logged_bytes + self.bypass.pending_bytes(),
+            false => usize::MAX,
+        };
+        self.is_bulk(slot, bytes, load_bytes) && self.may_begin_bypass(slot)
     }
 
     /// Whether a follower syncs `bytes` of a response with `response_bytes` in their segment. It knows how
@@ -156,18 +186,19 @@ impl Store {
     /// A partition's first batch is logged in any case: that reserves the room for its carried block.
     pub(super) fn may_begin_bypass(&self, slot: u32) -> bool {
         let partition = &self.partitions[slot as usize];
-        partition.log.log_directory().index == FIRST
-            && partition.needed_generation().is_some()
-            && !partition.must_carry()
+        partition.needed_generation().is_some() && !partition.must_carry()
     }
 
     /// Whether so much waits for a group already that more is held back.
     pub(super) fn bypass_is_full(&self, slot: u32) -> bool {
-        self.bypass.busy.get(&slot).is_some_and(|it| self.is_full(it))
+        self.bypass.busy.get(&slot).is_some_and(|it| self.is_full(slot, it))
     }
 
-    fn is_full(&self, it: &Bypassing) -> bool {
+    /// Batches that are held back take the memory of all requests. So those of another disk, which may be slow
+    /// by itself, wait in their tail.
+    fn is_full(&self, slot: u32, it: &Bypassing) -> bool {
         it.waiting_bytes >= self.config.wal.commit_bytes_max * WAITING_COMMITS_MAX
+            && self.is_beside_wal(slot)
     }
 
     /// Goes on with all partitions some of whose appends the write-ahead log does not have. When a commit
@@ -179,7 +210,7 @@ impl Store {
         let mut busy = std::mem::take(&mut self.bypass.busy);
         let mut has_room = false;
         for (slot, it) in &mut busy {
-            let was_full = self.is_full(it);
+            let was_full = self.is_full(*slot, it);
             self.end_group(*slot, it);
             // An earlier sync may have covered all of the next one: no answer of the disk tells of that.
             while it.group.is_none()
@@ -188,7 +219,7 @@ impl Store {
             {
                 self.end_group(*slot, it);
             }
-            has_room |= was_full && !self.is_full(it);
+            has_room |= was_full && !self.is_full(*slot, it);
         }
         busy.retain(|_, it| it.group.is_some() || !it.waiting.is_empty());
         self.bypass.busy = busy;
@@ -207,7 +238,7 @@ impl Store {
         let is_synced = synced >= group.synced || planted(Bug::LogUnsynced);
         // The log start has moved since, or the segment gets no space: on with those that wait.
         if group.sequence != partition.sequence || !is_synced {
-            it.waiting_bytes += group.appends.iter().map(|append| append.bytes).sum::<usize>();
+            it.waiting_bytes += group.bytes;
             group.appends.into_iter().rev().for_each(|append| it.waiting.push_front(append));
             return;
         }
@@ -244,22 +275,20 @@ impl Store {
         if std::mem::take(&mut it.wants_state) && self.waits_for_checkpoint() {
             self.checkpointer.hurry();
         }
+        self.scheduler.bypassed(group.bytes);
         for Unlogged { end, answer, .. } in group.appends {
             self.commits.push(logged.lsn, slot, end, answer);
         }
     }
 
-    /// Whether a state can be logged now. It waits like others, unless a checkpoint wants it: there is as
-    /// much room for those as there are checkpoints.
+    /// Whether a state can be logged now. It waits like others, unless a checkpoint wants it: then it takes
+    /// the place of the partition's carried block, and must not wait behind the carried blocks of others.
     pub(super) fn has_state_room(&mut self, bytes: usize, is_wanted: bool) -> bool {
-        match self.lacks_log(bytes) {
-            None => true,
-            Some(Lack::Commit) => false,
-            Some(_) => {
-                self.checkpointer.hurry();
-                is_wanted && self.wal.has_room(bytes, Urgency::MakesRoom)
-            }
+        let Some(lack) = self.lacks_log(bytes) else { return true };
+        if lack > Lack::Commit {
+            self.checkpointer.hurry();
         }
+        is_wanted && self.wal.has_room(bytes, Urgency::MakesRoom)
     }
 
     /// Begins to sync those that wait. `false` where they are few: the write-ahead log gets them with its
@@ -287,8 +316,8 @@ impl Store {
         let state = record::encode(self.checkpointer.builder(), partition, &log, sequence.next());
         let block = partition.log.partial_block();
         let appends = std::mem::take(&mut it.waiting);
-        it.waiting_bytes = 0;
-        it.group = Some(Group { appends, synced: log.synced, state, sequence, block });
+        let bytes = std::mem::take(&mut it.waiting_bytes);
+        it.group = Some(Group { appends, bytes, synced: log.synced, state, sequence, block });
         if !planted(Bug::LogUnsynced) {
             let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
             partition.log.sync(&mut queue);

@@ -192,6 +192,12 @@ impl Store {
         self.room_wanted > Some(Lack::Commit)
     }
 
+    /// Whether the next checkpoint is due already while this one runs.
+    pub(super) fn checkpoint_is_late(&self) -> bool {
+        !matches!(self.checkpointer.phase, Phase::Idle)
+            && self.wal.written().1 - self.checkpointer.last_bytes >= self.config.checkpoint_bytes
+    }
+
     /// Every partition is back: a checkpoint would leave none out.
     fn speaks_for_all(&self) -> bool {
         self.recovered || (planted(Bug::CheckpointBeforeRecovery) && self.is_open())
@@ -243,6 +249,11 @@ impl Store {
         checkpointer.last_free_bytes = self.wal.free_bytes();
         checkpointer.hurried = false;
         let mut changed = std::mem::take(&mut checkpointer.changed);
+        // A stalled disk holds the checkpoint up. Otherwise one would follow the other without freeing a file,
+        // and each would take of the write-ahead log's reserve.
+        let awaits_segment =
+            |slot: &u32| self.bypass.awaits_segment(*slot, &self.partitions[*slot as usize].log);
+        changed.extend(self.bypass.slots().filter(awaits_segment));
         changed.sort_unstable();
         changed.dedup();
         let waiting = VecDeque::from(changed);
@@ -286,17 +297,19 @@ impl Store {
             while under_way.len() < SYNCS_AT_ONCE
                 && let Some(slot) = waiting.pop_front()
             {
-                if self.bypass.has(slot) {
-                    taken.push(slot);
-                    continue;
+                if !self.bypass.has(slot) {
+                    let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
+                    self.partitions[slot as usize].log.sync(&mut queue);
                 }
-                let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
-                self.partitions[slot as usize].log.sync(&mut queue);
                 under_way.push(slot);
             }
-            // One that has become so busy meanwhile may never be.
+            // A partition that skips the write-ahead log may never be synced as a whole.
             let is_synced = |slot: &u32| {
-                self.partitions[*slot as usize].log.is_synced() || self.bypass.has(*slot)
+                let log = &self.partitions[*slot as usize].log;
+                match self.bypass.has(*slot) {
+                    true => !self.bypass.awaits_segment(*slot, log),
+                    false => log.is_synced(),
+                }
             };
             let Some(at) = under_way.iter().position(is_synced) else { break };
             taken.push(under_way.swap_remove(at));

@@ -67,6 +67,12 @@ impl Directories {
         !self.0[place.index].is_offline
     }
 
+    /// Whether two are on one file system, as far as they have been looked at.
+    pub(super) fn share_device(&self, one: usize, other: usize) -> bool {
+        let device = |index: usize| self.0[index].space.last_seen().map(|seen| seen.directory.0);
+        device(one) == device(other)
+    }
+
     /// Notes that one has failed; answers whether that is new.
     pub(super) fn set_offline(&mut self, index: usize) -> bool {
         !std::mem::replace(&mut self.0[index].is_offline, true)

@@ -19,8 +19,10 @@ mod reading;
 mod record;
 mod removal;
 mod replication;
+mod requests;
 mod retention;
 mod roles;
+mod scheduler;
 mod scrubbing;
 mod space;
 mod start;
@@ -48,6 +50,7 @@ use self::removal::Removals;
 use self::replication::Unreplicated;
 use self::retention::Retention;
 use self::roles::Roles;
+use self::scheduler::DiskScheduler;
 use self::scrubbing::Scrubber;
 use self::space::Space;
 use self::stored::StoredPartition;
@@ -124,6 +127,8 @@ pub struct StoreConfig {
     /// Appends of one partition that are worth a sync of their own, so that the write-ahead log need not
     /// have them.
     pub group_bytes_min: usize,
+    /// Background writes that each commit allows, beside those for its own bytes. With 0 they are not paced.
+    pub background_piece_bytes: usize,
     /// Memory of all tails together.
     pub tail_bytes_max: usize,
     /// A checkpoint begins when this much was logged since the last.
@@ -189,6 +194,7 @@ pub struct Store {
     chunks: Chunks,
     commits: Commits,
     pace: Pace,
+    scheduler: DiskScheduler,
     bypass: Bypass,
     checkpointer: Checkpointer,
     reading: Reading,
@@ -228,6 +234,7 @@ impl Store {
         Self {
             wal: Wal::new(config.wal_id, &config.wal_parent, config.wal),
             chunks: Chunks::new(config.tail_bytes_max),
+            scheduler: DiskScheduler::new(config.background_piece_bytes),
             checkpointer: Checkpointer::new(),
             directories: Directories::default(),
             config,
@@ -338,43 +345,6 @@ impl Store {
         self.chunks.bytes_max()
     }
 
-    /// Takes what the disk is asked for.
-    pub fn take_requests(&mut self, out: &mut Vec<DiskRequest>) {
-        if self.requests.is_empty() {
-            return;
-        }
-        for request in &self.requests {
-            if let Owner::Log(slot)
-            | Owner::Retention(slot)
-            | Owner::Compaction(slot)
-            | Owner::Scrub(slot)
-            | Owner::Truncation(slot) = Owner::decode(request.owner)
-            {
-                let slot = slot as usize;
-                if self.outstanding.len() <= slot {
-                    self.outstanding.resize(slot + 1, 0);
-                }
-                self.outstanding[slot] += 1;
-            }
-        }
-        out.append(&mut self.requests);
-    }
-
-    /// Requests of a log that have not been answered, whether the disk knows of them or not.
-    fn outstanding(&self, slot: u32) -> usize {
-        let owners = [
-            Owner::Log(slot),
-            Owner::Retention(slot),
-            Owner::Compaction(slot),
-            Owner::Truncation(slot),
-            Owner::Scrub(slot),
-        ];
-        let owners = owners.map(Owner::encode);
-        let asked = self.outstanding.get(slot as usize).copied().unwrap_or(0);
-        let new = self.requests.iter().filter(|request| owners.contains(&request.owner));
-        asked as usize + new.count()
-    }
-
     /// What others have to be told.
     pub fn events(&mut self) -> &mut Vec<StoreEvent> {
         &mut self.events
@@ -388,7 +358,8 @@ impl Store {
         let compaction = self.compactor.deadline(&self.config.compaction);
         let cleanup = [self.retention.deadline(), compaction, moves].into_iter().flatten().min();
         let cleanup = cleanup.filter(|_| self.recovered && !self.stopping);
-        let deadlines = [checkpoint, self.directories.deadline(), cleanup, self.commit_deadline()];
+        let (commit, scheduler) = (self.commit_deadline(), self.scheduler_deadline());
+        let deadlines = [checkpoint, self.directories.deadline(), cleanup, commit, scheduler];
         deadlines.into_iter().flatten().min()
     }
 
@@ -421,9 +392,13 @@ impl Store {
         // Somebody may have found no room since the last tick.
         self.continue_checkpoint(now);
         self.continue_bypass(false);
-        if !self.commit_is_due(now) {
-            return;
+        if self.commit_is_due(now) {
+            self.begin_commit(now);
         }
+        self.tick_scheduler(now.instant);
+    }
+
+    fn begin_commit(&mut self, now: Now) {
         let mut queue = DiskQueue::new(Owner::Wal.encode(), &mut self.requests);
         let (commits, _) = self.wal.written();
         self.wal.flush(&mut queue);
@@ -445,6 +420,9 @@ impl Store {
         result: DiskResult,
         now: Now,
     ) -> Result<(), StoreFault> {
+        if self.scheduler.continues(owner.encode(), token, result.is_ok()) {
+            return Ok(());
+        }
         self.take_answer(owner, token, result, now).map_err(|fault| match fault {
             // Its files were there when it made them.
             StoreFault::Wal(DiskError::NotFound) | StoreFault::Checkpoint(DiskError::NotFound) => {
@@ -464,9 +442,11 @@ impl Store {
         let mut queue = DiskQueue::new(owner.encode(), &mut self.requests);
         match owner {
             Owner::Wal => {
+                let bytes = self.wal.committing_bytes();
                 let committed = self.wal.completed(token, result, &mut queue);
                 if committed.map_err(StoreFault::Wal)? {
                     self.figures.committed(now.instant);
+                    self.scheduler.committed(bytes, now.instant);
                     self.wal_committed(now);
                     self.log_starts_committed();
                     self.continue_leaving();

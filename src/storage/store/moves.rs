@@ -107,8 +107,18 @@ impl Moves {
 
     /// Whether appends to the partition in `slot` have to wait.
     pub(super) fn hold_back(&self, slot: u32) -> bool {
+        self.held_back() == Some(slot)
+    }
+
+    /// The index of the log directory that is being copied to.
+    pub(super) fn target(&self) -> Option<usize> {
+        self.under_way.as_ref().map(|it| it.target.index)
+    }
+
+    /// The partition whose appends wait for the end of its move.
+    pub(super) fn held_back(&self) -> Option<u32> {
         let holds = Stage::Ending..=Stage::Deciding;
-        self.under_way.as_ref().is_some_and(|it| it.slot == slot && holds.contains(&it.stage))
+        self.under_way.as_ref().filter(|it| holds.contains(&it.stage)).map(|it| it.slot)
     }
 
     /// Whether a copy that is not wanted may still have a name.

@@ -3,6 +3,8 @@
 mod bypass;
 mod following;
 mod moves;
+mod overload;
+mod pacing;
 mod restarts;
 mod roles;
 mod transactions;
@@ -22,6 +24,13 @@ use crate::wal::{EntryKind, EntryMeta, ReplayedEntry, Urgency};
 const KIB: usize = 1 << 10;
 const TOTAL_BYTES: u64 = 1 << 40;
 const WAL_BYTES_MAX: u64 = 1 << 20;
+/// A `group_bytes_min` that no batch reaches.
+const ALWAYS_LOGGED: usize = 1 << 30;
+
+/// A case with each `group_bytes_min`.
+fn logged_and_bypassing<T: Copy>(case: T) -> [(T, usize); 2] {
+    [(case, ALWAYS_LOGGED), (case, 512)]
+}
 
 struct World {
     store: Store,
@@ -31,6 +40,8 @@ struct World {
     refused: Vec<u32>,
     /// The device has no space for what the write-ahead log writes.
     refuses_commits: bool,
+    /// The second log directory is on a device of its own.
+    has_two_devices: bool,
 }
 
 impl World {
@@ -68,6 +79,7 @@ impl World {
             shard: ShardId::FIRST,
             wal,
             group_bytes_min: 512,
+            background_piece_bytes: 0,
             tail_bytes_max: 1 << 20,
             checkpoint_bytes: 1 << 30,
             checkpoint_interval: Duration::from_secs(3600),
@@ -83,7 +95,14 @@ impl World {
         };
         let now = Now::new(Instant::new(0), Timestamp::new(0));
         let disk = AnsweringDisk::new(TOTAL_BYTES);
-        Self { store: Store::new(config), disk, now, refused: Vec::new(), refuses_commits: false }
+        Self {
+            store: Store::new(config),
+            disk,
+            now,
+            refused: Vec::new(),
+            refuses_commits: false,
+            has_two_devices: false,
+        }
     }
 
     /// Turns, until the disk is asked for nothing.
@@ -113,6 +132,11 @@ impl World {
             Owner::Wal if self.refuses_commits && matches!(request.op, DiskOp::Write { .. }) => {
                 Err(DiskError::Full)
             }
+            Owner::Space(1)
+                if self.has_two_devices && matches!(request.op, DiskOp::FreeSpace { .. }) =>
+            {
+                Ok(crate::io::DiskDone::Free(FreeSpace { directory: (1, 0), ..self.disk.free }))
+            }
             _ => self.disk.answer(request.op),
         };
         self.store.completed(owner, request.token, answer, self.now).unwrap();
@@ -124,9 +148,13 @@ impl World {
     }
 
     fn add_partition_with(&mut self, number: i32, settings: PartitionSettings) -> u32 {
+        self.add_partition_in(Uuid::ZERO, number, settings)
+    }
+
+    fn add_partition_in(&mut self, place: Uuid, number: i32, settings: PartitionSettings) -> u32 {
         let (topic, partition) = (Uuid::from_halves(0, 1), PartitionIndex::new(number));
         let id = TopicPartition { topic, partition };
-        let log = self.store.new_log(Uuid::ZERO, id, &format!("t-{number}"));
+        let log = self.store.new_log(place, id, &format!("t-{number}"));
         self.store.add(Partition::new(id, log, LeaderEpoch::new(0), settings))
     }
 
@@ -168,9 +196,12 @@ impl World {
                 Outcome::NoRoom => {}
             }
             self.store.events().clear();
+            // A broker queues a batch that is held back, and the store takes it up without an event.
+            let was_held_back = self.store.bypass_is_full(slot);
             let is_told = (0..10_000).any(|_| {
                 self.turn();
-                self.store.events().iter().any(|event| matches!(event, StoreEvent::Room))
+                (was_held_back && !self.store.bypass_is_full(slot))
+                    || self.store.events().iter().any(|event| matches!(event, StoreEvent::Room))
             });
             assert!(is_told, "{base_sequence} waits for ever");
         }
@@ -316,8 +347,10 @@ fn appends_that_would_wait_for_space_on_the_device_are_refused_until_there_is_so
 /// frees it.
 #[test]
 fn appends_to_a_log_that_cannot_grow_wait_for_as_many_checkpoints_as_it_takes() {
-    for (turns, count) in (1..20).flat_map(|turns| [1, 3].map(|count| (turns, count))) {
+    let cases = (1..20).flat_map(|turns| [1, 3].map(|count| (turns, count)));
+    for ((turns, count), group_bytes_min) in cases.flat_map(logged_and_bypassing) {
         let mut world = World::new();
+        world.store.config.group_bytes_min = group_bytes_min;
         world.store.set_metadata_generation(None);
         let add = |number| world.add_partition_with(number, settings());
         let slots: Vec<u32> = (0..count).map(add).collect();
@@ -335,6 +368,7 @@ fn appends_to_a_log_that_cannot_grow_wait_for_as_many_checkpoints_as_it_takes() 
 #[test]
 fn appends_for_which_a_log_that_cannot_grow_is_too_small_are_refused() {
     let mut world = World::new();
+    world.store.config.group_bytes_min = ALWAYS_LOGGED;
     world.store.set_metadata_generation(None);
     let slots = [0, 1, 2, 3].map(|number| world.add_partition_with(number, settings()));
     world.look_at_the_device(2 << 20);
@@ -394,8 +428,10 @@ fn a_duplicate_is_answered_when_the_original_is_durable() {
 /// than the log was meant to have.
 #[test]
 fn partitions_whose_blocks_fill_the_log_are_appended_to_nevertheless() {
-    for count in [20, 60, 100, 140, 200, 300, 600] {
+    let counts = [20, 60, 100, 140, 200, 300, 600];
+    for (count, group_bytes_min) in counts.into_iter().flat_map(logged_and_bypassing) {
         let mut world = World::new();
+        world.store.config.group_bytes_min = group_bytes_min;
         world.store.set_metadata_generation(None);
         let add = |number| world.add_partition_with(number, settings());
         let slots: Vec<u32> = (0..count).map(add).collect();

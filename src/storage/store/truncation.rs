@@ -51,6 +51,10 @@ pub(super) struct Truncations {
 }
 
 impl Truncations {
+    pub(super) fn has(&self, slot: u32) -> bool {
+        !self.is_empty() && self.offsets.contains_key(&slot)
+    }
+
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.offsets.is_empty()
@@ -94,7 +98,7 @@ impl Store {
 
     #[inline]
     pub fn is_truncating(&self, slot: u32) -> bool {
-        !self.truncations.is_empty() && self.truncations.offsets.contains_key(&slot)
+        self.truncations.has(slot)
     }
 
     pub(super) fn continue_truncations(&mut self, now: Now) {

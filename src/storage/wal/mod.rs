@@ -209,6 +209,16 @@ impl Wal {
         self.in_flight.is_some()
     }
 
+    /// The size of the commit in flight, or 0.
+    pub fn committing_bytes(&self) -> usize {
+        self.in_flight.as_ref().map_or(0, |commit| commit.bytes.len())
+    }
+
+    /// Whether the request with this token fills a new file with zeros.
+    pub fn writes_zeros(token: u32) -> bool {
+        Token::from_number(token).kind() == TokenKind::Zero
+    }
+
     /// Entries that no commit has taken yet, and the bytes of those that wait for one.
     pub fn staged(&self) -> (u32, usize) {
         let staged = self.stages.iter().map(|stage| (stage.entries, stage.buffer.len()));

@@ -397,8 +397,9 @@ impl SimDisk {
             DiskOp::Lock { path } => self.open(&path, OpenMode::Buffered, true),
             DiskOp::FreeSpace { .. } => {
                 let free_bytes = self.capacity.saturating_sub(self.used());
-                let total_bytes = self.capacity;
-                Ok(DiskDone::Free(FreeSpace { free_bytes, total_bytes, ..FreeSpace::default() }))
+                // Every second disk passes for a directory on the first one's device.
+                let (total_bytes, directory) = (self.capacity, (self.disk as u64 % 2, 0));
+                Ok(DiskDone::Free(FreeSpace { free_bytes, total_bytes, directory }))
             }
         }
     }

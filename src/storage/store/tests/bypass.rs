@@ -71,6 +71,92 @@ fn what_comes_during_a_commit_is_written_to_its_segment_only() {
     assert!(device_bytes < 200 * value.len() as u64 / 2, "{device_bytes}");
 }
 
+const OTHER_DISK: Uuid = Uuid::from_halves(0, 7);
+
+/// A store with two disks, in which 16 KiB are worth a sync.
+fn with_two_disks() -> Busy {
+    let mut world = World::new_store();
+    world.has_two_devices = true;
+    let other = LogDirectory { index: 1, id: OTHER_DISK, path: FileName::new("b") };
+    world.store.open(world.now, vec![LogDirectory::only("data"), other]);
+    world.store.recover(&mut Recovery::new(Vec::new(), 0)).unwrap();
+    world.settle();
+    world.store.recovered(&[]);
+    world.store.config.group_bytes_min = 16 * KIB;
+    Busy { world, slot: 0, asked: Vec::new(), stalled: None }
+}
+
+/// Each partition gets one batch at a time, as from producers with one request in flight.
+#[test]
+fn batches_that_are_worth_a_sync_are_written_once_on_every_disk() {
+    for disk in [Uuid::ZERO, OTHER_DISK] {
+        let (mut busy, value) = (with_two_disks(), [7; 60 * KIB]);
+        let slots = [0, 1, 2, 3].map(|it| busy.world.add_partition_in(disk, it, settings()));
+        for sequence in 0..100 {
+            for slot in slots {
+                busy.slot = slot;
+                busy.append(9, sequence, &value);
+            }
+            (0..2).for_each(|_| busy.turn());
+        }
+        let (_, logged_bytes) = busy.end(100).store.wal.written();
+        assert!(logged_bytes < 400 * value.len() as u64 * 15 / 100, "{logged_bytes}");
+    }
+}
+
+#[test]
+fn a_single_large_batch_is_logged_unless_it_is_for_another_disk() {
+    for disk in [Uuid::ZERO, OTHER_DISK] {
+        let mut busy = with_two_disks();
+        busy.slot = busy.world.add_partition_in(disk, 0, settings());
+        busy.append(9, 0, b"first");
+        busy.world.settle();
+        busy.append(9, 1, &[7; 20 * KIB]);
+        assert_eq!(busy.world.store.bypass.has(busy.slot), disk == OTHER_DISK);
+    }
+}
+
+#[test]
+fn batches_for_a_stalled_second_disk_wait_in_their_tail() {
+    let mut busy = with_two_disks();
+    busy.slot = busy.world.add_partition_in(OTHER_DISK, 0, settings());
+    busy.stalled = Some(busy.slot);
+    for sequence in 0..20 {
+        busy.append(9, sequence, &[7; 20 * KIB]);
+        busy.turn();
+    }
+    assert_eq!(busy.world.store.partition(busy.slot).durable_end().offset.get(), 1);
+    busy.stalled = None;
+    busy.end(20);
+}
+
+/// Each checkpoint lets busy partitions log a state in the reserve of the write-ahead log. Checkpoints that
+/// free nothing would use it up, and the stalled partition could never log its own.
+#[test]
+fn checkpoints_wait_for_a_stalled_disk_instead_of_using_up_the_reserve() {
+    let mut busy = with_two_disks();
+    let slow = busy.world.add_partition_in(OTHER_DISK, 0, settings());
+    busy.slot = busy.world.add_partition_with(1, settings());
+    assert_eq!(busy.world.append_of(9, slow, 0, b"first"), Outcome::Pending);
+    busy.world.store.checkpointer.hurry();
+    busy.world.settle();
+    busy.stalled = Some(slow);
+    assert_eq!(busy.world.append_of(9, slow, 1, &[7; 20 * KIB]), Outcome::Pending);
+    let mut appended = 0;
+    for _ in 0..3000 {
+        let outcome = busy.world.append_of(9, busy.slot, appended, &[7; 70 * KIB]);
+        appended += i32::from(outcome == Outcome::Pending);
+        busy.turn();
+    }
+    let checkpoints = busy.world.store.figures().checkpoint_time.count();
+    assert!(checkpoints < 10, "{checkpoints}");
+    busy.stalled = None;
+    busy.append(9, appended, &[7; 70 * KIB]);
+    busy.turn();
+    let world = busy.end(i64::from(appended) + 1);
+    assert_eq!(world.store.partition(slow).durable_end().offset.get(), 2);
+}
+
 #[test]
 fn partitions_that_share_the_load_go_past_the_log_too() {
     let mut busy = Busy::new();

@@ -1,0 +1,249 @@
+//! Spreads background requests over the commits of a device. Performs no I/O.
+//!
+//! A commit flushes the device's cache, so it waits for everything that was written before it. Background
+//! requests therefore need credit, and each completed commit grants some: a fixed piece, and a multiple of its
+//! own bytes. Their pace follows both the load and the response time of the device. Requests may run in any
+//! order, so holding one back never affects correctness.
+
+use core::time::Duration;
+use std::collections::VecDeque;
+
+use crate::io::{BLOCK_BYTES, DiskOp, DiskRequest};
+use crate::types::Instant;
+
+/// Each logged byte is written to a segment, and a growing write-ahead log needs one byte of zeros for it.
+const LOG_CREDIT_PER_BYTE: usize = 2;
+/// Compaction reads each new byte twice and writes it at most once: with this share it keeps up with producers.
+const MAINTENANCE_CREDIT_PER_BYTE: usize = 3;
+/// Maintenance has no deadline, so it gets only this part of a piece.
+const MAINTENANCE_PIECE_SHARE: usize = 4;
+/// Without a commit in flight, a piece is granted this often.
+const GAP: Duration = Duration::from_millis(1);
+/// After this long without a commit, background requests run at full speed.
+const IDLE: Duration = Duration::from_millis(100);
+/// The part of a piece that a sync costs, and that the smallest read or write costs.
+const SYNCS_PER_PIECE: usize = 4;
+const TRANSFERS_PER_PIECE: usize = 16;
+
+/// The kinds of background work.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum WorkClass {
+    /// Full chunks and checkpoints.
+    Segments,
+    /// New files of the write-ahead log. They take turns with segments, and share their credit.
+    Zeros,
+    /// Compaction, scrubbing and moves. They have credit of their own, so they never make a checkpoint late.
+    Maintenance,
+}
+
+/// The background requests of one shard for one device.
+#[derive(Debug)]
+pub(super) struct DiskScheduler {
+    piece_bytes: usize,
+    /// By [`WorkClass`].
+    queues: [VecDeque<DiskRequest>; 3],
+    zeros_are_next: bool,
+    /// The rest of each write whose first piece is in flight. Its owner gets one answer, after the last piece.
+    rests: Vec<(WorkClass, DiskRequest)>,
+    /// In bytes. Negative after a request that was larger than the credit.
+    log_credit: i64,
+    maintenance_credit: i64,
+    /// Bytes that have gone past the write-ahead log since the last grant.
+    bypassed_bytes: usize,
+    next_grant: Instant,
+    /// Until then the device counts as busy with commits.
+    busy_until: Instant,
+    is_pacing: bool,
+}
+
+impl DiskScheduler {
+    /// With pieces of 0 bytes, no request is ever held back.
+    pub(super) fn new(piece_bytes: usize) -> Self {
+        assert!(piece_bytes.is_multiple_of(BLOCK_BYTES));
+        Self {
+            piece_bytes,
+            queues: Default::default(),
+            zeros_are_next: false,
+            rests: Vec::new(),
+            log_credit: 0,
+            maintenance_credit: 0,
+            bypassed_bytes: 0,
+            next_grant: Instant::new(0),
+            busy_until: Instant::new(0),
+            is_pacing: false,
+        }
+    }
+
+    pub(super) fn is_pacing(&self) -> bool {
+        self.is_pacing
+    }
+
+    #[inline]
+    pub(super) fn has_waiting(&self) -> bool {
+        self.queues.iter().any(|queue| !queue.is_empty())
+    }
+
+    pub(super) fn hold(&mut self, class: WorkClass, request: DiskRequest) {
+        self.queues[class as usize].push_back(request);
+    }
+
+    /// A commit of `bytes` is durable.
+    pub(super) fn committed(&mut self, bytes: usize, now: Instant) {
+        self.grant(bytes, now);
+        self.busy_until = now.after(IDLE);
+    }
+
+    /// Batches are durable in their segment. They need no background writes, but maintenance has to keep up.
+    pub(super) fn bypassed(&mut self, bytes: usize) {
+        self.bypassed_bytes += bytes;
+    }
+
+    /// Unused credit expires: saving it up would allow the burst that pacing prevents.
+    fn grant(&mut self, committed_bytes: usize, now: Instant) {
+        let log = self.piece_bytes + LOG_CREDIT_PER_BYTE * committed_bytes;
+        let maintenance = self.piece_bytes / MAINTENANCE_PIECE_SHARE
+            + MAINTENANCE_CREDIT_PER_BYTE
+                * (committed_bytes + std::mem::take(&mut self.bypassed_bytes));
+        self.log_credit = self.log_credit.min(0) + log as i64;
+        self.maintenance_credit = self.maintenance_credit.min(0) + maintenance as i64;
+        self.next_grant = now.after(GAP);
+    }
+
+    /// Call at the end of each turn. While background work `is_late`, nothing is held back.
+    pub(super) fn tick(&mut self, now: Instant, is_committing: bool, is_late: bool) {
+        let is_busy = is_committing || now < self.busy_until;
+        self.is_pacing = is_busy && !is_late && self.piece_bytes > 0;
+        if !is_committing && now >= self.next_grant {
+            self.grant(0, now);
+        }
+    }
+
+    /// When [`DiskScheduler::tick`] grants credit that a request waits for.
+    pub(super) fn deadline(&self, is_committing: bool) -> Option<Instant> {
+        (!is_committing && self.has_waiting()).then_some(self.next_grant)
+    }
+
+    /// Takes the requests that have credit.
+    pub(super) fn release(&mut self, out: &mut Vec<DiskRequest>) {
+        if !self.is_pacing {
+            return self.queues.iter_mut().for_each(|queue| out.extend(queue.drain(..)));
+        }
+        while self.log_credit > 0
+            && let Some((class, mut request)) = self.next_of_log()
+        {
+            let bytes_max = (self.log_credit as usize).next_multiple_of(self.piece_bytes);
+            self.rests.extend(split(&mut request, bytes_max).map(|rest| (class, rest)));
+            self.log_credit -= self.cost(&request.op) as i64;
+            out.push(request);
+        }
+        // These writes go to the page cache, so smaller pieces would gain nothing.
+        while self.maintenance_credit > 0
+            && let Some(request) = self.queues[WorkClass::Maintenance as usize].pop_front()
+        {
+            self.maintenance_credit -= self.cost(&request.op) as i64;
+            out.push(request);
+        }
+    }
+
+    fn next_of_log(&mut self) -> Option<(WorkClass, DiskRequest)> {
+        let mut classes = [WorkClass::Segments, WorkClass::Zeros];
+        classes.rotate_left(usize::from(self.zeros_are_next));
+        let take = |class: WorkClass| Some((class, self.queues[class as usize].pop_front()?));
+        let next = classes.into_iter().find_map(take)?;
+        self.zeros_are_next = next.0 == WorkClass::Segments;
+        Some(next)
+    }
+
+    /// Takes the requests of the owners that clients have begun to wait for.
+    pub(super) fn promote(&mut self, is_urgent: impl Fn(u32) -> bool, out: &mut Vec<DiskRequest>) {
+        for queue in &mut self.queues {
+            if queue.iter().any(|request| is_urgent(request.owner)) {
+                let (urgent, others): (VecDeque<_>, _) =
+                    queue.drain(..).partition(|request| is_urgent(request.owner));
+                out.extend(urgent);
+                *queue = others;
+            }
+        }
+    }
+
+    /// Takes the end of a request. Returns `true` if it was a piece of a write that goes on, so that its owner
+    /// gets no answer yet. A failed piece ends its write.
+    #[inline]
+    pub(super) fn continues(&mut self, owner: u32, token: u32, is_done: bool) -> bool {
+        let is_rest =
+            |(_, rest): &(WorkClass, DiskRequest)| rest.owner == owner && rest.token == token;
+        let Some(at) = self.rests.iter().position(is_rest) else { return false };
+        let (class, rest) = self.rests.swap_remove(at);
+        if is_done {
+            self.queues[class as usize].push_front(rest);
+        }
+        is_done
+    }
+
+    fn cost(&self, op: &DiskOp) -> usize {
+        let least = self.piece_bytes / TRANSFERS_PER_PIECE;
+        match op {
+            DiskOp::Write { bytes, .. } => bytes.len().max(least),
+            DiskOp::Read { len, .. } => (*len).max(least),
+            _ => self.piece_bytes / SYNCS_PER_PIECE,
+        }
+    }
+}
+
+/// Whether a request transfers data or flushes the device.
+pub(super) fn loads_device(op: &DiskOp) -> bool {
+    matches!(
+        op,
+        DiskOp::Write { .. }
+            | DiskOp::Read { .. }
+            | DiskOp::Sync { .. }
+            | DiskOp::SyncDirectory { .. }
+    )
+}
+
+/// Cuts a write to `bytes_max`, and returns the rest.
+fn split(request: &mut DiskRequest, bytes_max: usize) -> Option<DiskRequest> {
+    let DiskOp::Write { file, position, bytes } = &mut request.op else { return None };
+    if bytes.len() <= bytes_max {
+        return None;
+    }
+    let (file, position) = (file.clone(), *position + bytes_max as u64);
+    let op = DiskOp::Write { file, position, bytes: bytes.slice(bytes_max..bytes.len()) };
+    *bytes = bytes.slice(0..bytes_max);
+    Some(DiskRequest { owner: request.owner, token: request.token, op })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::io::{AnsweringDisk, DiskDone, FileName, OpenMode};
+
+    const MIB: usize = 1 << 20;
+
+    /// The megabytes that maintenance reads during 100 commits of one block.
+    fn maintenance_reads(bypassed_bytes: usize) -> usize {
+        let open =
+            DiskOp::Open { path: FileName::new("a"), mode: OpenMode::ReadOnly, create: false };
+        let Ok(DiskDone::Opened { file, .. }) = AnsweringDisk::new(0).answer(open) else {
+            panic!()
+        };
+        let (mut scheduler, mut released) = (DiskScheduler::new(MIB / 4), Vec::new());
+        for token in 0..1000 {
+            let op = DiskOp::Read { file: file.clone(), position: 0, len: MIB };
+            scheduler.hold(WorkClass::Maintenance, DiskRequest { owner: 0, token, op });
+        }
+        for _ in 0..100 {
+            scheduler.bypassed(bypassed_bytes);
+            scheduler.committed(BLOCK_BYTES, Instant::new(0));
+            scheduler.tick(Instant::new(0), true, false);
+            scheduler.release(&mut released);
+        }
+        released.len()
+    }
+
+    #[test]
+    fn maintenance_is_slow_beside_a_small_load_and_keeps_up_with_large_batches() {
+        assert!((5..10).contains(&maintenance_reads(0)));
+        assert!((300..320).contains(&maintenance_reads(MIB)));
+    }
+}

@@ -1,0 +1,95 @@
+//! More appends than the disk takes, and more than new memory is worth.
+
+use super::*;
+
+const MIB: usize = 1 << 20;
+
+/// A store whose commits are full, with the next sequence of its partition.
+fn without_room() -> (World, u32, i32) {
+    let mut world = World::starting(0);
+    world.store.recovered(&[]);
+    let slot = world.add_partition();
+    world.settle();
+    world.store.config.group_bytes_min = ALWAYS_LOGGED;
+    let is_refused =
+        |sequence: &i32| world.append_of(9, slot, *sequence, &[7; 3 * KIB]) == Outcome::NoRoom;
+    let sequence = (0..100).find(is_refused).unwrap();
+    (world, slot, sequence)
+}
+
+fn is_told_of_room(world: &mut World) -> bool {
+    world.store.events().drain(..).any(|event| matches!(event, StoreEvent::Room))
+}
+
+#[test]
+fn a_request_gets_its_turn_although_other_cores_keep_the_queue_filled() {
+    let (mut world, slot, first) = without_room();
+    assert!(!world.store.has_room(3 * KIB));
+    let reply = Reply { shard: ShardId::new(1), operation: 0, item: 0 };
+    let mut sequences = first..;
+    let is_served = (0..3).any(|_| {
+        for sequence in sequences.by_ref().take(20) {
+            let (header, body) = world.batch_of(9, sequence, &[7; 3 * KIB]);
+            let batch = Batch { header: &header, body: &body, log_append_time: None };
+            let _ = world.store.append_or_queue(slot, &batch, &body, reply, world.now);
+        }
+        world.turn();
+        assert!(world.store.commits.has_queued());
+        is_told_of_room(&mut world) && world.store.has_room(3 * KIB)
+    });
+    assert!(is_served);
+}
+
+#[test]
+fn a_new_request_does_not_take_the_room_that_another_one_waits_for() {
+    let (mut world, ..) = without_room();
+    assert!(!world.store.has_room(KIB));
+    // Commits end, and requests are read before the turn's end wakes the waiting ones.
+    while !world.store.wal.is_idle() {
+        let mut requests = Vec::new();
+        world.store.end_turn(world.now);
+        world.store.take_requests(&mut requests);
+        requests.into_iter().for_each(|request| world.answer(request));
+    }
+    assert!(!world.store.has_room(KIB));
+    world.settle();
+    assert!(is_told_of_room(&mut world) && world.store.has_room(KIB));
+}
+
+/// The bytes in the tails after 256 batches of a megabyte, one in each `interval`.
+fn tail_bytes_after(partitions: i32, interval: Duration) -> usize {
+    let mut world = World::new_store();
+    let wal = WalLimits {
+        bytes_max: 256 << 20,
+        first_file_bytes: 4 << 20,
+        file_bytes_max: 64 << 20,
+        commit_bytes_max: MIB,
+    };
+    let (tail_bytes_max, reserve_bytes) = (1 << 30, 64 << 20);
+    let config = StoreConfig { wal, tail_bytes_max, reserve_bytes, ..world.store.config.clone() };
+    world.store = Store::new(config);
+    world.store.open(world.now, vec![LogDirectory::only("data")]);
+    world.store.recover(&mut Recovery::new(Vec::new(), 0)).unwrap();
+    world.settle();
+    world.store.recovered(&[]);
+    let mut settings = settings();
+    settings.log.segment_bytes = 1 << 30;
+    let add = |number| world.add_partition_with(number, settings.clone());
+    let slots: Vec<u32> = (0..partitions).map(add).collect();
+    for number in 0..256 {
+        let slot = slots[(number % partitions) as usize];
+        world.append_with_patience(slot, number / partitions, 1_000_000).unwrap();
+        world.now.instant = world.now.instant.after(interval);
+        world.settle();
+    }
+    world.store.tail_bytes()
+}
+
+#[test]
+fn fast_producers_reuse_chunks_and_slow_ones_keep_their_records_in_memory() {
+    for partitions in [1, 16] {
+        let fast = tail_bytes_after(partitions, Duration::from_millis(1));
+        assert!((64 * MIB..96 * MIB).contains(&fast), "{partitions}: {fast}");
+    }
+    assert!(tail_bytes_after(16, Duration::from_millis(50)) >= 256_000_000);
+}

@@ -1,0 +1,162 @@
+//! Background work beside commits, on a disk that answers each request one turn later.
+
+use super::*;
+
+const PIECE_BYTES: usize = 8 * KIB;
+const PARTITIONS: i32 = 8;
+const TURN: Duration = Duration::from_micros(200);
+
+/// What the device has seen.
+#[derive(Default)]
+struct Device {
+    /// Background bytes since the last commit, which flushed the cache.
+    cached_bytes: usize,
+    cached_bytes_max: usize,
+    segment_bytes: usize,
+}
+
+struct Paced {
+    world: World,
+    slots: Vec<u32>,
+    asked: Vec<DiskRequest>,
+    device: Device,
+    appended: i32,
+}
+
+impl Paced {
+    fn new(piece_bytes: usize) -> Self {
+        let mut world = World::new_store();
+        world.store = Store::new(StoreConfig {
+            background_piece_bytes: piece_bytes,
+            group_bytes_min: ALWAYS_LOGGED,
+            tail_bytes_max: 64 << 20,
+            checkpoint_bytes: 1 << 20,
+            wal: WalLimits {
+                bytes_max: 8 << 20,
+                first_file_bytes: 256 << 10,
+                file_bytes_max: 1 << 20,
+                commit_bytes_max: 8 << 10,
+            },
+            ..world.store.config.clone()
+        });
+        world.store.open(world.now, vec![LogDirectory::only("data")]);
+        world.store.recover(&mut Recovery::new(Vec::new(), 0)).unwrap();
+        world.settle();
+        world.store.recovered(&[]);
+        let slots = (0..PARTITIONS).map(|it| world.add_partition_with(it, settings())).collect();
+        world.settle();
+        Self { world, slots, asked: Vec::new(), device: Device::default(), appended: 0 }
+    }
+
+    fn turn(&mut self) {
+        self.world.now.instant = self.world.now.instant.after(TURN);
+        for request in std::mem::take(&mut self.asked) {
+            self.device.see(&request);
+            self.world.answer(request);
+        }
+        let World { store, now, .. } = &mut self.world;
+        store.tick(*now);
+        store.end_turn(*now);
+        store.take_requests(&mut self.asked);
+    }
+
+    /// One append in each turn, to the partitions in turn.
+    fn produce(&mut self, count: i32) {
+        for number in self.appended..self.appended + count {
+            let slot = self.slots[(number % PARTITIONS) as usize];
+            let outcome = self.world.append_of(9, slot, number / PARTITIONS, &[7; 3 * KIB]);
+            assert_eq!(outcome, Outcome::Pending, "background work keeps up with append {number}");
+            self.turn();
+        }
+        self.appended += count;
+    }
+
+    /// Stops at a moment in which the scheduler holds requests back.
+    fn produce_until_held(&mut self) {
+        let is_held = (0..5000).any(|_| {
+            self.produce(1);
+            self.world.store.scheduler.has_waiting()
+        });
+        assert!(is_held);
+    }
+}
+
+impl Device {
+    fn see(&mut self, request: &DiskRequest) {
+        let DiskOp::Write { bytes, .. } = &request.op else { return };
+        match Owner::decode(request.owner) {
+            Owner::Wal if !Wal::writes_zeros(request.token) => {
+                self.cached_bytes_max = self.cached_bytes_max.max(self.cached_bytes);
+                self.cached_bytes = 0;
+            }
+            Owner::Wal => self.cached_bytes += bytes.len(),
+            _ => {
+                self.cached_bytes += bytes.len();
+                self.segment_bytes += bytes.len();
+            }
+        }
+    }
+}
+
+#[test]
+fn no_commit_flushes_more_than_a_few_pieces_of_checkpoints_and_zeros() {
+    let most_flushed = |piece_bytes| {
+        let mut it = Paced::new(piece_bytes);
+        it.produce(3000);
+        let checkpoints = it.world.store.figures().checkpoint_time.count();
+        assert!(checkpoints >= 10, "{checkpoints}");
+        assert!(it.device.segment_bytes > 2500 * 3 * KIB, "{}", it.device.segment_bytes);
+        it.device.cached_bytes_max
+    };
+    let (paced, unpaced) = (most_flushed(PIECE_BYTES), most_flushed(0));
+    assert!(paced <= 4 * PIECE_BYTES, "{paced}");
+    assert!(unpaced >= 32 * PIECE_BYTES, "{unpaced}");
+}
+
+#[test]
+fn held_requests_have_a_deadline_when_commits_end() {
+    let mut it = Paced::new(PIECE_BYTES);
+    it.produce_until_held();
+    for _ in 0..10_000 {
+        if it.asked.is_empty() && it.world.store.scheduler.has_waiting() {
+            let deadline = it.world.store.deadline().unwrap();
+            assert!(deadline.since(it.world.now.instant) <= Duration::from_millis(1));
+        }
+        it.turn();
+    }
+    assert!(!it.world.store.scheduler.has_waiting());
+}
+
+#[test]
+fn nothing_is_held_back_from_a_stop_or_from_appends_that_need_a_checkpoint() {
+    for stops in [true, false] {
+        let mut it = Paced::new(PIECE_BYTES);
+        it.produce_until_held();
+        if stops {
+            it.world.store.stop(it.world.now);
+        } else {
+            it.world.store.room_wanted = Some(Lack::Checkpoint);
+        }
+        it.world.store.end_turn(it.world.now);
+        it.world.store.take_requests(&mut it.asked);
+        assert!(!it.world.store.scheduler.has_waiting());
+    }
+}
+
+#[test]
+fn a_failed_piece_fails_its_write() {
+    let mut it = Paced::new(PIECE_BYTES);
+    // Zeros are written in larger units than a piece.
+    let is_zeros = |request: &DiskRequest| {
+        Owner::decode(request.owner) == Owner::Wal && Wal::writes_zeros(request.token)
+    };
+    let piece = (0..5000).find_map(|_| {
+        it.produce(1);
+        it.asked.iter().position(is_zeros)
+    });
+    let piece = it.asked.remove(piece.unwrap());
+    assert!(matches!(&piece.op, DiskOp::Write { bytes, .. } if bytes.len() <= 3 * PIECE_BYTES));
+    let failed = Err(DiskError::Other(5));
+    let result = it.world.store.completed(Owner::Wal, piece.token, failed, it.world.now);
+    assert_eq!(result, Err(StoreFault::Wal(DiskError::Other(5))));
+}
