@@ -74,7 +74,7 @@ fn tail_bytes_after(partitions: i32, interval: Duration) -> usize {
     world.store.recovered(&[]);
     let mut settings = settings();
     settings.log.segment_bytes = 1 << 30;
-    let add = |number| world.add_partition_with(number, settings.clone());
+    let add = |number| world.add_partition_with(number, settings);
     let slots: Vec<u32> = (0..partitions).map(add).collect();
     for number in 0..256 {
         let slot = slots[(number % partitions) as usize];
