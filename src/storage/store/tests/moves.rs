@@ -177,3 +177,34 @@ fn a_new_rate_is_for_what_is_copied_from_then_on() {
     it.world.store.set_move_rate(1);
     assert!(it.go_on(1, None));
 }
+
+#[test]
+fn a_large_segment_is_synced_in_steps_while_it_is_copied() {
+    let mut it = Move::begun();
+    it.world.store.want_move(it.id, None);
+    it.world.store.partition_mut(it.slot).settings.log.segment_bytes = 1 << 30;
+    for sequence in 3..200 {
+        it.world.append_with_patience(it.slot, sequence, 30 * KIB).unwrap();
+        it.world.settle();
+    }
+    it.world.store.want_move(it.id, Some(it.target.id));
+    let (mut written, mut unsynced, mut requests) = (0, 0, Vec::new());
+    for _ in 0..1000 {
+        it.world.store.tick(it.world.now);
+        it.world.store.end_turn(it.world.now);
+        it.world.store.take_requests(&mut requests);
+        for request in requests.drain(..) {
+            match (Owner::decode(request.owner), &request.op) {
+                (Owner::Move(_), DiskOp::Write { bytes, .. }) => {
+                    (written, unsynced) = (written + bytes.len(), unsynced + bytes.len());
+                }
+                (Owner::Move(_), DiskOp::Sync { .. }) => unsynced = 0,
+                _ => {}
+            }
+            assert!(unsynced <= 1 << 20, "{unsynced}");
+            it.world.answer(request);
+        }
+    }
+    assert!(written > 197 * 30 * KIB && unsynced == 0, "{written}, {unsynced}");
+    assert_eq!(it.world.store.undecided_move(), Some((it.id, it.target.id)));
+}

@@ -11,6 +11,10 @@ fn without_room() -> (World, u32, i32) {
     let slot = world.add_partition();
     world.settle();
     world.store.config.group_bytes_min = ALWAYS_LOGGED;
+    // The first request makes the log create files that are large enough for it.
+    world.store.has_room(3 * KIB);
+    world.settle();
+    assert!(is_told_of_room(&mut world) && world.store.has_room(3 * KIB));
     let is_refused =
         |sequence: &i32| world.append_of(9, slot, *sequence, &[7; 3 * KIB]) == Outcome::NoRoom;
     let sequence = (0..100).find(is_refused).unwrap();
@@ -51,6 +55,7 @@ fn a_new_request_does_not_take_the_room_that_another_one_waits_for() {
         world.store.take_requests(&mut requests);
         requests.into_iter().for_each(|request| world.answer(request));
     }
+    assert_eq!(world.store.lacks_log(65 * KIB), None);
     assert!(!world.store.has_room(KIB));
     world.settle();
     assert!(is_told_of_room(&mut world) && world.store.has_room(KIB));

@@ -160,3 +160,18 @@ fn a_failed_piece_fails_its_write() {
     let result = it.world.store.completed(Owner::Wal, piece.token, failed, it.world.now);
     assert_eq!(result, Err(StoreFault::Wal(DiskError::Other(5))));
 }
+
+#[test]
+fn the_writes_of_a_batch_that_skips_the_log_need_no_credit() {
+    let mut it = Paced::new(PIECE_BYTES);
+    it.world.store.config.group_bytes_min = 16 * KIB;
+    it.produce(10 * PARTITIONS);
+    let (slot, value) = (it.slots[0], vec![7; 500 * KIB]);
+    assert_eq!(it.world.append_of(9, slot, 10, &value), Outcome::Pending);
+    let end = it.world.store.partition(slot).end().offset;
+    let is_durable = (0..20).any(|_| {
+        it.turn();
+        it.world.store.partition(slot).durable_end().offset == end
+    });
+    assert!(is_durable, "by credit it would take hundreds of turns");
+}
