@@ -66,8 +66,13 @@ fn kept_in_strays(data: &Path, bytes: &[u8]) -> usize {
 /// Two starts are refused and change nothing, as `inspect` foretells. Returns the message.
 fn refusal(broker: &Broker) -> String {
     let data = broker.data();
-    let unlocked = || content(&data).into_iter().filter(|(path, _)| !path.ends_with(".lock"));
-    let before: Vec<_> = unlocked().collect();
+    // A kill may interrupt the removal of an earlier write-ahead log. Every start finishes that.
+    let is_waste = |path: &Path| {
+        path.starts_with(data.join("wal")) && path.to_string_lossy().contains("-delete/")
+    };
+    let is_kept = |path: &Path| !path.ends_with(".lock") && !is_waste(path);
+    let kept = || content(&data).into_iter().filter(|(path, _)| is_kept(path));
+    let before: Vec<_> = kept().collect();
     let [message, _] = [(); 2].map(|()| {
         let mut command = millstream(&["serve", "--cores", "1", "--set", "admin.listen="]);
         command.args(["--listen", &broker.address(), "--data"]).arg(&data);
@@ -75,7 +80,7 @@ fn refusal(broker: &Broker) -> String {
         assert_eq!(output.status.code(), Some(1));
         String::from_utf8(output.stderr).unwrap()
     });
-    assert!(unlocked().eq(before), "{message}");
+    assert!(kept().eq(before), "{message}");
     let (_, warnings) = inspect(&data, &[]);
     let foretold = warnings.trim().strip_prefix("millstream: a start would fail: ").unwrap();
     assert!(message.replace("\\\"", "\"").contains(foretold), "{message} {warnings}");
