@@ -116,7 +116,9 @@ fn partitions_move_under_load_and_nothing_is_lost_or_doubled() {
     let folder = Folder::new("moves");
     let broker = started(&folder, &["--set", ALL]);
     let address = broker.address();
-    let write = ["verify", "--topic", "t", "--partitions", "3", "--duration", "6"];
+    // At full speed, the number of moves would depend on how much faster the disk is than the producers.
+    let write =
+        ["verify", "--topic", "t", "--partitions", "3", "--duration", "6", "--rate", "5000"];
     let write = [&write[..], &["--set", "segment.bytes=1048576", "--journal", "journal"]].concat();
     let writer = command(&folder, address, &write).spawn().unwrap();
     let writer = thread::spawn(move || writer.wait_with_output().unwrap());

@@ -560,7 +560,7 @@ mod tests {
         outbound.working_bytes += 3 * MIB;
         assert!(!outbound.may_lend(3 * MIB));
         outbound.prepared(3 * MIB, None);
-        assert!(outbound.may_lend(3 * MIB));
+        assert!(outbound.may_lend_again() && outbound.may_lend(3 * MIB));
         outbound.prepared(3 * MIB, Some(&made));
         assert_eq!(outbound.lent_bytes(), MIB);
         drop(made);

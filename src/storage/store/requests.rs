@@ -4,7 +4,7 @@
 use super::directories::FIRST;
 use super::scheduler::{WorkClass, loads_device};
 use super::{Owner, Store};
-use crate::io::DiskRequest;
+use crate::io::{DiskOp, DiskRequest};
 use crate::types::Instant;
 use crate::wal::Wal;
 
@@ -69,7 +69,8 @@ impl Store {
             Owner::Compaction(slot) | Owner::Scrub(slot) if self.is_beside_wal(slot) => {
                 Some(WorkClass::Maintenance)
             }
-            Owner::Move(slot) => {
+            // A read asks for more than a small file has. The write that follows it pays for both.
+            Owner::Move(slot) if !matches!(request.op, DiskOp::Read { .. }) => {
                 let is_to_wal = |target| self.directories.share_device(target, FIRST);
                 (self.is_beside_wal(slot) || self.moves.target().is_some_and(is_to_wal))
                     .then_some(WorkClass::Maintenance)
