@@ -1,11 +1,11 @@
 //! Appends that go past the write-ahead log. Each byte is written twice on the way through it, to the log
 //! and to the segment; where the disk is what limits, that halves what it takes.
 //!
-//! So while a commit is under way, a busy partition's batches go to its tail only. Where they become many,
-//! they are synced in their segment together, and then the log gets one entry with the partition's state
-//! behind them, as a checkpoint has it, and the bytes of the last block, which is not full. When that is
-//! durable, they are acknowledged. The price is a sync more, so few bytes are logged with the next commit
-//! as if they had come then.
+//! So a large batch goes to its partition's tail only, and so do a busy partition's batches while a commit is
+//! in flight. They are synced in their segment together. Then the log gets one entry with the partition's
+//! state after them, as a checkpoint has it, and the bytes of the last block, which is not full. When that is
+//! durable, they are acknowledged. The price is one more sync, so a group of few bytes is logged with the
+//! next commit instead.
 //!
 //! What must hold: the log never has anything of a partition that stands behind bytes which neither it
 //! nor a synced segment has. A restart would find a gap.

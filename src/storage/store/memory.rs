@@ -8,7 +8,7 @@ use crate::types::Instant;
 
 /// How many partitions one append asks for memory.
 const EVICTIONS_MAX: usize = 64;
-/// How many are asked when a chunk is full and the tails grow too fast.
+/// Evictions that are tried for each filled chunk while the tails grow too fast.
 const GROWTH_EVICTIONS_MAX: usize = 8;
 
 impl Store {
