@@ -235,6 +235,8 @@ impl Space {
                     self.release(queue);
                     return self.reserve == Reserve::Missing;
                 }
+                // The first look may have ended already, and the device can fill before the next one.
+                self.restock(queue);
             }
             (TOKEN_RESERVE, Ok(_)) => self.reserve = Reserve::Held,
             (TOKEN_RESERVE, Err(DiskError::Full)) => self.reserve = Reserve::Released,
@@ -265,6 +267,24 @@ impl Space {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::io::AnsweringDisk;
+
+    #[test]
+    fn the_reserve_is_set_aside_at_once_in_any_order_of_answers() {
+        for is_reversed in [false, true] {
+            let mut space = Space::new(&FileName::new("/data"), ShardId::FIRST, 1 << 20);
+            let (mut disk, mut requests) = (AnsweringDisk::new(1 << 30), Vec::new());
+            space.open(Instant::new(0), &mut DiskQueue::new(0, &mut requests));
+            if is_reversed {
+                requests.reverse();
+            }
+            while let Some(request) = requests.pop() {
+                let result = disk.answer(request.op);
+                space.completed(request.token, result, &mut DiskQueue::new(0, &mut requests));
+            }
+            assert_eq!(disk.lengths["/data/reserve.0"], 1 << 20, "reversed: {is_reversed}");
+        }
+    }
 
     #[test]
     fn where_much_is_free_more_may_wait_than_the_reserve() {
