@@ -54,14 +54,15 @@ pub struct FollowerLog<'a> {
 }
 
 impl<'a> FollowerLog<'a> {
-    pub fn of(partition: &'a Partition) -> Self {
+    /// A replica is `dispensable` if it has not been in sync in this run, and no clean election can choose it.
+    pub fn of(partition: &'a Partition, is_dispensable: bool) -> Self {
         let (start, end) = (partition.log.start_offset(), partition.end().offset);
         // An interrupted compaction has not raised the first dirty offset.
         let sealed_end = partition.end().place.segment_base_offset;
+        // After a crash the high watermark may be lower than the one that compaction went by.
+        let committed_end = if is_dispensable { end } else { partition.high_watermark().offset };
         let compacted_end = match partition.settings.cleanup.compact {
-            true => {
-                partition.first_dirty_offset.max(sealed_end.min(partition.high_watermark().offset))
-            }
+            true => partition.first_dirty_offset.max(sealed_end.min(committed_end)),
             false => start,
         };
         let (leader_epoch, epochs) = (partition.leader_epoch, &partition.epochs);

@@ -2,11 +2,12 @@
 
 use super::*;
 use crate::config::{BrokerSettings, Machine, Sources};
-use crate::log::LeaderEpochs;
+use crate::log::{Chunks, LeaderEpochs, Log, LogDirectory, LogSettings};
+use crate::partition::{Durability, Partition, PartitionSettings};
 use crate::protocol::Call;
 use crate::protocol::messages::fetch::FetchRequest;
-use crate::record::{BatchBuilder, BatchOptions, NewRecord};
-use crate::types::Timestamp;
+use crate::record::{BatchBuilder, BatchHeader, BatchOptions, HEADER_BYTES, NewRecord};
+use crate::types::{Now, Timestamp};
 
 fn next_call(fetcher: &mut ReplicaFetcher, millis: u64, overrides: &[&str]) -> Option<Call> {
     let machine = Machine { memory_bytes: 1 << 30, cores: 1 };
@@ -204,4 +205,39 @@ fn a_stale_response_that_is_accepted_would_be_noticed() {
     let result = std::panic::catch_unwind(a_new_epoch_ends_a_parked_fetch_and_voids_its_response);
     plant(None);
     assert!(result.is_err());
+}
+
+#[test]
+fn a_restarted_replica_does_not_go_by_its_high_watermark_unless_it_may_be_elected() {
+    let machine = Machine { memory_bytes: 1 << 30, cores: 1 };
+    let overrides = &["log.cleanup.policy=compact"];
+    let sources = Sources { file: None, overrides, machine, strict: true };
+    let topic = BrokerSettings::resolve(&sources).unwrap().settings.topic_defaults;
+    // Each batch begins a segment.
+    let log = LogSettings {
+        segment_bytes: 100,
+        segment_age_max: core::time::Duration::MAX,
+        index_interval_bytes: 4096,
+        index_bytes_max: 4096,
+    };
+    let (durability, cleanup) = (Durability::Disk, topic.cleanup);
+    let settings = PartitionSettings { log, durability, cleanup, is_internal: false };
+    let directory =
+        LogDirectory { index: 0, id: Uuid::ZERO, path: crate::io::FileName::new("data") };
+    let empty = Log::new(&directory, "t-0", Vec::new());
+    let mut replica = Partition::new(partition(0), empty, LeaderEpoch::new(2), settings);
+    let (mut chunks, now) = (Chunks::new(1 << 20), Now::new(at(0), Timestamp::new(0)));
+    for bytes in [0, 3, 6].map(|base| batch(base, 1)) {
+        let prepared = replica.place(BatchHeader::decode(&bytes).unwrap());
+        let (place, header, parts) =
+            (prepared.place, &prepared.header, bytes.split_at(HEADER_BYTES));
+        replica.log.append(place, header, parts, &log, || None, &mut chunks, now.instant);
+        replica.appended(&prepared, parts.1, now);
+    }
+    let repair = |is_dispensable, end| {
+        FollowerLog::of(&replica, is_dispensable).diverged(LeaderEpoch::new(1), Offset::new(end))
+    };
+    assert_eq!(repair(true, 3), Some(LogRepair::BeginAnew(Offset::ZERO)));
+    assert_eq!(repair(true, 6), Some(LogRepair::Truncate(Offset::new(6))));
+    assert_eq!(repair(false, 3), Some(LogRepair::Truncate(Offset::new(3))));
 }

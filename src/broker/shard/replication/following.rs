@@ -186,7 +186,12 @@ impl FetcherHost<'_> {
     }
 
     fn log(&self, slot: u32) -> FollowerLog<'_> {
-        FollowerLog::of(self.parts.store.partition(slot))
+        let (partition, own) = (self.parts.store.partition(slot), self.parts.identity.node);
+        let is_dispensable = !partition.replica.is_current
+            && self.parts.image.partition(partition.id).is_some_and(|state| {
+                !state.in_sync_replicas.contains(&own) && !state.eligible_leaders.contains(&own)
+            });
+        FollowerLog::of(partition, is_dispensable)
     }
 
     /// For a throttled replica, whether it is in sync.
