@@ -5,11 +5,13 @@ use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::FileExt as _;
+use std::path::Path;
 use std::sync::Once;
 
 use rustix::fs::{FlockOperation, Mode, OFlags, flock};
 
 use super::file::{Closer, RuntimeFile};
+use super::freeing;
 use super::ring::{RingOp, error_from};
 use crate::io::{
     DirectoryEntry, DiskDone, DiskError, DiskOp, DiskResult, EntryKind, FileName, FreeSpace,
@@ -45,9 +47,9 @@ pub fn perform(op: DiskOp, closer: &Closer) -> DiskResult {
         DiskOp::WriteFile { path, bytes } => done(write_file(&path, &bytes)),
         DiskOp::WriteAt { path, position, bytes } => done(write_at(&path, position, &bytes)),
         DiskOp::Rename { from, to } => done(fs::rename(&*from, &*to)),
-        DiskOp::Remove { path } => done(fs::remove_file(&*path)),
+        DiskOp::Remove { path } => done(freeing::remove_file(Path::new(&*path))),
         DiskOp::CreateDirectory { path } => done(create_directory(&path)),
-        DiskOp::RemoveDirectory { path } => done(fs::remove_dir_all(&*path)),
+        DiskOp::RemoveDirectory { path } => done(freeing::remove_directory(Path::new(&*path))),
         DiskOp::SyncDirectory { path } => done(File::open(&*path).and_then(|dir| dir.sync_all())),
         DiskOp::List { path } => list(&path),
         DiskOp::Lock { path } => lock(&path, closer),

@@ -119,6 +119,6 @@ impl Closer {
 /// Closes what comes until every [`Closer`] is gone.
 pub fn run_closer(queue: &Receiver<OwnedFd>) {
     while let Ok(descriptor) = queue.recv() {
-        drop(descriptor);
+        super::freeing::close(descriptor);
     }
 }

@@ -10,6 +10,7 @@ mod clock;
 mod connect;
 mod exposition;
 mod file;
+mod freeing;
 mod lag;
 mod log;
 mod mesh;

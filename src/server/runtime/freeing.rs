@@ -1,0 +1,130 @@
+//! Frees large deleted files in steps, on a thread of its own. Freeing a gigabyte at once stalls the device's
+//! commits for tens of milliseconds where the file system discards freed blocks.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::sync::LazyLock;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// A multiple of the largest page of the page cache. A cut within a page would zero the rest of it, which a socket may still hold.
+const STEP_BYTES: u64 = 2 << 20;
+/// With larger pages of memory, those of the page cache may be larger than a step.
+const PAGE_BYTES: usize = 4096;
+/// ext4, XFS and Btrfs. Others, such as FUSE, may count the names of a file wrongly.
+const FILE_SYSTEMS: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
+/// Smaller files are freed at once.
+const FILE_BYTES_MIN: u64 = 8 << 20;
+/// Further files are freed at once too, so that a large deletion holds few descriptors.
+const FILES_MAX: usize = 64;
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+/// A device with less than this part of it free gets its space back at once.
+const FREE_SHARE: u64 = 10;
+/// The libc crate lacks it for glibc.
+const F_SETSIG: libc::c_int = 10;
+
+static QUEUE: LazyLock<SyncSender<File>> = LazyLock::new(|| {
+    let (sender, receiver) = sync_channel(FILES_MAX);
+    // Without the thread nothing can be queued, and all files are freed at once.
+    let _ = thread::Builder::new().name("freeing".to_owned()).spawn(move || run(&receiver));
+    sender
+});
+
+/// As [`fs::remove_file`]. The space may come back later.
+pub(super) fn remove_file(path: &Path) -> io::Result<()> {
+    let is_large = fs::symlink_metadata(path).is_ok_and(|it| is_large(&it));
+    let file = is_large.then(|| File::open(path).ok()).flatten();
+    fs::remove_file(path)?;
+    file.into_iter().for_each(|file| close(file.into()));
+    Ok(())
+}
+
+/// As [`fs::remove_dir_all`], which does not follow a link either.
+pub(super) fn remove_directory(path: &Path) -> io::Result<()> {
+    if fs::symlink_metadata(path)?.is_dir() {
+        let large =
+            fs::read_dir(path)?.flatten().filter(|it| it.metadata().is_ok_and(|it| is_large(&it)));
+        // The removal of the rest reports the errors.
+        large.for_each(|entry| drop(remove_file(&entry.path())));
+    }
+    fs::remove_dir_all(path)
+}
+
+/// Closes a descriptor, which may be the last reference to a deleted file.
+pub(super) fn close(descriptor: OwnedFd) {
+    if let Some(file) = abandoned(descriptor.into()).filter(may_shrink) {
+        drop(QUEUE.try_send(file));
+    }
+}
+
+fn may_shrink(file: &File) -> bool {
+    rustix::param::page_size() == PAGE_BYTES
+        && rustix::fs::fstatfs(file).is_ok_and(|it| {
+            FILE_SYSTEMS.contains(&(it.f_type as u32)) && it.f_bavail >= it.f_blocks / FREE_SHARE
+        })
+}
+
+fn is_large(metadata: &fs::Metadata) -> bool {
+    metadata.is_file() && metadata.len() >= FILE_BYTES_MIN
+}
+
+/// The file, opened for writing, if it is large and has no name and no other user. A backup may be a hard link,
+/// or may be reading it.
+fn abandoned(file: File) -> Option<File> {
+    file.metadata().ok().filter(|it| is_large(it) && it.nlink() == 0)?;
+    let writable =
+        File::options().write(true).open(format!("/proc/self/fd/{}", file.as_raw_fd())).ok()?;
+    drop(file);
+    // SAFETY: these commands take a number and touch no memory.
+    let control = |command, value: libc::c_int| unsafe {
+        libc::fcntl(writable.as_raw_fd(), command, value) == 0
+    };
+    // The kernel grants a write lease only to the sole user of a file. The default signal for a broken lease
+    // would end the process.
+    let is_sole = control(F_SETSIG, libc::SIGURG)
+        && control(libc::F_SETLEASE, libc::F_WRLCK)
+        && control(libc::F_SETLEASE, libc::F_UNLCK);
+    is_sole.then_some(writable)
+}
+
+fn run(queue: &Receiver<File>) {
+    while let Ok(file) = queue.recv() {
+        // After an error, closing frees the rest.
+        let _ = shrink(&file);
+    }
+}
+
+/// Leaves the device to others for at least half of the time.
+fn shrink(file: &File) -> io::Result<()> {
+    let mut len = file.metadata()?.len();
+    while len > 0 && may_shrink(file) {
+        let begun = Instant::now();
+        len = (len - 1) / STEP_BYTES * STEP_BYTES;
+        file.set_len(len)?;
+        thread::sleep(begun.elapsed().max(PAUSE_MIN));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_shrunk_only_when_it_has_no_name_and_no_other_user() {
+        let path = std::env::temp_dir().join(format!("millstream-freeing-{}", std::process::id()));
+        File::create(&path).unwrap().set_len(FILE_BYTES_MIN).unwrap();
+        let [named, shared, last] = [(); 3].map(|()| File::open(&path).unwrap());
+        let link = path.with_extension("link");
+        fs::hard_link(&path, &link).unwrap();
+        fs::remove_file(&path).unwrap();
+        assert!(abandoned(named).is_none());
+        fs::remove_file(&link).unwrap();
+        assert!(abandoned(shared).is_none());
+        assert!(abandoned(last).is_some());
+    }
+}
