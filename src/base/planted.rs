@@ -42,6 +42,12 @@ bugs! {
     AcknowledgeBeforeCommit,
     /// Recycles a WAL file before the segments it covers are synced.
     RecycleBeforeSync,
+    /// Keeps neither the record nor the WAL files of a partition that has gone to another shard.
+    ForgetTransferredPartition,
+    /// Tells the source of a transfer to forget the partition before a checkpoint has its state.
+    ReleaseTransferEarly,
+    /// Sends new questions ahead of those that waited for a transfer.
+    OvertakeHeldQuestions,
     /// Recycles one WAL file too many.
     RecycleOffByOne,
     /// Writes every checkpoint into the same slot, so that a torn one leaves none.

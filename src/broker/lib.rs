@@ -1,5 +1,6 @@
 //! A shard, and the requests that it serves.
 
+pub mod balance;
 pub mod connection;
 pub mod handlers;
 pub mod peers;

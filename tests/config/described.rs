@@ -82,7 +82,7 @@ fn everything_is_described_as_by_kafka() {
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     let rest: Vec<_> = ours.keys().map(|(_, name)| name.as_str()).collect();
-    assert_eq!(rest.len(), 19, "only our own settings are left: {rest:?}");
+    assert_eq!(rest.len(), 20, "only our own settings are left: {rest:?}");
 }
 
 /// The columns of the file of facts: value, source, read-only, sensitive, type, synonyms.

@@ -17,6 +17,7 @@ const OWN: &[&str] = &[
     "admin.listen",
     "checkpoint.bytes",
     "checkpoint.interval.ms",
+    "core.balancing.enable",
     "cores",
     "disk.reserve.bytes",
     "log.format",

@@ -457,6 +457,7 @@ pub fn config(overrides: &[&str]) -> ShardConfig {
         last_run: None,
         seed: 1,
         request_memory_bytes: 64 << 20,
+        balance: None,
         store: StoreConfig {
             wal_parent: root.join("wal"),
             wal_id: 0,

@@ -91,6 +91,10 @@ fn catchers(bug: Bug) -> &'static [&'static str] {
         // Or a consumer asks for what comes behind the lost records it was shown.
         Bug::ShowLogEnd => &["shown", "acknowledged", "answers"],
         Bug::LoseProducers => &["duplicates"],
+        Bug::ForgetTransferredPartition | Bug::ReleaseTransferEarly => {
+            &["recovery", "acknowledged", "shown", "answers"]
+        }
+        Bug::OvertakeHeldQuestions => &["answers", "order"],
         Bug::RecycleBeforeSync
         | Bug::RecycleOffByOne
         | Bug::OverwriteSlot

@@ -9,7 +9,7 @@ const LAYERS: &[&[&str]] = &[
     &["io", "record", "config", "formats", "metrics", "trace", "quota"],
     &["protocol", "log", "wal"],
     &["consensus", "metadata", "connection", "partition", "load", "verification"],
-    &["store", "controller", "coordinator", "replication", "membership", "peers"],
+    &["store", "controller", "coordinator", "replication", "membership", "peers", "balance"],
     &["handlers"],
     &["shard"],
     &["runtime", "sim", "client"],

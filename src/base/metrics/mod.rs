@@ -41,6 +41,9 @@ pub struct Metrics {
     pub connections_refused: u64,
     /// Clients that were disconnected because of what they sent, by [`ClientFault::ALL`].
     pub disconnected: [u64; ClientFault::ALL.len()],
+    /// Partitions and connections that have come from other shards.
+    pub partition_transfers: u64,
+    pub connection_transfers: u64,
     /// Bytes that clients sent.
     pub received_bytes: u64,
     /// Bytes that clients were sent.
@@ -110,6 +113,8 @@ impl Metrics {
         for (count, more) in self.disconnected.iter_mut().zip(other.disconnected) {
             *count += more;
         }
+        self.partition_transfers += other.partition_transfers;
+        self.connection_transfers += other.connection_transfers;
         self.received_bytes += other.received_bytes;
         self.sent_bytes += other.sent_bytes;
         self.throttled += other.throttled;

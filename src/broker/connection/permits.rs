@@ -47,6 +47,10 @@ impl Permits {
         self.bytes_used
     }
 
+    pub fn is_half_used(&self) -> bool {
+        self.bytes_used >= self.bytes_max / 2
+    }
+
     /// A connection's holding went from `before` to `after`.
     pub fn changed(&mut self, before: usize, after: usize) {
         self.bytes_used = self.bytes_used + after - before;

@@ -39,6 +39,11 @@ impl AppendOrder {
         !self.routes.is_empty() && self.routes.contains_key(&route) && !planted(Bug::OvertakeJobs)
     }
 
+    /// Whether any batch of a connection waits.
+    pub fn has(&self, connection: ConnectionId) -> bool {
+        self.routes.keys().any(|(of, _)| *of == connection)
+    }
+
     /// Adds a batch: none while a job prepares it.
     pub(super) fn wait(
         &mut self,

@@ -312,6 +312,7 @@ impl Context<'_> {
         let job = Job::find_record(id, reply, found);
         if !job.is_small() {
             self.outbound.jobs.push(job);
+            self.outbound.record_searches += 1;
             return None;
         }
         match job.run() {

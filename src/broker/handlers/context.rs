@@ -10,12 +10,13 @@ use super::coordinator_call::CoordinatorQuestion;
 use super::job::{Job, Prepared};
 use super::leading::Leading;
 use super::operation::{Kind, OperationId};
-use super::peer::{Answer, Ask, owner};
+use super::peer::{Answer, Ask};
 use super::producer_ids::ProducerIds;
 use super::session::Sessions;
 use super::shared_responses::SharedResponses;
 use super::telemetry::{PushedMetrics, Subscriptions};
 use super::topics::Topics;
+use crate::balance::{Placement, ShardVotes};
 use crate::config::{BrokerSettings, Endpoint};
 use crate::connection::{Inserted, InsertedParts};
 use crate::controller::{Allowance, Command};
@@ -85,7 +86,7 @@ pub struct Context<'a> {
     /// The clocks.
     pub now: Now,
     pub shard: ShardId,
-    pub shards: u16,
+    pub placement: &'a Placement,
     /// This broker.
     pub identity: &'a Identity,
     /// The broker's settings.
@@ -123,6 +124,10 @@ pub struct Context<'a> {
     pub introduced: Option<Box<Software>>,
     /// Its appends that are not durable yet and that it does not wait for, for the shard to count.
     pub silent_appends: usize,
+    /// The shards that own its partitions.
+    pub votes: ShardVotes,
+    /// The fetch session that it uses, for the shard to remember.
+    pub fetch_session: Option<i32>,
     /// The id that the request gets if it has to wait.
     pub operation: OperationId,
 }
@@ -184,6 +189,13 @@ pub struct Question {
     pub reply: Reply,
 }
 
+/// A question that waits until its partition has arrived at another shard.
+#[derive(Debug)]
+pub enum HeldQuestion {
+    Partition(TopicPartition, Ask, Reply),
+    Host(CoordinatorQuestion),
+}
+
 /// What a turn wants from others, and the memory that others hold of this shard's until they have
 /// done it: batches for other shards and for jobs, and what jobs make of them.
 #[derive(Debug)]
@@ -192,6 +204,10 @@ pub struct Outbound {
     pub questions: Vec<Question>,
     /// For the coordinators of this shard and of others.
     pub coordinator_questions: Vec<CoordinatorQuestion>,
+    /// For paused partitions, in the order of asking.
+    pub held: VecDeque<HeldQuestion>,
+    /// The number of jobs that look for a record.
+    pub record_searches: usize,
     /// For the controller.
     pub commands: Vec<(Reply, Command)>,
     /// For whoever computes off this core.
@@ -218,6 +234,8 @@ impl Outbound {
         Self {
             questions: Vec::new(),
             coordinator_questions: Vec::new(),
+            held: VecDeque::new(),
+            record_searches: 0,
             commands: Vec::new(),
             jobs: Vec::new(),
             events: Vec::new(),
@@ -444,13 +462,34 @@ impl Context<'_> {
         self.ask_for(id, ask, reply)
     }
 
-    fn ask_for(&mut self, id: TopicPartition, ask: Ask, reply: Reply) -> Option<Answer> {
-        let to = owner(id, self.shards);
-        if to == self.shard {
+    /// The same for an answer that goes to `reply`.
+    pub fn ask_for(&mut self, id: TopicPartition, ask: Ask, reply: Reply) -> Option<Answer> {
+        let route = self.route(id);
+        if route == Some(self.shard) {
             return self.serve(id, ask, reply);
         }
-        self.outbound.questions.push(Question { to, id, ask, reply });
+        self.ask_elsewhere(route, id, ask, reply);
         None
+    }
+
+    /// The shard to ask about a partition, which counts towards the connection's place; `None` during a
+    /// transfer.
+    #[inline]
+    pub(super) fn route(&mut self, id: TopicPartition) -> Option<ShardId> {
+        self.placement.route(id).inspect(|owner| self.votes.count(*owner))
+    }
+
+    pub(super) fn ask_elsewhere(
+        &mut self,
+        route: Option<ShardId>,
+        id: TopicPartition,
+        ask: Ask,
+        reply: Reply,
+    ) {
+        match route {
+            Some(to) => self.outbound.questions.push(Question { to, id, ask, reply }),
+            None => self.outbound.held.push_back(HeldQuestion::Partition(id, ask, reply)),
+        }
     }
 
     /// Has a prepared batch appended.

@@ -177,6 +177,8 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             return ctx.respond(frame, &FetchResponse { error_code, ..Default::default() });
         }
     };
+    let (Mode::Full(session_id) | Mode::Incremental(session_id)) = mode;
+    ctx.fetch_session = Some(session_id);
     let wanted = match mode {
         Mode::Full(_) => wanted,
         Mode::Incremental(id) => {

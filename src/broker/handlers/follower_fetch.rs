@@ -17,7 +17,7 @@ use crate::protocol::messages::fetch::{
 };
 use crate::protocol::{Array, ErrorCode};
 use crate::replication::FollowerId;
-use crate::types::{BrokerEpoch, ConnectionId, Instant, NodeId, TopicPartition};
+use crate::types::{BrokerEpoch, ConnectionId, Instant, NodeId, PartitionIndex, TopicPartition};
 
 #[derive(Debug)]
 pub struct FollowerFetch {
@@ -70,6 +70,13 @@ pub(super) fn handle(
     if let Err(error) = sessions.request(connection, follower, request, ctx.operation) {
         let error_code = session_error_code(error).code();
         return ctx.respond(frame, &FetchResponse { error_code, ..Default::default() });
+    }
+    for topic in request.topics {
+        for wanted in topic.partitions {
+            let partition = PartitionIndex::new(wanted.partition);
+            ctx.votes
+                .count(ctx.placement.owner(TopicPartition { topic: topic.topic_id, partition }));
+        }
     }
     let positive = |number: i32| u64::try_from(number).unwrap_or(0);
     let bytes_max = positive(request.max_bytes).min(ctx.settings.network.fetch_bytes_max).max(1);

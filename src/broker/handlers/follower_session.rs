@@ -30,7 +30,7 @@ pub(super) struct SessionPartition {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct FollowerSession {
+pub struct FollowerSession {
     /// 0 if the follower wants no session.
     pub(super) id: i32,
     epoch: i32,
@@ -125,6 +125,18 @@ impl FollowerSessions {
 
     pub(super) fn remove(&mut self, connection: ConnectionId) {
         self.sessions.remove(&connection);
+    }
+
+    /// Takes out the session of a connection that goes to another shard.
+    pub fn take(&mut self, connection: ConnectionId) -> Option<FollowerSession> {
+        self.sessions.remove(&connection)
+    }
+
+    /// The owners of its partitions would wake the old shard, so the next fetch asks them all again.
+    pub fn adopt(&mut self, connection: ConnectionId, mut session: FollowerSession) {
+        let ids: Vec<TopicPartition> = session.partitions.keys().copied().collect();
+        ids.into_iter().for_each(|id| session.set_due(id));
+        self.sessions.insert(connection, session);
     }
 
     pub fn retain(&mut self, is_open: impl Fn(ConnectionId) -> bool) {

@@ -62,6 +62,12 @@ impl Leading {
         self.wakes.extend(leadership.take_watchers().map(wake));
     }
 
+    /// Whether the leadership of a partition, if there is one, waits for no controller and no deletion.
+    pub fn is_settled(&self, id: TopicPartition) -> bool {
+        let leadership = self.leaderships.by_partition.get(&id);
+        leadership.is_none_or(|it| !it.has_proposal()) && !self.deletions.contains_key(&id)
+    }
+
     /// Ends the leadership of a partition, if there is one.
     pub fn resign(&mut self, id: TopicPartition) {
         self.wake_followers(id);

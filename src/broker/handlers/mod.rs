@@ -92,18 +92,19 @@ pub use self::access::{Access, PendingWrites, Subject};
 pub use self::api_versions::Software;
 pub use self::append_order::AppendOrder;
 pub use self::context::{
-    ClusterView, Context, Frame, Handled, Identity, Mutations, Outbound, Question, Responder,
-    silent_connection,
+    ClusterView, Context, Frame, Handled, HeldQuestion, Identity, Mutations, Outbound, Question,
+    Responder, silent_connection,
 };
 pub use self::coordinator_call::{CoordinatorQuestion, CoordinatorRequest};
 pub use self::coordinator_log::{LoadedBatches, LoadedEntry};
 pub use self::coordinator_topics::CoordinatorKind;
+pub use self::follower_session::FollowerSession;
 pub use self::job::{Job, JobResult, Prepared};
 pub use self::leading::{FollowerWake, Leading};
 pub use self::operation::{Kind, Operation, OperationId, Operations};
-pub use self::peer::{Answer, Ask, AskError, ReadResult, owner};
+pub use self::peer::{Answer, Ask, AskError, ReadResult};
 pub use self::producer_ids::ProducerIds;
-pub use self::session::Sessions;
+pub use self::session::{Session, Sessions};
 pub use self::shared_responses::{LARGE_RESPONSE_BYTES, SharedResponses};
 pub use self::table::{access, is_of_data_path, supported_versions};
 pub use self::telemetry::{PushedMetrics, Subscriptions};

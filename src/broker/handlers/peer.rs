@@ -11,7 +11,6 @@ use crate::replication::{FetchPosition, FollowerId};
 use crate::store::{AppendAnswer, AppendError, Marker};
 use crate::types::{
     ConnectionId, Instant, LeaderEpoch, NodeId, Offset, ProducerEpoch, ProducerId, Timestamp,
-    TopicPartition,
 };
 
 /// A question about a partition, for the shard that owns it.
@@ -215,13 +214,4 @@ impl From<AppendError> for Answer {
     fn from(error: AppendError) -> Self {
         Self::Appended(Err(error))
     }
-}
-
-/// The shard that owns a partition: neighbours in a topic go to neighbouring shards.
-pub fn owner(id: TopicPartition, shards: u16) -> crate::types::ShardId {
-    let (high, low) = id.topic.halves();
-    let start = (high ^ low.rotate_left(32)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
-    let partition = u64::from(id.partition.get().unsigned_abs());
-    let shard = (start + partition) % u64::from(shards);
-    crate::types::ShardId::new(u16::try_from(shard).expect("below the number of shards"))
 }

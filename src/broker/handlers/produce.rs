@@ -20,7 +20,7 @@ use super::error::{
 use super::job::{Job, Prepared, SMALL_BYTES, recompressed};
 use super::leader_hints::LeaderHints;
 use super::operation::Kind;
-use super::peer::{Answer, Ask, owner};
+use super::peer::{Answer, Ask};
 use super::topics::TopicEntry;
 use super::verification::{TransactionalWrite, VerificationRequest};
 use crate::coordinator::transaction::TransactionProtocol;
@@ -189,6 +189,7 @@ fn hold(
     unverified: Option<&TransactionalWrite>,
     item: usize,
 ) {
+    ctx.votes.count(ctx.placement.owner(route.1));
     let (reply, header) = (ctx.reply(item), batch.header);
     ctx.append_order.wait(route, reply, Some(batch), unverified.cloned());
     if let Some(transaction) = unverified.cloned() {
@@ -264,6 +265,7 @@ impl Produce {
         let rules = Rules { transactional_allowed: transaction.is_some(), ..rules };
         let route = (frame.connection, id);
         let by_job = |ctx: &mut Context<'_>| {
+            ctx.votes.count(ctx.placement.owner(id));
             let (copy, reply) = (ctx.outbound.copy(bytes), ctx.reply(item));
             ctx.append_order.wait(route, reply, None, transaction.cloned());
             let job = Job::prepare(route, reply, copy, rules, entry.compression());
@@ -326,11 +328,11 @@ impl Produce {
         item: usize,
     ) -> Option<Result<Appended, Box<Refusal>>> {
         let (header, body) = (validated.header, validated.stored_section);
-        if owner(id, ctx.shards) != ctx.shard {
+        let route = ctx.route(id);
+        if route != Some(ctx.shard) {
             let body = ctx.outbound.copy(body);
             let ask = Ask::Append { header: Box::new(header), body, log_append_time };
-            let answer = ctx.ask(id, ask, item);
-            assert!(answer.is_none(), "another shard never answers at once");
+            ctx.ask_elsewhere(route, id, ask, ctx.reply(item));
             return None;
         }
         let Some(slot) = ctx.store.slot(id) else {

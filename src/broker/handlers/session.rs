@@ -1,7 +1,7 @@
 //! Fetch sessions (KIP-227): what a consumer fetches is remembered, so that its requests and the
 //! responses name only what is new.
 //!
-//! A session belongs to the shard that made it; a client that comes back to another shard is told
+//! A session belongs to the shard of its connection. A client that reconnects to another shard is told
 //! that the session is not known, and makes a new one.
 
 use core::time::Duration;
@@ -244,9 +244,28 @@ impl Sessions {
     }
 
     fn remove(&mut self, id: i32) -> bool {
-        let removed = self.sessions.remove(&id);
-        self.bytes -= removed.as_ref().map_or(0, |session| session.bytes);
-        removed.is_some()
+        self.take(id).is_some()
+    }
+
+    pub fn take(&mut self, id: i32) -> Option<Session> {
+        self.sessions.remove(&id).inspect(|session| self.bytes -= session.bytes)
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.sessions.len() >= self.sessions_max
+    }
+
+    /// Takes the session of a connection from another shard. Returns `false` without room: the client then
+    /// begins a new one.
+    pub fn adopt(&mut self, id: i32, session: Session) -> bool {
+        let fits = !self.is_full()
+            && self.bytes + session.bytes <= REMEMBERED_BYTES_MAX
+            && !self.sessions.contains_key(&id);
+        if fits {
+            self.bytes += session.bytes;
+            self.sessions.insert(id, session);
+        }
+        fits
     }
 
     /// The id of a new session, or 0 when there is no room for one.

@@ -121,6 +121,11 @@ impl ReplicaFetcher {
         self.set_step(id, FollowerStep::Settle);
         (self.retry_at, self.pause) = (now, RetryPause::default());
         self.eager_until = now.after(EAGER_FOR);
+        self.hurry(now);
+    }
+
+    /// Has a parked fetch ended soon, since the leader has to learn of a change.
+    pub fn hurry(&mut self, now: Instant) {
         if let Some(call) = &mut self.in_flight {
             call.interrupt_at.get_or_insert(now.after(PATIENCE).max(call.interruptible_from));
         }

@@ -180,6 +180,10 @@ impl Leadership {
         (self.proposal, self.hands_over_from) = (None, now.after(HANDOVER_PAUSE));
     }
 
+    pub fn has_proposal(&self) -> bool {
+        self.proposal.is_some()
+    }
+
     pub fn has_follower(&self, node: NodeId) -> bool {
         self.followers.iter().any(|it| it.id.node == node)
     }

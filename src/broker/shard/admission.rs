@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::connections::Party;
 use super::{Message, Shard};
+use crate::balance::Affinity;
 use crate::config::NetworkSettings;
 use crate::quota::{ConnectionLimits, Verdict};
 use crate::trace::Event;
@@ -58,7 +59,8 @@ impl Shard {
         };
         let is_limited = party == Party::Client && !self.is_kept_for_brokers(&listener);
         self.metrics.connections_opened += 1;
-        self.connections.open(connection, peer, listener, party, now.instant);
+        let affinity = Affinity::new(self.parts.shard, now.instant);
+        self.connections.open(connection, peer, listener, party, affinity, now.instant);
         if is_limited {
             self.await_admission(connection, peer.ip());
         }
@@ -77,6 +79,16 @@ impl Shard {
         open.paused.admission = true;
         self.connections.unadmitted += 1;
         self.send(ShardId::FIRST, Message::Connected { connection, address, is_served: false });
+    }
+
+    /// Tells the first shard of a connection that is served already, if there are limits and it does not know.
+    pub(super) fn count_served(&mut self, connection: ConnectionId) {
+        let open = self.connections.get_mut(connection).expect("it is served");
+        if !open.is_counted && !limits_of(&self.parts.settings.network).is_empty() {
+            open.is_counted = true;
+            let address = open.peer.ip();
+            self.send(ShardId::FIRST, Message::Connected { connection, address, is_served: true });
+        }
     }
 
     /// Limits have changed: what was not counted before is told.
@@ -100,7 +112,11 @@ impl Shard {
         is_served: bool,
     ) {
         match is_served {
-            true => self.admission.count(address),
+            true => {
+                self.admission.count(address);
+                let (shard, connection) = connection;
+                self.send(shard, Message::Admitted { connection, verdict: Verdict::Serve });
+            }
             false => self.admission.connected(connection, address),
         }
         self.admit(now);
@@ -120,8 +136,9 @@ impl Shard {
     pub(super) fn admitted(&mut self, now: Now, connection: ConnectionId, verdict: Verdict) {
         let Some(open) = self.connections.get_mut(connection) else { return };
         let address = open.peer.ip();
-        open.paused.admission = false;
-        self.connections.unadmitted -= 1;
+        open.is_confirmed = true;
+        let has_waited = std::mem::take(&mut open.paused.admission);
+        self.connections.unadmitted -= usize::from(has_waited);
         match verdict {
             Verdict::Serve => self.resume(now, connection),
             Verdict::Refuse => {

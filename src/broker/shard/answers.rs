@@ -1,5 +1,6 @@
 //! Answers find the requests that wait for them, on this shard or on another.
 
+use super::balancing::BalanceMessage;
 use super::cluster::QUORUM_DISK;
 use super::coordinators::is_for_host;
 use super::timestamps::is_for_lookup;
@@ -7,8 +8,8 @@ use super::{Effect, Message, Shard, directories};
 use crate::controller;
 use crate::coordinator::transaction::TransactionResponse;
 use crate::handlers::{
-    Answer, Ask, CoordinatorQuestion, Job, JobResult, Outbound, Prepared, Question,
-    is_for_verification, owner, silent_connection,
+    Answer, Ask, CoordinatorQuestion, HeldQuestion, Job, JobResult, Outbound, Prepared, Question,
+    is_for_verification, silent_connection,
 };
 use crate::io::DiskResult;
 use crate::protocol::ApiKey;
@@ -52,11 +53,12 @@ impl Shard {
     }
 
     fn route_to_host(&mut self, now: Now, question: CoordinatorQuestion) {
-        let to = owner(question.id, self.parts.shards);
-        if to == self.parts.shard {
-            self.host_asked(now, question.id, question.request, question.reply);
-        } else {
-            self.send(to, Message::AskHost(question));
+        match self.parts.placement.route(question.id) {
+            Some(own) if own == self.parts.shard => {
+                self.host_asked(now, question.id, question.request, question.reply);
+            }
+            Some(other) => self.send(other, Message::AskHost(question)),
+            None => self.parts.outbound.held.push_back(HeldQuestion::Host(question)),
         }
     }
 
@@ -102,6 +104,9 @@ impl Shard {
             StoreEvent::Copied(id, target) => self.partition_copied(now, id, target),
             StoreEvent::DirectoryFailed(it, error) => self.directory_failed(now, &it, error),
             StoreEvent::Truncated(id) => self.truncated(now, id),
+            StoreEvent::TransferDurable(id, source) => {
+                self.tell(source, BalanceMessage::Durable(id))
+            }
             StoreEvent::WantsCopy { id, offset, attempt } => {
                 self.ask_for_copy(now, id, offset, attempt)
             }
@@ -162,6 +167,7 @@ impl Shard {
     ) {
         match result {
             JobResult::Found(found) => {
+                self.parts.outbound.record_searches -= 1;
                 let answer = self.parts.context(now, reply.operation).record_found(id, found);
                 self.deliver(now, reply, answer);
             }
@@ -231,7 +237,8 @@ impl Shard {
     pub(super) fn message(&mut self, now: Now, from: ShardId, message: Message) {
         match message {
             Message::Ask { id, ask, reply } => self.serve_partition(now, id, ask, reply),
-            Message::AskHost(question) => self.route_to_host(now, question),
+            Message::AskHost(it) => self.host_asked(now, it.id, it.request, it.reply),
+            Message::Balance(message) => self.balance_message(now, from, *message),
             Message::Answer { reply, answer } => self.deliver(now, reply, answer),
             Message::Readable { fetch } => self.look_again(now, fetch),
             Message::Followed(wake) => self.parts.leading.sessions.wake(wake),

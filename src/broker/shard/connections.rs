@@ -9,6 +9,7 @@ use slab::Slab;
 use smallvec::SmallVec;
 
 use super::unsent::Unsent;
+use crate::balance::Affinity;
 use crate::connection::{Inbox, Outbox, Permits, Pipeline};
 use crate::handlers::{Access, LARGE_RESPONSE_BYTES, OperationId, PendingWrites, Software};
 use crate::planted::{Bug, planted};
@@ -50,6 +51,8 @@ pub(super) struct Paused {
     pub(super) order: bool,
     /// Its next request waits in the backlog, or for the memory of its response.
     pub(super) backlog: bool,
+    /// It goes to another shard when all responses are sent.
+    pub(super) transfer: bool,
 }
 
 /// The other end of a connection. Quotas apply to clients only.
@@ -110,6 +113,9 @@ pub(super) struct Connection {
     pub(super) refused: bool,
     /// The first shard knows of it.
     pub(super) is_counted: bool,
+    /// It has said so. Before that, news of the close from another shard could overtake the first message.
+    pub(super) is_confirmed: bool,
+    pub(super) affinity: Affinity,
     /// When bytes last went either way.
     last_active: Instant,
 }
@@ -217,6 +223,7 @@ impl Connections {
         peer: SocketAddr,
         listener: Arc<str>,
         party: Party,
+        affinity: Affinity,
         now: Instant,
     ) {
         let connection = Connection {
@@ -246,6 +253,8 @@ impl Connections {
             muted_until: None,
             refused: false,
             is_counted: false,
+            is_confirmed: false,
+            affinity,
             last_active: now,
         };
         let slot = self.connections.insert((id, connection));

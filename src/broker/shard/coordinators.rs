@@ -107,6 +107,11 @@ impl Coordinators {
         wait
     }
 
+    /// Whether a verification for a partition waits for its coordinator.
+    pub(super) fn is_verifying(&self, id: TopicPartition) -> bool {
+        self.waits.values().any(|wait| matches!(wait, Wait::Verification(it) if it.id == id))
+    }
+
     /// Drops the waits of a partition's coordinator.
     fn end_waits(&mut self, id: TopicPartition) {
         let of_partition = self.waits.iter().filter(|(_, wait)| match wait {

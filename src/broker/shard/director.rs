@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use super::boot::{Asked, Boot, CLEAN_MARKER, WAL};
 use super::{Effect, Exit, FoundDirectory, Message, Shard};
+use crate::balance::home;
 use crate::controller::{self, Answer, Command, Decision};
 use crate::formats::VERSION;
-use crate::handlers::{Identity, owner};
+use crate::handlers::Identity;
 use crate::io::{DiskOp, FileName};
 use crate::membership::stray_marks;
 use crate::metadata::{Broker, Image, LogIndex, MetadataEntry, MetadataRecord, resource_type};
@@ -120,6 +121,11 @@ impl Director {
             told: BTreeSet::new(),
             stopping: false,
         }
+    }
+
+    /// Whether all shards have applied every image that is durable.
+    pub(super) fn has_published_all(&self) -> bool {
+        self.unpublished.is_empty() && self.published.is_empty()
     }
 
     /// The topics that an entry's records touch.
@@ -293,8 +299,8 @@ impl Shard {
         }
     }
 
-    fn publish(&mut self) {
-        loop {
+    pub(super) fn publish(&mut self) {
+        while !self.balancing.is_transferring() {
             let director = self.director();
             let held = director.published.iter().any(|published| published.removes);
             let Some(next) = director.unpublished.pop_front_if(|_| !held) else { break };
@@ -425,7 +431,7 @@ impl Shard {
         let share = || Sources { logs_bytes, ..Sources::default() };
         let mut shares: Vec<Sources> = (0..director.shards).map(|_| share()).collect();
         for (id, source) in sources.partitions {
-            shares[owner(id, director.shards).index()].partitions.insert(id, source);
+            shares[home(id, director.shards).index()].partitions.insert(id, source);
         }
         for (shard, share) in (0..).map(ShardId::new).zip(shares) {
             let message = Message::Recover {

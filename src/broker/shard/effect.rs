@@ -7,6 +7,7 @@ use crate::io::DiskRequest;
 use crate::trace::Event;
 use crate::types::{ConnectionId, ShardId, Timestamp};
 
+use super::balancing::TransferredConnection;
 use super::message::Message;
 
 /// An effect. The driver carries effects out in order; sends it may carry out earlier.
@@ -20,6 +21,10 @@ pub enum Effect {
     Close(ConnectionId),
     /// Read from a connection again.
     Resume(ConnectionId),
+    /// Give a connection's socket to another shard, which gets [`Input::Adopted`](super::Input::Adopted).
+    HandOver { connection: ConnectionId, to: ShardId, state: Box<TransferredConnection> },
+    /// Answer with [`Input::CpuTime`](super::Input::CpuTime).
+    MeasureCpu,
     /// Ask the disk.
     Disk(DiskRequest),
     /// Tell another shard.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::{Effect, Message, Shard};
-use crate::handlers::owner;
 use crate::metadata::{Image, Topic, resource_type};
 use crate::partition::Partition;
 use crate::quota::Limits;
@@ -98,6 +97,7 @@ impl Shard {
         let Some(entry) = self.parts.topics.by_id(topic) else { return };
         let topic = Arc::clone(&entry.topic);
         self.coordinators_without_topic(now, &topic);
+        self.parts.placement.forget_topic(topic.id);
         for partition in partitions_of(&topic) {
             self.drop_replica(now, partition);
         }
@@ -140,7 +140,7 @@ impl Shard {
     fn take_topic(&mut self, now: Now, topic: &Arc<Topic>) {
         let entry = self.parts.topics.by_id(topic.id).expect("updated").clone();
         for (id, state) in partitions_of(topic).zip(&topic.partitions) {
-            if owner(id, self.parts.shards) != self.parts.shard {
+            if self.parts.placement.owner(id) != self.parts.shard {
                 continue;
             }
             let (store, generation) = (&self.parts.store, state.replica_generation);

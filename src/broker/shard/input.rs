@@ -3,6 +3,7 @@
 use core::net::SocketAddr;
 use std::sync::Arc;
 
+use crate::balance::ThreadTimes;
 use crate::handlers::JobResult;
 use crate::io::DiskResult;
 use crate::peers::NameLookup;
@@ -10,6 +11,7 @@ use crate::protocol::CallFailure;
 use crate::store::Reply;
 use crate::types::{ConnectionId, Offset, ShardId, TopicPartition};
 
+use super::balancing::TransferredConnection;
 use super::message::Message;
 use super::replication::ReplicationInput;
 
@@ -26,6 +28,13 @@ pub enum Input {
         /// The name of the listener that it came through.
         listener: Arc<str>,
     },
+    /// Another shard has handed a connection over. It has a new id here.
+    Adopted {
+        connection: ConnectionId,
+        state: Box<TransferredConnection>,
+    },
+    /// Of this shard's thread, since its start.
+    CpuTime(ThreadTimes),
     /// [`Effect::Connect`](super::Effect::Connect) has succeeded.
     Connected(ConnectionId),
     NotConnected {

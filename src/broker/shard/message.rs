@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::balancing::BalanceMessage;
 use super::directories::FoundDirectory;
 use crate::controller;
 use crate::handlers::{Answer, Ask, ClusterView, CoordinatorQuestion, FollowerWake};
@@ -86,6 +87,7 @@ pub enum Message {
         has_lost_records: bool,
     },
     Cluster(Box<ClusterView>),
+    Balance(Box<BalanceMessage>),
     /// The sender's disk has stalled, or responds again.
     DiskStalled(bool),
     /// A log directory refuses the sender's appends for lack of space, or takes them again.
@@ -93,7 +95,7 @@ pub enum Message {
         id: Uuid,
         is_full: bool,
     },
-    /// The node has left its cluster: finish and end.
+    /// Finish and end. A node has left its cluster before.
     Stop,
     /// Accept connections.
     Serve,

@@ -5,6 +5,7 @@
 mod admission;
 mod answers;
 mod backlog;
+mod balancing;
 mod boot;
 mod cluster;
 mod connections;
@@ -39,6 +40,7 @@ use std::sync::Arc;
 
 use self::admission::limits_of;
 use self::backlog::Backlog;
+use self::balancing::Balancing;
 use self::boot::Boot;
 use self::cluster::{ClusterNode, Errands, RemoteTransactions};
 use self::connections::Connections;
@@ -49,6 +51,7 @@ use self::start::Start;
 use self::throttle::Throttle;
 use self::timestamps::Lookups;
 use self::timing::Timing;
+use crate::balance::{BalanceConfig, Placement, ShardVotes};
 use crate::config::BrokerSettings;
 use crate::connection::Outbox;
 use crate::controller::{Allowance, Candidate, Policy};
@@ -70,6 +73,7 @@ use crate::types::{
     TrustedClock, Uuid,
 };
 
+pub use self::balancing::TransferredConnection;
 pub use self::directories::FoundDirectory;
 pub use self::effect::{Effect, Exit};
 pub use self::input::Input;
@@ -104,6 +108,8 @@ pub struct ShardConfig {
     pub seed: u64,
     /// Memory for incomplete requests, for unsent responses, and for batches on their way to other cores.
     pub request_memory_bytes: usize,
+    /// `None` keeps partitions and connections on the shards where they begin.
+    pub balance: Option<BalanceConfig>,
     /// The store; its ids are filled in by the shard.
     pub store: StoreConfig,
 }
@@ -113,6 +119,7 @@ pub struct ShardConfig {
 struct Parts {
     shard: ShardId,
     shards: u16,
+    placement: Placement,
     identity: Identity,
     settings: Arc<BrokerSettings>,
     image: Arc<Image>,
@@ -160,7 +167,7 @@ impl Parts {
         Context {
             now,
             shard: self.shard,
-            shards: self.shards,
+            placement: &self.placement,
             identity: &self.identity,
             settings: &self.settings,
             image: &self.image,
@@ -181,6 +188,8 @@ impl Parts {
             mutations: &mut self.mutations,
             introduced: None,
             silent_appends: 0,
+            votes: ShardVotes::default(),
+            fetch_session: None,
             operation,
         }
     }
@@ -192,6 +201,7 @@ pub struct Shard {
     parts: Parts,
     connections: Connections,
     backlog: Backlog,
+    balancing: Balancing,
     peers: Peers,
     errands: Errands,
     remote_transactions: RemoteTransactions,
@@ -261,6 +271,7 @@ impl Shard {
             parts: Parts {
                 shard,
                 shards,
+                placement: Placement::new(shards),
                 identity,
                 cluster: ClusterView::new(settings.cluster.is_some()),
                 settings,
@@ -280,6 +291,7 @@ impl Shard {
             },
             connections: Connections::new(config.request_memory_bytes - lent_bytes_max, idle_max),
             backlog: Backlog::default(),
+            balancing: Balancing::new(config.balance, shard, shards),
             peers: Peers::default(),
             errands: Errands::default(),
             remote_transactions: RemoteTransactions::default(),
@@ -318,6 +330,8 @@ impl Shard {
             Input::Opened { connection, peer, listener } => {
                 self.opened(now, connection, peer, listener)
             }
+            Input::Adopted { connection, state } => self.adopt(now, connection, *state),
+            Input::CpuTime(times) => self.cpu_measured(now, times),
             Input::Connected(connection) => self.peer_connected(now, connection),
             Input::NotConnected { connection, failure } => {
                 self.peer_failed(now, connection, failure)
@@ -336,7 +350,10 @@ impl Shard {
             Input::LookUp(records) => self.look_up(records),
             Input::TurnEnded => self.turn_ended(now),
             Input::Stop if self.parts.cluster.is_member => self.leave_cluster(now),
-            Input::Stop => self.stop(now),
+            Input::Stop if !self.balancing.is_on() => self.stop(now),
+            // Only the first shard knows when no partition is between two shards.
+            Input::Stop if self.director.is_some() => self.stop_all(),
+            Input::Stop => {}
         }
         self.settle(now);
     }
@@ -376,6 +393,10 @@ impl Shard {
             self.wake_without_room(now);
         }
         self.settle(now);
+        if self.balancing.is_on() {
+            self.tick_balancing(now);
+            self.settle(now);
+        }
         if self.parts.cluster.is_member {
             self.tick_cluster(now);
             self.settle(now);
@@ -420,6 +441,7 @@ impl Shard {
             self.lookups.deadline(),
             self.throttle.deadline(),
             self.admission.deadline(),
+            self.balancing_deadline(),
         ];
         let deadline = deadlines.into_iter().flatten().min();
         if !self.parts.cluster.is_member {
@@ -491,6 +513,15 @@ impl Shard {
 
     pub fn id(&self) -> ShardId {
         self.parts.shard
+    }
+
+    /// Which shard has which partition, as far as this one knows.
+    pub fn placement(&self) -> &Placement {
+        &self.parts.placement
+    }
+
+    pub fn metrics(&self) -> &Metrics {
+        &self.metrics
     }
 
     /// The number of open connections.

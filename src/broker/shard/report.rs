@@ -70,6 +70,8 @@ pub struct Report {
     pub cleanup: CleanupReport,
     /// The devices of the log directories.
     pub devices: Vec<DeviceReport>,
+    /// The reports of one version name each partition once; `None` during a transfer.
+    pub placement_version: Option<u64>,
     /// The partitions that it owns.
     pub partitions: Vec<PartitionReport>,
     /// The groups that it coordinates.
@@ -238,6 +240,7 @@ impl Shard {
             checkpoint_time: store.figures().checkpoint_time.clone(),
             cleanup: self.cleanup_report(),
             devices: devices.chain(offline).collect(),
+            placement_version: self.parts.placement.version(),
             partitions,
             groups: self.group_reports(),
             transactions: self.transaction_census(),

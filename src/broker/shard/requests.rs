@@ -152,10 +152,28 @@ impl Shard {
             open.software = Some(software);
         }
         open.pending_writes.begin_appends(context.silent_appends);
+        let (votes, session) = (context.votes, &mut open.affinity.fetch_session);
+        *session = context.fetch_session.unwrap_or(*session);
         if !matches!(handled, Handled::NoRoom | Handled::Close(_) | Handled::Refuse(..)) {
             open.know_client(asked.client_id);
             self.charge_request(now, connection, &asked, frame.len());
+            if self.balancing.is_on() && !votes.is_empty() {
+                self.count_votes(now, connection, votes);
+            }
         }
+        self.follow_up(now, connection, (&asked, frame), handled, is_tight)
+    }
+
+    /// Sends the response of a request, or keeps the request until it has one.
+    #[inline(always)]
+    fn follow_up(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        (asked, frame): (&Asked<'_>, &[u8]),
+        handled: Handled,
+        is_tight: bool,
+    ) -> Flow {
         match handled {
             Handled::Responded => {
                 if is_tight
@@ -172,7 +190,7 @@ impl Shard {
                 self.answered_at_once(now, asked.api, connection, frame.len());
                 self.throttle_silently(now, connection, asked.api);
             }
-            Handled::Pending(kind) => self.wait(now, connection, &asked, kind, frame.len()),
+            Handled::Pending(kind) => self.wait(now, connection, asked, kind, frame.len()),
             Handled::NoRoom => return self.wait_for_room(now, connection),
             Handled::Close(problem) => {
                 self.refuse_request(now, connection, (ClientFault::Malformed, problem), frame);
@@ -406,7 +424,7 @@ impl Shard {
         }
     }
 
-    fn wake_permits(&mut self, now: Now) {
+    pub(super) fn wake_permits(&mut self, now: Now) {
         while let Some(connection) = self.connections.permits.take_waiting() {
             let Some(open) = self.connections.get_mut(connection) else { continue };
             open.paused.permit = false;

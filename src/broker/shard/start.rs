@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use super::images::{directory_name, partitions_of};
 use super::{Effect, FoundDirectory, Message, Shard};
-use crate::handlers::owner;
 use crate::io::{DiskQueue, DiskResult, FileName};
 use crate::metadata::Image;
 use crate::store::{Owner, Recovery, Returning, Sources};
@@ -75,7 +74,7 @@ impl Shard {
             for (id, state) in partitions_of(topic).zip(&topic.partitions) {
                 let is_elsewhere =
                     self.parts.cluster.is_member && state.log_directory == Uuid::ZERO;
-                if is_elsewhere || owner(id, self.parts.shards) != self.parts.shard {
+                if is_elsewhere || self.parts.placement.owner(id) != self.parts.shard {
                     continue;
                 }
                 let name = directory_name(topic, id);

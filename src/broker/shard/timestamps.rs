@@ -69,7 +69,8 @@ impl Shard {
             };
             let reply = Reply { shard: self.parts.shard, operation: 0, item: ITEM };
             self.lookups.reading = true;
-            if let Some(answer) = self.parts.context(now, 0).serve(id, Ask::At { offset }, reply) {
+            if let Some(answer) = self.parts.context(now, 0).ask_for(id, Ask::At { offset }, reply)
+            {
                 self.looked_up(answer);
             }
         }

@@ -21,7 +21,7 @@ use crate::types::{Now, TopicPartition};
 /// A verification that the coordinator has not answered yet.
 #[derive(Debug)]
 pub(super) struct PendingVerification {
-    id: TopicPartition,
+    pub(super) id: TopicPartition,
     request: VerificationRequest,
     guard: VerificationGuard,
     reply: Reply,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::start::Start;
+use crate::balance::BalanceConfig;
 use crate::config::StorageSettings;
 use crate::handlers::Identity;
 use crate::io::FileName;
@@ -46,6 +47,7 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
             last_run: start.last_run,
             seed: dice.next_u64(),
             request_memory_bytes: requests / cores,
+            balance: settings.balances_cores.then(BalanceConfig::default),
             store: StoreConfig {
                 wal_parent: root.join("wal"),
                 wal_id: 0,

@@ -1,9 +1,12 @@
 //! The clocks, read once a turn, once for what each client sent, and once for each piece of a file.
 
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
+use crate::balance::ThreadTimes;
 use crate::types::{Instant, Now, Timestamp};
 
 /// Both clocks.
@@ -21,6 +24,22 @@ pub(super) fn suspended(instant: Instant) -> Duration {
 /// The clock that only goes forward.
 pub(super) fn instant() -> Instant {
     Instant::new(read(ClockId::Monotonic))
+}
+
+/// The times of the calling thread. Without scheduler statistics it seems never to wait for a processor.
+pub(super) fn thread_times() -> ThreadTimes {
+    thread_local! {
+        static STATISTICS: Option<File> = File::open("/proc/thread-self/schedstat").ok();
+    }
+    let runnable_nanos = STATISTICS.with(|file| {
+        let mut line = [0; 80];
+        let len = file.as_ref()?.read_at(&mut line, 0).ok()?;
+        str::from_utf8(&line[..len]).ok()?.split(' ').nth(1)?.parse().ok()
+    });
+    ThreadTimes {
+        running_nanos: read(ClockId::ThreadCPUTime),
+        runnable_nanos: runnable_nanos.unwrap_or(0),
+    }
 }
 
 fn read(clock: ClockId) -> u64 {

@@ -40,6 +40,7 @@ pub(super) fn text(
     page.requests(&sum);
     page.storage(reports);
     page.cores(reports);
+    page.placement(reports);
     page.topics(reports);
     page.cluster(reports);
     page.cleanup(reports);
@@ -256,6 +257,46 @@ impl Page {
         for (path, (_, _, offline)) in &devices {
             self.sample(name, &label(path), u8::from(*offline));
         }
+    }
+
+    fn placement(&mut self, reports: &[Arc<CoreReport>]) {
+        self.per_core(
+            ("millstream_core_partitions", "gauge", "Partitions that a core owns."),
+            reports,
+            |report| report.shard.partitions.len(),
+        );
+        self.per_core(
+            (
+                "millstream_partition_transfers_total",
+                "counter",
+                "Partitions taken from other cores.",
+            ),
+            reports,
+            |report| report.shard.metrics.partition_transfers,
+        );
+        self.per_core(
+            (
+                "millstream_connection_transfers_total",
+                "counter",
+                "Connections taken from other cores.",
+            ),
+            reports,
+            |report| report.shard.metrics.connection_transfers,
+        );
+        self.per_core(
+            (
+                "millstream_core_messages_total",
+                "counter",
+                "Messages that a core has sent to other cores.",
+            ),
+            reports,
+            |report| report.messages,
+        );
+        self.per_core(
+            ("millstream_core_wakeups_total", "counter", "How often a core has woken another one."),
+            reports,
+            |report| report.wakeups,
+        );
     }
 
     fn cores(&mut self, reports: &[Arc<CoreReport>]) {

@@ -4,24 +4,35 @@ use std::collections::VecDeque;
 
 use rtrb::{Consumer, Producer, RingBuffer};
 
+use super::socket::Socket;
 use super::wake::Waker;
-use crate::shard::Message;
+use crate::shard::{Message, TransferredConnection};
 use crate::types::ShardId;
 
 /// Messages that may wait in one queue; more wait with the sender.
 const QUEUE_LEN: usize = 1024;
 
+/// What one core sends to another.
+#[derive(Debug)]
+pub(super) enum Mail {
+    Message(Message),
+    Connection(Box<Socket>, Box<TransferredConnection>),
+}
+
 /// A core's ends of all its queues.
 #[derive(Debug)]
 pub(super) struct Mesh {
     shard: ShardId,
-    outgoing: Vec<Producer<Message>>,
-    incoming: Vec<Consumer<Message>>,
+    outgoing: Vec<Producer<Mail>>,
+    incoming: Vec<Consumer<Mail>>,
     /// Messages for which the queue had no room, and those to the core itself.
-    waiting: Vec<VecDeque<Message>>,
+    waiting: Vec<VecDeque<Mail>>,
     wakers: Vec<Waker>,
     /// The sender that is looked at first. It rotates, since a turn may end before all queues are empty.
     next_sender: usize,
+    /// Messages sent to other cores, and how often one of those had to be woken.
+    pub(super) messages: u64,
+    pub(super) wakeups: u64,
 }
 
 impl Mesh {
@@ -36,6 +47,8 @@ impl Mesh {
                 waiting: (0..count).map(|_| VecDeque::new()).collect(),
                 wakers: wakers.to_vec(),
                 next_sender: 0,
+                messages: 0,
+                wakeups: 0,
             })
             .collect();
         for from in 0..count {
@@ -49,7 +62,8 @@ impl Mesh {
     }
 
     /// Sends a message; it is seen after [`Mesh::flush`] at the latest.
-    pub(super) fn send(&mut self, to: ShardId, message: Message) {
+    pub(super) fn send(&mut self, to: ShardId, message: Mail) {
+        self.messages += u64::from(to != self.shard);
         self.waiting[to.index()].push_back(message);
     }
 
@@ -65,12 +79,12 @@ impl Mesh {
                     break;
                 }
             }
-            self.wakers[to].wake();
+            self.wakeups += u64::from(self.wakers[to].wake_sleeper());
         }
     }
 
     /// The next message, and who sent it.
-    pub(super) fn receive(&mut self) -> Option<(ShardId, Message)> {
+    pub(super) fn receive(&mut self) -> Option<(ShardId, Mail)> {
         let own = self.shard.index();
         for from in (self.next_sender..self.incoming.len()).chain(0..self.next_sender) {
             let message = match from == own {
@@ -100,7 +114,7 @@ mod tests {
     fn a_busy_sender_does_not_starve_the_others() {
         let mut meshes = Mesh::new(&[(); 3].map(|()| Waker::new().unwrap()));
         for mesh in &mut meshes {
-            (0..2).for_each(|_| mesh.send(ShardId::new(1), Message::Serve));
+            (0..2).for_each(|_| mesh.send(ShardId::new(1), Mail::Message(Message::Serve)));
             mesh.flush();
         }
         let senders = core::iter::from_fn(|| meshes[1].receive()).map(|(from, _)| from.index());

@@ -7,10 +7,13 @@ use std::time::{Duration, Instant};
 
 use super::client_metrics::ClientMetrics;
 use super::wake::Waker;
-use crate::handlers::owner;
+use crate::balance::home;
 use crate::metrics::Histogram;
 use crate::shard::{Report, Stage};
 use crate::types::{Offset, ShardId, Timestamp, TopicPartition};
+
+/// About as long as a transfer of partitions takes.
+const TRANSFER_PAUSE: Duration = Duration::from_millis(2);
 
 /// When the first record at or after an offset was written. Markers and aborted records do not count;
 /// if nothing else follows, the time lies in the future.
@@ -24,6 +27,9 @@ pub struct CoreReport {
     pub turns: Histogram,
     /// Bytes that clients were sent straight from files.
     pub sent_file_bytes: u64,
+    /// Messages sent to other cores, and how often one of those had to be woken.
+    pub messages: u64,
+    pub wakeups: u64,
     /// How often a partition's log could not be read.
     pub read_failures: u64,
 }
@@ -71,9 +77,18 @@ impl Observer {
 
     /// How all cores are doing, in their order; none when one does not answer within `patience`.
     pub fn report(&self, patience: Duration) -> Option<Vec<Arc<CoreReport>>> {
-        let mut reports = self.ask(patience, Question::Report)?;
-        reports.sort_by_key(|report| report.shard.shard);
-        Some(reports)
+        let end = Instant::now() + patience;
+        loop {
+            let left = end.checked_duration_since(Instant::now())?;
+            let mut reports = self.ask(left, Question::Report)?;
+            // Around a transfer, a partition may be in two reports or in none.
+            let version = reports.first()?.shard.placement_version;
+            if version.is_some() && reports.iter().all(|it| it.shard.placement_version == version) {
+                reports.sort_by_key(|report| report.shard.shard);
+                return Some(reports);
+            }
+            std::thread::sleep(TRANSFER_PAUSE);
+        }
     }
 
     /// When the first record at or behind each of these offsets was written, as far as the cores
@@ -86,7 +101,8 @@ impl Observer {
         let end = Instant::now() + patience;
         let mut by_core = vec![Vec::new(); self.cores.len()];
         for record in records {
-            by_core[owner(record.0, self.cores.len() as u16).index()].push(*record);
+            // A core passes the question on if the partition is elsewhere.
+            by_core[home(record.0, self.cores.len() as u16).index()].push(*record);
         }
         let (answer, answers) = channel();
         for ((questions, waker), records) in self.cores.iter().zip(&by_core) {

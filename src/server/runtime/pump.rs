@@ -17,7 +17,7 @@ use super::claim::ListeningSocket;
 use super::clock;
 use super::file::RuntimeFile;
 use super::log::Log;
-use super::mesh::Mesh;
+use super::mesh::{Mail, Mesh};
 use super::observer::{CoreReport, Question};
 use super::ring::{Completion, Ring, error_from};
 use super::slots::Slots;
@@ -27,7 +27,7 @@ use super::workers::{Done, Door, Work};
 use crate::handlers::PushedMetrics;
 use crate::io::{DiskRequest, FileHandle};
 use crate::metrics::Histogram;
-use crate::shard::{Effect, Exit, Input, Shard};
+use crate::shard::{Effect, Exit, Input, Shard, TransferredConnection};
 use crate::trace::Event;
 use crate::types::{ConnectionId, Instant, Map, Now, ShardId, Timestamp};
 
@@ -212,8 +212,13 @@ impl Pump {
     /// Like the other phases of a turn, this returns the time at which it last looked at the clock.
     fn receive_messages(&mut self, mut now: Now) -> Now {
         let (mut end, mut count) = (None, 0_u32);
-        while let Some((from, message)) = self.core.mesh.receive() {
-            self.core.shard.handle(now, Input::Message { from, message });
+        while let Some((from, mail)) = self.core.mesh.receive() {
+            match mail {
+                Mail::Message(message) => {
+                    self.core.shard.handle(now, Input::Message { from, message })
+                }
+                Mail::Connection(socket, state) => self.adopt(now, *socket, state),
+            }
             count += 1;
             if count.is_multiple_of(MESSAGES_PER_LOOK) {
                 now.instant = clock::instant();
@@ -273,6 +278,10 @@ impl Pump {
     }
 
     fn answer_questions(&mut self, now: Now) {
+        if self.core.shard.placement().version().is_none() {
+            // A report would be of no use during a transfer, and would only prolong it.
+            return;
+        }
         let mut report = None;
         while let Ok(question) = self.core.questions.try_recv() {
             // Whoever asked may have given up.
@@ -285,6 +294,8 @@ impl Pump {
                             shard: self.core.shard.report(now),
                             turns: self.turns.clone(),
                             sent_file_bytes: self.sent_file_bytes,
+                            messages: self.core.mesh.messages,
+                            wakeups: self.core.mesh.wakeups,
                             read_failures: self.read_failures,
                         })
                     });
@@ -371,6 +382,23 @@ impl Pump {
     fn watch(&mut self, token: u64, socket: Socket) {
         self.ring.watch_readable(token, socket.raw());
         self.sockets.insert(token, socket);
+    }
+
+    /// A new watch reports at once if the socket has bytes or has ended.
+    fn adopt(&mut self, now: Now, mut socket: Socket, state: Box<TransferredConnection>) {
+        let token = self.next_connection;
+        self.next_connection += 1;
+        socket.ready = false;
+        self.watch(token, socket);
+        let connection = ConnectionId::new(token);
+        self.core.shard.handle(now, Input::Adopted { connection, state });
+    }
+
+    fn hand_over(&mut self, token: u64, to: ShardId, state: Box<TransferredConnection>) {
+        if let Some(socket) = self.sockets.remove(&token) {
+            self.ring.unwatch(token);
+            self.core.mesh.send(to, Mail::Connection(Box::new(socket), state));
+        }
     }
 
     fn listen(&mut self, is_for_controller: bool) {
@@ -613,7 +641,13 @@ impl Pump {
                 Ok(op) => self.ring.start((owner, token), op),
                 Err(op) => self.core.door.order(Work::Disk { owner, token, op }),
             },
-            Effect::Send { to, message } => self.core.mesh.send(to, message),
+            Effect::Send { to, message } => self.core.mesh.send(to, Mail::Message(message)),
+            Effect::HandOver { connection, to, state } => {
+                self.hand_over(connection.get(), to, state)
+            }
+            Effect::MeasureCpu => {
+                self.core.shard.handle(now, Input::CpuTime(clock::thread_times()))
+            }
             Effect::Timestamps(timestamps) => {
                 let asker = self.lookups.pop_front().expect("answered in their order");
                 let _ = asker.send((self.core.shard.id(), timestamps));

@@ -31,10 +31,17 @@ impl Waker {
 
     /// Wakes the core if it sleeps. Whatever it is to find must be in place before.
     pub(super) fn wake(&self) {
-        if self.0.asleep.swap(false, Ordering::SeqCst) {
+        self.wake_sleeper();
+    }
+
+    /// The same. Returns whether it slept.
+    pub(super) fn wake_sleeper(&self) -> bool {
+        let was_asleep = self.0.asleep.swap(false, Ordering::SeqCst);
+        if was_asleep {
             // It can only fail when the counter is full, and then the core is being woken.
             let _ = rustix::io::write(self.0.descriptor.as_fd(), &1u64.to_ne_bytes());
         }
+        was_asleep
     }
 
     /// The core is about to sleep: it has to look once more after this.

@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::balancing::SimLoads;
 use super::disks::Disks;
+use crate::balance::ThreadTimes;
 use crate::config::{BrokerSettings, Compression, Endpoint};
 use crate::connection::{Outbox, Piece};
 use crate::handlers::{Identity, Job};
 use crate::io::simulated::SimDisk;
 use crate::io::{DiskRequest, FileName};
 use crate::prng::Prng;
-use crate::shard::{Effect, Exit, Input, Message, Shard, ShardConfig};
+use crate::shard::{Effect, Exit, Input, Message, Shard, ShardConfig, TransferredConnection};
 use crate::store::{CompactionLimits, Owner, StoreConfig};
 use crate::types::{ConnectionId, NodeId, Now, ShardId};
 use crate::wal::WalLimits;
@@ -51,6 +53,17 @@ pub(super) enum Wish {
     /// A connection is to be read from again.
     Resume {
         connection: u64,
+    },
+    /// A connection goes to the shard `to`.
+    HandOver {
+        connection: u64,
+        to: u16,
+        state: Box<TransferredConnection>,
+    },
+    /// The answer to a shard that measures its load.
+    CpuTime {
+        shard: u16,
+        times: ThreadTimes,
     },
     /// The shard accepts connections.
     Listen {
@@ -119,6 +132,7 @@ pub(super) fn shard_configs(
             last_run: None,
             seed: prng.next_u64(),
             request_memory_bytes,
+            balance: None,
             store: StoreConfig {
                 wal_parent: root.join("wal"),
                 wal_id: 0,
@@ -151,6 +165,7 @@ pub(super) struct SimBroker {
     pub(super) homes: BTreeMap<u64, u16>,
     /// What each shard may lend to other cores.
     pub(super) lent_bytes_max: usize,
+    loads: SimLoads,
     effects: Vec<Effect>,
     flushes: Vec<ConnectionId>,
 }
@@ -160,6 +175,7 @@ impl SimBroker {
         let lent_bytes_max = configs[0].request_memory_bytes / LENT_SHARE;
         Self {
             lent_bytes_max,
+            loads: SimLoads::new(configs[0].seed, configs.len()),
             shards: configs.into_iter().map(|config| Some(Shard::new(config))).collect(),
             homes: BTreeMap::new(),
             effects: Vec::new(),
@@ -169,6 +185,11 @@ impl SimBroker {
 
     pub(super) fn shard(&mut self, shard: u16) -> Option<&mut Shard> {
         self.shards.get_mut(usize::from(shard))?.as_mut()
+    }
+
+    /// The partitions that have changed shards.
+    pub(super) fn partition_transfers(&self) -> u64 {
+        self.shards.iter().flatten().map(|shard| shard.metrics().partition_transfers).sum()
     }
 
     /// Gives a shard an input, and collects what follows at once: bytes for clients.
@@ -203,16 +224,32 @@ impl SimBroker {
             }
         }
         for effect in effects.drain(..) {
-            self.effect(shard, effect, disks, wishes);
+            self.effect(now, shard, effect, disks, wishes);
         }
         self.effects = effects;
     }
 
-    fn effect(&mut self, shard: u16, effect: Effect, disks: &mut Disks, wishes: &mut Vec<Wish>) {
+    fn effect(
+        &mut self,
+        now: Now,
+        shard: u16,
+        effect: Effect,
+        disks: &mut Disks,
+        wishes: &mut Vec<Wish>,
+    ) {
         match effect {
             Effect::Close(connection) => {
                 self.homes.remove(&connection.get());
                 wishes.push(Wish::Close { connection: connection.get() });
+            }
+            Effect::HandOver { connection, to, state } => {
+                self.homes.remove(&connection.get());
+                wishes.push(Wish::HandOver { connection: connection.get(), to: to.get(), state });
+            }
+            Effect::MeasureCpu => {
+                let running = self.shards[usize::from(shard)].as_mut().expect("it asks");
+                wishes
+                    .push(Wish::CpuTime { shard, times: self.loads.measure(now.instant, running) });
             }
             Effect::Resume(connection) => {
                 wishes.push(Wish::Resume { connection: connection.get() });

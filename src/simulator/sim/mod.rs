@@ -1,5 +1,6 @@
 //! The deterministic simulator: the same shards on a disk and a network that misbehave, from a seed.
 
+mod balancing;
 mod broker;
 mod check;
 mod client;

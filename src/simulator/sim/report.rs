@@ -56,6 +56,10 @@ pub struct RunReport {
     pub compacted: u64,
     /// Partitions that went on in another log directory.
     pub moved: u64,
+    /// Partitions of standalone brokers, replicas in clusters and connections that went to another shard.
+    pub partition_transfers: u64,
+    pub replica_transfers: u64,
+    pub connection_transfers: u64,
     /// Acknowledged tombstones that went when nothing was left for them to delete.
     pub expired: u64,
     /// Segments that were removed before a log start.
@@ -109,6 +113,9 @@ impl RunReport {
             ("starts at a damaged snapshot", self.damaged_snapshots),
             ("segments compacted", self.compacted),
             ("partitions moved", self.moved),
+            ("partitions transferred between shards", self.partition_transfers),
+            ("replicas transferred between shards", self.replica_transfers),
+            ("connections transferred between shards", self.connection_transfers),
             ("tombstones expired", self.expired),
             ("segments removed", self.removed),
             ("disk requests", self.disk.requests),
@@ -149,6 +156,9 @@ impl RunReport {
         self.damaged_snapshots += other.damaged_snapshots;
         self.compacted += other.compacted;
         self.moved += other.moved;
+        self.partition_transfers += other.partition_transfers;
+        self.replica_transfers += other.replica_transfers;
+        self.connection_transfers += other.connection_transfers;
         self.expired += other.expired;
         self.removed += other.removed;
         self.full_starts += other.full_starts;

@@ -128,6 +128,16 @@ impl Chunks {
         Buffer::with_capacity(size.bytes())
     }
 
+    /// Counts chunks that come from another shard.
+    pub fn count(&mut self, bytes: usize) {
+        self.bytes_used += bytes;
+    }
+
+    /// Stops counting chunks that go to another shard.
+    pub fn discount(&mut self, bytes: usize) {
+        self.bytes_used -= bytes;
+    }
+
     /// Takes a chunk back.
     pub fn give(&mut self, buffer: Buffer) {
         self.retired.push_back(buffer);

@@ -187,6 +187,10 @@ impl Commits {
         self.queue.iter().any(|commit| commit.slot == slot)
     }
 
+    pub(super) fn has_queued_for(&self, id: TopicPartition) -> bool {
+        self.queued.iter().chain(&self.held_back).any(|queued| queued.id == id)
+    }
+
     /// Whether appends wait for room.
     pub(super) fn has_queued(&self) -> bool {
         !self.queued.is_empty()
@@ -350,6 +354,7 @@ impl Store {
         self.room_wanted = self.room_wanted.max(Some(lack));
         self.room_wanted_bytes = self.room_wanted_bytes.max(bytes);
         if lack > Lack::Commit {
+            self.figures.shortages += 1;
             self.checkpointer.hurry();
         }
     }
@@ -533,6 +538,7 @@ impl Store {
         let end = partition.end();
         let answer = reply.filter(|_| !early).map(|reply| (reply, appended));
         let (place, bytes) = (prepared.place, prepared.header.total_bytes());
+        self.usage.count(slot, bytes as u64);
         match lsn {
             Some(lsn) => self.commits.push(lsn, slot, end, answer),
             None => self.bypass.add(slot, Unlogged { place, bytes, end, answer }),

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use flatbuffers::FlatBufferBuilder;
 
 use super::append::Lack;
-use super::{Owner, Store, StoreConfig, StoreEvent, StoreFault, record};
+use super::{Owner, Store, StoreEvent, StoreFault, record};
 use crate::io::{DiskError, DiskOp, DiskQueue, DiskResult};
 use crate::planted::{Bug, planted};
 use crate::types::{Instant, Lsn, Now, Offset, PartitionSequence};
@@ -118,9 +118,9 @@ impl Checkpointer {
         self.changed.push(slot);
     }
 
-    /// A partition is gone.
-    pub(super) fn removed(&mut self, slot: u32) {
-        self.records[slot as usize] = None;
+    /// A partition is gone. Returns its last record.
+    pub(super) fn removed(&mut self, slot: u32) -> Option<Vec<u8>> {
+        self.records[slot as usize].take()
     }
 
     /// A partition's log is not synced any more. Its last record stays.
@@ -169,14 +169,34 @@ impl Checkpointer {
         self.hurried |= waits;
     }
 
-    pub(super) fn deadline(&self, config: &StoreConfig) -> Option<Instant> {
-        let work = self.refused || !self.changed.is_empty() || !self.resting.is_empty();
-        (work && matches!(self.phase, Phase::Idle))
-            .then(|| self.last_begin.after(config.checkpoint_interval))
+    /// Whether a restart needs nothing of the write-ahead logs of previous runs for this shard.
+    pub(super) fn is_drained(&self) -> bool {
+        self.drained
+    }
+
+    /// Whether one has been running for longer than `interval`, as on a stalled disk.
+    pub(super) fn is_overdue(&self, now: Instant, interval: core::time::Duration) -> bool {
+        !matches!(self.phase, Phase::Idle) && now.since(self.last_begin) > interval
+    }
+
+    pub(super) fn is_refused(&self) -> bool {
+        self.refused
     }
 }
 
 impl Store {
+    /// Whether a checkpoint would record anything new.
+    fn has_checkpoint_work(&self) -> bool {
+        let Checkpointer { refused, changed, .. } = &self.checkpointer;
+        !changed.is_empty() || *refused || self.transfers.awaits_checkpoint()
+    }
+
+    pub(super) fn checkpoint_deadline(&self) -> Option<Instant> {
+        let Checkpointer { resting, phase, last_begin, .. } = &self.checkpointer;
+        ((self.has_checkpoint_work() || !resting.is_empty()) && matches!(phase, Phase::Idle))
+            .then(|| last_begin.after(self.config.checkpoint_interval))
+    }
+
     /// The oldest generation that holds metadata which no snapshot has.
     pub fn set_metadata_generation(&mut self, generation: Option<u64>) {
         let freed = generation > self.checkpointer.metadata_generation || generation.is_none();
@@ -204,11 +224,11 @@ impl Store {
     }
 
     pub(super) fn tick_checkpoint(&mut self, now: Now) {
-        let due = self.checkpointer.deadline(&self.config);
+        let due = self.checkpoint_deadline();
         if self.speaks_for_all() && due.is_some_and(|due| due <= now.instant) {
             self.rest_idle();
             self.checkpointer.last_begin = now.instant;
-            if self.checkpointer.refused || !self.checkpointer.changed.is_empty() {
+            if self.has_checkpoint_work() {
                 self.begin_checkpoint(now);
             }
         }
@@ -360,9 +380,10 @@ impl Store {
         let needed =
             partition.needed_generation().filter(|needed| *needed < last_generation.max(1));
         let Some(needed) = needed else { return };
-        // Nothing would come free while earlier lives or metadata keep the oldest file.
+        // Nothing would come free while earlier lives, metadata or transfers keep the oldest file.
         let oldest = self.wal.oldest_generation();
-        let frees = drained && metadata_generation.is_none_or(|generation| generation > oldest);
+        let mut kept = metadata_generation.into_iter().chain(self.transfers.kept_generation());
+        let frees = drained && kept.all(|generation| generation > oldest);
         let old = needed == 0 || (frees && self.wal.wants_files());
         if old && self.bypass.has(slot) {
             self.bypass.want_state(slot);
@@ -383,6 +404,7 @@ impl Store {
     }
 
     fn write_slot(&mut self) {
+        self.cover_arrivals();
         let needed =
             || self.partitions.iter().filter_map(|(_, partition)| partition.needed_generation());
         self.wal.set_carried(needed().count() + self.marker_reserve());
@@ -393,7 +415,8 @@ impl Store {
         if metadata.is_some_and(|generation| generation < newest) {
             self.events.push(StoreEvent::MetadataIsOld);
         }
-        let needed = needed().chain(metadata).min().unwrap_or(newest);
+        let departed = self.transfers.departed_generation();
+        let needed = needed().chain(metadata).chain(departed).min().unwrap_or(newest);
         // Generation 0 stands for earlier lives.
         let drains = needed > 0;
         let mut generation = needed.max(self.wal.oldest_generation());
@@ -403,7 +426,8 @@ impl Store {
         let checkpointer = &mut self.checkpointer;
         checkpointer.number += 1;
         let mut writer = SlotWriter::default();
-        checkpointer.records.iter().flatten().for_each(|record| writer.push(record));
+        let records = checkpointer.records.iter().flatten().chain(self.transfers.kept_records());
+        records.for_each(|record| writer.push(record));
         let bytes = writer.finish(self.wal.id(), checkpointer.number, generation);
         let slots = if planted(Bug::OverwriteSlot) { 1 } else { SLOT_NAMES.len() as u64 };
         let name = SLOT_NAMES[(checkpointer.number % slots) as usize];
@@ -457,6 +481,7 @@ impl Store {
             self.wal.set_earlier_bytes(0);
             self.events.push(StoreEvent::Drained);
         }
+        self.release_sources();
         if self.checkpointer.stop == StopPhase::Closing {
             self.checkpointer.stop = StopPhase::Closed;
             self.events.push(StoreEvent::Stopped);

@@ -10,6 +10,10 @@ use crate::types::{Instant, Uuid};
 /// The one that the write-ahead logs and the metadata are in too.
 pub(super) const FIRST: usize = 0;
 
+pub(super) fn directory_bit(place: &LogDirectory) -> u64 {
+    1 << (place.index % 64)
+}
+
 #[derive(Debug)]
 struct Directory {
     place: LogDirectory,
@@ -86,6 +90,20 @@ impl Directories {
     /// Whether no append can be taken, wherever it goes.
     pub(super) fn are_full(&self) -> bool {
         !self.0.is_empty() && self.online().all(|directory| directory.space.is_full())
+    }
+
+    /// Whether none of these is full, and each has room for more bytes that no segment has reserved space for.
+    pub(super) fn all_have_room(&self, bits: u64, unreserved_bytes: Option<u64>) -> bool {
+        let mut chosen = self.online().filter(|it| bits & directory_bit(&it.place) != 0);
+        chosen.all(|it| {
+            !it.space.is_full() && unreserved_bytes.is_none_or(|bytes| it.space.has_room(bytes))
+        })
+    }
+
+    /// Counts unreserved bytes that may go to any of these.
+    pub(super) fn count_unreserved(&mut self, bits: u64, before: u64, after: u64) {
+        let chosen = self.0.iter_mut().filter(|it| bits & directory_bit(&it.place) != 0);
+        chosen.for_each(|it| it.space.reserved(before, after));
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {

@@ -1,5 +1,7 @@
 //! What a store counts for those who watch it.
 
+use core::time::Duration;
+
 use super::Store;
 use crate::metrics::Histogram;
 use crate::types::{Instant, Now, Timestamp};
@@ -12,6 +14,9 @@ pub struct StoreFigures {
     pub scrubbed_bytes: u64,
     /// Damaged places that were overwritten with another replica's batches.
     pub repairs: u64,
+    /// How often appends had to wait for a checkpoint to free memory or files.
+    pub shortages: u64,
+    pub last_commit_time: Duration,
     /// From a commit's being given to the disk until it was durable.
     pub commit_time: Histogram,
     /// From a checkpoint's beginning until it was durable. Its count is that of checkpoints.
@@ -28,6 +33,7 @@ pub struct StoreFigures {
 impl StoreFigures {
     /// Notes that the commit in flight is durable.
     pub(super) fn committed(&mut self, now: Instant) {
+        self.last_commit_time = now.since(self.commit_begun);
         self.commit_time.record(nanos_between(self.commit_begun, now));
     }
 

@@ -30,7 +30,9 @@ mod stored;
 mod strays;
 mod survey;
 mod transactions;
+mod transfers;
 mod truncation;
+mod usage;
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -54,7 +56,9 @@ use self::scheduler::DiskScheduler;
 use self::scrubbing::Scrubber;
 use self::space::Space;
 use self::stored::StoredPartition;
+use self::transfers::Transfers;
 use self::truncation::Truncations;
+use self::usage::Usage;
 use crate::io::{DiskError, DiskQueue, DiskRequest, DiskResult, FileName};
 use crate::log::{Chunks, CompactionStep, LogDirectory};
 use crate::partition::{Partition, ReplicaRole, Waiter};
@@ -81,6 +85,7 @@ pub use self::strays::STRAY_SUFFIX;
 pub use self::survey::{
     LastUse, clean_marker, has_kafka_run, kafka_checkpoints, refuse_partitions_of_kafka,
 };
+pub use self::transfers::{TransferRoom, TransferredPartition};
 pub use crate::partition::Marker;
 
 /// Where an answer goes: an item of an operation of some shard.
@@ -176,6 +181,8 @@ pub enum StoreEvent {
     Copied(TopicPartition, Uuid),
     /// A truncation is durable, and the partition takes appends again.
     Truncated(TopicPartition),
+    /// A restart needs nothing more of the shard from which this partition came: that shard has to be told.
+    TransferDurable(TopicPartition, ShardId),
     /// A batch is damaged. Another replica's batches from this offset on go to [`Store::copy_arrived`].
     WantsCopy { id: TopicPartition, offset: Offset, attempt: u32 },
     /// A log directory has failed, and its partitions are gone from here.
@@ -208,6 +215,8 @@ pub struct Store {
     roles: Roles,
     scrubber: Scrubber,
     truncations: Truncations,
+    transfers: Transfers,
+    usage: Usage,
     figures: StoreFigures,
     /// Slots in the order in which their chunks were full, once for each: who gives memory up first.
     grown: VecDeque<u32>,
@@ -253,6 +262,8 @@ impl Store {
             roles: Roles::default(),
             scrubber: Scrubber::default(),
             truncations: Truncations::default(),
+            transfers: Transfers::default(),
+            usage: Usage::default(),
             figures: StoreFigures::default(),
             grown: VecDeque::new(),
             requests: Vec::new(),
@@ -319,6 +330,10 @@ impl Store {
         } else if !self.unreplicated.has_peers {
             partition.set_replicated(None);
         }
+        self.insert(partition)
+    }
+
+    fn insert(&mut self, partition: Partition) -> u32 {
         let id = partition.id;
         let space = self.directories.space_of(partition.log.log_directory());
         space.reserved(0, partition.log.unreserved_bytes());
@@ -326,6 +341,7 @@ impl Store {
             .expect("few partitions");
         assert!(self.slots.insert(id, slot).is_none(), "a partition is added once");
         self.checkpointer.added(slot);
+        self.usage.replace(slot, 0);
         self.note_full_chunks(slot, 0);
         slot
     }
@@ -352,7 +368,7 @@ impl Store {
 
     /// When [`Store::tick`] has something to do.
     pub fn deadline(&self) -> Option<Instant> {
-        let checkpoint = self.checkpointer.deadline(&self.config).filter(|_| self.recovered);
+        let checkpoint = self.checkpoint_deadline().filter(|_| self.recovered);
         // What is removed tells when it is gone.
         let moves = self.moves.deadline().filter(|_| !self.is_removing());
         let compaction = self.compactor.deadline(&self.config.compaction);

@@ -105,6 +105,11 @@ impl Moves {
         format!("{:x}", wal_id.wrapping_add(self.names))
     }
 
+    /// Whether a partition is being moved, or is to be.
+    pub(super) fn involves(&self, id: TopicPartition) -> bool {
+        self.wanted.contains_key(&id) || self.under_way.as_ref().is_some_and(|it| it.id == id)
+    }
+
     /// Whether appends to the partition in `slot` have to wait.
     pub(super) fn hold_back(&self, slot: u32) -> bool {
         self.held_back() == Some(slot)

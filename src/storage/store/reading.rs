@@ -10,8 +10,8 @@ use self::first_record::FirstRecordSearch;
 use super::{Owner, Reply, Store, StoreEvent};
 use crate::io::{DiskDone, DiskQueue, DiskResult, MemoryRange};
 use crate::log::{
-    AbortedTransaction, FoundBatch, Load, Log, Parts, Place, Read, ReadError, ReadLimits, ReadStep,
-    TimestampSearch, TimestampTarget,
+    AbortedTransaction, FoundBatch, Load, Log, Part, Parts, Place, Read, ReadError, ReadLimits,
+    ReadStep, TimestampSearch, TimestampTarget,
 };
 use crate::record::BatchHeader;
 use crate::types::{Offset, TopicPartition};
@@ -110,6 +110,23 @@ pub(super) struct Reading {
     segments: VecDeque<(u32, Offset)>,
 }
 
+impl Reading {
+    /// Whether a read or a search of the partition in `slot` is pending.
+    pub(super) fn has(&self, slot: u32) -> bool {
+        self.jobs.iter().any(|(_, job)| job.slot == slot)
+    }
+}
+
+impl ReadDone {
+    #[inline]
+    fn bytes(&self) -> u64 {
+        match self {
+            Self::Parts(parts) | Self::WithAborted(parts, _) => parts.iter().map(Part::len).sum(),
+            Self::Found(_) | Self::Header(_) => 0,
+        }
+    }
+}
+
 impl Store {
     /// Reads a part of the log of `slot`.
     pub fn read(&mut self, slot: u32, limits: ReadLimits, reply: Reply) -> ReadOutcome {
@@ -135,7 +152,10 @@ impl Store {
     fn start_job(&mut self, slot: u32, mut kind: Kind, reply: Reply) -> ReadOutcome {
         let log = &self.partitions[slot as usize].log;
         match kind.step(log) {
-            Ok(ReadStep::Done(done)) => return ReadOutcome::Done(Ok(done)),
+            Ok(ReadStep::Done(done)) => {
+                self.usage.count(slot, done.bytes());
+                return ReadOutcome::Done(Ok(done));
+            }
             Err(error) => return ReadOutcome::Done(Err(ReadFailure::Segment(error))),
             Ok(ReadStep::Load(_)) => {}
         }
@@ -156,6 +176,7 @@ impl Store {
         {
             if let Some(answer) = self.run(key) {
                 let job = self.reading.jobs.remove(key as usize);
+                answer.iter().for_each(|done| self.usage.count(job.slot, done.bytes()));
                 self.events.push(StoreEvent::Read(job.reply, job.id, answer));
             }
         }
@@ -245,6 +266,14 @@ impl Store {
         {
             partition.log.unload(base);
         }
+    }
+
+    /// Closes the files and drops the indexes that reads of a partition have loaded.
+    pub(super) fn unload_segments(&mut self, slot: u32) {
+        let log = &mut self.partitions[slot as usize].log;
+        let loaded = self.reading.segments.iter().filter(|segment| segment.0 == slot);
+        loaded.for_each(|(_, base)| log.unload(*base));
+        self.forget_reads_of(slot);
     }
 
     /// The partition in `slot` is gone.

@@ -18,6 +18,23 @@ pub(super) struct Unreplicated {
     arrivals: u64,
 }
 
+impl Unreplicated {
+    /// Takes out the answers of a partition, in their order.
+    pub(super) fn take(&mut self, slot: u32) -> Vec<(Reply, Appended)> {
+        let all = (slot, Offset::ZERO, 0)..(slot + 1, Offset::ZERO, 0);
+        self.answers.extract_if(all, |_, _| true).map(|(_, answer)| answer).collect()
+    }
+
+    pub(super) fn restore(&mut self, slot: u32, answers: Vec<(Reply, Appended)>) {
+        answers.into_iter().for_each(|(reply, appended)| self.add(slot, reply, appended));
+    }
+
+    fn add(&mut self, slot: u32, reply: Reply, appended: Appended) {
+        self.arrivals += 1;
+        self.answers.insert((slot, appended.base_offset, self.arrivals), (reply, appended));
+    }
+}
+
 impl Store {
     /// Partitions that are added from now on wait for [`Store::set_replicated`] although they have no
     /// role: for the simulation of one node.
@@ -64,9 +81,7 @@ impl Store {
         if reply.is_leader_only() && partition.replica.role != ReplicaRole::Standalone {
             return Outcome::Answered(Ok(appended));
         }
-        let Unreplicated { answers, arrivals, .. } = &mut self.unreplicated;
-        *arrivals += 1;
-        answers.insert((slot, appended.base_offset, *arrivals), (reply, appended));
+        self.unreplicated.add(slot, reply, appended);
         Outcome::Pending
     }
 
@@ -119,8 +134,8 @@ impl Store {
 
     /// For [`Bug::KeepWaitingProducers`].
     pub(super) fn acknowledge_unreplicated(&mut self, slot: u32) {
-        let answers = self.unreplicated.answers.extract_if(.., |key, _| key.0 == slot);
-        self.events.extend(answers.map(|(_, (reply, it))| StoreEvent::Appended(reply, Ok(it))));
+        let answers = self.unreplicated.take(slot).into_iter();
+        self.events.extend(answers.map(|(reply, it)| StoreEvent::Appended(reply, Ok(it))));
     }
 
     /// Tells waiting producers to look for the leader. Their batches may or may not become final.

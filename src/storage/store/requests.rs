@@ -45,11 +45,15 @@ impl Store {
     }
 
     fn release_requests(&mut self, out: &mut Vec<DiskRequest>) {
-        let Self { scheduler, bypass, truncations, moves, .. } = self;
-        if !bypass.is_empty() || !truncations.is_empty() || moves.held_back().is_some() {
+        let Self { scheduler, bypass, truncations, moves, transfers, .. } = self;
+        let (leaving, is_ending_move) = (&transfers.leaving, moves.held_back().is_some());
+        if !bypass.is_empty() || !truncations.is_empty() || is_ending_move || !leaving.is_empty() {
             let is_urgent = |owner| match Owner::decode(owner) {
                 Owner::Log(slot) | Owner::Move(slot) => {
-                    bypass.has(slot) || truncations.has(slot) || moves.hold_back(slot)
+                    bypass.has(slot)
+                        || truncations.has(slot)
+                        || moves.hold_back(slot)
+                        || leaving.contains(&slot)
                 }
                 _ => false,
             };

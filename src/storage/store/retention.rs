@@ -80,6 +80,11 @@ impl Retention {
         self.next_check = now.after(interval.min(FIRST_LOOK));
     }
 
+    /// Whether a new log start offset of the partition in `slot` is not durable yet.
+    pub(super) fn is_moving_start(&self, slot: u32) -> bool {
+        self.moves.iter().any(|moved| moved.slot == slot)
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         match (&self.asking, self.waiting.is_empty()) {
             (Some(_), _) => None,

@@ -79,6 +79,31 @@ impl Scrubber {
         self.pass.push_front((id, start));
     }
 
+    /// Has a log checked from `start` to its end, after the rest of the pass.
+    pub(super) fn check_last(&mut self, id: TopicPartition, start: Offset) {
+        self.pass.push_back((id, start));
+    }
+
+    /// Whether a partition has damage that is known or suspected.
+    pub(super) fn is_repairing(&self, id: TopicPartition) -> bool {
+        self.damage.iter().any(|it| it.id == id)
+            || self.suspects.iter().any(|it| it.0 == id)
+            || self.task.as_ref().is_some_and(|it| it.id == id && it.bytes_left.is_some())
+    }
+
+    /// Whether the scrub of a partition is at a step at which it cannot be interrupted.
+    pub(super) fn is_reading(&self, id: TopicPartition) -> bool {
+        self.task.as_ref().is_some_and(|it| it.id == id && (self.is_asking || !it.may_stop()))
+    }
+
+    /// Takes a partition out of the pass. Returns the offset that the pass had reached.
+    pub(super) fn take_unscrubbed(&mut self, id: TopicPartition) -> Option<Offset> {
+        let running = self.task.take_if(|it| it.id == id).map(|it| it.scrub.offset());
+        let waiting = self.pass.iter().filter(|it| it.0 == id).map(|it| it.1).min();
+        self.pass.retain(|it| it.0 != id);
+        running.into_iter().chain(waiting).min()
+    }
+
     fn suspect(&mut self, id: TopicPartition, offset: Offset) {
         if self.suspects.len() < SUSPECTS_MAX && !self.suspects.contains(&(id, offset)) {
             self.suspects.push_back((id, offset));

@@ -46,7 +46,7 @@ impl DerefMut for StoredPartition {
 }
 
 impl StoredPartition {
-    /// Unsynced bytes are in the write-ahead logs of previous runs, which count as generation 0.
+    /// Unsynced bytes are in the write-ahead logs of previous runs or of other shards, which count as generation 0.
     pub(super) fn new(partition: Partition) -> Self {
         let synced = partition.log.synced();
         let recorded_need = (synced < partition.end().place).then_some(0);
@@ -60,6 +60,11 @@ impl StoredPartition {
             unsettled: Unsettled::default(),
             cold_reads: (Offset::ZERO, 0),
         }
+    }
+
+    /// It has come from another shard, whose write-ahead log has its state until a checkpoint takes that.
+    pub(super) fn arrived(&mut self) {
+        self.unrecorded = Some(0);
     }
 
     /// The log was truncated: checkpoints taken before name segments that are gone.

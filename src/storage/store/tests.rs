@@ -8,6 +8,7 @@ mod pacing;
 mod restarts;
 mod roles;
 mod transactions;
+mod transfers;
 
 use super::*;
 use crate::config::CleanupSettings;

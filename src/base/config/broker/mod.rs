@@ -58,6 +58,8 @@ pub struct BrokerSettings {
     pub rack: Option<String>,
     /// Cores to use; 0 for all.
     pub cores: u32,
+    /// Whether partitions and connections change cores with the load.
+    pub balances_cores: bool,
     /// The listeners for clients.
     pub listeners: Vec<Listener>,
     /// None for a standalone broker.
@@ -208,6 +210,7 @@ impl BrokerSettings {
             node_id,
             rack: Some(reader.text("broker.rack")?).filter(|rack| !rack.is_empty()),
             cores: reader.whole("cores")?,
+            balances_cores: reader.boolean("core.balancing.enable")?,
             cluster,
             needs_other_nodes: cluster::needs_other_nodes(&reader, node_id, &listeners)?,
             replication: replication::read(&reader, notices)?,

@@ -4,7 +4,7 @@ use crate::config::definition::{
     Allowed::{Any, OneOf},
     DURABILITIES, Definition,
     Effect::Effective,
-    Kind::{Int, Long, Text},
+    Kind::{Boolean, Int, Long, Text},
     Update::{ClusterWide, ReadOnly},
     between, from, inheriting, row, same,
 };
@@ -25,6 +25,9 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
         "The least that is logged; the environment's RUST_LOG wins."),
     row("cores", Int, Some("0"), between(0, 1024), ReadOnly, Effective,
         "Cores to use, one thread on each; 0 means all."),
+    row("core.balancing.enable", Boolean, Some("true"), Any, ReadOnly, Effective,
+        "Whether a light load is packed onto few cores and spread again as it grows; with false, \
+         partitions and connections stay on the cores where they begin."),
     row("memory.bytes", Long, None, from(64 << 20), ReadOnly, Effective,
         "Memory for recent data; unset means a quarter of the machine's, at least 256 MiB and at \
          most 1 GiB for each core."),

@@ -409,7 +409,7 @@ impl Shard {
         let settings = self.parts.settings.cluster.as_ref();
         let hands_over = settings.is_some_and(|it| it.is_broker && it.controlled_shutdown);
         let Some(member) = self.node.as_mut().and_then(|node| node.membership.as_mut()) else {
-            return self.send_to_all(|| Message::Stop);
+            return self.stop_all();
         };
         match member.stage {
             MemberStage::Serving if hands_over => {

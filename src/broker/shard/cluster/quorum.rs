@@ -17,7 +17,7 @@ use crate::metadata::{
 use crate::peers::Lane;
 use crate::protocol::messages::api_versions::ApiVersionsRequest;
 use crate::protocol::{Call, CallFailure, CallResult};
-use crate::shard::{Effect, Message, Shard};
+use crate::shard::{Effect, Shard};
 use crate::store::Owner;
 use crate::types::{Address, CollectTree as _, Instant, NodeId, Now, Offset, Uuid};
 
@@ -267,7 +267,7 @@ impl Shard {
             }
             QuorumEvent::Log(event) => self.effects.push(Effect::Log(event)),
             QuorumEvent::Failed(reason) => return Err(reason),
-            QuorumEvent::Stopped => self.send_to_all(|| Message::Stop),
+            QuorumEvent::Stopped => self.stop_all(),
         }
         Ok(())
     }

@@ -56,6 +56,15 @@ impl Following {
         }
     }
 
+    /// Stops following a partition that another shard is about to follow. The old session must not go on
+    /// waiting for it: the leader wakes only one session of a follower.
+    pub(in crate::shard) fn release(&mut self, now: Instant, id: TopicPartition) {
+        if let Some((leader, _)) = self.leader_of(id) {
+            self.unfollow(id);
+            self.fetchers.entry(leader).or_default().hurry(now);
+        }
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.fetchers.values().filter_map(ReplicaFetcher::deadline).min()
     }

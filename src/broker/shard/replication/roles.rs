@@ -1,6 +1,5 @@
 //! Each replica leads or follows as the image says.
 
-use crate::handlers::owner;
 use crate::metadata::PartitionState;
 use crate::planted::{Bug, planted};
 use crate::replication::{LeaderPolicy, Leadership};
@@ -101,7 +100,7 @@ impl Shard {
 
     /// Shards share no counter. Each takes the part of the broker's rates that it has of the throttled
     /// replicas that are catching up.
-    fn share_throttles(&mut self, now: Now) {
+    pub(in crate::shard) fn share_throttles(&mut self, now: Now) {
         let (settings, own) = (&self.parts.settings.replication, self.parts.identity.node);
         let (mut led, mut followed) = ([0, 0], [0, 0]);
         let is_set = settings.leader_rate.or(settings.follower_rate).is_some();
@@ -117,7 +116,7 @@ impl Shard {
                 if lagging.any(|it| state.leader == own || *it == own)
                     && throttled.contains(id.partition, own)
                 {
-                    counts[0] += u64::from(owner(id, self.parts.shards) == self.parts.shard);
+                    counts[0] += u64::from(self.parts.placement.owner(id) == self.parts.shard);
                     counts[1] += 1;
                 }
             }

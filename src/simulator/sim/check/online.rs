@@ -1,12 +1,11 @@
 //! Everything is served whose disk is in order, whatever happens to others.
 
-use crate::handlers::owner;
 use crate::shard::Shard;
 use crate::sim::disks::Disks;
 use crate::types::{PartitionIndex, TopicPartition};
 
-/// Checks a shard that serves, of a broker with so many.
-pub(in crate::sim) fn check(shard: &Shard, shards: u16, disks: &Disks) -> Result<(), String> {
+/// Checks a shard that serves.
+pub(in crate::sim) fn check(shard: &Shard, disks: &Disks) -> Result<(), String> {
     let image = shard.image();
     let directories = image.brokers.values().flat_map(|broker| &broker.log_directories);
     for directory in directories {
@@ -20,7 +19,7 @@ pub(in crate::sim) fn check(shard: &Shard, shards: u16, disks: &Disks) -> Result
             let id = TopicPartition { topic: topic.id, partition: index };
             let is_served = shard.store().slot(id).is_some();
             let is_there = shard.store().log_directory(state.log_directory).is_some();
-            if owner(id, shards) == shard.id() && is_there && !is_served {
+            if shard.placement().route(id) == Some(shard.id()) && is_there && !is_served {
                 return Err(format!("{} {index} is not served", topic.name));
             }
         }

@@ -6,7 +6,6 @@ use super::faults::{ClusterFault, Repair};
 use super::layout::{node_id, node_index};
 use super::network::Obstacle;
 use super::{ClusterEvent, ClusterWorld, MILLISECOND};
-use crate::handlers::owner;
 use crate::metadata::{IN_SYNC_MIN_SETTING, Image};
 use crate::sim::check::kept::Starts;
 use crate::sim::check::{
@@ -98,7 +97,10 @@ impl ClusterWorld<'_> {
         for (id, state) in partitions_in(&image) {
             let end = |node: usize| Some(self.nodes[node].replica(id)?.end().offset);
             let lags = end(node) < node_index(state.leader).and_then(end);
-            if lags && state.in_sync_replicas.contains(&node_id(node)) {
+            if lags
+                && !self.nodes[node].is_transferring(id)
+                && state.in_sync_replicas.contains(&node_id(node))
+            {
                 let (node, name) = (node_id(node), self.name_of(id));
                 return Err(format!("node {node} cannot fetch {name}, and stays in sync"));
             }
@@ -183,7 +185,7 @@ impl ClusterWorld<'_> {
                 let node = &mut self.nodes[node_index(*replica).expect("a broker")];
                 let clock = node.clock(self.now);
                 let broker = &mut node.process.as_mut().expect("it serves").broker;
-                let shard = owner(id, broker.shards.len() as u16).get();
+                let shard = broker.shard(0).expect("it serves").placement().owner(id).get();
                 let store = broker.shard(shard).expect("it serves").store_mut();
                 let slot = store.slot(id).ok_or_else(|| format!("{name} is missing"))?;
                 let start = store.partition(slot).log.start_offset().get();

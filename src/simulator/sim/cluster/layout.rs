@@ -1,9 +1,11 @@
 //! The nodes of a simulated cluster and their settings, made from the seed.
 
 use super::faults::has_worn_disks;
+use crate::balance::BalanceConfig;
 use crate::config::{BrokerSettings, Endpoint};
 use crate::handlers::Identity;
 use crate::prng::Prng;
+use crate::sim::balancing;
 use crate::sim::broker::LISTENER;
 use crate::sim::client::SESSION_MILLIS;
 use crate::sim::model::{CLUSTER_PACE, Cleanup};
@@ -37,6 +39,7 @@ pub(super) struct ClusterLayout {
     pub(super) cleanup: Cleanup,
     pub(super) members: Vec<(&'static str, bool)>,
     pub(super) has_transactions: bool,
+    pub(super) balance: Option<BalanceConfig>,
     has_broker_listener: bool,
     /// Every second broker has not moved to that listener yet.
     changes_broker_listener: bool,
@@ -107,6 +110,7 @@ impl ClusterLayout {
             cleanup,
             members,
             has_transactions: has_transactions(seed),
+            balance: balancing::config(seed),
             has_broker_listener: prng.percent(50),
             changes_broker_listener: of_names.percent(30),
             has_shared_name: of_names.percent(30) && roles.matches(['x', 'c']).count() > 2,

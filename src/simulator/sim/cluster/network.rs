@@ -12,7 +12,7 @@ use super::{ClusterEvent, ClusterWorld, MILLISECOND, ShardPlace};
 use crate::prng::Prng;
 use crate::protocol::{ApiKey, CallFailure};
 use crate::record::crc32c;
-use crate::shard::Input;
+use crate::shard::{Input, TransferredConnection};
 use crate::sim::broker::Wish;
 use crate::types::ConnectionId;
 
@@ -325,6 +325,20 @@ impl ClusterWorld<'_> {
         true
     }
 
+    pub(super) fn hand_over(
+        &mut self,
+        id: SocketId,
+        to: ShardPlace,
+        state: Box<TransferredConnection>,
+    ) {
+        let connection = ConnectionId::new(id as u64);
+        self.report.connection_transfers += 1;
+        self.core_at(to).expect("its process runs").sockets.insert(connection.get(), id);
+        self.network.sockets[id].user = SocketUser::Shard(to, connection);
+        self.give(to, Input::Adopted { connection, state });
+        self.resume(id);
+    }
+
     pub(super) fn resume(&mut self, id: SocketId) {
         self.network.sockets[id].is_asleep = false;
         self.notify_user(id);
@@ -333,7 +347,11 @@ impl ClusterWorld<'_> {
     /// Gives a shard the news of one of its sockets.
     pub(super) fn read_socket(&mut self, place: ShardPlace, id: SocketId, wishes: &mut Vec<Wish>) {
         let socket = &mut self.network.sockets[id];
-        let SocketUser::Shard(_, connection) = socket.user else { return };
+        let SocketUser::Shard(user, connection) = socket.user else { return };
+        if user != place {
+            // The news came before the socket was handed over.
+            return;
+        }
         let handshake = socket.handshake.take();
         if handshake == Some(true) {
             socket.is_established = true;

@@ -7,7 +7,6 @@ use super::layout::{ClusterLayout, node_id};
 use super::network::SocketId;
 use super::{ClusterEvent, ClusterWorld, MILLISECOND, ShardPlace};
 use crate::config::BrokerSettings;
-use crate::handlers::owner;
 use crate::partition::Partition;
 use crate::prng::Prng;
 use crate::shard::{Effect, Exit, Input, Shard};
@@ -121,9 +120,12 @@ impl SimNode {
     }
 
     pub(super) fn replica(&self, id: TopicPartition) -> Option<&Partition> {
-        let shards = self.process.as_ref()?.cores.len() as u16;
-        let store = self.shard(owner(id, shards).get())?.store();
-        Some(store.partition(store.slot(id)?))
+        self.shards().find_map(|it| Some(it.store().partition(it.store().slot(id)?)))
+    }
+
+    /// Whether a replica is on its way from one shard to another, where no check can see it.
+    pub(super) fn is_transferring(&self, id: TopicPartition) -> bool {
+        self.replica(id).is_none() && self.shards().any(|it| it.placement().route(id).is_none())
     }
 
     /// The monotonic clock begins anew with each process.
@@ -151,6 +153,7 @@ impl ClusterWorld<'_> {
         let mut configs = shard_configs(shards, &mut self.prng, &node.settings);
         for config in &mut configs {
             config.identity = self.layout.identity(index, is_standalone);
+            config.balance = self.layout.balance;
             config.store.checkpoint_interval *= 2 * CLUSTER_PACE as u32;
             config.store.retention_interval *= CLUSTER_PACE as u32;
             config.store.compaction.backoff *= 2 * CLUSTER_PACE as u32;
@@ -200,9 +203,9 @@ impl ClusterWorld<'_> {
         let node = &mut self.nodes[index];
         let truncations = node.shards().map(|shard| shard.store().figures().truncations);
         self.report.cluster.truncations += truncations.sum::<u64>();
-        if node.process.take().is_none() {
-            return;
-        }
+        let Some(process) = node.process.take() else { return };
+        self.report.replica_transfers += process.broker.partition_transfers();
+        drop(process);
         // A device that has dropped writes shows it only after a restart of the machine.
         if crash.cuts_power || !node.has_sound_disks() {
             node.disks.stop_failing();
@@ -334,6 +337,11 @@ impl ClusterWorld<'_> {
                 let Some(socket) = core.sockets.get(&connection).copied() else { return };
                 self.resume(socket);
             }
+            Wish::HandOver { connection, to, state } => {
+                let socket = core.sockets.remove(&connection).expect("the shard had it");
+                self.hand_over(socket, ShardPlace { shard: to, ..place }, state);
+            }
+            Wish::CpuTime { times, .. } => self.give(place, Input::CpuTime(times)),
             Wish::Listen { .. } => {
                 core.is_listening = true;
                 self.accept(place.node);

@@ -82,7 +82,10 @@ impl ClusterWorld<'_> {
         let candidates = state.in_sync_replicas.iter().chain(eligible);
         for index in candidates.filter_map(|id| node_index(*id)) {
             let node = &self.nodes[index];
-            if only.is_none_or(|only| only == index) && node.is_serving() && node.has_sound_disks()
+            if only.is_none_or(|only| only == index)
+                && node.is_serving()
+                && node.has_sound_disks()
+                && !node.is_transferring(id)
             {
                 self.seen.committed.check(id, node.replica(id)).map_err(|what| {
                     format!("node {} may lead {}, but {what}", node_id(index), self.name_of(id))

@@ -91,6 +91,8 @@ impl World {
     }
 
     pub(super) fn count_cleanup(&mut self) {
+        self.report.partition_transfers +=
+            self.broker.as_ref().map_or(0, |it| it.partition_transfers());
         self.report.offline += u64::from(self.has_offline());
         for shard in self.broker.iter().flat_map(|broker| broker.shards.iter().flatten()) {
             let store = shard.store();

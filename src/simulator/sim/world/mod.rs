@@ -11,7 +11,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::broker::{SimBroker, Wish, shard_configs};
-use super::check;
 use super::client::{Client, Consumer, Deleter, Member, Mover, Producer};
 use super::disks::Disks;
 use super::faults::{Fault, Planned};
@@ -21,12 +20,14 @@ use super::settings::{
     acknowledges_from_memory, cleanup, compression, copies_on_write, directories, has_transactions,
     loses_memory, members, modes, sets_clock, settings,
 };
+use super::{balancing, check};
+use crate::balance::ThreadTimes;
 use crate::config::BrokerSettings;
 use crate::handlers::Job;
 use crate::io::simulated::Rot;
 use crate::prng::Prng;
 use crate::record::crc32c;
-use crate::shard::{Effect, Exit, Input, Message};
+use crate::shard::{Effect, Exit, Input, Message, TransferredConnection};
 use crate::types::{Instant, Now, ShardId, Timestamp};
 
 pub use self::replicas::FIRST_REPLICATED_SEED;
@@ -53,6 +54,8 @@ enum Event {
     Disk { life: u32, shard: u16, owner: u32, token: u32, number: u64, commit: bool },
     Message { life: u32, from: u16, to: u16, message: Message },
     Job { life: u32, shard: u16, job: Box<Job> },
+    Adopt { life: u32, shard: u16, connection: u64, state: Box<TransferredConnection> },
+    CpuTime { life: u32, shard: u16, times: ThreadTimes },
     TurnEnd { life: u32, shard: u16 },
     ToBroker { connection: u64 },
     ToClient { connection: u64, bytes: Vec<u8> },
@@ -343,8 +346,7 @@ impl World {
         if self.report.events.is_multiple_of(CHECKED_EVENTS) && self.is_serving() {
             let shards = self.broker.iter().flat_map(|broker| broker.shards.iter().flatten());
             for shard in shards {
-                check::online::check(shard, self.shards, &self.disks)
-                    .map_err(Violation::of("online"))?;
+                check::online::check(shard, &self.disks).map_err(Violation::of("online"))?;
             }
         }
         Ok(())
@@ -423,6 +425,12 @@ impl World {
                 let (id, reply) = (job.id, job.reply);
                 self.give(shard, Input::Computed { id, reply, result: job.run() });
             }
+            Event::Adopt { life, shard, connection, state } if life == self.life => {
+                self.adopt(shard, connection, state);
+            }
+            Event::CpuTime { life, shard, times } if life == self.life => {
+                self.give(shard, Input::CpuTime(times));
+            }
             Event::TurnEnd { life, shard } if life == self.life => self.end_turn(shard)?,
             Event::ToBroker { connection } => self.deliver(connection),
             Event::ToClient { connection, bytes } => self.deliver_back(connection, &bytes),
@@ -446,7 +454,8 @@ impl World {
         self.disks.begin_life();
         self.refused_before = self.disks.counts().refused_full;
         self.shards = 1 + self.prng.below(3) as u16;
-        let configs = shard_configs(self.shards, &mut self.prng, &self.settings);
+        let mut configs = shard_configs(self.shards, &mut self.prng, &self.settings);
+        configs.iter_mut().for_each(|it| it.balance = balancing::config(self.config.seed));
         self.broker = Some(SimBroker::new(configs));
         self.expect_replicas();
         self.listening = vec![false; usize::from(self.shards)];
@@ -543,6 +552,12 @@ impl World {
                 }
                 Wish::Close { connection } => self.after(60_000, Event::Closed { connection }),
                 Wish::Resume { connection } => self.resume(connection),
+                Wish::HandOver { connection, to: shard, state } => {
+                    self.after(20_000, Event::Adopt { life, shard, connection, state });
+                }
+                Wish::CpuTime { shard, times } => {
+                    self.after(0, Event::CpuTime { life, shard, times })
+                }
                 Wish::Listen { shard } => {
                     self.replicas_connect();
                     self.listening[usize::from(shard)] = true;

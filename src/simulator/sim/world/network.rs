@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::{EPOCH_MILLIS, Event, Link, World};
 use crate::prng::Prng;
-use crate::shard::Input;
+use crate::shard::{Input, TransferredConnection};
 use crate::sim::broker::LISTENER;
 use crate::sim::client::{Client, View, Wants};
 use crate::sim::model::Model;
@@ -44,6 +44,18 @@ impl World {
             },
         );
         self.with_client(client, |client, view| client.connected(view));
+    }
+
+    /// A connection arrives at another shard. Its client may have left meanwhile.
+    pub(super) fn adopt(&mut self, shard: u16, connection: u64, state: Box<TransferredConnection>) {
+        let id = ConnectionId::new(connection);
+        self.report.connection_transfers += 1;
+        self.give(shard, Input::Adopted { connection: id, state });
+        if !self.links.contains_key(&connection) {
+            return self.give(shard, Input::Closed(id));
+        }
+        self.broker.iter_mut().for_each(|broker| _ = broker.homes.insert(connection, shard));
+        self.resume(connection);
     }
 
     fn with_client(&mut self, index: usize, act: impl FnOnce(&mut Client, &mut View<'_>) -> Wants) {

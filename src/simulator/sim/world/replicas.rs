@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::{Event, World};
-use crate::handlers::owner;
+use crate::balance::home;
 use crate::partition::Partition;
 use crate::record::{BatchBuilder, BatchOptions, HEADER_BYTES, NewRecord};
 use crate::shard::{Input, ReplicationInput};
@@ -166,7 +166,7 @@ impl World {
         let identity = Identity { client: OTHER_LEADER, number: self.replicas.records };
         let (key, mut value) = (identity.key(), identity.encode().to_vec());
         value.resize(12 + self.prng.below(6000) as usize, identity.number as u8);
-        let shard = owner(id, self.shards).get();
+        let shard = home(id, self.shards).get();
         let store =
             self.broker.as_mut().and_then(|it| it.shard(shard)).expect("it runs").store_mut();
         let slot = store.slot(id).expect("just seen");
@@ -214,7 +214,7 @@ impl World {
     }
 
     fn tell(&mut self, id: TopicPartition, input: ReplicationInput) {
-        self.give(owner(id, self.shards).get(), Input::Replication(id, input));
+        self.give(home(id, self.shards).get(), Input::Replication(id, input));
     }
 
     fn partition_ids(&self) -> Vec<TopicPartition> {
@@ -223,7 +223,7 @@ impl World {
     }
 
     fn owner_of(&self, id: TopicPartition) -> Option<&crate::shard::Shard> {
-        self.broker.as_ref()?.shards[usize::from(owner(id, self.shards).get())].as_ref()
+        self.broker.as_ref()?.shards[usize::from(home(id, self.shards).get())].as_ref()
     }
 
     /// A partition that is served, and whether it is being truncated.

@@ -1,0 +1,192 @@
+//! Turns a shard's counters into its load.
+
+use std::collections::VecDeque;
+
+use super::WHOLE;
+use crate::types::Instant;
+
+const NANOS_PER_SECOND: u128 = 1_000_000_000;
+/// A load is steady after this many measurements.
+const SAMPLES: usize = 3;
+/// A shard is hot after this many measurements in a row above one of the limits.
+const HOT_SAMPLES: usize = 2;
+const HOT_CPU: u32 = 780;
+/// A write-ahead log has one commit in flight. If it is never idle, each append waits for two commits.
+const HOT_LOG: u32 = 950;
+/// A thread that runs this much cannot do more, whatever else needs the processors.
+const EXHAUSTED_CPU: u32 = 900;
+
+/// The nanoseconds for which a thread has run, and for which it has waited for a processor.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ThreadTimes {
+    pub running_nanos: u64,
+    pub runnable_nanos: u64,
+}
+
+/// Cumulative since the start of the shard.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LoadCounters {
+    pub at: Instant,
+    pub thread: ThreadTimes,
+    /// Appended and read.
+    pub served_bytes: u64,
+    /// The time with a commit in flight.
+    pub commit_nanos: u64,
+    /// Waits of appends for memory or for files of the write-ahead log.
+    pub shortages: u64,
+}
+
+/// What a shard reports. The default is that of an idle shard.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ShardLoad {
+    /// The shares of the time in which its thread ran, and in which a commit was in flight.
+    pub cpu: u32,
+    pub log: u32,
+    /// The share of the time in which its thread waited for a processor.
+    pub runnable: u32,
+    pub bytes_per_second: u64,
+    /// It has had busy partitions for long enough to be judged, and has not lacked room.
+    pub is_steady: bool,
+    pub is_hot: bool,
+    /// It is hot for lack of CPU or of room, and not only for its log.
+    pub is_exhausted: bool,
+    /// Set by the planner: the shard keeps a heavy load, since the machine has no processor to spare.
+    pub is_gathering: bool,
+    pub busy_partitions: usize,
+    pub has_enough_partitions: bool,
+    pub has_enough_connections: bool,
+    pub has_enough_sessions: bool,
+    /// The memory of its connections runs short.
+    pub lacks_memory: bool,
+}
+
+impl ShardLoad {
+    /// This shard's load with that of another one added.
+    #[must_use]
+    pub fn with(&self, other: &Self) -> Self {
+        Self {
+            cpu: self.cpu + other.cpu,
+            log: self.log + other.log,
+            runnable: self.runnable + other.runnable,
+            bytes_per_second: self.bytes_per_second.saturating_add(other.bytes_per_second),
+            busy_partitions: self.busy_partitions + other.busy_partitions,
+            is_hot: self.is_hot || other.is_hot,
+            ..*self
+        }
+    }
+
+    /// Both shares, and a lack of room, on the scale of the CPU.
+    pub fn pressure(&self) -> u32 {
+        self.cpu.max(self.log * HOT_CPU / HOT_LOG).max(HOT_CPU * u32::from(self.is_hot))
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    cpu: u32,
+    log: u32,
+    runnable: u32,
+    bytes_per_second: u64,
+    is_short: bool,
+    is_busy: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct LoadMeter {
+    last: LoadCounters,
+    /// The newest first.
+    samples: VecDeque<Sample>,
+}
+
+impl LoadMeter {
+    pub fn measured_at(&self) -> Instant {
+        self.last.at
+    }
+
+    /// The shard has got or lost partitions, so earlier measurements say nothing about it.
+    pub fn reset(&mut self) {
+        self.samples.clear();
+    }
+
+    /// A rising load counts at once, a falling one slowly.
+    pub fn measure(&mut self, counters: LoadCounters, busy_partitions: usize) -> ShardLoad {
+        let last = std::mem::replace(&mut self.last, counters);
+        let nanos = counters.at.since(last.at).as_nanos().max(1);
+        let share = |part: u64| (u128::from(part) * u128::from(WHOLE) / nanos).min(WHOLE.into());
+        let newest = Sample {
+            cpu: share(counters.thread.running_nanos.saturating_sub(last.thread.running_nanos))
+                as u32,
+            runnable: share(
+                counters.thread.runnable_nanos.saturating_sub(last.thread.runnable_nanos),
+            ) as u32,
+            bytes_per_second: (u128::from(counters.served_bytes - last.served_bytes)
+                * NANOS_PER_SECOND
+                / nanos) as u64,
+            log: share(counters.commit_nanos - last.commit_nanos) as u32,
+            is_short: counters.shortages > last.shortages,
+            is_busy: busy_partitions > 0,
+        };
+        self.samples.truncate(SAMPLES - 1);
+        self.samples.push_front(newest);
+        let samples = || self.samples.iter();
+        let mean = |of: fn(&Sample) -> u32| samples().map(of).sum::<u32>() / samples().len() as u32;
+        let is_hot = |it: &&Sample| it.cpu >= HOT_CPU || it.log >= HOT_LOG || it.is_short;
+        let is_exhausted = |it: &&Sample| it.cpu >= EXHAUSTED_CPU || it.is_short;
+        ShardLoad {
+            runnable: mean(|it| it.runnable),
+            bytes_per_second: samples()
+                .map(|it| it.bytes_per_second / samples().len() as u64)
+                .sum(),
+            is_exhausted: samples().take_while(is_exhausted).count() >= HOT_SAMPLES,
+            cpu: newest.cpu.max(mean(|it| it.cpu)),
+            log: newest.log.max(mean(|it| it.log)),
+            is_steady: samples().filter(|it| it.is_busy && !it.is_short).count() == SAMPLES,
+            is_hot: samples().take_while(is_hot).count() >= HOT_SAMPLES,
+            busy_partitions,
+            ..ShardLoad::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The load after measurements of CPU share, log share, shortages and busy partitions.
+    fn load(samples: &[(u64, u64, u64, usize)]) -> ShardLoad {
+        let (mut meter, mut counters) = (LoadMeter::default(), LoadCounters::default());
+        let loads = samples.iter().map(|(cpu, log, shortages, busy)| {
+            counters = LoadCounters {
+                at: Instant::new(counters.at.get() + 1000),
+                thread: ThreadTimes {
+                    running_nanos: counters.thread.running_nanos + cpu,
+                    runnable_nanos: 0,
+                },
+                served_bytes: 0,
+                commit_nanos: counters.commit_nanos + log,
+                shortages: counters.shortages + shortages,
+            };
+            meter.measure(counters, *busy)
+        });
+        loads.last().unwrap()
+    }
+
+    #[test]
+    fn the_beginning_of_a_heavy_load_does_not_look_light() {
+        let (idle, light) = ((0, 0, 0, 0), (100, 100, 0, 4));
+        assert!(!load(&[idle, idle, light, light]).is_steady);
+        assert!(!load(&[light, (100, 100, 1, 4), light]).is_steady);
+        assert!(load(&[idle, light, light, light]).is_steady);
+        assert_eq!(load(&[light, light, (700, 100, 0, 4)]).cpu, 700);
+        assert_eq!(load(&[(700, 100, 0, 4), light, light]).cpu, 300);
+    }
+
+    #[test]
+    fn a_shard_is_hot_after_two_measurements_at_any_limit() {
+        let light = (100, 100, 0, 4);
+        for hot in [(800, 100, 0, 4), (100, 990, 0, 4), (100, 100, 1, 4)] {
+            assert!(!load(&[hot, light, hot]).is_hot, "{hot:?}");
+            assert!(load(&[light, hot, hot]).is_hot, "{hot:?}");
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! The owner of each partition. Every shard has a copy of the table; a transfer changes all copies while the
+//! partitions that it concerns are paused.
+
+use crate::types::{Map, ShardId, TopicPartition, Uuid};
+
+/// The shard that has a partition at its creation and after a start. Neighbours in a topic go to
+/// neighbouring shards.
+pub fn home(id: TopicPartition, shards: u16) -> ShardId {
+    let (high, low) = id.topic.halves();
+    let start = (high ^ low.rotate_left(32)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+    let partition = u64::from(id.partition.get().unsigned_abs());
+    let shard = (start + partition) % u64::from(shards);
+    ShardId::new(u16::try_from(shard).expect("below the number of shards"))
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Route {
+    owner: ShardId,
+    is_paused: bool,
+}
+
+#[derive(Debug)]
+pub struct Placement {
+    shards: u16,
+    /// Only partitions that are paused or away from home.
+    routes: Map<TopicPartition, Route>,
+    paused: Vec<TopicPartition>,
+    version: u64,
+    changes: u64,
+    /// See [`Placement::surplus`]; by shard.
+    surpluses: Vec<i64>,
+}
+
+impl Placement {
+    pub fn new(shards: u16) -> Self {
+        Self {
+            shards,
+            routes: Map::default(),
+            paused: Vec::new(),
+            version: 0,
+            changes: 0,
+            surpluses: vec![0; shards.into()],
+        }
+    }
+
+    /// The shard that questions about a partition go to; `None` while they have to wait.
+    #[inline]
+    pub fn route(&self, id: TopicPartition) -> Option<ShardId> {
+        if self.routes.is_empty() {
+            return Some(home(id, self.shards));
+        }
+        let route = self.look_up(id);
+        (!route.is_paused).then_some(route.owner)
+    }
+
+    pub fn owner(&self, id: TopicPartition) -> ShardId {
+        self.look_up(id).owner
+    }
+
+    #[inline(never)]
+    fn look_up(&self, id: TopicPartition) -> Route {
+        let at_home = || Route { owner: home(id, self.shards), is_paused: false };
+        self.routes.get(&id).copied().unwrap_or_else(at_home)
+    }
+
+    /// The number of transfers that have ended; `None` during one. Copies of the same version are equal.
+    pub fn version(&self) -> Option<u64> {
+        self.paused.is_empty().then_some(self.version)
+    }
+
+    /// How often a partition has changed its owner.
+    pub fn changes(&self) -> u64 {
+        self.changes
+    }
+
+    pub fn pause(&mut self, ids: &[TopicPartition]) {
+        assert!(self.paused.is_empty(), "one transfer at a time");
+        for id in ids {
+            self.routes.insert(*id, Route { is_paused: true, ..self.look_up(*id) });
+        }
+        self.paused = ids.to_vec();
+    }
+
+    /// # Panics
+    /// Unless the partition is paused.
+    pub fn set_owner(&mut self, id: TopicPartition, owner: ShardId) {
+        let route = self.routes.get_mut(&id).filter(|it| it.is_paused).expect("it is paused");
+        let before = std::mem::replace(&mut route.owner, owner);
+        self.surpluses[before.index()] -= 1;
+        self.surpluses[owner.index()] += 1;
+        self.changes += u64::from(before != owner);
+    }
+
+    pub fn resume(&mut self) {
+        for id in std::mem::take(&mut self.paused) {
+            let owner = self.owner(id);
+            match owner == home(id, self.shards) {
+                true => self.routes.remove(&id),
+                false => self.routes.insert(id, Route { owner, is_paused: false }),
+            };
+        }
+        self.version += 1;
+    }
+
+    pub fn forget_topic(&mut self, topic: Uuid) {
+        for (id, route) in self.routes.extract_if(|id, _| id.topic == topic) {
+            self.surpluses[route.owner.index()] -= 1;
+            self.surpluses[home(id, self.shards).index()] += 1;
+        }
+    }
+
+    /// How many more partitions a shard has than those that are at home there.
+    pub fn surplus(&self, shard: ShardId) -> i64 {
+        self.surpluses[shard.index()]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::PartitionIndex;
+
+    #[test]
+    fn a_partition_has_no_route_while_it_is_paused_and_no_entry_once_it_is_home_again() {
+        let [id, other] = [0, 1].map(|index| TopicPartition {
+            topic: Uuid::from_halves(1, 2),
+            partition: PartitionIndex::new(index),
+        });
+        let (mut placement, [first, second]) =
+            (Placement::new(2), [id, other].map(|it| home(it, 2)));
+        for (version, owner) in [(1, second), (2, first)] {
+            placement.pause(&[id]);
+            placement.set_owner(id, owner);
+            assert_eq!((placement.route(id), placement.route(other)), (None, Some(second)));
+            assert_eq!(placement.version(), None);
+            placement.resume();
+            assert_eq!((placement.route(id), placement.version()), (Some(owner), Some(version)));
+            let surplus = i64::from(owner == second);
+            assert_eq!([first, second].map(|it| placement.surplus(it)), [-surplus, surplus]);
+        }
+        assert!(placement.routes.is_empty());
+        placement.pause(&[id]);
+        placement.set_owner(id, second);
+        placement.resume();
+        placement.forget_topic(id.topic);
+        assert_eq!((placement.route(id), placement.surplus(second)), (Some(first), 0));
+    }
+}

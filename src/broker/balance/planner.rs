@@ -1,0 +1,318 @@
+//! Decides from the loads of all shards which one gives partitions to which. It spreads the load of a hot
+//! shard, and packs light loads together. The source chooses the partitions.
+//!
+//! Shards whose threads wait for processors gain nothing from being apart, so their loads are packed even if
+//! they are not light. That is a trial: it is undone if fewer bytes are served, and repeated now and then.
+
+use core::cmp::Reverse;
+use core::time::Duration;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use super::{BalanceConfig, ShardLoad, WHOLE};
+use crate::types::{Instant, ShardId, TopicPartition};
+
+/// Loads are packed together up to these sums. The result is far smaller than the sum, and so is not hot.
+const PACKED_CPU_MAX: u32 = 700;
+const PACKED_LOG_MAX: u32 = WHOLE;
+const PACKED_PARTITIONS_MAX: usize = 1024;
+/// Loads are packed on trial if their threads together wait for processors this much, up to this much CPU.
+const TRIAL_RUNNABLE_MIN: u32 = 250;
+const TRIAL_CPU_MAX: u32 = 1150;
+/// A trial fails below this part of the bytes, and ends after this many intervals.
+const TRIAL_BYTES_PERCENT: u64 = 85;
+const TRIAL_INTERVALS: u32 = 100;
+/// A hot shard gives only to shards whose pressure is lower by this much.
+pub(super) const PRESSURE_GAP: u32 = 250;
+/// A shard with this share of the CPU may need many others, so it gives to all that are far below it.
+const SATURATED_CPU: u32 = 950;
+/// In intervals: how long a report counts, how long a shard takes to measure its load after a transfer, and
+/// the first pause.
+const REPORT_INTERVALS: u32 = 10;
+const SETTLING_INTERVALS: u32 = 2;
+const PAUSE_INTERVALS: u32 = 10;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TransferOrder {
+    pub source: ShardId,
+    pub target: ShardId,
+    /// The part of the source's usage that is to go.
+    pub share: u32,
+}
+
+impl TransferOrder {
+    /// Chooses among `busy` partitions with their usage, the busiest first. Those that fail `may_go` stay.
+    pub fn choose(
+        &self,
+        mut busy: Vec<(TopicPartition, u64)>,
+        mut may_go: impl FnMut(TopicPartition) -> bool,
+    ) -> Vec<TopicPartition> {
+        let total: u64 = busy.iter().map(|(_, usage)| usage).sum();
+        // A fifth more, or two equal partitions would stay together for a share just below a half.
+        let mut left =
+            (u128::from(total) * u128::from(self.share * 6 / 5) / u128::from(WHOLE)) as u64;
+        let mut wanted = (u128::from(total) * u128::from(self.share) / u128::from(WHOLE)) as u64;
+        busy.sort_unstable_by_key(|(id, usage)| (Reverse(*usage), *id));
+        busy.retain(|(id, usage)| {
+            let goes = *usage <= left && usage / 2 <= wanted && may_go(*id);
+            if goes {
+                (left, wanted) = (left - usage, wanted.saturating_sub(*usage));
+            }
+            goes
+        });
+        busy.into_iter().map(|(id, _)| id).collect()
+    }
+}
+
+/// Doubles with each use, and begins anew after a long time without one.
+#[derive(Clone, Copy, Debug, Default)]
+struct Pause {
+    until: Instant,
+    length: Duration,
+}
+
+impl Pause {
+    fn extend(&mut self, now: Instant, config: &BalanceConfig) {
+        if now < self.until {
+            self.until = now.after(self.length);
+            return;
+        }
+        let is_recent = now.since(self.until) < config.pause_max;
+        let length = if is_recent { 2 * self.length } else { Duration::ZERO };
+        self.length = length.max(config.interval * PAUSE_INTERVALS).min(config.pause_max);
+        self.until = now.after(self.length);
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct KnownShard {
+    load: ShardLoad,
+    reported_at: Instant,
+    /// Its load is not known before that, after a transfer.
+    settles_at: Instant,
+    /// After a transfer from it that moved nothing.
+    pause: Pause,
+    /// After it has lacked room as a target.
+    refusal: Pause,
+    trial: Option<Trial>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Trial {
+    until: Instant,
+    /// Of all shards whose loads were packed.
+    bytes_per_second: u64,
+}
+
+impl KnownShard {
+    fn passes_trial(&self, now: Instant) -> bool {
+        self.trial.is_some_and(|trial| {
+            let has_lost = self.load.is_steady
+                && self.load.bytes_per_second < trial.bytes_per_second / 100 * TRIAL_BYTES_PERCENT;
+            now < trial.until && !has_lost && !self.load.is_exhausted
+        })
+    }
+}
+
+#[derive(Debug)]
+pub struct Planner {
+    config: BalanceConfig,
+    shards: Vec<KnownShard>,
+    orders: VecDeque<TransferOrder>,
+    /// The loads that the orders were planned for are outdated by then.
+    orders_until: Instant,
+    /// After a spread, so that a load in bursts stays spread.
+    packing: Pause,
+}
+
+fn shard_id(index: usize) -> ShardId {
+    ShardId::new(u16::try_from(index).expect("few cores"))
+}
+
+impl Planner {
+    pub fn new(config: BalanceConfig, shards: u16) -> Self {
+        let shards = vec![KnownShard::default(); shards.into()];
+        Self {
+            config,
+            shards,
+            orders: VecDeque::new(),
+            orders_until: Instant::new(0),
+            packing: Pause::default(),
+        }
+    }
+
+    pub fn report(&mut self, now: Instant, shard: ShardId, load: ShardLoad) {
+        let known = &mut self.shards[shard.index()];
+        (known.load, known.reported_at) = (load, now);
+    }
+
+    /// The loads of all shards. One that has stopped reporting is idle.
+    pub fn loads(&self, now: Instant) -> Arc<[ShardLoad]> {
+        let load = |it: &KnownShard| {
+            let is_recent = now.since(it.reported_at) < self.config.interval * REPORT_INTERVALS;
+            let load = if is_recent { it.load } else { ShardLoad::default() };
+            let is_gathering = it.passes_trial(now);
+            ShardLoad { is_gathering, is_hot: load.is_hot && !is_gathering, ..load }
+        };
+        self.shards.iter().map(load).collect()
+    }
+
+    /// Puts a transfer before all that are planned.
+    pub fn insist(&mut self, order: TransferOrder) {
+        self.orders.push_front(order);
+        self.orders_until = Instant::new(u64::MAX);
+    }
+
+    /// The next transfer. Call only while none is in progress.
+    pub fn next(&mut self, now: Instant) -> Option<TransferOrder> {
+        if self.orders.is_empty() || now >= self.orders_until {
+            self.orders.clear();
+            self.orders_until = now.after(self.config.interval * REPORT_INTERVALS);
+            let loads = self.loads(now);
+            self.plan_spreading(now, &loads);
+            if self.orders.is_empty() && now >= self.packing.until {
+                self.plan_packing(now, &loads);
+                if self.orders.is_empty() {
+                    self.plan_trial(now, &loads);
+                }
+            }
+        }
+        self.orders.pop_front()
+    }
+
+    /// The target of the transfer in progress lacks room. [`Planner::ended`] follows.
+    pub fn refused(&mut self, now: Instant, target: ShardId) {
+        self.shards[target.index()].refusal.extend(now, &self.config);
+        self.orders.retain(|it| it.target != target);
+    }
+
+    pub fn ended(&mut self, now: Instant, order: TransferOrder, has_moved: bool) {
+        if !has_moved {
+            if self.may_take(now, order.target.index()) {
+                self.shards[order.source.index()].pause.extend(now, &self.config);
+                self.orders.retain(|it| it.source != order.source);
+            }
+            return;
+        }
+        let trial = self.shards[order.source.index()].trial.take();
+        // The end of a trial says nothing against the next one.
+        if order.share < WHOLE && trial.is_none_or(|it| now < it.until) {
+            self.packing.extend(now, &self.config);
+        }
+        for shard in [order.source, order.target] {
+            let known = &mut self.shards[shard.index()];
+            (known.load.is_steady, known.load.is_hot) = (false, false);
+            known.settles_at = now.after(self.config.interval * SETTLING_INTERVALS);
+        }
+    }
+
+    fn may_give(&self, now: Instant, index: usize) -> bool {
+        now >= self.shards[index].pause.until
+    }
+
+    fn may_take(&self, now: Instant, index: usize) -> bool {
+        now >= self.shards[index].refusal.until
+    }
+
+    fn plan_spreading(&mut self, now: Instant, loads: &[ShardLoad]) {
+        let is_source = |it: &usize| loads[*it].is_hot && loads[*it].busy_partitions > 1;
+        let mut sources: Vec<usize> = (0..loads.len()).filter(is_source).collect();
+        sources.retain(|it| self.may_give(now, *it));
+        sources.sort_by_key(|it| Reverse(loads[*it].pressure()));
+        let is_target = |it: &usize| {
+            !loads[*it].is_hot && now >= self.shards[*it].settles_at && self.may_take(now, *it)
+        };
+        let mut targets: Vec<usize> = (0..loads.len()).filter(is_target).collect();
+        targets.sort_by_key(|it| loads[*it].pressure());
+        let mut targets = &targets[..];
+        for (rank, source) in sources.iter().enumerate() {
+            let load = &loads[*source];
+            let wanted = match load.cpu >= SATURATED_CPU {
+                true => {
+                    (load.busy_partitions - 1).min(targets.len().div_ceil(sources.len() - rank))
+                }
+                false => 1,
+            };
+            let is_below = |it: &&usize| loads[**it].pressure() + PRESSURE_GAP <= load.pressure();
+            let count = targets.iter().take(wanted).take_while(is_below).count();
+            let chosen = targets.split_off(..count).expect("counted");
+            self.level(*source, chosen, loads);
+        }
+    }
+
+    /// Orders transfers after which the source and its targets have the same pressure.
+    fn level(&mut self, source: usize, targets: &[usize], loads: &[ShardLoad]) {
+        let mut left = loads[source].pressure();
+        let sum = left + targets.iter().map(|it| loads[*it].pressure()).sum::<u32>();
+        let level = sum / (targets.len() as u32 + 1);
+        for target in targets {
+            let part = level.saturating_sub(loads[*target].pressure()).min(left / 2);
+            if part > 0 {
+                let (source, target) = (shard_id(source), shard_id(*target));
+                self.orders.push_back(TransferOrder { source, target, share: part * WHOLE / left });
+                left -= part;
+            }
+        }
+    }
+
+    fn plan_packing(&mut self, now: Instant, loads: &[ShardLoad]) {
+        let is_light =
+            |sum: &ShardLoad| sum.cpu <= PACKED_CPU_MAX && sum.log <= PACKED_LOG_MAX && !sum.is_hot;
+        for (shards, _) in self.groups(now, loads, is_light) {
+            self.pack(&shards);
+        }
+    }
+
+    fn plan_trial(&mut self, now: Instant, loads: &[ShardLoad]) {
+        for (shards, sum) in self.groups(now, loads, |sum| sum.cpu <= TRIAL_CPU_MAX) {
+            if shards.len() > 1 && sum.runnable >= TRIAL_RUNNABLE_MIN {
+                let until = now.after(self.config.interval * TRIAL_INTERVALS);
+                self.shards[shards[0]].trial =
+                    Some(Trial { until, bytes_per_second: sum.bytes_per_second });
+                self.pack(&shards);
+            }
+        }
+    }
+
+    fn pack(&mut self, shards: &[usize]) {
+        let order = |it: &usize| TransferOrder {
+            source: shard_id(*it),
+            target: shard_id(shards[0]),
+            share: WHOLE,
+        };
+        self.orders.extend(shards[1..].iter().map(order));
+    }
+
+    /// Each steady shard, from the busiest on, joins the first group whose sum still `fits`. The first shard
+    /// of a group is its target.
+    fn groups(
+        &self,
+        now: Instant,
+        loads: &[ShardLoad],
+        fits: impl Fn(&ShardLoad) -> bool,
+    ) -> Vec<(Vec<usize>, ShardLoad)> {
+        let mut steady: Vec<usize> = (0..loads.len()).filter(|it| loads[*it].is_steady).collect();
+        steady.sort_by_key(|it| Reverse((loads[*it].busy_partitions, loads[*it].cpu)));
+        let mut groups: Vec<(Vec<usize>, ShardLoad)> = Vec::new();
+        for shard in steady {
+            let has_room = |(shards, sum): &&mut (Vec<usize>, ShardLoad)| {
+                let sum = sum.with(&loads[shard]);
+                fits(&sum)
+                    && sum.busy_partitions <= PACKED_PARTITIONS_MAX
+                    && !sum.has_enough_partitions
+                    && self.may_take(now, shards[0])
+            };
+            match groups.iter_mut().find(has_room).filter(|_| self.may_give(now, shard)) {
+                Some((shards, sum)) => {
+                    shards.push(shard);
+                    *sum = sum.with(&loads[shard]);
+                }
+                None => groups.push((vec![shard], loads[shard])),
+            }
+        }
+        groups
+    }
+}
+
+#[cfg(test)]
+mod tests;

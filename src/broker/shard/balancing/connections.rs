@@ -1,0 +1,151 @@
+//! The transfer of a connection to another shard. No further request of it is handled until all responses are
+//! sent. Then it goes, with its socket, its unhandled bytes and its fetch session.
+
+use core::net::SocketAddr;
+use std::sync::Arc;
+
+use crate::balance::{Affinity, ShardVotes};
+use crate::handlers::{FollowerSession, Session, Software};
+use crate::shard::connections::{Party, Paused};
+use crate::shard::{Effect, Parts, SHARED_BUFFER_BYTES, Shard};
+use crate::types::{ConnectionId, Instant, Now, ShardId};
+
+/// Connections that all shards together send to the owners of their partitions in one interval. The owners
+/// report their loads only that often.
+const VISITORS_MAX: usize = 128;
+/// A connection whose responses take longer than this many intervals stays.
+const PATIENCE_INTERVALS: u32 = 10;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LeavingConnection {
+    connection: ConnectionId,
+    target: ShardId,
+    gives_up_at: Instant,
+}
+
+/// A connection between two shards, without its socket.
+#[derive(Debug)]
+pub struct TransferredConnection {
+    peer: SocketAddr,
+    listener: Arc<str>,
+    party: Party,
+    client: Arc<str>,
+    software: Option<Box<Software>>,
+    has_fetched: bool,
+    has_carried_data: bool,
+    is_counted: bool,
+    affinity: Affinity,
+    unhandled: Vec<u8>,
+    fetch_session: Option<Session>,
+    follower_session: Option<FollowerSession>,
+}
+
+impl Shard {
+    /// Counts the shards that a request has asked, and lets its connection leave if it belongs elsewhere.
+    #[inline(never)]
+    pub(in crate::shard) fn count_votes(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        votes: ShardVotes,
+    ) {
+        let (config, balancing) = (self.balancing.config(), &mut self.balancing);
+        let Some(open) = self.connections.get_mut(connection) else { return };
+        let (affinity, Parts { shard, shards, placement, .. }) = (&mut open.affinity, &self.parts);
+        let may_visit = balancing.dismissed * usize::from(*shards) < VISITORS_MAX;
+        if affinity.count(now.instant, votes, placement.changes(), &config)
+            && !self.stopping
+            && let Some(target) = affinity.judge(now.instant, *shard, &balancing.loads, may_visit)
+        {
+            balancing.dismissed += usize::from(target != affinity.home());
+            open.paused.transfer = true;
+            let gives_up_at = now.instant.after(config.interval * PATIENCE_INTERVALS);
+            balancing.leaving.push(LeavingConnection { connection, target, gives_up_at });
+        }
+    }
+
+    /// Whether nothing on this shard refers to the connection any more.
+    pub(super) fn may_leave(&self, leaving: &LeavingConnection) -> bool {
+        self.connections.get(leaving.connection).is_some_and(|open| {
+            open.pipeline.is_empty()
+                && open.outbox.is_empty()
+                && open.pending_writes.is_empty()
+                && open.is_counted == open.is_confirmed
+                // The batch of a request that has timed out may still wait.
+                && !self.parts.append_order.has(leaving.connection)
+                && open.paused == Paused { transfer: true, ..Paused::default() }
+        })
+    }
+
+    /// Runs at the end of a turn only, so that the driver has no input for a connection that is gone.
+    pub(super) fn hand_connections_over(&mut self, now: Now) {
+        for leaving in std::mem::take(&mut self.balancing.leaving) {
+            let (connection, may_leave) = (leaving.connection, self.may_leave(&leaving));
+            let Some(open) = self.connections.get_mut(connection) else { continue };
+            let is_fit =
+                !open.closing && !open.ended && open.inbox.held_bytes() <= SHARED_BUFFER_BYTES;
+            if !is_fit || self.stopping || now.instant >= leaving.gives_up_at {
+                open.paused.transfer = false;
+                self.resume(now, connection);
+            } else if may_leave {
+                self.hand_connection_over(now, leaving);
+            } else {
+                self.balancing.leaving.push(leaving);
+            }
+        }
+    }
+
+    fn hand_connection_over(&mut self, now: Now, leaving: LeavingConnection) {
+        let LeavingConnection { connection, target, .. } = leaving;
+        let open = self.connections.remove(connection).expect("it is leaving");
+        let state = Box::new(TransferredConnection {
+            unhandled: open.inbox.held().to_vec(),
+            fetch_session: self.parts.sessions.take(open.affinity.fetch_session),
+            follower_session: self.parts.leading.sessions.take(connection),
+            peer: open.peer,
+            listener: open.listener,
+            party: open.party,
+            client: open.client,
+            software: open.software,
+            has_fetched: open.has_fetched,
+            has_carried_data: open.has_carried_data,
+            is_counted: open.is_counted,
+            affinity: open.affinity,
+        });
+        self.effects.push(Effect::HandOver { connection, to: target, state });
+        self.review_unsent();
+        self.wake_permits(now);
+    }
+
+    pub(in crate::shard) fn adopt(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        state: TransferredConnection,
+    ) {
+        let TransferredConnection { peer, listener, party, mut affinity, unhandled, .. } = state;
+        if let Some(session) = state.fetch_session {
+            let is_kept = self.parts.sessions.adopt(affinity.fetch_session, session);
+            affinity.has_lost_session = !is_kept && affinity.home() != self.parts.shard;
+        }
+        let is_limited = party != Party::ControllerClient && !self.is_kept_for_brokers(&listener);
+        self.connections.open(connection, peer, listener, party, affinity, now.instant);
+        let open = self.connections.get_mut(connection).expect("just opened");
+        (open.client, open.software) = (state.client, state.software);
+        (open.has_fetched, open.has_carried_data) = (state.has_fetched, state.has_carried_data);
+        (open.is_counted, open.is_confirmed) = (state.is_counted, state.is_counted);
+        open.inbox.keep(&unhandled);
+        let (bytes, is_incomplete) = (open.inbox.capacity_bytes(), open.inbox.missing_bytes() > 0);
+        self.connections.permits.changed(0, bytes);
+        self.connections.permits.holds(connection, bytes > 0 && is_incomplete, now.instant);
+        if is_limited {
+            // Limits may have been set while no shard had the connection.
+            self.count_served(connection);
+        }
+        if let Some(session) = state.follower_session {
+            self.parts.leading.sessions.adopt(connection, session);
+        }
+        self.metrics.connection_transfers += 1;
+        self.resume(now, connection);
+    }
+}

@@ -1,0 +1,237 @@
+//! The transfer of partitions from one shard to another. Clients see no error, only a pause of about one commit.
+//!
+//! All shards first hold back their questions about the partitions. Queues between shards keep their order,
+//! so the source has seen every earlier question once all have confirmed the pause. It waits until the
+//! partitions are at rest and sends them. The target then lets all shards go on.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use super::BalanceMessage;
+use crate::balance::TransferOrder;
+use crate::handlers::HeldQuestion;
+use crate::planted::{Bug, planted};
+use crate::replication::Leadership;
+use crate::shard::{Message, Shard};
+use crate::store::{TransferRoom, TransferredPartition};
+use crate::types::{Instant, Now, Offset, ShardId, TopicPartition};
+
+/// One transfer takes at most this part of the tails' memory. The target sets twice as much aside, since
+/// the tails grow until the pause.
+const MEMORY_SHARE: usize = 4;
+/// The same for tails that are nearly empty.
+const GROWTH_BYTES_MAX: usize = 1 << 20;
+/// Partitions stay that are not at rest after a part of an interval and some commits, or after two intervals.
+const PATIENCE_SHARE: u32 = 4;
+const PATIENCE_COMMITS: u32 = 4;
+const PATIENCE_INTERVALS_MAX: u32 = 2;
+
+/// A replica with the state that its shard keeps outside the store.
+#[derive(Debug)]
+pub struct TransferredReplica {
+    stored: TransferredPartition,
+    leadership: Option<Leadership>,
+    led_bytes: Option<(u64, u64)>,
+    unstable_since: Option<((TopicPartition, Offset), Instant)>,
+}
+
+/// The source's side.
+#[derive(Debug)]
+pub(super) struct OutgoingTransfer {
+    target: ShardId,
+    ids: Arc<[TopicPartition]>,
+    /// What the target has set aside; `None` if it has refused.
+    room: Option<TransferRoom>,
+    /// The number of shards that have not confirmed the pause.
+    unpaused: u16,
+    /// Set when all have.
+    gives_up_at: Option<Instant>,
+}
+
+impl OutgoingTransfer {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.gives_up_at
+    }
+}
+
+impl Shard {
+    /// The slot of a partition that has no change of its in-sync replicas and no deletion pending.
+    fn transferable_slot(&self, id: TopicPartition) -> Option<u32> {
+        let slot = self.parts.store.slot(id)?;
+        (self.parts.store.may_transfer(slot) && self.parts.leading.is_settled(id)).then_some(slot)
+    }
+
+    pub(super) fn begin_transfer(&mut self, order: TransferOrder) {
+        let tail_bytes_max = self.parts.store.tail_bytes_max() / MEMORY_SHARE;
+        let all = TransferRoom {
+            tail_bytes: tail_bytes_max,
+            unreserved_bytes: u64::MAX,
+            directories: u64::MAX,
+        };
+        let (mut left, mut count_left) = (all, self.balancing.config().partitions_max);
+        let mut directories = 0;
+        let ids = order.choose(self.parts.store.busy_partitions().collect(), |id| {
+            let slot = (count_left > 0).then(|| self.transferable_slot(id)).flatten();
+            let room = slot.map(|slot| self.parts.store.transfer_room(slot));
+            let Some(room) = room.filter(|room| left.take(*room)) else { return false };
+            (count_left, directories) = (count_left - 1, directories | room.directories);
+            true
+        });
+        if ids.is_empty() {
+            return self.tell(ShardId::FIRST, BalanceMessage::Declined);
+        }
+        let growth_bytes = GROWTH_BYTES_MAX.min(tail_bytes_max / MEMORY_SHARE);
+        let room = TransferRoom {
+            tail_bytes: 2 * (all.tail_bytes - left.tail_bytes) + growth_bytes,
+            unreserved_bytes: 2 * (all.unreserved_bytes - left.unreserved_bytes)
+                + growth_bytes as u64,
+            directories,
+        };
+        let (ids, target): (Arc<[_]>, _) = (ids.into(), order.target);
+        let pause = || BalanceMessage::Pause { ids: Arc::clone(&ids), target, room };
+        self.send_to_all(|| Message::Balance(Box::new(pause())));
+        let (room, unpaused) = (Some(room), self.parts.shards);
+        self.balancing.outgoing =
+            Some(OutgoingTransfer { target, ids, room, unpaused, gives_up_at: None });
+    }
+
+    pub(super) fn pause(
+        &mut self,
+        now: Now,
+        source: ShardId,
+        ids: &[TopicPartition],
+        target: ShardId,
+        room: TransferRoom,
+    ) {
+        self.parts.placement.pause(ids);
+        let has_room = target != self.parts.shard
+            || self.serving && self.parts.store.expect_partitions(room, now.instant);
+        if !has_room {
+            self.tell(ShardId::FIRST, BalanceMessage::Refused);
+        }
+        self.tell(source, BalanceMessage::Paused { has_room });
+    }
+
+    pub(super) fn paused(&mut self, now: Now, has_room: bool) {
+        let interval = self.balancing.config().interval;
+        let transfer = self.balancing.outgoing.as_mut().expect("it has asked for the pause");
+        transfer.room = transfer.room.filter(|_| has_room);
+        transfer.unpaused -= 1;
+        if transfer.unpaused > 0 {
+            return;
+        }
+        let store = &mut self.parts.store;
+        let patience =
+            interval / PATIENCE_SHARE + store.figures().last_commit_time * PATIENCE_COMMITS;
+        let patience = transfer.room.map_or(Duration::ZERO, |_| patience);
+        transfer.gives_up_at =
+            Some(now.instant.after(patience.min(interval * PATIENCE_INTERVALS_MAX)));
+        if transfer.room.is_some() {
+            store.set_leaving(transfer.ids.iter().filter_map(|id| store.slot(*id)).collect());
+            // A follower's batches do not come as questions.
+            transfer.ids.iter().for_each(|id| self.following.release(now.instant, *id));
+        }
+    }
+
+    /// The answers to verifications and searches need the partition here when they come.
+    fn is_at_rest(&self, id: TopicPartition, slot: u32) -> bool {
+        self.parts.store.is_at_rest(slot)
+            && !self.coordinators.is_verifying(id)
+            && self.parts.outbound.record_searches == 0
+    }
+
+    /// Sends the partitions once all are at rest, or those that are when time is up.
+    pub(super) fn continue_transfer(&mut self, now: Now) {
+        let Some(OutgoingTransfer { ids, gives_up_at: Some(end), .. }) = &self.balancing.outgoing
+        else {
+            return;
+        };
+        let is_busy =
+            |id: &_| self.transferable_slot(*id).is_some_and(|it| !self.is_at_rest(*id, it));
+        if now.instant < *end && ids.iter().any(is_busy) {
+            return;
+        }
+        let OutgoingTransfer { target, ids, mut room, .. } =
+            self.balancing.outgoing.take().expect("just seen");
+        self.parts.store.set_leaving(Vec::new());
+        let mut replicas = Vec::new();
+        for &id in &*ids {
+            let slot = self.transferable_slot(id).filter(|it| self.is_at_rest(id, *it));
+            let store = &mut self.parts.store;
+            let fits =
+                |slot: &u32| room.as_mut().is_some_and(|it| it.take(store.transfer_room(*slot)));
+            let Some(slot) = slot.filter(fits) else {
+                self.take_role(now, id);
+                continue;
+            };
+            self.following.release(now.instant, id);
+            self.parts.placement.set_owner(id, target);
+            replicas.push(TransferredReplica {
+                stored: self.parts.store.give_away(slot, target),
+                leadership: self.parts.leading.leaderships.by_partition.remove(&id),
+                led_bytes: self.led_bytes.remove(&id),
+                unstable_since: self.unstable_since.extract_if(.., |key, _| key.0 == id).next(),
+            });
+        }
+        if !replicas.is_empty() {
+            self.balancing.meter.reset();
+        }
+        self.tell(target, BalanceMessage::Partitions(replicas));
+    }
+
+    pub(super) fn take_partitions(
+        &mut self,
+        now: Now,
+        source: ShardId,
+        all: Vec<TransferredReplica>,
+    ) {
+        let ids: Arc<[_]> = all.iter().map(|it| it.stored.id()).collect();
+        let mut partitions = Vec::new();
+        for TransferredReplica { stored, leadership, led_bytes, unstable_since } in all {
+            let id = stored.id();
+            self.parts.placement.set_owner(id, self.parts.shard);
+            self.parts.leading.leaderships.by_partition.extend(leadership.map(|it| (id, it)));
+            self.led_bytes.extend(led_bytes.map(|it| (id, it)));
+            self.unstable_since.extend(unstable_since);
+            partitions.push(stored);
+        }
+        self.parts.store.take_over(source, partitions);
+        for &id in &*ids {
+            self.take_role(now, id);
+            // The source may have had news for them.
+            self.parts.leading.wake_followers(id);
+            self.balancing.meter.reset();
+        }
+        self.metrics.partition_transfers += ids.len() as u64;
+        self.send_to_all(|| Message::Balance(Box::new(BalanceMessage::Resume(Arc::clone(&ids)))));
+    }
+
+    pub(super) fn resume_partitions(&mut self, now: Now, owner: ShardId, moved: &[TopicPartition]) {
+        moved.iter().for_each(|id| self.parts.placement.set_owner(*id, owner));
+        // An answer may let a connection go on. Its next questions join the queue, as the pause still lasts.
+        loop {
+            let held = &mut self.parts.outbound.held;
+            let next = if planted(Bug::OvertakeHeldQuestions) {
+                held.pop_back()
+            } else {
+                held.pop_front()
+            };
+            let (id, message) = match next {
+                Some(HeldQuestion::Partition(id, ask, reply)) => {
+                    (id, Message::Ask { id, ask, reply })
+                }
+                Some(HeldQuestion::Host(question)) => (question.id, Message::AskHost(question)),
+                None => break,
+            };
+            match self.parts.placement.owner(id) {
+                own if own == self.parts.shard => self.message(now, own, message),
+                other => self.send(other, message),
+            }
+        }
+        self.parts.placement.resume();
+        if self.parts.cluster.is_member && self.serving {
+            self.share_throttles(now);
+        }
+        self.tell(ShardId::FIRST, BalanceMessage::Resumed { has_moved: !moved.is_empty() });
+    }
+}

@@ -1,0 +1,62 @@
+//! Made-up CPU times and extra transfers, so that partitions and connections change shards all the time.
+
+use core::time::Duration;
+
+use super::FIRST_CLUSTER_SEED;
+use super::model::CLUSTER_PACE;
+use super::world::FIRST_REPLICATED_SEED;
+use crate::balance::{BalanceConfig, ThreadTimes, TransferOrder, WHOLE};
+use crate::prng::Prng;
+use crate::shard::Shard;
+use crate::types::{Instant, ShardId};
+
+/// Whether a run balances, from dice of its own. Made-up replicas talk to a partition's home, so runs with
+/// those do not.
+pub(super) fn config(seed: u64) -> Option<BalanceConfig> {
+    let mut prng = Prng::new(seed ^ 0xba1a);
+    let pace = if seed >= FIRST_CLUSTER_SEED { CLUSTER_PACE } else { 1 };
+    let interval = Duration::from_millis(pace << prng.below(2));
+    let config = BalanceConfig {
+        interval,
+        pause_max: 20 * interval,
+        partitions_max: 1 + prng.below(3) as usize,
+        votes_min: 1 + prng.below(8) as u16,
+    };
+    let has_replicas = (FIRST_REPLICATED_SEED..FIRST_CLUSTER_SEED).contains(&seed);
+    (prng.below(100) >= 50 && !has_replicas).then_some(config)
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct SimThread {
+    measured_at: Instant,
+    cpu_nanos: u64,
+    is_hot: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct SimLoads {
+    prng: Prng,
+    threads: Vec<SimThread>,
+}
+
+impl SimLoads {
+    pub(super) fn new(seed: u64, shards: usize) -> Self {
+        Self { prng: Prng::new(seed), threads: vec![SimThread::default(); shards] }
+    }
+
+    /// The CPU time of a shard that asks for it.
+    pub(super) fn measure(&mut self, now: Instant, shard: &mut Shard) -> ThreadTimes {
+        let shards = self.threads.len() as u64;
+        if shard.id() == ShardId::FIRST && self.prng.percent(25) {
+            let source = self.prng.below(shards);
+            let target = (source + 1 + self.prng.below(shards - 1)) % shards;
+            let [source, target] = [source, target].map(|it| ShardId::new(it as u16));
+            shard.insist_on_transfer(TransferOrder { source, target, share: WHOLE });
+        }
+        let thread = &mut self.threads[shard.id().index()];
+        thread.is_hot ^= self.prng.percent(if thread.is_hot { 25 } else { 8 });
+        let nanos = now.since(std::mem::replace(&mut thread.measured_at, now)).as_nanos() as u64;
+        thread.cpu_nanos += if thread.is_hot { nanos } else { nanos / 10 };
+        ThreadTimes { running_nanos: thread.cpu_nanos, runnable_nanos: 0 }
+    }
+}

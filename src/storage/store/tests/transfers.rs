@@ -1,0 +1,78 @@
+//! A partition goes from one store to another.
+
+use super::*;
+
+const SOURCE: ShardId = ShardId::FIRST;
+const TARGET: ShardId = ShardId::new(1);
+
+/// A store whose checkpoints free its files.
+fn store() -> World {
+    let mut world = World::new();
+    world.store.set_metadata_generation(None);
+    world.store.checkpointer.hurry();
+    world.settle();
+    world
+}
+
+/// A source whose partition fills several files of the write-ahead log, and the slot of that.
+fn source() -> (World, u32) {
+    let mut source = store();
+    source.store.config.group_bytes_min = ALWAYS_LOGGED;
+    let slot = source.add_partition();
+    for sequence in 0..40 {
+        source.append_with_patience(slot, sequence, 3 * KIB).unwrap();
+        source.settle();
+    }
+    (source, slot)
+}
+
+#[test]
+fn the_source_keeps_its_log_until_a_checkpoint_of_the_target_has_the_partition() {
+    let ((mut source, slot), mut target) = (source(), store());
+    let (id, oldest) = (source.store.partition(slot).id, source.store.wal.oldest_generation());
+    let room = source.store.transfer_room(slot);
+    assert!(target.store.expect_partitions(room, target.now.instant));
+    target.store.take_over(SOURCE, vec![source.store.give_away(slot, TARGET)]);
+    target.disk.lengths.extend(source.disk.lengths.clone());
+    assert_eq!(target.store.tail_bytes(), room.tail_bytes);
+    let slot = target.store.slot(id).unwrap();
+    assert!(!target.store.may_transfer(slot), "a restart would need three logs");
+
+    source.store.checkpointer.hurry();
+    source.settle();
+    assert_eq!(source.store.wal.oldest_generation(), oldest);
+
+    // The producer's sequence has come along.
+    assert_eq!(target.append_of(1, slot, 40, b"next"), Outcome::Pending);
+    target.settle();
+    let is_release = |it: &StoreEvent| matches!(it, StoreEvent::TransferDurable(_, SOURCE));
+    assert_eq!(target.store.events().iter().filter(|it| is_release(it)).count(), 1);
+    assert!(target.store.may_transfer(slot));
+    source.store.forget_departure(id, TARGET);
+    source.settle();
+    assert!(source.store.wal.oldest_generation() > oldest);
+}
+
+#[test]
+fn a_partition_is_not_at_rest_before_its_commit_is_durable() {
+    let (mut source, slot) = source();
+    assert_eq!(source.append_of(1, slot, 40, b"last"), Outcome::Pending);
+    assert!(!source.store.is_at_rest(slot));
+    source.settle();
+    assert!(source.store.is_at_rest(slot));
+}
+
+#[test]
+fn a_store_without_memory_or_disk_space_expects_no_partitions() {
+    let mut target = store();
+    let small = TransferRoom { tail_bytes: KIB, unreserved_bytes: 1, directories: 1 };
+    let large = TransferRoom { tail_bytes: 2 * target.store.tail_bytes_max(), ..small };
+    assert!(target.store.expect_partitions(small, target.now.instant));
+    target.store.take_over(SOURCE, Vec::new());
+    assert_eq!(target.store.tail_bytes(), 0, "the room is given back");
+    assert!(!target.store.expect_partitions(large, target.now.instant));
+    target.look_at_the_device(0);
+    assert!(!target.store.expect_partitions(small, target.now.instant));
+    let elsewhere = TransferRoom { directories: 2, ..small };
+    assert!(target.store.expect_partitions(elsewhere, target.now.instant));
+}

@@ -1,0 +1,292 @@
+//! A partition goes from one shard's store to another's, with its tail and its open files. Nothing is written
+//! for that.
+//!
+//! A start merges the records and entries of all write-ahead logs by the partition's sequence. Two rules keep
+//! that merge complete. A partition leaves only when all its entries are durable, so the target never logs
+//! anything after a gap. And the source keeps the partition's last record and the files with its entries
+//! until a checkpoint of the target needs neither. To the target they are generation 0, like the logs of a
+//! previous run.
+
+use super::directories::directory_bit;
+use super::usage::is_transferable;
+use super::{Appended, Reply, Store, StoreEvent};
+use crate::io::BLOCK_BYTES;
+use crate::partition::Partition;
+use crate::planted::{Bug, planted};
+use crate::types::{Instant, Offset, ShardId, TopicPartition};
+use crate::wal::Urgency;
+
+/// So many checkpoints follow an arrival without a pause. A busy partition needs two, since the block that
+/// the source has begun is complete only in the second; and one may have been running.
+const PROMPT_CHECKPOINTS: u32 = 4;
+
+/// An idle store's memory is full of records that are in their segments, and one round frees only some.
+const EVICTION_ROUNDS: usize = 16;
+
+/// What partitions take of a store.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct TransferRoom {
+    pub tail_bytes: usize,
+    /// Bytes for which their segments have no space reserved.
+    pub unreserved_bytes: u64,
+    /// The log directories of those bytes, a bit for each index modulo 64.
+    pub directories: u64,
+}
+
+impl TransferRoom {
+    /// Takes `part` out of this room, if it fits.
+    pub fn take(&mut self, part: Self) -> bool {
+        let tail_bytes = self.tail_bytes.checked_sub(part.tail_bytes);
+        let left = tail_bytes.zip(self.unreserved_bytes.checked_sub(part.unreserved_bytes));
+        let left = left.filter(|_| part.directories & !self.directories == 0);
+        if let Some((tail_bytes, unreserved_bytes)) = left {
+            *self = Self { tail_bytes, unreserved_bytes, ..*self };
+        }
+        left.is_some()
+    }
+}
+
+/// A partition between two stores.
+#[derive(Debug)]
+pub struct TransferredPartition {
+    partition: Partition,
+    /// Appends that wait for followers.
+    answers: Vec<(Reply, Appended)>,
+    /// Where the scrub's pass goes on.
+    unscrubbed: Option<Offset>,
+    usage_bytes: u64,
+}
+
+impl TransferredPartition {
+    pub fn id(&self) -> TopicPartition {
+        self.partition.id
+    }
+}
+
+/// What a restart needs of this store for a partition that has left.
+#[derive(Debug)]
+struct Departure {
+    id: TopicPartition,
+    target: ShardId,
+    record: Option<Vec<u8>>,
+    generation: Option<u64>,
+}
+
+/// A partition for which a restart still needs the source's write-ahead log.
+#[derive(Debug)]
+struct Arrival {
+    id: TopicPartition,
+    slot: u32,
+    source: ShardId,
+    /// The checkpoint that is being written ends that need.
+    is_covered: bool,
+    /// Checkpoints that have left that need.
+    checkpoints: u32,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Transfers {
+    /// Clients wait until the disk requests of these slots have ended.
+    pub(super) leaving: Vec<u32>,
+    /// Set aside for the partitions that are about to come.
+    expected: Option<TransferRoom>,
+    departures: Vec<Departure>,
+    arrivals: Vec<Arrival>,
+}
+
+impl Transfers {
+    pub(super) fn kept_records(&self) -> impl Iterator<Item = &Vec<u8>> {
+        self.departures.iter().filter_map(|it| it.record.as_ref())
+    }
+
+    /// The oldest generation of the write-ahead log that a transfer keeps alive.
+    pub(super) fn kept_generation(&self) -> Option<u64> {
+        self.awaits_checkpoint().then_some(0).or(self.departed_generation())
+    }
+
+    /// The same for partitions that have left.
+    pub(super) fn departed_generation(&self) -> Option<u64> {
+        self.departures.iter().filter_map(|it| it.generation).min()
+    }
+
+    pub(super) fn awaits_checkpoint(&self) -> bool {
+        !self.arrivals.is_empty()
+    }
+}
+
+impl Store {
+    /// Whether a partition comes to rest soon once nothing is asked of it.
+    pub fn may_transfer(&self, slot: u32) -> bool {
+        let partition = &self.partitions[slot as usize];
+        let (id, log) = (partition.id, &partition.log);
+        self.checkpointer.is_drained()
+            && !self.stopping
+            && is_transferable(partition)
+            && !log.is_claimed()
+            && !log.is_starved()
+            && !partition.replica.lacks_space
+            && !partition.replica.is_stranded()
+            && self.directories.all_have_room(directory_bit(log.log_directory()), None)
+            && self.directories.is_online(log.log_directory())
+            && !self.is_truncating(slot)
+            && !self.moves.involves(id)
+            && !self.scrubber.is_repairing(id)
+            && !self.removals.sealing.contains(&id)
+            && self.transfers.arrivals.iter().all(|it| it.id != id)
+    }
+
+    /// What a partition would take of another store. It first gives up the memory that its segments have.
+    pub fn transfer_room(&mut self, slot: u32) -> TransferRoom {
+        let log = &mut self.partitions[slot as usize].log;
+        while log.evict(&mut self.chunks) {}
+        TransferRoom {
+            tail_bytes: log.tail_bytes(),
+            unreserved_bytes: log.unreserved_bytes(),
+            directories: directory_bit(log.log_directory()),
+        }
+    }
+
+    /// Names the partitions that are about to leave; none when the transfer is over.
+    pub fn set_leaving(&mut self, slots: Vec<u32>) {
+        self.transfers.leaving = slots;
+    }
+
+    /// Whether all changes of a partition are durable, and nothing here refers to its slot.
+    pub fn is_at_rest(&self, slot: u32) -> bool {
+        let id = self.partitions[slot as usize].id;
+        self.outstanding(slot) == 0
+            && !self.commits.has(slot)
+            && !self.commits.has_queued_for(id)
+            && !self.bypass.has(slot)
+            && !self.retention.is_moving_start(slot)
+            && !self.reading.has(slot)
+            && !self.scrubber.is_reading(id)
+    }
+
+    /// Takes a partition out for the shard `target`.
+    ///
+    /// # Panics
+    /// Unless [`Store::may_transfer`] and [`Store::is_at_rest`] hold.
+    pub fn give_away(&mut self, slot: u32, target: ShardId) -> TransferredPartition {
+        assert!(self.may_transfer(slot) && self.is_at_rest(slot));
+        self.unload_segments(slot);
+        let stored = self.partitions.remove(slot as usize);
+        let (id, generation) = (stored.id, stored.needed_generation());
+        assert_ne!(generation, Some(0), "no third log has entries that a restart needs");
+        self.slots.remove(&id);
+        self.checkpointer.set_aside(slot);
+        let record = self.checkpointer.removed(slot);
+        if !planted(Bug::ForgetTransferredPartition) {
+            self.transfers.departures.push(Departure { id, target, record, generation });
+        }
+        self.bypass.recorded(slot);
+        self.forget_compaction_of(id);
+        let partition = stored.partition;
+        self.chunks.discount(partition.log.tail_bytes());
+        let space = self.directories.space_of(partition.log.log_directory());
+        space.reserved(partition.log.unreserved_bytes(), 0);
+        TransferredPartition {
+            partition,
+            answers: self.unreplicated.take(slot),
+            unscrubbed: self.scrubber.take_unscrubbed(id),
+            usage_bytes: self.usage.replace(slot, 0),
+        }
+    }
+
+    /// Sets `room` aside until [`Store::take_over`]. Returns `false` if this store cannot spare it.
+    pub fn expect_partitions(&mut self, room: TransferRoom, now: Instant) -> bool {
+        let has_room = self.checkpointer.is_drained()
+            && !self.checkpointer.is_refused()
+            && !self.stopping
+            && !self.log_lacks_space
+            && !self.wal.is_starved()
+            && self.wal.has_room(BLOCK_BYTES, Urgency::Ordinary)
+            && !self.checkpointer.is_overdue(now, self.config.checkpoint_interval)
+            && self.directories.all_have_room(room.directories, Some(room.unreserved_bytes))
+            && (0..EVICTION_ROUNDS).any(|_| {
+                self.chunks.has_room(room.tail_bytes)
+                    || self.evict(room.tail_bytes) && self.chunks.has_room(room.tail_bytes)
+            });
+        if has_room {
+            self.chunks.count(room.tail_bytes);
+            self.directories.count_unreserved(room.directories, 0, room.unreserved_bytes);
+            assert!(self.transfers.expected.replace(room).is_none(), "one transfer at a time");
+        }
+        has_room
+    }
+
+    /// Takes the partitions that the shard `source` has given away, which may be none.
+    pub fn take_over(&mut self, source: ShardId, partitions: Vec<TransferredPartition>) {
+        if let Some(room) = self.transfers.expected.take() {
+            self.chunks.discount(room.tail_bytes);
+            self.directories.count_unreserved(room.directories, room.unreserved_bytes, 0);
+        }
+        for TransferredPartition { partition, answers, unscrubbed, usage_bytes } in partitions {
+            let id = partition.id;
+            let is_online = self.directories.is_online(partition.log.log_directory());
+            self.chunks.count(partition.log.tail_bytes());
+            // Room for its last block, and for the marker of each open transaction.
+            (0..=partition.producers.open_transaction_count()).for_each(|_| self.wal.add_carried());
+            let slot = self.insert(partition);
+            self.partitions[slot as usize].arrived();
+            if planted(Bug::ReleaseTransferEarly) {
+                self.events.push(StoreEvent::TransferDurable(id, source));
+            }
+            self.usage.replace(slot, usage_bytes);
+            self.unreplicated.restore(slot, answers);
+            unscrubbed.into_iter().for_each(|offset| self.scrubber.check_last(id, offset));
+            self.transfers.arrivals.push(Arrival {
+                id,
+                slot,
+                source,
+                is_covered: false,
+                checkpoints: 0,
+            });
+            self.checkpointer.hurry();
+            if !is_online {
+                self.take_partition_offline(slot);
+            }
+        }
+        self.continue_offline();
+    }
+
+    /// A checkpoint is about to be written: notes which arrivals it covers. A partition that has been
+    /// deleted or archived needs nothing either.
+    pub(super) fn cover_arrivals(&mut self) {
+        for arrival in &mut self.transfers.arrivals {
+            let partition = self.partitions.get(arrival.slot as usize);
+            arrival.is_covered =
+                partition.is_none_or(|it| it.id != arrival.id || it.needed_generation() != Some(0));
+        }
+    }
+
+    /// That checkpoint is durable.
+    pub(super) fn release_sources(&mut self) {
+        let covered = self.transfers.arrivals.extract_if(.., |it| it.is_covered);
+        let count = self.events.len();
+        self.events.extend(covered.map(|it| StoreEvent::TransferDurable(it.id, it.source)));
+        // It could not free the files that those arrivals kept alive.
+        let has_room_to_gain = self.events.len() > count && self.waits_for_checkpoint();
+        let arrivals = &mut self.transfers.arrivals;
+        arrivals.iter_mut().for_each(|it| it.checkpoints = it.checkpoints.saturating_add(1));
+        if has_room_to_gain || arrivals.iter().any(|it| it.checkpoints < PROMPT_CHECKPOINTS) {
+            self.hurry_unless_stopping();
+        }
+    }
+
+    /// Answers the [`StoreEvent::TransferDurable`] of the shard `target`.
+    pub fn forget_departure(&mut self, id: TopicPartition, target: ShardId) {
+        let departures = &mut self.transfers.departures;
+        if let Some(at) = departures.iter().position(|it| (it.id, it.target) == (id, target)) {
+            departures.remove(at);
+            self.hurry_unless_stopping();
+        }
+    }
+
+    /// No checkpoint may follow the last one.
+    fn hurry_unless_stopping(&mut self) {
+        if !self.stopping {
+            self.checkpointer.hurry();
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! How much work each partition has caused lately. A shard chooses the partitions that it transfers by this.
+
+use super::Store;
+use crate::partition::Partition;
+use crate::types::TopicPartition;
+
+/// An append or a read costs about as much CPU as this many of its bytes.
+const OPERATION_BYTES: u64 = 32 << 10;
+/// A partition counts as busy from this usage on: about one operation between two calls of
+/// [`Store::age_usage`].
+const BUSY_BYTES: u64 = 3 * OPERATION_BYTES;
+
+#[derive(Debug, Default)]
+pub(super) struct Usage {
+    /// In bytes. Kept apart from the partitions, so that ageing does not touch each of them.
+    by_slot: Vec<u64>,
+    served_bytes: u64,
+}
+
+impl Usage {
+    pub(super) fn replace(&mut self, slot: u32, bytes: u64) -> u64 {
+        self.by_slot.resize(self.by_slot.len().max(slot as usize + 1), 0);
+        std::mem::replace(&mut self.by_slot[slot as usize], bytes)
+    }
+
+    #[inline]
+    pub(super) fn count(&mut self, slot: u32, bytes: u64) {
+        let usage = &mut self.by_slot[slot as usize];
+        *usage = usage.saturating_add(OPERATION_BYTES + bytes);
+        self.served_bytes += bytes;
+    }
+}
+
+/// Coordinators stay on their shard. So do compacted partitions, since a shard compacts one at a time.
+pub(super) fn is_transferable(partition: &Partition) -> bool {
+    !partition.settings.is_internal && !partition.settings.cleanup.compact
+}
+
+impl Store {
+    /// The bytes appended and read since the start.
+    pub fn served_bytes(&self) -> u64 {
+        self.usage.served_bytes
+    }
+
+    /// Forgets a quarter of all usage.
+    pub fn age_usage(&mut self) {
+        self.usage.by_slot.iter_mut().for_each(|bytes| *bytes -= bytes.div_ceil(4));
+    }
+
+    /// The busy partitions of kinds that other shards may take, with their usage.
+    pub fn busy_partitions(&self) -> impl Iterator<Item = (TopicPartition, u64)> {
+        let busy = self.usage.by_slot.iter().enumerate().filter(|(_, bytes)| **bytes >= BUSY_BYTES);
+        busy.filter_map(|(slot, bytes)| {
+            let partition = self.partitions.get(slot).filter(|it| is_transferable(it))?;
+            Some((partition.id, *bytes))
+        })
+    }
+}
