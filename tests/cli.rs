@@ -3,6 +3,8 @@
 
 #[path = "cli/administration.rs"]
 mod administration;
+#[path = "cli/balancing.rs"]
+mod balancing;
 #[path = "cli/bench.rs"]
 mod bench;
 #[path = "cli/broker.rs"]

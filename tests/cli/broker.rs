@@ -21,9 +21,18 @@ pub struct Scratch(pub PathBuf);
 
 impl Scratch {
     pub fn new() -> Self {
+        Self::below(&std::env::temp_dir())
+    }
+
+    /// For tests in which the broker decides by the speed of its disk.
+    pub fn in_memory() -> Self {
+        Self::below(Path::new("/dev/shm"))
+    }
+
+    fn below(parent: &Path) -> Self {
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let name = format!("millstream-cli-{}-{number}", std::process::id());
-        let path = std::env::temp_dir().join(name);
+        let path = parent.join(name);
         fs::create_dir(&path).unwrap();
         Self(path)
     }
@@ -50,11 +59,15 @@ impl Broker {
 
     /// With these options of `serve` beside the usual ones.
     pub fn start_with(options: &[&str]) -> Self {
+        Self::start_in(Scratch::new(), options)
+    }
+
+    pub fn start_in(scratch: Scratch, options: &[&str]) -> Self {
         let options = options.iter().map(|option| (*option).to_owned()).collect();
         // Both are held until both are known, so that they differ.
         let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
         let [port, admin_port] = listeners.map(|it| it.local_addr().unwrap().port());
-        let mut broker = Self { scratch: Scratch::new(), port, admin_port, child: None, options };
+        let mut broker = Self { scratch, port, admin_port, child: None, options };
         broker.restart();
         broker
     }
@@ -76,8 +89,10 @@ impl Broker {
         let data = self.data();
         let listen = self.address();
         let data = data.to_str().unwrap();
-        let mut command =
-            millstream(&["serve", "--data", data, "--listen", &listen, "--cores", "1"]);
+        let mut command = millstream(&["serve", "--data", data, "--listen", &listen]);
+        if !self.options.iter().any(|option| option == "--cores") {
+            command.args(["--cores", "1"]);
+        }
         let admin = format!("admin.listen=127.0.0.1:{}", self.admin_port);
         command.args(["--set", &admin]);
         let command = command.args(&self.options).stdin(Stdio::null()).stdout(Stdio::null());
