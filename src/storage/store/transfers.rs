@@ -4,8 +4,8 @@
 //! A start merges the records and entries of all write-ahead logs by the partition's sequence. Two rules keep
 //! that merge complete. A partition leaves only when all its entries are durable, so the target never logs
 //! anything after a gap. And the source keeps the partition's last record and the files with its entries
-//! until a checkpoint of the target needs neither. To the target they are generation 0, like the logs of a
-//! previous run.
+//! until the checkpoints in both slots of the target need neither: a start takes the older one if the newer
+//! is damaged. To the target they are generation 0, like the logs of a previous run.
 
 use super::directories::directory_bit;
 use super::usage::is_transferable;
@@ -14,7 +14,7 @@ use crate::io::BLOCK_BYTES;
 use crate::partition::Partition;
 use crate::planted::{Bug, planted};
 use crate::types::{Instant, Offset, ShardId, TopicPartition};
-use crate::wal::Urgency;
+use crate::wal::{SLOT_NAMES, Urgency};
 
 /// So many checkpoints follow an arrival without a pause. A busy partition needs two, since the block that
 /// the source has begun is complete only in the second; and one may have been running.
@@ -80,7 +80,9 @@ struct Arrival {
     source: ShardId,
     /// The checkpoint that is being written ends that need.
     is_covered: bool,
-    /// Checkpoints that have left that need.
+    /// Slots with a durable checkpoint that has no such need.
+    covering_slots: usize,
+    /// Checkpoints since the arrival.
     checkpoints: u32,
 }
 
@@ -240,6 +242,7 @@ impl Store {
                 slot,
                 source,
                 is_covered: false,
+                covering_slots: 0,
                 checkpoints: 0,
             });
             self.checkpointer.hurry();
@@ -262,14 +265,18 @@ impl Store {
 
     /// That checkpoint is durable.
     pub(super) fn release_sources(&mut self) {
-        let covered = self.transfers.arrivals.extract_if(.., |it| it.is_covered);
+        let arrivals = &mut self.transfers.arrivals;
+        for arrival in arrivals.iter_mut() {
+            arrival.checkpoints = arrival.checkpoints.saturating_add(1);
+            arrival.covering_slots += usize::from(arrival.is_covered);
+        }
+        let covered = arrivals.extract_if(.., |it| it.covering_slots == SLOT_NAMES.len());
         let count = self.events.len();
         self.events.extend(covered.map(|it| StoreEvent::TransferDurable(it.id, it.source)));
         // It could not free the files that those arrivals kept alive.
         let has_room_to_gain = self.events.len() > count && self.waits_for_checkpoint();
-        let arrivals = &mut self.transfers.arrivals;
-        arrivals.iter_mut().for_each(|it| it.checkpoints = it.checkpoints.saturating_add(1));
-        if has_room_to_gain || arrivals.iter().any(|it| it.checkpoints < PROMPT_CHECKPOINTS) {
+        let is_urgent = |it: &Arrival| it.is_covered || it.checkpoints < PROMPT_CHECKPOINTS;
+        if has_room_to_gain || self.transfers.arrivals.iter().any(is_urgent) {
             self.hurry_unless_stopping();
         }
     }

@@ -53,6 +53,22 @@ fn the_source_keeps_its_log_until_a_checkpoint_of_the_target_has_the_partition()
     assert!(source.store.wal.oldest_generation() > oldest);
 }
 
+/// A start that finds the newer slot damaged takes the older one.
+#[test]
+fn the_source_is_released_only_when_both_slots_of_the_target_have_the_partition() {
+    let (mut source, mut target) = (store(), store());
+    let slot = source.add_partition();
+    source.settle();
+    let checkpoints = |world: &World| world.store.figures().checkpoint_time.count();
+    let before = checkpoints(&target);
+    target.store.take_over(SOURCE, vec![source.store.give_away(slot, TARGET)]);
+    let is_release = |it: &StoreEvent| matches!(it, StoreEvent::TransferDurable(_, SOURCE));
+    while !target.store.events().iter().any(is_release) {
+        assert!(target.turn(), "it rests, and the source is not released");
+    }
+    assert_eq!(checkpoints(&target) - before, 2);
+}
+
 #[test]
 fn a_partition_is_not_at_rest_before_its_commit_is_durable() {
     let (mut source, slot) = source();
