@@ -13,7 +13,7 @@ const HOT_SAMPLES: usize = 2;
 const HOT_CPU: u32 = 780;
 /// A write-ahead log has one commit in flight. If it is never idle, each append waits for two commits.
 const HOT_LOG: u32 = 950;
-/// A thread that runs this much cannot do more, whatever else needs the processors.
+/// The CPU use, in thousandths of a core, at which a thread has no capacity left.
 const EXHAUSTED_CPU: u32 = 900;
 
 /// The nanoseconds for which a thread has run, and for which it has waited for a processor.

@@ -16,8 +16,8 @@ use crate::planted::{Bug, planted};
 use crate::types::{Instant, Offset, ShardId, TopicPartition};
 use crate::wal::{SLOT_NAMES, Urgency};
 
-/// So many checkpoints follow an arrival without a pause. A busy partition needs two, since the block that
-/// the source has begun is complete only in the second; and one may have been running.
+/// The number of checkpoints that follow an arrival without a pause. A busy partition needs two, since the
+/// block that the source has begun is complete only in the second; and one may have been running.
 const PROMPT_CHECKPOINTS: u32 = 4;
 
 /// An idle store's memory is full of records that are in their segments, and one round frees only some.
