@@ -1,22 +1,21 @@
-//! A small seeded generator (SplitMix64): ids, jitter, and the simulator's dice. Not for secrets.
+//! A small seeded random generator (SplitMix64) for ids, jitter and the simulator. Not
+//! cryptographically secure.
 
 use core::convert::Infallible;
 
 use rand::TryRng;
 
-/// A generator whose whole future follows from its seed.
+/// A deterministic random generator: the seed determines all output.
 #[derive(Clone, Debug)]
 pub struct Prng {
     state: u64,
 }
 
 impl Prng {
-    /// The generator of one seed.
     pub const fn new(seed: u64) -> Self {
         Self { state: seed }
     }
 
-    /// The next 64 bits.
     pub fn next_u64(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.state;
@@ -25,28 +24,30 @@ impl Prng {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `bound`, evenly but for a bias below 2^-32 for small bounds.
+    /// Returns a uniformly distributed number below `bound`. For small bounds the bias is below
+    /// 2^-32.
     ///
     /// # Panics
-    /// When `bound` is zero.
+    ///
+    /// Panics if `bound` is zero.
     pub fn below(&mut self, bound: u64) -> u64 {
         assert!(bound > 0);
         u64::try_from((u128::from(self.next_u64()) * u128::from(bound)) >> 64).expect("below 2^64")
     }
 
-    /// True in `percent` of a hundred cases.
+    /// Returns true with a probability of `percent` in 100.
     pub fn percent(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 
-    /// A generator of its own, so that one user's dice do not shift another's.
+    /// Derives an independent generator, so that one component's draws do not shift another's.
     #[must_use]
     pub fn fork(&mut self) -> Self {
         Self::new(self.next_u64())
     }
 }
 
-/// So that distributions can be drawn from.
+/// Allows sampling from distributions with this generator.
 impl TryRng for Prng {
     type Error = Infallible;
 

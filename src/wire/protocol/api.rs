@@ -12,7 +12,7 @@ struct Api {
 
 const KEY_MAX: usize = APIS[APIS.len() - 1].key as usize;
 
-/// For each key its place in the table.
+/// Maps each API key to its index in `APIS`.
 static PLACES: [Option<u8>; KEY_MAX + 1] = {
     let mut places = [None; KEY_MAX + 1];
     let mut place = 0;
@@ -24,7 +24,7 @@ static PLACES: [Option<u8>; KEY_MAX + 1] = {
 };
 
 impl ApiKey {
-    /// The API with a key, if it is defined here.
+    /// Looks up an API by its key; `None` if the key is unknown.
     #[inline]
     pub fn from_key(key: i16) -> Option<Self> {
         let place = (*PLACES.get(usize::try_from(key).ok()?)?)?;
@@ -52,27 +52,27 @@ impl ApiKey {
         self.row().name
     }
 
-    /// The versions that are defined, which may be more than what is served.
+    /// The versions in the schema. The broker may serve fewer.
     pub fn versions(self) -> RangeInclusive<i16> {
         self.row().versions.clone()
     }
 
-    /// The first version with variable lengths and tagged fields.
+    /// The first flexible version, which has compact lengths and tagged fields.
     pub fn flexible_from(self) -> Option<i16> {
         self.row().flexible_from
     }
 
-    /// The version of the header in front of a request. Defined for every version, also for one
-    /// that is too new: the answer to it needs the correlation id.
+    /// The request header version for an API version. Also defined for versions that are too new,
+    /// because the error response needs the correlation id.
     #[inline]
     pub fn request_header_version(self, version: i16) -> i16 {
         if self.is_flexible(version) { 2 } else { 1 }
     }
 
-    /// The version of the header in front of a response.
+    /// The response header version for an API version.
     #[inline]
     pub fn response_header_version(self, version: i16) -> i16 {
-        // A client that asks for versions cannot know yet which header it will be able to read.
+        // ApiVersions always uses header 0: the client does not know the broker's versions yet.
         i16::from(self.is_flexible(version) && self != Self::ApiVersions)
     }
 

@@ -5,14 +5,14 @@ use super::field::Field;
 use super::message::Format;
 use super::reader::Reader;
 
-/// The elements of a message's array, in one of two forms: the bytes of a decoded message, from
-/// which each element is decoded when the iteration comes to it; or a slice, for building one.
+/// An array in a message. A decoded array borrows the encoded bytes and decodes elements lazily
+/// during iteration; an array built for encoding borrows a slice.
 pub struct Array<'a, T> {
     elements: Elements<'a, T>,
 }
 
 enum Elements<'a, T> {
-    /// `bytes` were read once without a fault, so reading them again cannot fail.
+    /// `bytes` have already been validated, so decoding them again cannot fail.
     Encoded {
         bytes: &'a [u8],
         count: u32,
@@ -22,15 +22,12 @@ enum Elements<'a, T> {
 }
 
 impl<'a, T> Array<'a, T> {
-    /// No element.
     pub const EMPTY: Self = Self::new(&[]);
 
-    /// An array of the elements of a slice.
     pub const fn new(elements: &'a [T]) -> Self {
         Self { elements: Elements::Slice(elements) }
     }
 
-    /// The number of elements.
     #[inline]
     pub fn len(&self) -> usize {
         match self.elements {
@@ -39,7 +36,6 @@ impl<'a, T> Array<'a, T> {
         }
     }
 
-    /// Whether there is no element.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -47,7 +43,7 @@ impl<'a, T> Array<'a, T> {
 }
 
 impl<'a, T: Field<'a>> Array<'a, T> {
-    /// The elements in order, by value.
+    /// Iterates over the elements by value.
     #[inline]
     pub fn iter(&self) -> ArrayIter<'a, T> {
         match self.elements {
@@ -58,7 +54,7 @@ impl<'a, T: Field<'a>> Array<'a, T> {
         }
     }
 
-    /// Looks at all elements once, to know that they are valid and where they end.
+    /// Validates the elements and finds their end, unless `format.open_end` makes that unnecessary.
     #[inline]
     pub(super) fn read_elements(
         reader: &mut Reader<'a>,
@@ -71,7 +67,7 @@ impl<'a, T: Field<'a>> Array<'a, T> {
             bytes = &bytes[..bytes.len() - reader.rest().len()];
         }
         let format = format.with_open_end(false);
-        // A count within the bytes left of a frame fits 32 bits.
+        // The count is bounded by the frame's size, so it fits in 32 bits.
         Ok(Self { elements: Elements::Encoded { bytes, count: count as u32, format } })
     }
 
@@ -170,7 +166,7 @@ impl<'a, T: Field<'a>> IntoIterator for &Array<'a, T> {
     }
 }
 
-/// The elements of an [`Array`] that are still to come.
+/// An iterator over the elements of an [`Array`].
 pub struct ArrayIter<'a, T> {
     rest: Rest<'a, T>,
 }

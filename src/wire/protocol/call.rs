@@ -1,21 +1,25 @@
-//! A request of one node to another, as data.
+//! Requests from one node to another, represented as data.
 
 use core::fmt;
 use core::ops::RangeInclusive;
 
 use super::{ApiKey, DecodeError, Request, Response, Writer};
 
-/// A request in each version that the caller can use: the peer's versions are known only later.
+/// A request, encoded in every version that the caller supports, because the peer's versions are
+/// not known yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Call {
     api: ApiKey,
-    /// Versions and bodies, the newest last.
+    /// The encoded body for each version, oldest first.
     bodies: Vec<(i16, Vec<u8>)>,
 }
 
 impl Call {
+    /// Encodes `request` in each of `versions`.
+    ///
     /// # Panics
-    /// When a field is too long for the wire, or a version is not defined.
+    ///
+    /// Panics if a field is too long for the wire format or a version is not defined.
     pub fn new<'a, M: Request<'a>>(versions: RangeInclusive<i16>, request: &M) -> Self {
         let encode = |version| {
             let mut writer = Writer::default();
@@ -34,7 +38,7 @@ impl Call {
         self.newest_of(&(0..=i16::MAX)).expect("a call has a version")
     }
 
-    /// The newest of the `served` versions and its body.
+    /// The newest version that is also in `served`, and its body.
     pub fn newest_of(&self, served: &RangeInclusive<i16>) -> Option<(i16, &[u8])> {
         let (version, body) = self.bodies.iter().rfind(|(version, _)| served.contains(version))?;
         Some((*version, body))
@@ -49,28 +53,32 @@ pub struct CallResponse<'a> {
 }
 
 impl<'a> CallResponse<'a> {
+    /// Decodes the body.
+    ///
     /// # Errors
-    /// The body is not such a response.
+    ///
+    /// Fails if the body is not a valid `M`.
     pub fn decode<M: Response<'a>>(self) -> Result<M, DecodeError> {
         M::decode(self.body, self.version)
     }
 }
 
-/// Why a call has no response. After `Closed` and `TimedOut` the peer may have acted on it.
+/// Why a call got no response. After `Closed` or `TimedOut`, the peer may have executed the
+/// request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallFailure {
-    /// The host is there, and nothing listens on the port.
+    /// The host is reachable, but nothing listens on the port.
     Refused,
     Unreachable,
     Closed,
     TimedOut,
     /// The peer serves none of the call's versions.
     Unsupported,
-    /// Another node answers at the address. It has not seen the call.
+    /// A different node is at the address. The call was not sent to it.
     WrongNode,
-    /// The peer serves brokers at a listener that it has not registered.
+    /// The peer's inter-broker listener is not among its registered listeners.
     WrongListener,
-    /// This node has no descriptor or thread for a further connection.
+    /// This node has no file descriptor or thread left for another connection.
     Exhausted,
 }
 

@@ -9,7 +9,7 @@ macro_rules! retriable {
     };
 }
 
-/// Rows of code, variant, Kafka's name, whether to try again, meaning.
+/// Defines [`ErrorCode`] from rows of: code, variant, Kafka's name, retriability, meaning.
 macro_rules! error_codes {
     ($($code:literal $variant:ident $name:literal $retry:ident $meaning:literal)*) => {
         /// The error codes of the protocol, under Kafka's names.
@@ -23,7 +23,7 @@ macro_rules! error_codes {
             /// All codes in ascending order.
             pub const ALL: &[Self] = &[$(Self::$variant),*];
 
-            /// The error with a code, none for a code from a future version.
+            /// Looks up an error by its code; `None` if the code is unknown.
             pub const fn from_code(code: i16) -> Option<Self> {
                 match code {
                     $($code => Some(Self::$variant),)*
@@ -38,14 +38,14 @@ macro_rules! error_codes {
                 }
             }
 
-            /// What it means, in one sentence.
+            /// A one-sentence description.
             pub const fn meaning(self) -> &'static str {
                 match self {
                     $(Self::$variant => $meaning,)*
                 }
             }
 
-            /// Whether clients send the same request again, perhaps elsewhere.
+            /// Whether clients retry the request, possibly on another broker.
             pub const fn is_retriable(self) -> bool {
                 match self {
                     $(Self::$variant => retriable!($retry),)*
@@ -62,7 +62,6 @@ impl ErrorCode {
         self as i16
     }
 
-    /// Whether this is an error at all.
     #[inline]
     pub fn is_error(self) -> bool {
         self != Self::None

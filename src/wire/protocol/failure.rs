@@ -1,9 +1,9 @@
 use core::fmt;
 
-/// What is wrong with bytes that should be a message.
+/// Why a message cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-// A whole word: an error that shares its word with a field of the success makes the compiler take
-// each success apart.
+// Takes a full word: if the error shared a word with a field of the `Ok` value, the compiler would
+// copy every result field by field.
 #[repr(u64)]
 pub enum DecodeError {
     /// The bytes end within a field.
@@ -12,11 +12,11 @@ pub enum DecodeError {
     TrailingBytes,
     /// The message is not defined in this version.
     UnsupportedVersion,
-    /// Null where the version does not allow it.
+    /// A field is null, but is not nullable in this version.
     UnexpectedNull,
     /// A length below -1, or one that does not fit 31 bits.
     InvalidLength,
-    /// An array announces more elements than the bytes left can hold.
+    /// An array declares more elements than the remaining bytes can hold.
     ArrayTooLong,
     /// A string of more than 32,767 bytes.
     StringTooLong,
@@ -24,7 +24,7 @@ pub enum DecodeError {
     InvalidUtf8,
     /// A variable-length integer of more than 32 bits.
     InvalidVarint,
-    /// A tagged field whose announced size is not its size.
+    /// A tagged field's content does not match its declared size.
     TaggedFieldSize,
 }
 
@@ -47,10 +47,10 @@ impl fmt::Display for DecodeError {
 
 impl core::error::Error for DecodeError {}
 
-/// Why a message cannot be put into bytes.
+/// Why a message cannot be encoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EncodeError {
-    /// A string of more than 32,767 bytes, or bytes or an array of more than 2^31-1.
+    /// A string exceeds 32,767 bytes, or a byte string or array exceeds a length of 2^31-1.
     FieldTooLong,
     /// A frame of more than 2^31-1 bytes.
     FrameTooLong,

@@ -6,38 +6,41 @@ use super::records::Records;
 use super::writer::Writer;
 use crate::types::Uuid;
 
-/// Something that stands in a message: a value, an array or a struct.
+/// A component of a message: a primitive value, an array or a struct.
 pub trait Field<'a>: Copy + 'a {
-    /// The fewest bytes that it takes in any version.
+    /// The minimum encoded size in any version.
     const BYTES_MIN: usize;
 
-    /// The bytes that it takes when that never differs.
+    /// The encoded size, if it is constant.
     const BYTES_ALWAYS: Option<usize> = None;
 
-    /// Whether an array is the last thing in it, so that reading the last of several can spare
-    /// itself the search for the end.
+    /// Whether the field ends with an array. If so, reading it as the last element of a validated
+    /// array need not scan for its end.
     const ENDS_IN_ARRAY: bool = false;
 
-    /// Takes it off the front of the reader.
+    /// Decodes the field and advances the reader.
     ///
     /// # Errors
-    /// When the bytes are no such thing.
+    ///
+    /// Fails if the encoding is invalid.
     fn read(reader: &mut Reader<'a>, format: Format) -> Result<Self, DecodeError>;
 
-    /// Passes over it, as thoroughly as `read` would look at it.
+    /// Skips the field, validating it as strictly as `read`.
     ///
     /// # Errors
-    /// When the bytes are no such thing.
+    ///
+    /// Fails if the encoding is invalid.
     #[inline]
     fn skip(reader: &mut Reader<'a>, format: Format) -> Result<(), DecodeError> {
         Self::read(reader, format).map(|_| ())
     }
 
-    /// Appends it.
+    /// Encodes the field.
     fn write(&self, writer: &mut Writer, format: Format);
 }
 
-/// The functions of [`Field`] for generated code, which imports one of the two modules below as `steps`.
+/// Defines a module of wrappers around the [`Field`] methods. Generated code imports either
+/// `inlined` or `shared` as `steps`.
 macro_rules! steps {
     ($module:ident, #[$inline:meta]) => {
         pub(super) mod $module {
@@ -118,7 +121,7 @@ impl Field<'_> for Uuid {
     }
 }
 
-/// A type that takes its length from a prefix, which can also say null; and the same without null.
+/// Implements [`Field`] for a length-prefixed type, in its nullable and non-nullable forms.
 macro_rules! prefixed {
     ($type:ty, $read:expr, $skip:expr, $write:expr) => {
         impl<'a> Field<'a> for Option<$type> {

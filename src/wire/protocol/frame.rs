@@ -3,10 +3,11 @@ use super::message::{Message, Request, Response};
 use super::messages::headers::{RequestHeader, ResponseHeader};
 use super::writer::Writer;
 
-/// Appends a request as it goes over the wire: length, header, body.
+/// Appends a request frame: length, header and body.
 ///
 /// # Errors
-/// When a field or the frame is too long; then nothing is appended.
+///
+/// Fails if a field or the frame is too long. Nothing is appended in that case.
 pub fn write_request<'a, M: Request<'a>>(
     writer: &mut Writer,
     correlation_id: i32,
@@ -26,11 +27,11 @@ pub fn write_request<'a, M: Request<'a>>(
     })
 }
 
-/// Appends a response as it goes over the wire: length, header, body. The length counts the
-/// bytes of cuts.
+/// Appends a response frame: length, header and body. The length includes the bytes of cuts.
 ///
 /// # Errors
-/// When a field or the frame is too long; then nothing is appended.
+///
+/// Fails if a field or the frame is too long. Nothing is appended in that case.
 pub fn write_response<'a, M: Response<'a>>(
     writer: &mut Writer,
     correlation_id: i32,

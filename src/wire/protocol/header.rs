@@ -8,13 +8,13 @@ use super::reader::Reader;
 const CLASSIC: Format = Format { version: 1, flexible: false, open_end: false };
 
 impl<'a> RequestHeader<'a> {
-    /// Reads the header at the start of a request and returns the bytes of the body. A version
-    /// that is not defined is no error here, since the answer to it needs the correlation id. Of
-    /// an API that is not defined the header's own version is unknown; tagged fields, if there
-    /// are any, are then taken for the body.
+    /// Splits a request frame into header and body. An undefined version is not an error here,
+    /// because the error response needs the correlation id. For an unknown API, header version 1 is
+    /// assumed, so any tagged fields become part of the body.
     ///
     /// # Errors
-    /// When the bytes are no header.
+    ///
+    /// Fails if the header is malformed.
     pub fn split_frame(frame: &'a [u8]) -> Result<(Self, &'a [u8]), DecodeError> {
         let mut reader = Reader::new(frame);
         let key = i16::read(&mut reader, CLASSIC)?;
@@ -23,18 +23,18 @@ impl<'a> RequestHeader<'a> {
         Self::decode_prefix(frame, header)
     }
 
-    /// The API that is asked for, if it is defined here.
+    /// The requested API; `None` if the key is unknown.
     pub fn api(&self) -> Option<ApiKey> {
         ApiKey::from_key(self.request_api_key)
     }
 }
 
 impl ResponseHeader {
-    /// Reads the header at the start of the response to `api` in `version` and returns the bytes
-    /// of the body.
+    /// Splits a response frame for `api` and `version` into header and body.
     ///
     /// # Errors
-    /// When the bytes are no header.
+    ///
+    /// Fails if the header is malformed.
     pub fn split_frame(
         frame: &[u8],
         api: ApiKey,

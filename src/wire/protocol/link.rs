@@ -1,5 +1,5 @@
-//! One connection to one broker, without its socket: requests go out in their order, and answers
-//! come back in the same.
+//! The client-side state of one connection to a broker, without the socket. Requests are sent in
+//! order, and responses arrive in the same order.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -10,13 +10,13 @@ use crate::types::Instant;
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(50);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
 
-/// A request, with the batches that are inserted where its frame has cuts.
+/// An encoded request, with one batch to insert at each cut of its frame.
 #[derive(Debug)]
 pub struct LinkRequest<B> {
     pub frame: Writer,
     pub batches: Vec<B>,
     pub correlation: i32,
-    /// With `acks=0` no answer comes.
+    /// False for `acks=0`, which gets no response.
     pub is_answered: bool,
     pub made_at: Instant,
 }
@@ -34,15 +34,15 @@ pub struct Link<B = Vec<u8>> {
     pub node: i32,
     state: LinkState,
     retry_after: Duration,
-    /// Those without an answer. The first `sent` of them are written, and of the next one
-    /// `sent_bytes`.
+    /// Requests without a response. The first `sent` are fully written, and `sent_bytes` of the
+    /// next one.
     requests: VecDeque<LinkRequest<B>>,
     sent: usize,
     sent_bytes: usize,
     next_correlation: i32,
-    /// A broker told us to wait until then.
+    /// The broker has throttled this connection until this instant.
     pub throttled_until: Instant,
-    /// When it is looked at again, whatever happens.
+    /// When the link is next checked, even if no event occurs.
     pub timer: Option<Instant>,
 }
 
@@ -61,7 +61,7 @@ impl<B: AsRef<[u8]>> Link<B> {
         }
     }
 
-    /// When it should be connected, if it is not.
+    /// When to connect next; `None` if the link is open or opening.
     pub fn wants_connection_at(&self) -> Option<Instant> {
         match self.state {
             LinkState::Closed { retry_at } => Some(retry_at),
@@ -81,17 +81,17 @@ impl<B: AsRef<[u8]>> Link<B> {
         self.state == LinkState::Open
     }
 
-    /// Requests without an answer.
+    /// The number of requests that are queued or awaiting a response.
     pub fn under_way(&self) -> usize {
         self.requests.len()
     }
 
-    /// Since when the oldest request waits for its answer.
+    /// When the oldest pending request was created.
     pub fn waits_since(&self) -> Option<Instant> {
         self.requests.front().map(|request| request.made_at)
     }
 
-    /// The correlation id of the request that is pushed next.
+    /// The correlation id for the next request.
     pub fn next_correlation(&self) -> i32 {
         self.next_correlation
     }
@@ -101,7 +101,7 @@ impl<B: AsRef<[u8]>> Link<B> {
         self.requests.push_back(request);
     }
 
-    /// Bytes to be written, in order.
+    /// The bytes that still have to be written, in order.
     pub fn outgoing(&self) -> impl Iterator<Item = &[u8]> {
         let mut skip = self.sent_bytes;
         let parts = self.requests.iter().skip(self.sent).flat_map(|request| {
@@ -118,7 +118,8 @@ impl<B: AsRef<[u8]>> Link<B> {
         })
     }
 
-    /// So many bytes were written. Returns requests that are done with it, as no answer comes.
+    /// Records that `bytes` were written. Returns the fully written requests that expect no
+    /// response.
     pub fn written(&mut self, bytes: usize) -> Vec<LinkRequest<B>> {
         let mut done = Vec::new();
         self.sent_bytes += bytes;
@@ -135,7 +136,8 @@ impl<B: AsRef<[u8]>> Link<B> {
         done
     }
 
-    /// The request that an answer with this correlation id is for; none when it cannot be.
+    /// Removes and returns the request that a response belongs to; `None` if the correlation id is
+    /// unexpected.
     pub fn answered(&mut self, correlation: i32) -> Option<LinkRequest<B>> {
         let is_next = self.sent > 0 && self.requests.front()?.correlation == correlation;
         self.retry_after = RETRY_AFTER_MIN;
@@ -145,7 +147,8 @@ impl<B: AsRef<[u8]>> Link<B> {
         })
     }
 
-    /// The connection is gone, or was never made. Returns the requests that it had, in their order.
+    /// Handles a lost or failed connection and schedules a retry. Returns the pending requests in
+    /// order.
     pub fn closed(&mut self, now: Instant) -> Vec<LinkRequest<B>> {
         self.state = LinkState::Closed { retry_at: now.after(self.retry_after) };
         self.retry_after = RETRY_AFTER_MAX.min(self.retry_after * 2);

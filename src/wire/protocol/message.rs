@@ -6,14 +6,13 @@ use super::field::Field;
 use super::reader::Reader;
 use super::writer::Writer;
 
-/// In which form a message is encoded.
+/// The encoding of a message: its version, and whether that version is flexible.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Format {
-    /// The version of the message.
     pub version: i16,
-    /// Whether lengths are variable integers and structs end with tagged fields (KIP-482).
+    /// Whether lengths are varints and structs end with tagged fields (KIP-482).
     pub flexible: bool,
-    /// Reading the last element of an array that was read before: where it ends does not matter.
+    /// Set while reading the last element of a validated array, whose end need not be found.
     pub(super) open_end: bool,
 }
 
@@ -23,43 +22,44 @@ impl Format {
         Self { open_end, ..self }
     }
 
-    /// The form for a value that never changes to variable lengths.
+    /// This format with fixed-width lengths, for fields that keep them in flexible versions.
     #[inline]
     pub const fn classic(self) -> Self {
         Self { flexible: false, ..self }
     }
 }
 
-/// A struct that is encoded by itself: a request, a response, a record's key or value.
+/// A top-level struct: a request, a response, or a record's key or value.
 pub trait Message<'a>: Field<'a> {
     /// The name as Kafka spells it.
     const NAME: &'static str;
-    /// The versions that are defined.
+    /// The versions in the schema.
     const VERSIONS: RangeInclusive<i16>;
-    /// The first version with variable lengths and tagged fields.
+    /// The first flexible version, which has compact lengths and tagged fields.
     const FLEXIBLE_FROM: Option<i16>;
 
-    /// The form of a version.
     #[inline]
     fn format(version: i16) -> Format {
         let flexible = Self::FLEXIBLE_FROM.is_some_and(|first| version >= first);
         Format { version, flexible, open_end: false }
     }
 
-    /// Reads the message at the start of `bytes`. What follows is ignored, as Kafka's broker does
-    /// with requests: a later client may have appended something.
+    /// Decodes the message at the start of `bytes`. Trailing bytes are ignored, as Kafka's broker
+    /// does for requests, because a newer client may append data.
     ///
     /// # Errors
-    /// When the bytes are no such message or the version is not defined.
+    ///
+    /// Fails if the message is malformed or the version is not defined.
     #[inline]
     fn decode(bytes: &'a [u8], version: i16) -> Result<Self, DecodeError> {
         Self::decode_prefix(bytes, version).map(|(message, _)| message)
     }
 
-    /// Reads the message from all of `bytes`.
+    /// Decodes a message that must fill all of `bytes`.
     ///
     /// # Errors
-    /// When the bytes are no such message, the version is not defined, or bytes follow.
+    ///
+    /// Fails if the message is malformed, the version is not defined, or bytes are left over.
     #[inline]
     fn decode_exact(bytes: &'a [u8], version: i16) -> Result<Self, DecodeError> {
         match Self::decode_prefix(bytes, version)? {
@@ -68,10 +68,11 @@ pub trait Message<'a>: Field<'a> {
         }
     }
 
-    /// Reads the message from the start of `bytes` and returns what follows.
+    /// Decodes the message at the start of `bytes`, and also returns the remaining bytes.
     ///
     /// # Errors
-    /// When the bytes are no such message or the version is not defined.
+    ///
+    /// Fails if the message is malformed or the version is not defined.
     #[inline]
     fn decode_prefix(bytes: &'a [u8], version: i16) -> Result<(Self, &'a [u8]), DecodeError> {
         if !Self::VERSIONS.contains(&version) {
@@ -82,14 +83,16 @@ pub trait Message<'a>: Field<'a> {
         Ok((message, reader.rest()))
     }
 
-    /// Appends the message. Fields that the version does not have are left out; null where the
-    /// version has no null becomes empty.
+    /// Appends the encoded message. Fields that the version lacks are omitted, and null is encoded
+    /// as empty where the version does not allow null.
     ///
     /// # Errors
-    /// When a field is too long for its length prefix; then nothing is appended.
+    ///
+    /// Fails if a field is too long for its length prefix. Nothing is appended in that case.
     ///
     /// # Panics
-    /// When the version is not defined: whoever answers has decoded or chosen it before.
+    ///
+    /// Panics if the version is not defined. Callers have already decoded or chosen the version.
     #[inline]
     fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
         let name = Self::NAME;
@@ -104,24 +107,23 @@ pub trait Message<'a>: Field<'a> {
 /// A message that a client sends.
 pub trait Request<'a>: Message<'a> {
     const API: ApiKey;
-    /// What is answered.
     type Response<'b>: Response<'b>;
 }
 
-/// A message that a broker answers.
+/// A message that a broker sends in reply to a request.
 pub trait Response<'a>: Message<'a> {
     const API: ApiKey;
 }
 
-/// A message without its type, for tools that treat all of them alike.
+/// A type-erased description of a message, for tools that handle all messages generically.
 #[derive(Clone, Debug)]
 pub struct MessageInfo {
     /// The name as Kafka spells it.
     pub name: &'static str,
-    /// The versions that are defined.
+    /// The versions in the schema.
     pub versions: RangeInclusive<i16>,
-    /// The first version with variable lengths and tagged fields.
+    /// The first flexible version, which has compact lengths and tagged fields.
     pub flexible_from: Option<i16>,
-    /// Decodes bytes of one version and appends the message in another.
+    /// Decodes the message in one version and re-encodes it in another.
     pub transcode: fn(&[u8], i16, i16, &mut Writer) -> Result<(), DecodeError>,
 }

@@ -1,12 +1,12 @@
 //! The messages, generated from `schema/kafka/` by `schema/build.rs`: one module per file there.
 
-// Names say most; the definitions comment on the rest.
+// Lints that the generated code does not satisfy.
 #![allow(unused_variables, elided_lifetimes_in_paths)]
 #![allow(clippy::all, clippy::too_many_lines)]
 
 use super::message::{Message, MessageInfo};
 
-/// What every generated module uses.
+/// The imports of every generated module.
 mod imports {
     pub(super) use core::ops::RangeInclusive;
 
@@ -29,7 +29,7 @@ macro_rules! info {
             flexible_from: <$message>::FLEXIBLE_FROM,
             transcode: |bytes, from, to, writer| {
                 let message = <$message>::decode_exact(bytes, from)?;
-                // What was decoded is never too long to be encoded.
+                // A decoded message is never too long to encode.
                 message.encode(to, writer).expect("decoded lengths fit");
                 Ok(())
             },

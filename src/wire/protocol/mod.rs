@@ -1,9 +1,9 @@
-//! Kafka's wire format: messages of every version that is served, borrowed from the bytes that
-//! hold them. Nothing above this module knows what a version looks like.
+//! Kafka's wire format, for every supported version of each message. Version-specific encoding is
+//! confined to this module.
 //!
 //! The messages are generated from the definitions in `schema/kafka/`, one module each:
-//! [`messages::produce`], [`messages::fetch`] and so on. Decoding borrows and never allocates;
-//! the same types serve for encoding, and for clients as well as brokers.
+//! [`messages::produce`], [`messages::fetch`] and so on. Decoding borrows from the input and never
+//! allocates. The same types are used for encoding, by both clients and brokers.
 
 mod api;
 mod array;

@@ -3,22 +3,21 @@ use super::field::Field;
 use super::message::Format;
 use super::records::Records;
 
-// Everything on the usual way is inlined without asking the compiler, which otherwise leaves out
-// just what the innermost loops call: decoding a Produce request took twice as long.
+// The hot path uses `#[inline(always)]`. Otherwise the compiler does not inline the calls in the
+// innermost loops, and decoding a Produce request takes twice as long.
 
-/// Takes values off the front of borrowed bytes.
+/// A cursor that decodes values from a byte slice.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a> {
     bytes: &'a [u8],
 }
 
-/// Kafka's limit for strings, in both encodings.
+/// Kafka's maximum string length, in both the classic and the compact encoding.
 pub(super) const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
 const LENGTH_MAX: u32 = i32::MAX as u32;
 
 impl<'a> Reader<'a> {
-    /// Reads from the start of `bytes`.
     pub const fn new(bytes: &'a [u8]) -> Self {
         Self { bytes }
     }
@@ -29,10 +28,11 @@ impl<'a> Reader<'a> {
         self.bytes
     }
 
-    /// The next `count` bytes.
+    /// Reads the next `count` bytes.
     ///
     /// # Errors
-    /// When fewer are left.
+    ///
+    /// Fails if fewer bytes remain.
     #[inline(always)]
     pub fn take(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {
         let (taken, rest) = self.bytes.split_at_checked(count).ok_or(DecodeError::Truncated)?;
@@ -40,10 +40,11 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
-    /// The next `N` bytes.
+    /// Reads the next `N` bytes.
     ///
     /// # Errors
-    /// When fewer are left.
+    ///
+    /// Fails if fewer bytes remain.
     #[inline(always)]
     pub fn chunk<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
         let (taken, rest) = self.bytes.split_first_chunk().ok_or(DecodeError::Truncated)?;
@@ -51,11 +52,12 @@ impl<'a> Reader<'a> {
         Ok(*taken)
     }
 
-    /// An integer in groups of seven bits, the lowest first. Padding with zeros up to five bytes
-    /// is valid, as it is for Kafka: some clients reserve room for a length before they know it.
+    /// Reads an unsigned varint. As in Kafka, zero padding up to five bytes is valid, because some
+    /// clients reserve space for a length before they know it.
     ///
     /// # Errors
-    /// When the bytes end early or the value has more than 32 bits.
+    ///
+    /// Fails if the varint is truncated or exceeds 32 bits.
     #[inline(always)]
     pub fn unsigned_varint(&mut self) -> Result<u32, DecodeError> {
         match self.bytes {
@@ -75,7 +77,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The length of an array, of bytes or of records; none stands for null.
+    /// Reads the length of an array, a byte string or records; `None` means null.
     #[inline(always)]
     pub(super) fn length(&mut self, format: Format) -> Result<Option<usize>, DecodeError> {
         if format.flexible {
@@ -101,7 +103,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Flexible versions count from one, so that zero is left for null.
+    /// Compact lengths are encoded as length + 1, so that 0 can mean null.
     #[inline(always)]
     fn compact_length(&mut self) -> Result<Option<usize>, DecodeError> {
         match self.unsigned_varint()?.checked_sub(1) {
@@ -132,7 +134,7 @@ impl<'a> Reader<'a> {
         Ok(self.byte_string(format)?.map(Records::Bytes))
     }
 
-    /// A struct with a byte in front that says whether it is there.
+    /// Reads a struct preceded by a presence byte, which is negative for null.
     #[inline(always)]
     pub(super) fn nullable_struct<T: Field<'a>>(
         &mut self,
@@ -142,7 +144,7 @@ impl<'a> Reader<'a> {
         if (mark as i8) < 0 { Ok(None) } else { T::read(self, format).map(Some) }
     }
 
-    /// The same in a tagged field, where Kafka says null with another byte.
+    /// Reads a nullable struct inside a tagged field, where Kafka encodes null as 0.
     pub(super) fn nullable_tagged_struct<T: Field<'a>>(
         &mut self,
         format: Format,
@@ -150,13 +152,13 @@ impl<'a> Reader<'a> {
         if self.unsigned_varint()? == 0 { Ok(None) } else { T::read(self, format).map(Some) }
     }
 
-    /// How many tagged fields stand at the end of a struct.
+    /// Reads the number of tagged fields at the end of a struct.
     #[inline(always)]
     pub(super) fn tagged_field_count(&mut self, format: Format) -> Result<u32, DecodeError> {
         if format.flexible { self.unsigned_varint() } else { Ok(0) }
     }
 
-    /// A tag and its field's bytes.
+    /// Reads a tagged field. Returns its tag and a reader over its content.
     #[inline(always)]
     pub(super) fn tagged_field(&mut self) -> Result<(u32, Self), DecodeError> {
         let tag = self.unsigned_varint()?;
@@ -169,7 +171,7 @@ impl<'a> Reader<'a> {
         if self.bytes.is_empty() { Ok(()) } else { Err(DecodeError::TaggedFieldSize) }
     }
 
-    /// Passes over the tagged fields of a struct that defines none.
+    /// Skips the tagged fields of a struct that defines none.
     #[inline(always)]
     pub(super) fn skip_tagged_fields(&mut self, format: Format) -> Result<(), DecodeError> {
         match self.bytes {
@@ -185,7 +187,6 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Passes over bytes without looking at them.
     #[inline(always)]
     pub(super) fn skip(&mut self, count: usize) -> Result<(), DecodeError> {
         self.take(count).map(|_| ())
@@ -200,7 +201,7 @@ impl<'a> Reader<'a> {
         if (mark as i8) < 0 { Ok(()) } else { T::skip(self, format) }
     }
 
-    /// Passes over bytes with a length in front; returns whether they are not null.
+    /// Skips a length-prefixed byte string. Returns false if it is null.
     #[inline(always)]
     pub(super) fn skip_byte_string(&mut self, format: Format) -> Result<bool, DecodeError> {
         match self.length(format)? {
@@ -209,7 +210,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Passes over a string, as thoroughly as if it were read; returns whether it is not null.
+    /// Skips a string but still validates it. Returns false if it is null.
     #[inline(always)]
     pub(super) fn skip_string(&mut self, format: Format) -> Result<bool, DecodeError> {
         let Some(length) = self.string_length(format)? else { return Ok(false) };
@@ -222,8 +223,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-// The rare ways out of the hot ones take and return bytes by value: a reader whose address is
-// known to no one stays in registers.
+// The cold paths take and return slices by value, so that the reader's address never escapes and
+// the reader stays in registers.
 
 #[cold]
 fn long_varint(bytes: &[u8]) -> Result<(u32, &[u8]), DecodeError> {

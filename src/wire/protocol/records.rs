@@ -1,12 +1,12 @@
-/// Record batches in a message: bytes, or a place that someone else's bytes will fill.
+/// The record batches of a message: inline bytes, or a placeholder for bytes stored elsewhere.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Records<'a> {
-    /// The batches themselves. Decoding always gives these.
+    /// Inline batches. Decoding always produces this variant.
     Bytes(&'a [u8]),
-    /// The batches lie elsewhere, in memory or in a file. The writer puts their length into the
-    /// message and notes where the sender has to insert them.
+    /// A placeholder for batches stored elsewhere, in memory or in a file. The writer encodes their
+    /// length and records the position where the sender must insert them.
     Cut {
-        /// How many bytes there are elsewhere.
+        /// The size of the batches.
         bytes: usize,
     },
 }
@@ -22,7 +22,6 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Whether there is no byte.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -30,7 +29,8 @@ impl<'a> Records<'a> {
     /// The bytes of decoded records.
     ///
     /// # Panics
-    /// When the records are a cut, which decoding never returns.
+    ///
+    /// Panics on a cut, which decoding never produces.
     pub fn bytes(&self) -> &'a [u8] {
         match self {
             Self::Bytes(bytes) => bytes,

@@ -65,18 +65,18 @@ proptest! {
 
 #[test]
 fn nulls_and_lengths_are_checked() {
-    // Heartbeat 0: group id, generation, member id.
+    // Heartbeat v0: group id, generation, member id.
     let decode = |bytes: &[u8]| HeartbeatRequest::decode(bytes, 0).map(|_| ());
     assert_eq!(decode(&[0, 0, 0, 0, 0, 1, 0, 0]), Ok(()));
     assert_eq!(decode(&[0xff, 0xff, 0, 0, 0, 1, 0, 0]), Err(DecodeError::UnexpectedNull));
     assert_eq!(decode(&[0x80, 0, 0, 0, 0, 1, 0, 0]), Err(DecodeError::InvalidLength));
     assert_eq!(decode(&[0, 1, 0xff, 0, 0, 0, 1, 0, 0]), Err(DecodeError::InvalidUtf8));
-    // Metadata 0: an array of names.
+    // Metadata v0: an array of names.
     let decode = |bytes: &[u8]| MetadataRequest::decode(bytes, 0).map(|_| ());
     assert_eq!(decode(&[0, 0, 0, 0]), Ok(()));
     assert_eq!(decode(&[0xff; 4]), Err(DecodeError::UnexpectedNull));
     assert_eq!(decode(&[0, 0, 0, 2, 0, 0]), Err(DecodeError::ArrayTooLong));
-    // The same in a flexible version, where lengths are one more than they are.
+    // Heartbeat v4 is flexible, so lengths are encoded as length + 1.
     let decode = |bytes: &[u8]| HeartbeatRequest::decode(bytes, 4).map(|_| ());
     assert_eq!(decode(&[1, 0, 0, 0, 1, 1, 0, 0]), Ok(()));
     assert_eq!(decode(&[0, 0, 0, 0, 1, 1, 0, 0]), Err(DecodeError::UnexpectedNull));
@@ -125,7 +125,7 @@ fn a_cut_leaves_room_for_records_that_lie_elsewhere() {
             [FetchableTopicResponse { partitions: (&partitions).into(), ..<_>::default() }];
         let response = FetchResponse { responses: (&topics).into(), ..FetchResponse::default() };
         let mut writer = Writer::new();
-        // Something earlier in the same buffer moves the positions.
+        // An earlier frame in the same buffer shifts the positions of the cuts.
         writer.frame(|_| Ok(())).unwrap();
         write_response(&mut writer, 5, 16, &response).unwrap();
         writer
@@ -206,7 +206,7 @@ fn headers_are_read_whatever_is_asked() {
         frame
     };
     let body = |frame: &[u8]| RequestHeader::split_frame(frame).unwrap().1.to_vec();
-    // Classic, flexible, a version that is too new, an API that is not defined.
+    // Cases: classic, flexible, a version that is too new, an unknown API.
     assert_eq!(body(&header(0, 8, &[1, 2])), [1, 2]);
     assert_eq!(body(&header(0, 9, &[1, 5, 1, 9, 1, 2])), [1, 2]);
     assert_eq!(body(&header(18, 99, &[0, 1, 2])), [1, 2]);

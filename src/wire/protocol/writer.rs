@@ -4,46 +4,46 @@ use super::message::Format;
 use super::reader::STRING_BYTES_MAX;
 use super::records::Records;
 
-/// Error codes that are noted: whoever counts them needs no more of one response.
+/// Maximum number of error codes recorded per response, which is enough for the metrics.
 const ERROR_CODES_MAX: usize = 1024;
-/// What is said about an error may quote names and values of the request, which are longer than
-/// anybody reads, and together longer than a string can be.
+/// Error messages are truncated to this size. They may quote names and values from the request, and
+/// could otherwise exceed the maximum string length.
 const ERROR_MESSAGE_BYTES_MAX: usize = 4 << 10;
 
-/// A place in the written bytes where the sender inserts bytes that lie elsewhere.
+/// A position in the output where the sender inserts bytes that are stored elsewhere.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Cut {
-    /// How many of the writer's own bytes come before.
+    /// The position within the writer's own bytes.
     pub position: usize,
-    /// How many bytes are to be inserted.
+    /// The number of bytes to insert.
     pub bytes: usize,
 }
 
-/// A piece of what is to be sent.
+/// A piece of the output, in send order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Part<'a> {
-    /// Written bytes.
+    /// Bytes from the writer's buffer.
     Bytes(&'a [u8]),
-    /// The bytes of a cut, this many of them.
+    /// A cut of the given length, which the sender fills.
     Cut(usize),
 }
 
-/// Appends values to a buffer that it owns and that can be used again.
+/// Encodes values into a reusable buffer.
 #[derive(Clone, Debug, Default)]
 pub struct Writer {
     bytes: Vec<u8>,
     cuts: Vec<Cut>,
     cut_bytes: usize,
     error_codes: Vec<i16>,
-    /// Where the time stands that a client is to wait.
+    /// The position of the `throttle_time_ms` field, if one was written.
     throttle_time_at: Option<usize>,
-    /// A field was too long for its prefix. Kept until the end of the message, so that the many
-    /// writes of small values need no check.
+    /// Set if a field was too long for its length prefix. Checked once at the end of the message,
+    /// so that individual writes need not return errors.
     failed: bool,
 }
 
 impl Writer {
-    /// A writer without room, which grows as needed.
+    /// Creates an empty writer without allocating.
     pub const fn new() -> Self {
         Self {
             bytes: Vec::new(),
@@ -55,13 +55,12 @@ impl Writer {
         }
     }
 
-    /// A writer with room for `bytes` bytes.
     pub fn with_capacity(bytes: usize) -> Self {
         let error_codes = Vec::with_capacity(ERROR_CODES_MAX);
         Self { bytes: Vec::with_capacity(bytes), error_codes, ..Self::new() }
     }
 
-    /// Forgets what was written and keeps the room.
+    /// Discards the content but keeps the allocations.
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.cuts.clear();
@@ -70,33 +69,32 @@ impl Writer {
         self.throttle_time_at = None;
     }
 
-    /// The written bytes, without those of cuts.
+    /// The writer's own bytes, excluding cuts.
     #[inline]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// Where other bytes are to be inserted, in order.
+    /// The positions where the sender must insert bytes, in order.
     pub fn cuts(&self) -> &[Cut] {
         &self.cuts
     }
 
-    /// The first 1,024 error codes that were written, except those that say that there was none.
+    /// The first 1,024 non-zero error codes that were written.
     pub fn error_codes(&self) -> &[i16] {
         &self.error_codes
     }
 
-    /// The bytes to be sent: the written ones and those of all cuts.
+    /// The total number of bytes to send, including cuts.
     pub fn len(&self) -> usize {
         self.bytes.len() + self.cut_bytes
     }
 
-    /// Whether nothing was written.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// What is to be sent, in order.
+    /// The buffer's bytes and the cuts, interleaved in send order.
     pub fn parts(&self) -> impl Iterator<Item = Part<'_>> {
         let starts = core::iter::once(0).chain(self.cuts.iter().map(|cut| cut.position));
         let ends = self.cuts.iter().map(|cut| cut.position);
@@ -110,15 +108,16 @@ impl Writer {
             .filter(|part| *part != Part::Bytes(&[]))
     }
 
-    /// Appends bytes that are encoded already.
+    /// Appends bytes that are already encoded.
     pub fn encoded(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// Replaces the bytes from `position` on by a cut.
+    /// Replaces the bytes from `position` onward with a cut.
     ///
     /// # Panics
-    /// When there are cuts already, or the throttle time would be cut off.
+    ///
+    /// Panics if the writer already has cuts, or if the throttle time lies in the replaced part.
     pub fn cut_from(&mut self, position: usize) {
         assert!(self.cuts.is_empty() && self.throttle_time_at.is_none_or(|at| at + 4 <= position));
         self.cut_bytes = self.bytes.len() - position;
@@ -126,17 +125,16 @@ impl Writer {
         self.bytes.truncate(position);
     }
 
-    /// Readdresses the one response frame that was written.
+    /// Overwrites the correlation id. The writer must hold exactly one response frame.
     pub fn set_correlation_id(&mut self, correlation_id: i32) {
         self.bytes[4..8].copy_from_slice(&correlation_id.to_be_bytes());
     }
 
-    /// Gives the buffer away.
     pub fn into_bytes(self) -> Vec<u8> {
         self.bytes
     }
 
-    /// Writes all or nothing: when something was too long, what `write` did is undone.
+    /// Runs `write`, and rolls back the bytes and cuts if it fails or a field was too long.
     pub(super) fn all_or_nothing(
         &mut self,
         write: impl FnOnce(&mut Self) -> Result<(), EncodeError>,
@@ -154,10 +152,11 @@ impl Writer {
         result
     }
 
-    /// Writes a length, four bytes, and then what it is the length of. Cuts count.
+    /// Writes a frame: a four-byte length, then the output of `write`. The length includes cuts.
     ///
     /// # Errors
-    /// When `write` fails or the frame is too long; then nothing is written.
+    ///
+    /// Fails if `write` fails or the frame is too long. Nothing is written in that case.
     pub fn frame(
         &mut self,
         write: impl FnOnce(&mut Self) -> Result<(), EncodeError>,
@@ -184,8 +183,8 @@ impl Writer {
         self.put(millis.to_be_bytes());
     }
 
-    /// Says how long the client is to wait, in a message that was written; nothing where it cannot
-    /// say so.
+    /// Overwrites the throttle time of the encoded message. Does nothing if the message has no such
+    /// field.
     pub fn set_throttle_time_ms(&mut self, millis: i32) {
         if let Some(at) = self.throttle_time_at {
             self.bytes[at..at + 4].copy_from_slice(&millis.to_be_bytes());
@@ -205,7 +204,7 @@ impl Writer {
         self.string(text.map(|text| &text[..cut(text)]), format);
     }
 
-    /// Appends an integer in groups of seven bits, the lowest first.
+    /// Appends an unsigned varint.
     #[inline]
     pub fn unsigned_varint(&mut self, mut value: u32) {
         while value >= 0x80 {
@@ -215,7 +214,7 @@ impl Writer {
         self.bytes.push(value as u8);
     }
 
-    /// The length of an array, of bytes or of records; none stands for null.
+    /// Writes the length of an array, a byte string or records; `None` means null.
     #[inline]
     pub(super) fn length(&mut self, length: Option<usize>, format: Format) {
         let length = match length.map(i32::try_from) {
@@ -266,7 +265,7 @@ impl Writer {
         }
     }
 
-    /// A struct with a byte in front that says whether it is there.
+    /// Writes a struct preceded by a presence byte, which is -1 for null.
     #[inline]
     pub(super) fn nullable_struct<'a, T: Field<'a>>(&mut self, of: Option<&T>, format: Format) {
         match of {
@@ -278,7 +277,7 @@ impl Writer {
         }
     }
 
-    /// The same in a tagged field, where Kafka says null with another byte.
+    /// Writes a nullable struct inside a tagged field, where Kafka encodes null as 0.
     pub(super) fn nullable_tagged_struct<'a, T: Field<'a>>(
         &mut self,
         of: Option<&T>,
@@ -297,8 +296,8 @@ impl Writer {
         }
     }
 
-    /// A field with its tag and its size in front. The size is known only afterwards: one byte is
-    /// kept free for it, and the rare field of 128 bytes or more is moved.
+    /// Writes a tagged field: tag, size and content. One byte is reserved for the size, which is
+    /// known only afterwards; the rare content of 128 bytes or more is shifted to make room.
     pub(super) fn tagged_field(&mut self, tag: u32, write: impl FnOnce(&mut Self)) {
         self.unsigned_varint(tag);
         let start = self.bytes.len();

@@ -1,6 +1,6 @@
 use core::fmt;
 
-/// Where another node listens. The host is a name or an IP address.
+/// The address of another node. The host is a name or an IP address.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Address {
     pub host: String,

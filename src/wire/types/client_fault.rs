@@ -1,27 +1,28 @@
-//! What makes the broker disconnect a client.
+//! The reasons for which the broker disconnects a client.
 
-/// Why the broker disconnected a client: a label of the metrics and a field of the log.
+/// Why the broker disconnected a client. Used as a metric label and a log field.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ClientFault {
-    /// The client speaks TLS, the listener does not.
+    /// The client sent a TLS handshake to a plaintext listener.
     Tls,
-    /// The client speaks HTTP.
+    /// The client sent an HTTP request.
     Http,
-    /// A load balancer announces the client with a PROXY protocol header.
+    /// A load balancer sent a PROXY protocol header.
     ProxyProtocol,
-    /// The bytes are not a request.
+    /// The bytes are not a valid request.
     Malformed,
     TooLarge,
-    /// The broker does not have this API, or not in this version.
+    /// The broker does not support the API or its version.
     Unsupported,
-    /// A produce request with `acks=0` failed. Closing the connection is all that tells the client.
+    /// A produce request with `acks=0` failed. Closing the connection is the only way to notify the
+    /// client.
     Unacknowledged,
-    /// The client did not read its responses while other requests waited for their memory.
+    /// The client did not read its responses while other requests were waiting for that memory.
     NotReading,
 }
 
 impl ClientFault {
-    /// All of them, in the order of their declaration.
+    /// All variants, in declaration order.
     pub const ALL: [Self; 8] = [
         Self::Tls,
         Self::Http,

@@ -4,7 +4,7 @@ use super::Uuid;
 
 const BYTES_MAX: usize = 63;
 
-/// The name of a cluster. Kafka generates a [`Uuid`], but accepts any text and compares the text.
+/// A cluster id. Kafka generates a [`Uuid`], but accepts any string and compares ids as strings.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct ClusterId {
     len: u8,
@@ -12,7 +12,8 @@ pub struct ClusterId {
 }
 
 impl ClusterId {
-    /// What [`ClusterId::parse`] accepts: these need no escape in `meta.properties`.
+    /// Describes the ids that [`ClusterId::parse`] accepts. These characters need no escaping in
+    /// `meta.properties`.
     pub const EXPECTED: &str = "up to 63 ASCII letters, digits, '.', '_', '+', '/' and '-'";
 
     pub fn parse(text: &str) -> Option<Self> {
@@ -30,7 +31,8 @@ impl ClusterId {
         self.as_str().parse::<Uuid>().is_ok()
     }
 
-    /// The 128 bits by which a snapshot names its cluster: the id itself, or its FNV-1a hash.
+    /// The 128-bit form of the id that snapshots store: the id itself if it is a UUID, otherwise
+    /// its FNV-1a hash.
     pub fn digest(&self) -> Uuid {
         const BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
         const PRIME: u128 = (1 << 88) + 0x13b;
@@ -74,7 +76,7 @@ mod tests {
         let (text, uuid) = ("MkU3OEVBNTcwNTJENDM2Qk", Uuid::from_halves(1, 2));
         assert_eq!(ClusterId::parse(text).unwrap().to_string(), text);
         assert_eq!(ClusterId::from(uuid).digest(), uuid);
-        // A test vector of FNV.
+        // A standard FNV-1a test vector.
         let digest = ClusterId::parse("a").unwrap().digest();
         assert_eq!(digest.halves(), (0xd228_cb69_6f1a_8caf, 0x7891_2b70_4e4a_8964));
         assert_eq!(["", "a\nb", "ä", &"a".repeat(64)].map(ClusterId::parse), [None; 4]);

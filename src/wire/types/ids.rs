@@ -1,15 +1,15 @@
 use super::{Uuid, number};
 
 number! {
-    /// A broker's id, `node.id`: 0 or more; -1 where Kafka means "none".
+    /// A node's id (`node.id`). Non-negative, except that Kafka uses -1 for "none".
     NodeId(i32)
 }
 number! {
-    /// A shard of this process: 0 up to the number of cores in use, exclusive. In no disk format.
+    /// The 0-based index of a shard in this process. Never stored on disk.
     ShardId(u16)
 }
 number! {
-    /// A client's connection, unique within one shard for the life of the process.
+    /// Identifies a client connection. Unique within one shard for the lifetime of the process.
     ConnectionId(u64)
 }
 number! {
@@ -25,21 +25,22 @@ number! {
     ProducerEpoch(i16)
 }
 number! {
-    /// A partition's leader epoch (KIP-101); raised at each change of leader and each unclean start.
+    /// A partition's leader epoch (KIP-101). Increases with each leader change and each unclean
+    /// restart.
     LeaderEpoch(i32)
 }
 number! {
-    /// The epoch under which the controller knows a started broker.
+    /// The epoch that the controller assigns to a broker when it registers.
     BrokerEpoch(i64)
 }
 
 impl ProducerId {
-    /// A batch written without idempotence.
+    /// Marks a batch written without idempotence.
     pub const NONE: Self = Self::new(-1);
 }
 
 impl LeaderEpoch {
-    /// A client that does not know the epoch.
+    /// Sent by a client that does not know the epoch.
     pub const UNKNOWN: Self = Self::new(-1);
 }
 
@@ -47,17 +48,17 @@ impl ShardId {
     /// The shard that runs the controller.
     pub const FIRST: Self = Self::new(0);
 
-    /// The shard's place in per-shard arrays.
+    /// The shard's index in per-shard arrays.
     pub fn index(self) -> usize {
         usize::from(self.get())
     }
 }
 
-/// One partition of one incarnation of a topic: names do not survive re-creation, ids do.
+/// Identifies a partition by topic id. Unlike a name, the id changes when a topic is deleted and
+/// re-created.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct TopicPartition {
     /// The topic's id, never zero for a topic that exists.
     pub topic: Uuid,
-    /// The partition within the topic.
     pub partition: PartitionIndex,
 }

@@ -1,4 +1,4 @@
-//! Newtypes for everything the broker counts or names. Mixing up two of them is a type error.
+//! Newtypes for ids, offsets and times, so that mixing two of them up is a type error.
 
 mod address;
 mod client_fault;
@@ -35,12 +35,11 @@ macro_rules! number {
         pub struct $name($inner);
 
         impl $name {
-            /// Wraps the bare number.
             pub const fn new(value: $inner) -> Self {
                 Self(value)
             }
 
-            /// The bare number, for wire and disk.
+            /// The raw value, for wire and disk formats.
             pub const fn get(self) -> $inner {
                 self.0
             }

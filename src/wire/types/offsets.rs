@@ -9,11 +9,11 @@ number! {
     Position(u64)
 }
 number! {
-    /// A log sequence number: an entry's place in one WAL, +1 per entry.
+    /// A log sequence number: the index of an entry within one WAL.
     Lsn(u64)
 }
 number! {
-    /// A partition's sequence: +1 for each change of that partition, in whichever WAL it is logged.
+    /// Counts the changes to one partition, across all WALs in which they are logged.
     PartitionSequence(u64)
 }
 
@@ -21,16 +21,16 @@ impl Offset {
     /// The first offset of a partition.
     pub const ZERO: Self = Self::new(0);
 
-    /// The offset `count` records further.
+    /// The offset `count` records later.
     ///
     /// # Panics
-    /// When the offset would leave the range of `i64`.
+    ///
+    /// Panics on `i64` overflow.
     pub fn plus(self, count: i64) -> Self {
         Self::new(self.get().checked_add(count).expect("offsets stay within i64"))
     }
 
-    /// How many records a group has before it that committed this offset, in a log that begins at
-    /// `start` and ends at `end`.
+    /// The consumer lag of this committed offset, in a log that spans `start..end`.
     pub fn lag(self, start: Self, end: Self) -> i64 {
         (end.get() - self.max(start).get()).max(0)
     }
@@ -40,21 +40,18 @@ impl Position {
     /// The start of a segment.
     pub const ZERO: Self = Self::new(0);
 
-    /// The position `bytes` further.
     pub fn plus(self, bytes: u64) -> Self {
         Self::new(self.get() + bytes)
     }
 }
 
 impl Lsn {
-    /// The entry that follows this one.
     pub fn next(self) -> Self {
         Self::new(self.get() + 1)
     }
 }
 
 impl PartitionSequence {
-    /// The change that follows this one.
     pub fn next(self) -> Self {
         Self::new(self.get() + 1)
     }

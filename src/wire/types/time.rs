@@ -3,81 +3,83 @@ use core::time::Duration;
 use super::number;
 
 number! {
-    /// Milliseconds since 1970-01-01 UTC: record timestamps. -1 means "none".
+    /// Milliseconds since the Unix epoch, as in record timestamps. -1 means "none".
     Timestamp(i64)
 }
 number! {
-    /// Nanoseconds of a clock that only goes forward: timeouts, leases, latencies.
+    /// Nanoseconds on a monotonic clock, for timeouts, leases and latencies.
     Instant(u64)
 }
 
 impl Timestamp {
-    /// A record or batch without a timestamp.
+    /// Marks a record or batch without a timestamp.
     pub const NONE: Self = Self::new(-1);
 }
 
 impl Instant {
-    /// The instant `duration` later; saturates at the end of time.
+    /// The instant `duration` later, saturating on overflow.
     pub fn after(self, duration: Duration) -> Self {
         let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         Self::new(self.get().saturating_add(nanos))
     }
 
-    /// The time since `earlier`, zero when that lies ahead.
+    /// The time since `earlier`, or zero if `earlier` is in the future.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.get().saturating_sub(earlier.get()))
     }
 }
 
-/// Both clocks, read once per turn by the driver and handed in with each input.
+/// The monotonic and wall-clock time. The driver reads both once per turn and passes them with each
+/// input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Now {
-    /// For durations; never goes back.
+    /// Monotonic time, for measuring durations.
     pub instant: Instant,
-    /// For timestamps; may jump either way.
+    /// Wall-clock time, for timestamps. May jump in either direction.
     pub timestamp: Timestamp,
-    /// For what goes when it is old enough: see [`TrustedClock`].
+    /// Wall-clock time for age-based deletion and expiry; see [`TrustedClock`].
     pub trusted: Timestamp,
 }
 
 impl Now {
-    /// What the two clocks say.
+    /// The trusted time starts out equal to `timestamp`.
     pub const fn new(instant: Instant, timestamp: Timestamp) -> Self {
         Self { instant, timestamp, trusted: timestamp }
     }
 }
 
-/// More than what a clock is corrected by while it runs well.
+/// Smaller forward jumps are treated as normal clock corrections.
 const JUMP_MILLIS_MIN: i64 = 60_000;
-/// Time enough to notice that a clock is wrong, and to set it right.
+/// How long a forward jump is distrusted: long enough for an operator to notice and fix the clock.
 const DOUBTED_FOR: Duration = Duration::from_secs(3600);
 
-/// Keeps young records from going because the clock was set forward, or is ahead at a start: the new time
-/// counts for that when it has stood for an hour. A clock that is set back only keeps them for longer.
+/// Protects recent records from deletion when the wall clock jumps forward, at runtime or across a
+/// restart. The new time is trusted only after an hour. A backward jump is trusted immediately,
+/// because it only delays deletion.
 #[derive(Clone, Debug, Default)]
 pub struct TrustedClock {
-    /// When the broker last ran, until the first reading.
+    /// When the broker last ran. Consumed by the first reading.
     last_run: Option<Timestamp>,
-    /// By how many milliseconds the wall clock is ahead of the one that only goes forward.
+    /// The trusted offset of the wall clock from the monotonic clock.
     ahead_millis: Option<i64>,
     doubted_since: Option<Instant>,
 }
 
 impl TrustedClock {
-    /// A clock for a broker that last ran at this time, as far as that is known. Whether a clock that has
-    /// gone on since then is right cannot be seen, so it is doubted like one that was set forward.
+    /// Creates a clock for a broker that last ran at `last_run`, if known. Downtime cannot be
+    /// distinguished from a wrong clock, so it is treated as a forward jump.
     pub fn new(last_run: Option<Timestamp>) -> Self {
         Self { last_run, ..Self::default() }
     }
 
-    /// The machine was suspended for this time, which the clock for durations does not count.
+    /// Accounts for a machine suspend of length `time`, which the monotonic clock does not count.
     pub fn was_suspended(&mut self, time: Duration) {
         let millis = i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
         self.ahead_millis = self.ahead_millis.map(|ahead| ahead.saturating_add(millis));
     }
 
-    /// Fills in the trusted time. Also says when the clock has just been set forward while the broker ran,
-    /// and by how much.
+    /// Returns `now` with its trusted time filled in. Also returns the size of a forward jump when
+    /// one is first detected at runtime.
     #[inline]
     pub fn read(&mut self, now: Now) -> (Now, Option<Duration>) {
         let millis = (now.instant.get() / 1_000_000) as i64;

@@ -1,6 +1,7 @@
-/// `collect()` into a `BTreeMap` or `BTreeSet` compiles a whole sort for each place that calls it.
+/// Replaces `collect()` into a `BTreeMap` or `BTreeSet`, which compiles a separate sort for every
+/// call site.
 pub trait CollectTree: Iterator + Sized {
-    /// Inserts the items one by one. Of two values for one key the later stays, as with `collect()`.
+    /// Inserts the items one by one. As with `collect()`, the last value for a key wins.
     fn collect_tree<T: Default + Extend<Self::Item>>(self) -> T {
         let mut tree = T::default();
         tree.extend(self);

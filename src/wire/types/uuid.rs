@@ -4,7 +4,7 @@ use core::str::FromStr;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-/// 128 bits that name a topic, cluster or log directory; printed as 22 characters of base64url.
+/// A 128-bit id of a topic, cluster or log directory, printed as 22 base64url characters.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Uuid([u8; 16]);
 
@@ -22,19 +22,19 @@ impl Uuid {
         self.0
     }
 
-    /// The id from two words, the high one first: how our own formats keep it.
+    /// Builds an id from its high and low words, as stored in Millstream's own formats.
     pub const fn from_halves(high: u64, low: u64) -> Self {
         Self((((high as u128) << 64) | low as u128).to_be_bytes())
     }
 
-    /// The two words of [`Uuid::from_halves`].
+    /// The inverse of [`Uuid::from_halves`].
     pub const fn halves(self) -> (u64, u64) {
         let word = u128::from_be_bytes(self.0);
         ((word >> 64) as u64, word as u64)
     }
 
-    /// A random id (RFC 9562, version 4) from two random words. Kafka never hands out an id that
-    /// prints with a leading dash, since its tools take that for an option: nor does this.
+    /// Generates a random version 4 id (RFC 9562). Like Kafka, skips ids that print with a leading
+    /// dash, which command-line tools would parse as an option.
     pub fn from_random(mut next: impl FnMut() -> u64) -> Self {
         loop {
             let mut bytes = [0; 16];
@@ -42,7 +42,7 @@ impl Uuid {
             bytes[8..].copy_from_slice(&next().to_be_bytes());
             bytes[6] = (bytes[6] & 0x0f) | 0x40;
             bytes[8] = (bytes[8] & 0x3f) | 0x80;
-            // The first character is the top six bits; 62 is the dash.
+            // The first character encodes the top six bits; 62 is the dash.
             if bytes[0] >> 2 != 62 {
                 return Self(bytes);
             }
