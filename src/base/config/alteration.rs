@@ -1,5 +1,5 @@
-//! Alterations of settings while the broker runs: which settings can be altered, and what a list is
-//! after something was added to it or taken from it.
+//! Dynamic configuration: which settings can be altered at runtime, and how items are appended to
+//! or subtracted from a list setting.
 
 use core::net::IpAddr;
 use std::collections::BTreeMap;
@@ -7,35 +7,36 @@ use std::collections::BTreeMap;
 use super::definition::{Definition, INT_MAX, Kind, Update};
 use super::definitions;
 
-/// Limits of single addresses, as `address:number`.
+/// Per-address connection limits, as a list of `address:number`.
 pub(super) const OVERRIDES: &str = "max.connections.per.ip.overrides";
-/// What Kafka limits for single listeners too.
+/// Limits that Kafka also accepts per listener.
 const LISTENER_LIMITS: &[&str] = &["max.connections", "max.connection.creation.rate"];
 
-/// What an alteration does to a setting.
+/// An operation of IncrementalAlterConfigs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Operation {
-    /// It gets this value.
+    /// Sets the value.
     Set,
-    /// It goes back to its default.
+    /// Resets the setting to its default.
     Delete,
-    /// These items are added to its list, unless they are there.
+    /// Adds items to a list setting, skipping duplicates.
     Append,
-    /// These items are taken from its list.
+    /// Removes items from a list setting.
     Subtract,
 }
 
-/// Why settings of a broker cannot be altered while it runs.
+/// The reason why a broker setting cannot be altered at runtime.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Unalterable {
     Restart(String),
-    /// Each broker has its own.
+    /// The setting can be altered per broker only, not cluster-wide.
     PerBroker(String),
-    /// Each listener has its own.
+    /// The setting can be altered per listener only.
     PerListener(String),
-    /// It is about sockets that are open, or how the file is read.
+    /// Kafka alters the setting at runtime, but here it needs a restart: it affects open sockets or
+    /// how the configuration file is read.
     OtherThanKafka(String),
-    /// It would limit nothing; with its name and the reason.
+    /// The limit would have no effect. Holds the setting's name and the reason.
     NoLimit(String),
 }
 
@@ -61,10 +62,12 @@ impl core::fmt::Display for Unalterable {
     }
 }
 
-/// Checks that settings of a broker, or of all brokers, may be altered; unknown ones may.
+/// Checks that `settings` can be altered at runtime, for one broker or cluster-wide (`for_all`).
+/// Unknown settings are accepted.
 ///
 /// # Errors
-/// The first that may not.
+///
+/// Returns the first setting that cannot be altered.
 pub fn check_alterable(
     settings: &BTreeMap<String, String>,
     for_all: bool,
@@ -98,8 +101,8 @@ pub fn check_alterable(
     Ok(())
 }
 
-/// Why a limit would limit nothing. What was stored before it was refused is still read: the other
-/// addresses in it keep their limits.
+/// Explains why a connection limit would have no effect, if that is so. Stored values are read
+/// without this check, so their valid addresses keep their limits.
 pub(super) fn limit_problem(name: &str, text: &str) -> Option<String> {
     if let Some(of_listener) = name.strip_prefix("listener.name.") {
         let (_, setting) = of_listener.split_once('.')?;
@@ -118,7 +121,7 @@ pub(super) fn limit_problem(name: &str, text: &str) -> Option<String> {
     Some(format!("{named}: names are not looked up: expected an address"))
 }
 
-/// As many of `given` as go together, those of earlier names first.
+/// Greedily selects a subset of `given` that `go_together` accepts, in name order.
 pub(super) fn fitting(
     given: &BTreeMap<String, String>,
     go_together: impl Fn(&BTreeMap<String, String>) -> bool,
@@ -133,8 +136,9 @@ pub(super) fn fitting(
     kept
 }
 
-/// A list after items were appended or subtracted; none where the setting is no list. One without a
-/// value of its own starts from its default in the table, as in Kafka, not from the broker's.
+/// Applies an append or subtract operation to a list setting. Returns `None` if the setting is not
+/// a list. As in Kafka, an unset list starts from the default in the table, not from the broker's
+/// value.
 pub fn altered_list(
     definition: Option<&Definition>,
     current: Option<&str>,

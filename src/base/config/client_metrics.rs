@@ -1,4 +1,4 @@
-//! Subscriptions to clients' metrics (KIP-714): which clients send what, and how often.
+//! Client metrics subscriptions (KIP-714): which clients push which metrics, and how often.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -12,10 +12,10 @@ use super::value::Value;
 
 const INTERVAL_MS_MIN: i64 = 100;
 const INTERVAL_MS_MAX: i64 = 3_600_000;
-/// A pattern's program is at most this large; a client's name is matched in time linear in it.
+/// Maximum size of a compiled regex. Matching time is linear in this size.
 const PATTERN_BYTES_MAX: usize = 64 << 10;
 
-/// What a subscription can choose clients by.
+/// The client attributes that a subscription can match on.
 const ATTRIBUTES: [&str; 6] = [
     "client_id",
     "client_instance_id",
@@ -25,22 +25,23 @@ const ATTRIBUTES: [&str; 6] = [
     "client_source_port",
 ];
 
-/// A subscription.
+/// The settings of one client metrics subscription.
 #[derive(Clone, Debug)]
 pub struct ClientMetricsSettings {
-    /// How often a client sends.
+    /// The push interval.
     pub interval: Duration,
-    /// The beginnings of the names of what it sends; `*` is all.
+    /// Name prefixes of the metrics to push; `*` selects all.
     pub metrics: Vec<String>,
-    /// Patterns for attributes of the client; all have to match.
+    /// Pairs of client attribute and pattern. A client must match all of them.
     patterns: Vec<(String, Regex)>,
 }
 
 impl ClientMetricsSettings {
-    /// Resolves a subscription's own settings, as Kafka does when they are written.
+    /// Validates and resolves a subscription's settings, as Kafka does when they are altered.
     ///
     /// # Errors
-    /// The first setting that cannot be.
+    ///
+    /// Returns the first unknown or invalid setting.
     pub fn resolve(own: &BTreeMap<String, String>) -> Result<Self, SettingError> {
         let known = definitions::client_metrics_settings();
         let unknown = own.keys().find(|name| known.iter().all(|row| row.name != **name));
@@ -65,7 +66,8 @@ impl ClientMetricsSettings {
         Ok(settings)
     }
 
-    /// Whether the subscription is for a client, whose attributes are asked for by name.
+    /// Whether the subscription applies to a client. `attribute` looks up a client attribute by
+    /// name.
     pub fn matches<'a>(&self, attribute: impl Fn(&str) -> Option<&'a str>) -> bool {
         let matches = |(name, pattern): &(String, Regex)| {
             attribute(name).is_some_and(|value| pattern.is_match(value))
@@ -83,7 +85,7 @@ fn checked_interval(name: &str, interval: i64) -> Result<Duration, SettingError>
     Ok(Duration::from_millis(interval.unsigned_abs()))
 }
 
-/// `attribute=pattern`, the pattern for the whole of the attribute.
+/// Parses `attribute=pattern`. The pattern must match the entire attribute value.
 fn pattern(name: &str, item: &str) -> Result<(String, Regex), SettingError> {
     let refused = || {
         let names = ATTRIBUTES.join(", ");

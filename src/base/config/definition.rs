@@ -1,29 +1,29 @@
-//! What is known of one setting, and the constructors that the tables are written with.
+//! The definition of a setting, and the constructors used in the settings tables.
 
-/// The type of a setting's value, as Kafka names it to clients.
+/// The type of a setting's value, as DescribeConfigs reports it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// `true` or `false` in any case.
+    /// `true` or `false`, case-insensitive.
     Boolean,
     Text,
-    /// A whole number of 32 bits.
+    /// A 32-bit integer.
     Int,
-    /// A whole number of 16 bits.
+    /// A 16-bit integer.
     Short,
-    /// A whole number of 64 bits.
+    /// A 64-bit integer.
     Long,
-    /// A number with a fraction.
+    /// A floating-point number.
     Double,
-    /// Texts with commas between them.
+    /// Comma-separated strings.
     List,
     /// The name of a Java class.
     Class,
-    /// A text that is never shown.
+    /// A string that is never displayed.
     Password,
 }
 
 impl Kind {
-    /// The range of a whole number of this kind; none for other kinds.
+    /// The range of an integer kind; `None` for other kinds.
     pub(super) fn whole_range(self) -> Option<(i64, i64)> {
         match self {
             Self::Short => Some((i16::MIN.into(), i16::MAX.into())),
@@ -34,45 +34,39 @@ impl Kind {
     }
 }
 
-/// Which values of its kind a setting may have.
+/// A constraint on a setting's value, in addition to its type.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Allowed {
     Any,
-    /// Whole numbers in a range, both ends included.
+    /// Integers in an inclusive range.
     Whole {
-        /// The smallest.
         from: i64,
-        /// The largest.
         to: i64,
     },
-    /// Whole numbers in a range, or one other.
+    /// Integers in an inclusive range, or the single value `or`.
     WholeOr {
-        /// The smallest.
         from: i64,
-        /// The largest.
         to: i64,
         or: i64,
     },
-    /// Numbers in a range, both ends included.
+    /// Floating-point numbers in an inclusive range.
     Number {
-        /// The smallest.
         from: f64,
-        /// The largest.
         to: f64,
     },
-    /// One of these texts.
+    /// One of the listed strings.
     OneOf(&'static [&'static str]),
-    /// One of these texts, in any case.
+    /// One of the listed strings, case-insensitive.
     OneOfAnyCase(&'static [&'static str]),
-    /// A list with at least one item and none that is empty.
+    /// A non-empty list of non-empty items.
     Items,
-    /// A list without an item that is empty.
+    /// A possibly empty list of non-empty items.
     ItemsOrNone,
-    /// At least one of these items.
+    /// A non-empty subset of the listed items.
     SomeOf(&'static [&'static str]),
-    /// Any of these items, or none.
+    /// A possibly empty subset of the listed items.
     SomeOfOrNone(&'static [&'static str]),
-    /// A text with at least one character.
+    /// A non-empty string.
     NotEmpty,
     /// A list of `partition:broker`, or `*`.
     ThrottledReplicas,
@@ -81,7 +75,7 @@ pub enum Allowed {
 }
 
 impl Allowed {
-    /// Whether these are lists whose items count once each, however often they are given.
+    /// Whether the value is a list with set semantics, in which duplicates are ignored.
     pub(super) fn is_set(self) -> bool {
         matches!(self, Self::Items | Self::ItemsOrNone | Self::SomeOf(_) | Self::SomeOfOrNone(_))
     }
@@ -92,29 +86,31 @@ impl Allowed {
 pub enum Update {
     /// Only with a restart.
     ReadOnly,
-    /// While the broker runs, for each broker by itself.
+    /// At runtime, per broker only.
     PerBroker,
-    /// While the broker runs, for one broker or for all.
+    /// At runtime, per broker or cluster-wide.
     ClusterWide,
     /// At any time: settings of topics, groups and clients.
     Dynamic,
 }
 
-/// Whether a setting does anything here.
+/// Whether Millstream implements a setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// It does what its documentation says.
+    /// The setting works as documented.
     Effective,
-    /// It is accepted, kept and described, and does nothing, for this reason. Never a setting that
-    /// protects something or changes what others mean: those are [`Effect::Refused`].
+    /// The setting is accepted, stored and described, but ignored for the given reason. Settings
+    /// that protect something or change the meaning of other settings must use [`Effect::Refused`]
+    /// instead.
     NoEffect(&'static str),
-    /// What it asks for does not exist here, and clients would be served without it: only the
-    /// `harmless` values are accepted, and all others are refused with the `way_out`.
+    /// The feature is not implemented, and ignoring the setting would silently serve clients
+    /// without it. Only the `harmless` values are accepted; others are rejected with the message
+    /// `way_out`.
     Refused { harmless: &'static [&'static str], way_out: &'static str },
 }
 
 impl Effect {
-    /// Why a value is refused, and what to do about it; none if it is accepted.
+    /// The error message for a rejected value; `None` if the value is accepted.
     pub(super) fn refusal(self, value: &str) -> Option<&'static str> {
         match self {
             Self::Refused { harmless, way_out } if !harmless.contains(&value) => Some(way_out),
@@ -126,36 +122,32 @@ impl Effect {
 /// A broker setting that another setting defaults to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Inherited {
-    /// The broker setting's name.
     pub name: &'static str,
-    /// What its value is multiplied with: hours and minutes become milliseconds.
+    /// Multiplier that converts the broker's value from hours or minutes to milliseconds.
     pub factor: i64,
 }
 
-/// What is known of one setting.
+/// The definition of one setting.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Definition {
     pub name: &'static str,
-    /// The type of its value.
     pub kind: Kind,
-    /// Its default as text; none where it is null, or computed at start.
+    /// The default as text; `None` if it is null or computed at startup.
     pub default: Option<&'static str>,
-    /// Which values it may have.
     pub allowed: Allowed,
-    /// When it may change.
     pub update: Update,
-    /// Whether it does anything here.
     pub effect: Effect,
-    /// What it means, in one sentence.
+    /// A one-sentence description.
     pub documentation: &'static str,
-    /// For topics and groups: the broker settings it defaults to, the first that is set.
+    /// For topic and group settings: the broker settings that supply the default. The first one
+    /// that is set wins.
     pub inherited: &'static [Inherited],
-    /// Whether Kafka describes it only where it is set.
+    /// If true, DescribeConfigs lists the setting only when it is set, as in Kafka.
     pub internal: bool,
 }
 
 impl Definition {
-    /// Whether its value is never shown.
+    /// Whether the value is a secret that must never be displayed.
     pub fn is_sensitive(&self) -> bool {
         self.kind == Kind::Password
     }
@@ -166,7 +158,7 @@ impl Definition {
     }
 }
 
-/// A setting of brokers.
+/// Defines a broker setting.
 pub(super) const fn row(
     name: &'static str,
     kind: Kind,
@@ -180,7 +172,7 @@ pub(super) const fn row(
     Definition { name, kind, default, allowed, update, effect, documentation, inherited, internal }
 }
 
-/// A setting of topics, groups or clients, with the broker settings it defaults to.
+/// Defines a topic, group or client setting, with the broker settings it defaults to.
 pub(super) const fn inheriting(
     name: &'static str,
     kind: Kind,
@@ -194,27 +186,27 @@ pub(super) const fn inheriting(
     Definition { name, kind, default, allowed, update, effect, documentation, inherited, internal }
 }
 
-/// Whole numbers that are not below `from`.
+/// Allows integers of at least `from`.
 pub(super) const fn from(from: i64) -> Allowed {
     Allowed::Whole { from, to: i64::MAX }
 }
 
-/// Whole numbers in a range, both ends included.
+/// Allows integers in an inclusive range.
 pub(super) const fn between(from: i64, to: i64) -> Allowed {
     Allowed::Whole { from, to }
 }
 
-/// The broker setting of that name as it stands.
+/// Inherits a broker setting without unit conversion.
 pub(super) const fn same(name: &'static str) -> Inherited {
     Inherited { name, factor: 1 }
 }
 
-/// A broker setting in minutes for one in milliseconds.
+/// Inherits a broker setting in minutes, converted to milliseconds.
 pub(super) const fn minutes(name: &'static str) -> Inherited {
     Inherited { name, factor: 60_000 }
 }
 
-/// A broker setting in hours for one in milliseconds.
+/// Inherits a broker setting in hours, converted to milliseconds.
 pub(super) const fn hours(name: &'static str) -> Inherited {
     Inherited { name, factor: 3_600_000 }
 }

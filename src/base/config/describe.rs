@@ -1,5 +1,5 @@
-//! What DescribeConfigs answers: each setting with its value, where that comes from, and what else
-//! it could come from, as Kafka 4.3 describes them.
+//! The content of DescribeConfigs responses, as in Kafka 4.3: each setting's value, source and
+//! synonyms.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,65 +12,64 @@ use super::layers::Layers;
 use super::topic;
 use super::value::Value;
 
-/// Comes before the reason in the documentation of a setting that has no effect.
+/// Precedes the reason in the documentation of a setting that has no effect.
 pub const NO_EFFECT: &str = "No effect here: ";
-/// The setting of a broker that says which version runs there.
+/// A read-only broker setting that reports the Millstream version.
 pub const VERSION: &str = "millstream.version";
-/// The settings of a broker that count, during a shortage of memory for transactional ids, the ids that
-/// expired early and the refused requests. A request has to name exactly these two.
+/// Read-only broker settings that report two counters while memory for transactional ids is short:
+/// ids that expired early, and rejected requests. A request must name exactly these two.
 pub const ID_SHORTAGE: [&str; 2] =
     ["millstream.transactional.ids.expired.early", "millstream.transactional.ids.refused"];
 
-/// Where a value comes from, the strongest first.
+/// The source of a value, in descending order of precedence.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Source {
-    /// The topic's own settings.
+    /// A topic override.
     Topic,
-    /// The group's own settings.
+    /// A group override.
     Group,
-    /// The subscription's own settings.
+    /// A setting of a client metrics subscription.
     ClientMetrics,
-    /// What was altered for this broker.
+    /// A dynamic value for this broker.
     DynamicBroker,
-    /// What was altered for all brokers.
+    /// A dynamic cluster-wide default.
     DynamicDefault,
-    /// The file or the command line.
+    /// The configuration file or the command line.
     Static,
-    /// The table.
+    /// The built-in default.
     Default,
 }
 
-/// A value that a setting has from one source, whether it counts or not.
+/// A setting's value from one source, whether or not that value takes effect.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Synonym {
-    /// The name under which it is given there.
+    /// The setting's name in that source.
     pub name: String,
-    /// The value; none where it is sensitive.
+    /// `None` if the value is sensitive.
     pub value: Option<String>,
     pub source: Source,
 }
 
-/// A setting as it is described.
+/// One entry of a DescribeConfigs response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Described {
     pub name: String,
-    /// Its value; none where it is null or sensitive.
+    /// `None` if the value is null or sensitive.
     pub value: Option<String>,
-    /// Where the value comes from.
     pub source: Source,
-    /// Whether it can only be changed with a restart.
+    /// Whether a change requires a restart.
     pub read_only: bool,
-    /// Whether its value is never shown.
+    /// Whether the value is withheld as a secret.
     pub sensitive: bool,
-    /// The type of its value; none where the setting is unknown.
+    /// `None` if the setting is unknown.
     pub kind: Option<Kind>,
-    /// All values it could have, the one that counts first.
+    /// The values from all sources, in descending order of precedence.
     pub synonyms: Vec<Synonym>,
-    /// What it means, where that is known.
+    /// `None` if the setting is unknown.
     pub documentation: Option<Cow<'static, str>>,
 }
 
-/// Describes the settings of one broker whose names are `wanted`.
+/// Describes the broker settings whose names pass the `wanted` filter.
 pub fn describe_broker(settings: &BrokerSettings, wanted: impl Fn(&str) -> bool) -> Vec<Described> {
     let layers = settings.layers();
     let mut names = BTreeSet::new();
@@ -94,7 +93,7 @@ fn version() -> Described {
     }
 }
 
-/// Describes what was altered for all brokers, as far as the names are `wanted`.
+/// Describes the dynamic cluster-wide defaults whose names pass the `wanted` filter.
 pub fn describe_broker_defaults(
     settings: &BrokerSettings,
     wanted: impl Fn(&str) -> bool,
@@ -114,7 +113,7 @@ pub fn describe_broker_defaults(
         .collect()
 }
 
-/// Describes the settings of one topic whose names are `wanted`.
+/// Describes the topic settings whose names pass the `wanted` filter.
 pub fn describe_topic(
     settings: &BrokerSettings,
     overrides: &BTreeMap<String, String>,
@@ -141,7 +140,7 @@ pub fn describe_topic(
     all.filter(|definition| wanted(definition.name)).map(describe).collect()
 }
 
-/// Describes the settings of one group whose names are `wanted`.
+/// Describes the group settings whose names pass the `wanted` filter.
 pub fn describe_group(
     settings: &BrokerSettings,
     overrides: &BTreeMap<String, String>,
@@ -162,7 +161,7 @@ pub fn describe_group(
     all.filter(|definition| wanted(definition.name)).map(describe).collect()
 }
 
-/// Describes the settings of a subscription to clients' metrics whose names are `wanted`.
+/// Describes the client metrics settings whose names pass the `wanted` filter.
 pub fn describe_client_metrics(
     overrides: &BTreeMap<String, String>,
     wanted: impl Fn(&str) -> bool,
@@ -200,8 +199,8 @@ fn known(definition: &Definition, value: Option<String>, synonyms: Vec<Synonym>)
     }
 }
 
-/// A broker's setting under any name, known or not. Settings of single listeners cannot be altered,
-/// and what is unknown may be a secret.
+/// Describes a broker setting, known or not. Per-listener settings are reported as read-only, and
+/// unknown settings as sensitive, because they may hold secrets.
 fn of_broker(layers: &Layers, name: &str) -> Described {
     let synonyms = of_layers(layers, name);
     match definitions::broker_setting(name) {
@@ -227,8 +226,8 @@ fn of_broker(layers: &Layers, name: &str) -> Described {
     }
 }
 
-/// What a broker's setting is given by each layer, under its own name and its synonyms. Kafka
-/// leaves out what stands in front of the setting's own name, although that may be what counts.
+/// Lists each layer's value for a broker setting and its synonyms. As in Kafka, entries before the
+/// first one with the setting's own name are omitted, even if they take effect.
 fn of_layers(layers: &Layers, name: &str) -> Vec<Synonym> {
     let names = definitions::synonyms(name);
     let mut synonyms = Vec::new();
@@ -252,7 +251,7 @@ fn of_layers(layers: &Layers, name: &str) -> Vec<Synonym> {
     synonyms
 }
 
-/// What a topic, group or subscription itself says, in Kafka's own form.
+/// The override of a topic, group or subscription, if any, in Kafka's canonical form.
 fn own(
     overrides: &BTreeMap<String, String>,
     definition: &Definition,
@@ -272,7 +271,7 @@ fn default_synonym(name: &str, default: Option<&str>) -> Option<Synonym> {
     Some(Synonym { name: name.to_owned(), value, source: Source::Default })
 }
 
-/// `flush.messages=1` stands in for `ack.durability=disk`, also where it is the broker's.
+/// `flush.messages=1` implies `ack.durability=disk`, even if inherited from the broker.
 fn flush_as_durability(layers: &Layers, overrides: &BTreeMap<String, String>) -> Option<Synonym> {
     let definition = definitions::topic_setting("flush.messages").expect("a topic setting");
     let mut given = own(overrides, definition, Source::Topic);
@@ -281,7 +280,7 @@ fn flush_as_durability(layers: &Layers, overrides: &BTreeMap<String, String>) ->
     given.into_iter().next().filter(|counts| counts.value.as_deref().is_some_and(is_one))
 }
 
-/// The value in the form in which Kafka shows it. What cannot be read any more is shown as it is.
+/// Formats a value as Kafka displays it. Text that no longer parses is returned unchanged.
 fn canonical(definition: &Definition, text: &str) -> String {
     Value::parse(definition, text).map_or_else(|_| text.to_owned(), |value| value.to_string())
 }

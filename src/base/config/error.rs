@@ -1,4 +1,4 @@
-//! What is wrong with a setting, in words for the person who wrote it.
+//! Errors and notices about settings, worded for the operator.
 
 use core::fmt;
 use std::sync::Arc;
@@ -6,29 +6,29 @@ use std::sync::Arc;
 use super::providers::Provided;
 use super::typing;
 
-/// Longer values are cut where they are shown.
+/// Names and values longer than this are truncated in messages.
 const SHOWN_CHARACTERS_MAX: usize = 80;
-/// So are problems, which may name a part of a value.
+/// Problem descriptions are truncated too, because they may quote part of a value.
 const PROBLEM_CHARACTERS_MAX: usize = 1000;
 
-/// Where a setting was given.
+/// Where a setting was configured.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Place {
     File {
-        /// The file's name as it was given.
+        /// The file's path, as the operator wrote it.
         file: Arc<str>,
-        /// The line, from 1.
+        /// The 1-based line number.
         line: u32,
     },
     CommandLine,
-    /// In a request of a client.
+    /// In a client request.
     Request,
-    /// Nowhere: it is a default.
+    /// Not configured: the value is a default.
     Default,
 }
 
 impl Place {
-    /// How far from who reads an error the place is, that of a request being the nearest.
+    /// Ranks places by their distance from the reader of an error; a request is the nearest.
     pub(super) fn distance(&self) -> u8 {
         match self {
             Self::Request => 0,
@@ -49,15 +49,14 @@ impl fmt::Display for Place {
     }
 }
 
-/// A setting that cannot be accepted. Kafka's code for it is INVALID_CONFIG.
+/// An invalid setting. Maps to Kafka's `INVALID_CONFIG`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SettingError {
-    /// Where it was given.
     pub place: Place,
     pub name: String,
-    /// Its value; none where the value does not matter or must not be shown.
+    /// `None` if the value is irrelevant or must not be displayed.
     pub value: Option<String>,
-    /// What is wrong, or what was expected instead.
+    /// A description of the mistake or of the expected value.
     pub problem: String,
 }
 
@@ -80,7 +79,7 @@ impl fmt::Display for SettingError {
 
 impl core::error::Error for SettingError {}
 
-/// Everything that is wrong with a broker's settings.
+/// All errors found in a broker's settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SettingErrors(pub Vec<SettingError>);
 
@@ -102,41 +101,36 @@ impl fmt::Display for SettingErrors {
 
 impl core::error::Error for SettingErrors {}
 
-/// Something to tell the person who started the broker, once.
+/// A warning about a setting, shown to the operator once at startup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Notice {
     /// No setting has this name.
     Unknown {
-        /// Where it was given.
         place: Place,
         name: String,
-        /// The name that was probably meant.
+        /// The closest known name, offered as a suggestion.
         nearest: Option<&'static str>,
     },
-    /// The setting is accepted and does nothing.
+    /// The setting is accepted but has no effect.
     NoEffect {
-        /// Where it was given.
         place: Place,
-        /// The setting's name, or the part of its value that does nothing.
+        /// The setting's name, or the part of its value that has no effect.
         what: String,
-        /// Why it does nothing.
         reason: &'static str,
     },
-    /// The setting is given again further down, and that counts.
+    /// A later line of the file overrides this occurrence of the setting.
     Duplicate {
-        /// Where it was given first.
+        /// The overridden occurrence.
         place: Place,
-        /// The setting's name.
         name: String,
-        /// The line that counts.
+        /// The number of the line that takes effect.
         counts: u32,
     },
-    /// The value is accepted, and probably does something else than was meant.
+    /// The value is accepted, but is probably a mistake.
     Doubtful(SettingError),
 }
 
 impl Notice {
-    /// Where the setting was given.
     pub fn place(&self) -> &Place {
         match self {
             Self::Unknown { place, .. }
@@ -146,7 +140,7 @@ impl Notice {
         }
     }
 
-    /// Leaves out what config providers gave.
+    /// Redacts values that came from config providers.
     pub(super) fn hide(&mut self, provided: &Provided) {
         match self {
             Self::NoEffect { what, .. } => *what = provided.hide_in(core::mem::take(what)),
@@ -173,7 +167,7 @@ impl fmt::Display for Notice {
     }
 }
 
-/// What to say of an unknown name.
+/// The message for an unknown setting name.
 pub(super) fn unknown(nearest: Option<&str>) -> String {
     match nearest {
         Some(nearest) => format!("unknown setting; did you mean {nearest}?"),
@@ -185,7 +179,7 @@ fn shown(text: &str) -> String {
     shown_to(text, SHOWN_CHARACTERS_MAX)
 }
 
-/// The text on one line and of bounded length, with escapes for what cannot be seen.
+/// Truncates `text` and escapes invisible characters, so that it prints on one line.
 fn shown_to(text: &str, characters_max: usize) -> String {
     let mut shown = String::new();
     for (count, character) in text.chars().enumerate() {

@@ -1,4 +1,4 @@
-//! A group's settings: its own over the broker's.
+//! Group settings: per-group overrides on top of the broker's defaults.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use super::layers::Layers;
 use super::reader::{self, Found, Reader};
 use super::topic::inherited;
 
-/// Settings that a broker keeps in a range: `kind.setting` lies between its `group.kind.min.setting`
+/// Group settings that the broker bounds: `kind.setting` must lie between `group.kind.min.setting`
 /// and `group.kind.max.setting`.
 pub(super) const RANGED: &[&str] = &[
     "consumer.session.timeout.ms",
@@ -29,62 +29,56 @@ pub(super) const RANGED: &[&str] = &[
     "streams.assignment.interval.ms",
 ];
 
-/// The kinds of groups whose session has to outlast the heartbeats.
+/// The group types whose session timeout must exceed the heartbeat interval.
 pub(super) const WITH_SESSIONS: &[&str] = &["consumer", "share", "streams"];
 
-/// What all kinds of groups have.
+/// Settings common to consumer, share and streams groups.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemberSettings {
-    /// How long the group waits for a silent member.
+    /// How long the group keeps a member that sends no heartbeats.
     pub session_timeout: Duration,
-    /// How often members send heartbeats.
     pub heartbeat_interval: Duration,
     /// The shortest time between two assignments.
     pub assignment_interval: Duration,
 }
 
-/// Where a share group begins in a partition it has no state of.
+/// Where a share group starts in a partition for which it has no state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OffsetReset {
     /// At the first record.
     Earliest,
-    /// Behind the last record.
+    /// After the last record.
     Latest,
-    /// At the first record that is not older than this.
+    /// At the first record that is at most this old.
     ByDuration(Duration),
 }
 
-/// A share group's settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ShareGroupSettings {
-    /// Sessions, heartbeats, assignments.
     pub members: MemberSettings,
-    /// How long a delivered record is reserved for its consumer.
+    /// How long a delivered record is locked for its consumer.
     pub record_lock: Duration,
-    /// How often a record is delivered at most.
+    /// Maximum number of delivery attempts per record.
     pub deliveries_max: u32,
-    /// Records of a partition that may be reserved at a time.
+    /// Maximum number of locked records per partition.
     pub record_locks_max: u32,
-    /// Where the group begins in a partition it has no state of.
     pub offset_reset: OffsetReset,
-    /// Whether records of transactions that have not ended are held back.
+    /// Whether records of open transactions are withheld.
     pub read_committed: bool,
-    /// Whether a consumer may prolong its reservation of a record.
+    /// Whether a consumer may renew its lock on a record.
     pub renewable: bool,
 }
 
-/// A streams group's settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StreamsGroupSettings {
-    /// Sessions, heartbeats, assignments.
     pub members: MemberSettings,
     /// How long a new group waits for more members.
     pub initial_rebalance_delay: Duration,
-    /// Standby copies of each task.
+    /// Number of standby replicas per task.
     pub standby_replicas: u32,
 }
 
-/// Everything a group's settings amount to, whichever kind of group it is.
+/// A group's resolved settings, for every group type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct GroupSettings {
     pub consumer: MemberSettings,
@@ -93,11 +87,12 @@ pub struct GroupSettings {
 }
 
 impl GroupSettings {
-    /// Resolves a group's own settings over those of the broker, as Kafka does when they are
-    /// written. Names have to be known.
+    /// Validates a group's overrides and resolves them against the broker's settings, as Kafka does
+    /// when they are altered.
     ///
     /// # Errors
-    /// The first setting that cannot be; Kafka's code for it is INVALID_CONFIG.
+    ///
+    /// Returns the first unknown or invalid setting (`INVALID_CONFIG`).
     pub fn resolve(
         overrides: &BTreeMap<String, String>,
         broker: &BrokerSettings,
@@ -127,7 +122,7 @@ impl GroupSettings {
     }
 }
 
-/// The value of a group's setting: its own, the broker's, or the default.
+/// Looks up a group setting: the override, else the broker's value, else the default.
 pub(super) fn value_of(
     layers: &Layers,
     overrides: &BTreeMap<String, String>,

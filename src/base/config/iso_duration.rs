@@ -1,12 +1,12 @@
-//! Durations in the form of ISO 8601 that Java reads: days to seconds, such as `P1DT2H3M4.5S`.
+//! Parses the ISO 8601 durations that Java accepts: days to seconds, such as `P1DT2H3M4.5S`.
 
 use core::time::Duration;
 
-/// Seconds of a unit, by its letter, the largest first.
+/// Unit letters with their lengths in seconds, largest first.
 const DATE_UNITS: &[(char, u64)] = &[('D', 86_400)];
 const TIME_UNITS: &[(char, u64)] = &[('H', 3_600), ('M', 60), ('S', 1)];
 
-/// The duration that the text stands for. Negative ones are refused.
+/// Parses a duration. Returns `None` if it is malformed or negative.
 pub(super) fn parse(text: &str) -> Option<Duration> {
     let text = text.strip_prefix('+').unwrap_or(text).to_ascii_uppercase();
     let text = text.strip_prefix('P')?;
@@ -19,7 +19,7 @@ pub(super) fn parse(text: &str) -> Option<Duration> {
     sum(date, DATE_UNITS)?.checked_add(sum(time, TIME_UNITS)?)
 }
 
-/// Numbers with their units, each unit at most once and in order.
+/// Sums a sequence of numbers with units. Each unit may appear at most once, and in order.
 fn sum(mut text: &str, units: &[(char, u64)]) -> Option<Duration> {
     let mut total = Duration::ZERO;
     for (letter, seconds) in units {

@@ -1,5 +1,5 @@
-//! The values that a broker was given, in layers: its file and command line below, what was
-//! altered for all brokers above, what was altered for this one on top.
+//! A broker's raw configuration values, in layers. In ascending precedence: the file and command
+//! line, dynamic cluster-wide defaults, and dynamic values for this broker.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -10,23 +10,23 @@ use super::error::Place;
 use super::providers::Provided;
 use super::reader::Found;
 
-/// A value as it was given.
+/// An unparsed value and its origin.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Given {
     pub(super) text: String,
     pub(super) place: Place,
 }
 
-/// All layers of one broker, and what they amount to.
+/// All configuration layers of one broker, and the effective values.
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct Layers {
-    /// Defaults that depend on the machine.
+    /// Defaults that depend on the machine or on other settings.
     computed: BTreeMap<&'static str, String>,
     fixed: BTreeMap<String, Given>,
     for_all: BTreeMap<String, String>,
     for_this: BTreeMap<String, String>,
     effective: BTreeMap<String, Given>,
-    /// What of `fixed` comes from config providers.
+    /// The values in `fixed` that came from config providers.
     provided: Provided,
 }
 
@@ -40,7 +40,7 @@ impl Layers {
         Self { computed, fixed, effective, provided, ..Self::default() }
     }
 
-    /// The same file and command line under other alterations.
+    /// Returns a copy with the two dynamic layers replaced.
     pub(super) fn altered(
         &self,
         for_all: &BTreeMap<String, String>,
@@ -48,7 +48,7 @@ impl Layers {
     ) -> Self {
         let mut effective = self.fixed.clone();
         for (name, text) in for_all.iter().chain(for_this) {
-            // `log.retention.ms` set while running has to win over `log.retention.hours`.
+            // A dynamic `log.retention.ms` must override `log.retention.hours`.
             for synonym in definitions::hidden_by(name) {
                 effective.remove(*synonym);
             }
@@ -60,7 +60,7 @@ impl Layers {
         Self { computed, fixed, for_all, for_this, effective, provided: self.provided.clone() }
     }
 
-    /// The same over another default.
+    /// Returns a copy with a different default for `name`.
     #[cfg(feature = "simulation")]
     pub(super) fn with_default(&self, name: &'static str, text: String) -> Self {
         let mut layers = self.clone();
@@ -68,28 +68,28 @@ impl Layers {
         layers
     }
 
-    /// What counts of everything that was given.
+    /// The effective value of each explicitly configured setting.
     pub(super) fn effective(&self) -> impl Iterator<Item = (&str, &Given)> {
         self.effective.iter().map(|(name, given)| (name.as_str(), given))
     }
 
-    /// The value of a setting that counts, if it was given.
+    /// The effective value of a setting, if it was configured explicitly.
     pub(super) fn given(&self, name: &str) -> Option<&Given> {
         self.effective.get(name)
     }
 
-    /// The default of a setting; none where it is null.
+    /// The default of a setting; `None` if it is null.
     pub(super) fn default_of(&self, definition: &Definition) -> Option<&str> {
         self.computed.get(definition.name).map(String::as_str).or(definition.default)
     }
 
-    /// The value of a setting: given, or its default.
+    /// The configured value of a setting, or its default.
     pub(super) fn text(&self, definition: &Definition) -> Option<&str> {
         let given = self.given(definition.name).map(|given| given.text.as_str());
         given.or_else(|| self.default_of(definition))
     }
 
-    /// The value of a setting as a [`Reader`](super::reader::Reader) wants it.
+    /// The value of a setting, in the form that a [`Reader`](super::reader::Reader) needs.
     pub(super) fn found(&self, definition: &'static Definition) -> Option<Found> {
         let (name, text) = (definition.name, self.text(definition)?.to_owned());
         let place = self.given(name).map_or(Place::Default, |given| given.place.clone());
@@ -100,7 +100,7 @@ impl Layers {
         self.fixed.get(name).map(|given| given.text.as_str())
     }
 
-    /// What config providers gave, which no message may show.
+    /// The values from config providers, which must not appear in any message.
     pub(super) fn provided(&self) -> &Provided {
         &self.provided
     }
@@ -114,7 +114,7 @@ impl Layers {
     }
 }
 
-/// Only names: among the values are passwords.
+/// Prints names only, because the values include passwords.
 impl fmt::Debug for Layers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.effective.keys()).finish()

@@ -1,4 +1,4 @@
-//! Listeners: `name://host:port`, what they speak, and what clients are told of them.
+//! Listeners: their `name://host:port` addresses, security protocols and advertised addresses.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 const CONTROLLERS: &str = "controller.listener.names";
 const REPLACED: &str = "the command line has other listeners";
 
-/// What a listener speaks.
+/// The security protocol of a listener.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SecurityProtocol {
     /// Neither encryption nor authentication.
@@ -23,7 +23,7 @@ pub enum SecurityProtocol {
 }
 
 impl SecurityProtocol {
-    /// The protocol that Kafka calls so.
+    /// Parses Kafka's name for a protocol, ignoring case.
     pub fn from_name(name: &str) -> Option<Self> {
         match name.to_ascii_uppercase().as_str() {
             "PLAINTEXT" => Some(Self::Plaintext),
@@ -34,7 +34,7 @@ impl SecurityProtocol {
         }
     }
 
-    /// What Kafka calls it.
+    /// Kafka's name for the protocol.
     pub fn name(self) -> &'static str {
         match self {
             Self::Plaintext => "PLAINTEXT",
@@ -48,16 +48,16 @@ impl SecurityProtocol {
 /// An address with the name of its listener.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Endpoint {
-    /// The listener's name, in capitals.
+    /// The listener's name, in upper case.
     pub name: String,
-    /// A host name or an address without brackets; empty where none was given.
+    /// A host name, or an IP address without brackets. Empty if omitted.
     pub host: String,
-    /// The port; 0 lets the system choose one.
+    /// Port 0 lets the OS choose one.
     pub port: u16,
 }
 
 impl Endpoint {
-    /// Reads `name://host:port`.
+    /// Parses `name://host:port`.
     pub fn parse(text: &str) -> Option<Self> {
         let (name, address) = text.rsplit_once("://")?;
         let (host, port) = address.rsplit_once(':')?;
@@ -74,37 +74,36 @@ impl Endpoint {
         Some(Self { name: name.to_uppercase(), host: host.to_owned(), port })
     }
 
-    /// Whether it stands for all interfaces, so that no client can connect to it as it is.
+    /// Whether the host means all interfaces, and so is not an address that clients can connect to.
     pub fn is_wildcard(&self) -> bool {
         matches!(self.host.as_str(), "" | "0.0.0.0" | "::")
     }
 }
 
-/// Reads `host:port`.
+/// Parses `host:port`.
 pub fn parse_address(text: &str) -> Option<Address> {
     let Endpoint { name, host, port } = Endpoint::parse(&format!("-://{text}"))?;
     (name == "-" && !host.is_empty()).then_some(Address { host, port })
 }
 
-/// A listener for clients, or of the controller.
+/// A client listener or a controller listener.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Listener {
     pub endpoint: Endpoint,
-    /// What it speaks.
     pub protocol: SecurityProtocol,
-    /// Where clients are told to connect to; none where they are not told of it. A wildcard stands
-    /// for the name of the machine, port 0 for the port that was bound.
+    /// The address given to clients; `None` if the listener is not advertised. A wildcard host
+    /// stands for the machine's host name, and port 0 for the bound port.
     pub advertised: Option<Endpoint>,
 }
 
 /// The listeners of a node.
 pub(super) struct Listeners {
     pub(super) for_clients: Vec<Listener>,
-    /// In the order of their names; advertised only if `advertised.listeners` has them.
+    /// Ordered as in `controller_names`. Advertised only if listed in `advertised.listeners`.
     pub(super) for_controller: Vec<Listener>,
-    /// At least one.
+    /// Never empty.
     pub(super) controller_names: Vec<String>,
-    /// What this node has to speak to controllers.
+    /// The protocol that this node uses to connect to controllers.
     pub(super) controller_protocol: SecurityProtocol,
 }
 
@@ -146,7 +145,7 @@ pub(super) fn listeners(
     })
 }
 
-/// The addresses of one setting, whose names differ.
+/// Parses the endpoints of one setting and checks that their names are unique.
 fn endpoints(reader: &Reader<'_>, setting: &str) -> Result<Vec<Endpoint>, SettingError> {
     let mut endpoints = Vec::<Endpoint>::new();
     for text in reader.list(setting)? {
@@ -163,7 +162,7 @@ fn endpoints(reader: &Reader<'_>, setting: &str) -> Result<Vec<Endpoint>, Settin
     Ok(endpoints)
 }
 
-/// Two listeners may share a port only where one has an IPv4 address and the other an IPv6 one.
+/// Checks that no two listeners share a port, unless one is IPv4 and the other IPv6.
 fn check_ports(reader: &Reader<'_>, endpoints: &[Endpoint]) -> Result<(), SettingError> {
     let is_v4 = |endpoint: &Endpoint| endpoint.host.parse::<core::net::Ipv4Addr>().is_ok();
     let is_v6 = |endpoint: &Endpoint| endpoint.host.parse::<core::net::Ipv6Addr>().is_ok();
@@ -181,7 +180,7 @@ fn check_ports(reader: &Reader<'_>, endpoints: &[Endpoint]) -> Result<(), Settin
     Ok(())
 }
 
-/// What clients are told where `advertised.listeners` says it.
+/// Reads and validates `advertised.listeners`. Returns `None` if no entry applies.
 fn advertised(
     reader: &Reader<'_>,
     endpoints: &[Endpoint],
@@ -211,13 +210,13 @@ fn advertised(
     Ok((!advertised.is_empty()).then_some(advertised))
 }
 
-/// Whether `listeners` comes from the command line and this setting from the file, which may then speak
-/// of listeners that are not there.
+/// Whether `listeners` comes from a source that overrides the source of `setting` (the command line
+/// over the file), so that `setting` may name listeners that do not exist.
 fn replaces(reader: &Reader<'_>, setting: &str) -> bool {
     reader.place("listeners").distance() < reader.place(setting).distance()
 }
 
-/// What listeners speak, by name.
+/// The security protocol of each listener name.
 struct Protocols {
     by_name: BTreeMap<String, SecurityProtocol>,
     controllers: Vec<String>,
@@ -247,9 +246,9 @@ impl Protocols {
         self.by_name.get(name).copied().unwrap_or(SecurityProtocol::Plaintext)
     }
 
-    /// What a listener for clients speaks. Only what can be served passes.
+    /// The protocol of a client listener. Rejects protocols that are not supported.
     fn of(&self, reader: &Reader<'_>, name: &str) -> Result<SecurityProtocol, SettingError> {
-        // The file's map may not have it: then it speaks the protocol whose name it has.
+        // The file's map may lack a command-line listener: its name then gives the protocol.
         let by_itself =
             || SecurityProtocol::from_name(name).filter(|_| replaces(reader, PROTOCOL_MAP));
         match self.by_name.get(name).copied().or_else(by_itself) {

@@ -1,7 +1,7 @@
-//! Settings of brokers, topics and groups under Kafka's names: which there are, what they mean, how
-//! files and clients give them values, and what all of it amounts to.
+//! Broker, topic and group settings under Kafka's names: their definitions, how values are parsed
+//! from files and requests, and the resolved results.
 //!
-//! Everything comes in as text: nothing here reads a file, the environment or a clock.
+//! All input arrives as text. This module never reads a file, the environment or a clock.
 
 mod alteration;
 mod broker;

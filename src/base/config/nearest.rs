@@ -1,9 +1,10 @@
-//! The known name that an unknown one is closest to.
+//! Suggests the closest known name for a misspelled one.
 
-/// Names longer than this are not compared: nobody mistypes that much.
+/// Longer names are not plausible typos and get no suggestion.
 const NAME_LEN_MAX: usize = 128;
 
-/// The candidate with the fewest changes from `name`, unless it takes too many to be meant.
+/// Returns the candidate with the smallest edit distance from `name`, if it is close enough to be a
+/// plausible typo.
 pub fn nearest<'a>(name: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     if name.len() > NAME_LEN_MAX {
         return None;
@@ -17,7 +18,7 @@ pub fn nearest<'a>(name: &str, candidates: impl Iterator<Item = &'a str>) -> Opt
         .map(|(_, candidate)| candidate)
 }
 
-/// How many bytes to insert, delete, replace or swap with a neighbour.
+/// Edit distance in bytes, counting insertions, deletions, substitutions and adjacent swaps.
 fn distance(from: &[u8], to: &[u8]) -> usize {
     let mut before: Vec<usize> = Vec::new();
     let mut last: Vec<usize> = (0..=to.len()).collect();

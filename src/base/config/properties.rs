@@ -1,8 +1,8 @@
-//! Java's format of property files, in which brokers of Kafka are configured.
+//! Parser for Java properties files, the format of Kafka's broker configuration.
 //!
-//! Java takes each file for Latin-1. People save UTF-8, and mean what they see: so what is UTF-8 is
-//! read as that, and other bytes as Java reads them. Text in Latin-1 that is also UTF-8 does not
-//! occur in practice, and ASCII is the same in both.
+//! Java decodes these files as Latin-1, but most editors save UTF-8. This parser decodes valid
+//! UTF-8 as UTF-8 and all other bytes as Latin-1. In practice, non-ASCII Latin-1 text is never
+//! valid UTF-8.
 
 use core::fmt;
 use core::str::Chars;
@@ -12,43 +12,40 @@ use std::sync::Arc;
 use super::error::Place;
 use crate::types::CollectTree as _;
 
-/// The longest text that is read. Kafka's own files have a few kilobytes.
+/// Maximum file size. Kafka's own files are a few kilobytes.
 const BYTES_MAX: usize = 1 << 20;
 
-/// One property.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Property {
     pub name: String,
-    /// Its value, with the white space behind it.
+    /// The value, including trailing whitespace.
     pub value: String,
-    /// The line it begins on, from 1.
+    /// The 1-based line on which the property starts.
     pub line: u32,
 }
 
-/// Without the value, which may be a password.
+/// Omits the value, which may be a password.
 impl fmt::Debug for Property {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.line, self.name)
     }
 }
 
-/// A file of properties, in its order, with repeated names.
+/// A parsed properties file. Keeps the file's order and duplicate names.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Properties {
     file: Arc<str>,
     properties: Vec<Property>,
-    /// The lines with bytes that were read as Latin-1, in order.
+    /// Sorted numbers of the lines that contain bytes decoded as Latin-1.
     latin1: Vec<u32>,
 }
 
-/// Why a text is no file of properties.
+/// A properties file could not be parsed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PropertiesError {
-    /// The file's name.
     pub file: Arc<str>,
-    /// The line, from 1.
+    /// The 1-based line number.
     pub line: u32,
-    /// What is wrong.
     pub problem: String,
 }
 
@@ -61,11 +58,12 @@ impl fmt::Display for PropertiesError {
 impl core::error::Error for PropertiesError {}
 
 impl Properties {
-    /// Reads the text of a file. Its name is for messages.
+    /// Parses `text`. The name `file` is used only in messages.
     ///
     /// # Errors
-    /// When the text is longer than 1 MiB or holds a `\u` that is not followed by four hexadecimal
-    /// digits or that is half of a pair.
+    ///
+    /// Fails if the text exceeds 1 MiB, or if a `\u` escape lacks four hexadecimal digits or is an
+    /// unpaired surrogate.
     pub fn parse(file: &str, text: &str) -> Result<Self, PropertiesError> {
         let file: Arc<str> = file.into();
         let failed = |line, problem: &str| PropertiesError {
@@ -77,7 +75,7 @@ impl Properties {
             return Err(failed(1, "longer than 1 MiB"));
         }
         let mut properties = Vec::new();
-        // The byte order mark of editors on Windows is not a part of the first name.
+        // Windows editors add a byte order mark, which is not part of the first name.
         for (line, text) in logical_lines(text.strip_prefix('\u{feff}').unwrap_or(text)) {
             let (name, value) = split(&text);
             let name = unescape(name).map_err(|problem| failed(line, &problem))?;
@@ -87,15 +85,16 @@ impl Properties {
         Ok(Self { file, properties, latin1: Vec::new() })
     }
 
-    /// Reads the bytes of a file.
+    /// Decodes and parses the bytes of a file.
     ///
     /// # Errors
-    /// As [`Properties::parse`], and when the bytes are none, UTF-16 or not a text.
+    ///
+    /// Fails like [`Properties::parse`], and also if the file is UTF-16 or binary.
     pub fn parse_bytes(file: &str, bytes: &[u8]) -> Result<Self, PropertiesError> {
         let refuse = |problem: &str| {
             Err(PropertiesError { file: file.into(), line: 1, problem: problem.to_owned() })
         };
-        // UTF-16 without a mark has a zero beside each letter.
+        // UTF-16 without a byte order mark has a zero byte next to each ASCII letter.
         if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") || bytes.contains(&0) {
             return refuse("the file is UTF-16 or not a text: save it as UTF-8");
         }
@@ -112,28 +111,28 @@ impl Properties {
         Ok(Self { latin1, ..Self::parse(file, &text)? })
     }
 
-    /// Whether a property has letters beyond ASCII that were read as Latin-1.
+    /// Whether a property has non-ASCII characters that were decoded as Latin-1.
     pub(super) fn is_latin1(&self, property: &Property) -> bool {
         let is_ascii = property.name.is_ascii() && property.value.is_ascii();
         !is_ascii && self.latin1.binary_search(&property.line).is_ok()
     }
 
-    /// The properties that count, in the file's order: the last of each name.
+    /// The effective properties, in file order: the last occurrence of each name.
     pub fn counting(&self) -> impl Iterator<Item = &Property> {
         self.with_successors().filter(|(_, later)| later.is_none()).map(|(property, _)| property)
     }
 
-    /// The properties that do not count, each with the line that does.
+    /// The overridden properties, each with the number of the line that overrides it.
     pub fn duplicates(&self) -> impl Iterator<Item = (&Property, u32)> {
         self.with_successors().filter_map(|(property, later)| Some((property, later?)))
     }
 
-    /// The place of a line of this file.
     pub fn place(&self, line: u32) -> Place {
         Place::File { file: Arc::clone(&self.file), line }
     }
 
-    /// Each property with the line of the last one of the same name, if that is another.
+    /// Pairs each property with the line of its name's last occurrence, or `None` if it is the
+    /// last.
     fn with_successors(&self) -> impl Iterator<Item = (&Property, Option<u32>)> {
         let last: BTreeMap<&str, u32> = self
             .properties
@@ -151,8 +150,8 @@ fn is_blank(character: char) -> bool {
     matches!(character, ' ' | '\t' | '\x0c')
 }
 
-/// The lines that hold properties, each with its number, with continuations joined and escapes as
-/// they stand.
+/// Yields the lines that hold properties, with their numbers. Continuation lines are joined;
+/// escapes are not decoded.
 fn logical_lines(text: &str) -> impl Iterator<Item = (u32, String)> {
     let mut lines = natural_lines(text).zip(1..).peekable();
     core::iter::from_fn(move || {
@@ -165,7 +164,7 @@ fn logical_lines(text: &str) -> impl Iterator<Item = (u32, String)> {
             let mut joined = line.to_owned();
             while ends_in_escape(&joined) {
                 joined.pop();
-                // Java starts over behind a line that holds nothing but the escape.
+                // Java starts a new logical line after a lone backslash.
                 if joined.is_empty() && lines.peek().is_some() {
                     continue 'logical;
                 }
@@ -177,7 +176,7 @@ fn logical_lines(text: &str) -> impl Iterator<Item = (u32, String)> {
     })
 }
 
-/// The lines of a text that end in any of the ways that Java knows.
+/// Splits `text` at `\n`, `\r` or `\r\n`, as Java does.
 fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     let mut rest = Some(text);
     core::iter::from_fn(move || {
@@ -196,7 +195,7 @@ fn ends_in_escape(line: &str) -> bool {
     line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }
 
-/// The name and the value of a line, without the separator between them.
+/// Splits a line into name and value, dropping the separator.
 fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let is_end = |(_, character): &(usize, char)| {
@@ -211,7 +210,7 @@ fn split(line: &str) -> (&str, &str) {
     (name, value.trim_start_matches(is_blank))
 }
 
-/// Replaces escapes by what they stand for.
+/// Decodes backslash escapes.
 fn unescape(text: &str) -> Result<String, String> {
     let mut result = String::with_capacity(text.len());
     let mut characters = text.chars();
@@ -233,7 +232,7 @@ fn unescape(text: &str) -> Result<String, String> {
     Ok(result)
 }
 
-/// The character behind `\u`; those outside of the first plane take a second `\u`.
+/// Decodes the digits after `\u`. A surrogate pair consumes a second `\u` escape.
 fn unicode(characters: &mut Chars<'_>) -> Result<char, String> {
     let first = unit(characters)?;
     let is_high_half = (0xd800..0xdc00).contains(&first);

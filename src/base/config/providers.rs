@@ -1,8 +1,8 @@
-//! Config providers: variables such as `${env:NAME}`, `${file:/path:key}` and `${dir:/path:name}` in
-//! the values of a file and of the command line, as in Kafka (KIP-297).
+//! Config providers (KIP-297): variables such as `${env:NAME}`, `${file:/path:key}` and
+//! `${dir:/path:name}` in values from the file or the command line.
 //!
-//! Kafka leaves a variable without a value in the text, and would keep its data in a directory of
-//! that name. Here it is an error, wherever the setting has an effect.
+//! Kafka leaves an unresolved variable in the text, and might store its data in a directory of that
+//! name. Here an unresolved variable is an error in any setting that has an effect.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -17,44 +17,47 @@ use super::properties::Properties;
 const PROVIDERS: &str = "config.providers";
 const CLASSES: &str = "org.apache.kafka.common.config.provider.";
 
-/// Where providers find values. The driver implements it: nothing here reads the environment or a
-/// file.
+/// Gives providers access to the environment and to files. The driver implements this trait,
+/// because this module performs no I/O.
 pub trait Surroundings {
-    /// A variable of the environment.
+    /// Reads an environment variable.
     ///
     /// # Errors
-    /// Why it has no value, in words.
+    ///
+    /// Returns a message that explains why the variable has no value.
     fn variable(&self, name: &str) -> Result<String, String>;
 
-    /// The content of a file.
+    /// Reads a file.
     ///
     /// # Errors
-    /// Why it cannot be read, in words.
+    ///
+    /// Returns a message that explains why the file cannot be read.
     fn file(&self, path: &Path) -> Result<Vec<u8>, String>;
 }
 
-/// What a provider reads, and what it may read.
+/// A config provider, with its allowlist.
 enum Provider {
     Environment { allowed: Option<Regex> },
     Files { allowed: Vec<PathBuf> },
     Directories { allowed: Vec<PathBuf> },
 }
 
-/// `${provider:path:key}`, or without a path.
+/// A parsed `${provider:path:key}` or `${provider:key}`.
 struct Variable<'a> {
     provider: &'a str,
     path: &'a str,
     key: &'a str,
 }
 
-/// The providers of a broker, and what they gave.
+/// A broker's config providers, by name.
 pub(super) struct Providers<'a> {
     by_name: BTreeMap<String, Provider>,
     surroundings: &'a dyn Surroundings,
 }
 
 impl<'a> Providers<'a> {
-    /// The providers that `config.providers` names. One without a class is none, as in Kafka.
+    /// Builds the providers listed in `config.providers`. As in Kafka, names without a class are
+    /// skipped.
     pub(super) fn new(
         given: &BTreeMap<String, Given>,
         surroundings: &'a dyn Surroundings,
@@ -74,11 +77,11 @@ impl<'a> Providers<'a> {
         Ok(Self { by_name, surroundings })
     }
 
-    /// Puts values in the place of variables. Kafka looks into a text once: a value that looks like
-    /// a variable stays.
+    /// Substitutes the variables in `text`. As in Kafka, substituted values are not expanded again.
     ///
     /// # Errors
-    /// Why the first variable without a value has none.
+    ///
+    /// Returns a message for the first variable that cannot be resolved.
     pub(super) fn replace(&self, text: &str) -> Result<Replaced, String> {
         let mut replaced = Replaced { text: String::new(), values: Vec::new() };
         let mut rest = text;
@@ -146,7 +149,8 @@ impl<'a> Providers<'a> {
 }
 
 impl<'a> Variable<'a> {
-    /// Reads what stands between the braces; none without a provider. A key may have colons.
+    /// Parses the text between the braces; `None` if it names no provider. The key may contain
+    /// colons.
     fn parse(text: &'a str) -> Option<Self> {
         let (provider, rest) = text.split_once(':')?;
         let (path, key) = rest.split_once(':').unwrap_or(("", rest));
@@ -154,7 +158,7 @@ impl<'a> Variable<'a> {
     }
 }
 
-/// The settings that make a provider, for people.
+/// The settings that would enable provider `name`, as a hint in error messages.
 fn lines_for(name: &str) -> String {
     let class = match name {
         "file" => "FileConfigProvider",
@@ -188,7 +192,7 @@ fn provider<'a>(
     }
 }
 
-/// The pattern has to match a whole name.
+/// Compiles `allowlist.pattern`, which must match the entire variable name.
 fn allowlist((setting, given): (&String, &Given)) -> Result<Regex, SettingError> {
     Regex::new(&format!("^(?:{})$", given.text)).map_err(|_| {
         let problem = "expected a regular expression without look-around and back-references";
@@ -207,7 +211,7 @@ fn allowed_paths((setting, given): (&String, &Given)) -> Result<Vec<PathBuf>, Se
     Err(SettingError::new(given.place.clone(), setting, Some(&given.text), problem))
 }
 
-/// A path without `.` and `..`, as Java makes it from the text alone.
+/// Removes `.` and `..` from a path lexically, as Java does.
 fn normal(path: &str) -> PathBuf {
     let mut normal = PathBuf::new();
     for component in Path::new(path).components() {
@@ -221,16 +225,16 @@ fn normal(path: &str) -> PathBuf {
     normal
 }
 
-/// A text whose variables have their values.
+/// The result of variable substitution: the new text and the substituted values.
 pub(super) struct Replaced {
     pub(super) text: String,
     pub(super) values: Vec<String>,
 }
 
-/// What providers gave. It may be secret, so that messages show the variables instead.
+/// The values that providers supplied. They may be secrets, so messages show the variables instead.
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct Provided {
-    /// The texts with the variables, by setting.
+    /// The original text of each setting, before substitution.
     written: BTreeMap<String, String>,
     values: Vec<String>,
 }
@@ -241,14 +245,14 @@ impl Provided {
         self.values.extend(values);
     }
 
-    /// The error without anything that a provider gave.
+    /// Redacts provider values from an error.
     pub(super) fn hide(&self, error: SettingError) -> SettingError {
         let written = self.written.get(&error.name);
         let value = error.value.map(|value| written.cloned().unwrap_or(value));
         SettingError { value, problem: self.hide_in(error.problem), ..error }
     }
 
-    /// A text without anything that a provider gave. Problems quote values and parts of them.
+    /// Redacts provider values and their parts from `text`, because error messages quote both.
     pub(super) fn hide_in(&self, mut text: String) -> String {
         for value in &self.values {
             let is_part =
@@ -262,15 +266,15 @@ impl Provided {
     }
 }
 
-/// Without the values, which may be secret.
+/// Omits the values, which may be secrets.
 impl fmt::Debug for Provided {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.written.keys()).finish()
     }
 }
 
-/// The text with `...` for each occurrence of a part that is not within a longer word. Numbers stay:
-/// they are bounds.
+/// Replaces `part` with `...` except inside longer words. Numbers are kept, because messages use
+/// them to state limits.
 fn without(text: &str, part: &str) -> String {
     if part.bytes().all(|byte| byte.is_ascii_digit()) {
         return text.to_owned();
@@ -289,7 +293,7 @@ fn without(text: &str, part: &str) -> String {
     shown + rest
 }
 
-/// Where nothing is found.
+/// [`Surroundings`] without environment variables or files.
 #[derive(Debug)]
 pub(super) struct Nowhere;
 

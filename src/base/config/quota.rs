@@ -1,4 +1,4 @@
-//! Quotas of users, clients and addresses: which there are, and which values they may have.
+//! Lookup and validation of quotas for users, clients and IP addresses.
 
 use super::definition::Definition;
 use super::definitions;
@@ -6,7 +6,8 @@ use super::definitions;
 /// Checks a quota's value as Kafka does.
 ///
 /// # Errors
-/// Why it cannot be, in words.
+///
+/// Returns a message that explains why the value is invalid.
 pub fn check_quota(definition: &Definition, value: f64) -> Result<(), String> {
     let name = definition.name;
     if value <= 0.0 || value.is_nan() {
@@ -16,14 +17,14 @@ pub fn check_quota(definition: &Definition, value: f64) -> Result<(), String> {
     if value.fract() != 0.0 {
         return Err(format!("{name}={value}: expected a whole number"));
     }
-    // The largest of 64 bits is not exact here; what is above it by less is none the worse.
+    // `i64::MAX` is inexact as an `f64`; accepting a slightly larger value is harmless.
     if value > most as f64 {
         return Err(format!("{name}={value}: expected at most {most}"));
     }
     Ok(())
 }
 
-/// The quota of that name, of addresses or else of users and clients.
+/// Looks up an IP address quota if `of_address` is set, otherwise a user or client quota.
 pub fn quota(name: &str, of_address: bool) -> Option<&'static Definition> {
     let table = match of_address {
         true => definitions::address_quotas(),

@@ -1,4 +1,4 @@
-//! Reads settings of known names as the types that the broker works with.
+//! Typed access to the values of known settings.
 
 use core::time::Duration;
 
@@ -6,15 +6,15 @@ use super::definition::Definition;
 use super::error::{Place, SettingError};
 use super::value::Value;
 
-/// A value that is not null.
+/// A non-null value and its origin.
 pub(super) struct Found {
-    /// The name under which it was given: a topic's setting may come from a broker's.
+    /// The name that supplied the value; a topic setting may inherit from a broker setting.
     pub(super) name: &'static str,
     pub(super) text: String,
     pub(super) place: Place,
 }
 
-/// Reads from one set of tables and one place of values.
+/// Reads typed values, given lookup functions for definitions and for raw values.
 pub(super) struct Reader<'a> {
     find: fn(&str) -> Option<&'static Definition>,
     value: &'a dyn Fn(&'static Definition) -> Option<Found>,
@@ -33,7 +33,7 @@ impl<'a> Reader<'a> {
         (definition, (self.value)(definition))
     }
 
-    /// The value of a setting that may be null.
+    /// The parsed value, or `None` if the setting is null.
     fn optional(&self, name: &str) -> Result<Option<Value>, SettingError> {
         let (definition, found) = self.found(name);
         let Some(Found { name, text, place }) = found else { return Ok(None) };
@@ -45,7 +45,7 @@ impl<'a> Reader<'a> {
         Ok(value.expect("a setting whose default is not null"))
     }
 
-    /// That the value of a setting does not fit, for this reason.
+    /// Builds an error that rejects the value of `name`.
     pub(super) fn refuse(&self, name: &str, problem: String) -> SettingError {
         let (definition, found) = self.found(name);
         match found {
@@ -57,13 +57,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// That the values of two settings do not go together: the error is where the first was given,
-    /// or where `other` was if that is nearer to who reads it.
+    /// Builds an error for two conflicting settings. The error points at `name`, unless `other` is
+    /// nearer to the reader by [`Place::distance`].
     pub(super) fn refuse_pair(&self, name: &str, other: &str, problem: String) -> SettingError {
         self.refuse_against(name, (self, other), problem)
     }
 
-    /// As [`Reader::refuse_pair`], where the other setting is one of another reader.
+    /// Like [`Reader::refuse_pair`], but the other setting belongs to another reader.
     pub(super) fn refuse_against(
         &self,
         name: &str,
@@ -84,7 +84,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A whole number in a type that may be narrower than the setting's kind.
+    /// Reads an integer into a type that may be narrower than the setting's kind.
     pub(super) fn whole<T: TryFrom<i64>>(&self, name: &str) -> Result<T, SettingError> {
         match self.value(name)? {
             Value::Whole(value) => T::try_from(value).map_err(|_| {
@@ -95,7 +95,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A whole number of which a negative one means none.
+    /// Reads an integer; a negative value becomes `None`.
     pub(super) fn whole_or_none<T: TryFrom<i64>>(
         &self,
         name: &str,
@@ -106,7 +106,7 @@ impl<'a> Reader<'a> {
         self.whole(name).map(Some)
     }
 
-    /// A whole number, unless the setting has its default.
+    /// Reads an integer; `None` if the setting was not configured explicitly.
     pub(super) fn whole_if_given<T: TryFrom<i64>>(
         &self,
         name: &str,
@@ -125,12 +125,12 @@ impl<'a> Reader<'a> {
         self.whole(name).map(Duration::from_millis)
     }
 
-    /// A duration from a setting in milliseconds, of which a negative number means none.
+    /// Reads a duration in milliseconds; a negative value becomes `None`.
     pub(super) fn millis_or_none(&self, name: &str) -> Result<Option<Duration>, SettingError> {
         Ok(self.whole_or_none(name)?.map(Duration::from_millis))
     }
 
-    /// A text, which is empty where the setting is null.
+    /// Reads a string; null becomes the empty string.
     pub(super) fn text(&self, name: &str) -> Result<String, SettingError> {
         match self.optional(name)? {
             None => Ok(String::new()),
@@ -139,7 +139,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A list, which is empty where the setting is null.
+    /// Reads a list; null becomes the empty list.
     pub(super) fn list(&self, name: &str) -> Result<Vec<String>, SettingError> {
         match self.optional(name)? {
             None => Ok(Vec::new()),
@@ -153,19 +153,19 @@ impl<'a> Reader<'a> {
         self.found(name).1.is_none()
     }
 
-    /// Whether nobody gave a setting a value.
+    /// Whether the setting was not configured explicitly.
     pub(super) fn is_default(&self, name: &str) -> bool {
         self.place(name) == Place::Default
     }
 
-    /// Where a setting was given.
+    /// Where the setting was configured.
     pub(super) fn place(&self, name: &str) -> Place {
         self.found(name).1.map_or(Place::Default, |found| found.place)
     }
 }
 
-/// Reads a value that was given under a name. What would protect something, and does not exist here,
-/// is refused wherever it is given.
+/// Parses the value of a setting. Values that request an unsupported feature
+/// ([`Effect::Refused`](super::Effect::Refused)) are rejected, whatever their source.
 pub(super) fn parse(
     definition: &Definition,
     name: &str,

@@ -1,4 +1,4 @@
-//! A topic's settings: its own over the broker's.
+//! Topic settings: per-topic overrides on top of the broker's defaults.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,9 +15,9 @@ use crate::types::{CollectTree as _, NodeId, PartitionIndex};
 /// When an append is acknowledged: `ack.durability`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Durability {
-    /// When it is on disk on every replica that counts.
+    /// Once the append is on disk on every required replica.
     Disk,
-    /// When it is in memory; a killed process may lose the last milliseconds.
+    /// Once the append is in memory. A killed process may lose the last few milliseconds.
     Memory,
 }
 
@@ -30,69 +30,68 @@ impl Durability {
 /// How batches are stored: `compression.type` and the levels.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Compression {
-    /// As the producer sent them.
+    /// Keeps the producer's codec.
     Producer,
-    /// Without compression.
     Uncompressed,
-    /// By gzip with this level, from 1 to 9; none for the codec's own choice.
+    /// The level is 1 to 9, or `None` for the codec's default.
     Gzip(Option<u8>),
     Snappy,
-    /// By lz4 with this level, from 1 to 17.
+    /// The level is 1 to 17.
     Lz4(u8),
-    /// By zstd with this level, from -131,072 to 22.
+    /// The level is -131,072 to 22.
     Zstd(i32),
 }
 
-/// Whose timestamps records have: `message.timestamp.*`.
+/// The source of record timestamps (`message.timestamp.*`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Timestamps {
-    /// Their producers', in a range around the time of the append.
+    /// The producer's timestamps, which must lie in a window around the append time.
     CreateTime {
-        /// How far back they may lie, in milliseconds.
+        /// How far in the past a timestamp may be.
         before_max_ms: i64,
-        /// How far ahead they may lie, in milliseconds.
+        /// How far in the future a timestamp may be.
         after_max_ms: i64,
     },
     LogAppendTime,
 }
 
-/// When segments are closed, and how they are indexed.
+/// Settings for rolling and indexing segments.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SegmentSettings {
-    /// The size at which a segment is closed.
+    /// The size at which a segment is rolled.
     pub bytes_max: u64,
-    /// The age at which a segment is closed.
+    /// The age at which a segment is rolled.
     pub age_max: Duration,
-    /// How much earlier than that chance may close it.
+    /// Maximum random amount subtracted from `age_max`.
     pub jitter_max: Duration,
-    /// The size at which a full index closes its segment.
+    /// The index size at which a segment is rolled.
     pub index_bytes_max: u64,
-    /// How many bytes lie between two entries of an index.
+    /// Bytes of log data between two index entries.
     pub index_interval_bytes: u64,
-    /// Whether Kafka would take the full size at once.
+    /// Kafka's `preallocate`, which has no effect here.
     pub preallocate: bool,
 }
 
-/// What is removed: `cleanup.policy`, retention, compaction.
+/// Settings for retention and compaction.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct CleanupSettings {
     /// Whether old segments are deleted.
     pub delete: bool,
     /// Whether only the newest record of each key is kept.
     pub compact: bool,
-    /// How long records are kept; none for ever.
+    /// How long records are kept; `None` means forever.
     pub retention: Option<Duration>,
-    /// How many bytes of a partition are kept; none without a bound.
+    /// Maximum size of a partition; `None` means unlimited.
     pub retention_bytes: Option<u64>,
     /// How long the files of a removed segment stay on disk.
     pub file_delete_delay: Duration,
-    /// The part of a log that has to be uncompacted before it is compacted.
+    /// Minimum uncompacted fraction of a log that triggers compaction.
     pub dirty_ratio_min: f64,
-    /// How long a compacted log keeps the marks of deleted keys.
+    /// How long a compacted log keeps tombstones.
     pub delete_retention: Duration,
-    /// How long a record is safe from compaction.
+    /// Minimum age of a record before it may be compacted.
     pub compaction_lag_min: Duration,
-    /// How long a record may wait for compaction.
+    /// Maximum time a record may stay uncompacted.
     pub compaction_lag_max: Duration,
 }
 
@@ -100,7 +99,7 @@ pub struct CleanupSettings {
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct ThrottledReplicas {
     is_all: bool,
-    /// Partition and broker.
+    /// Pairs of partition index and broker id.
     listed: BTreeSet<(i32, i32)>,
 }
 
@@ -121,41 +120,37 @@ impl ThrottledReplicas {
     }
 }
 
-/// Everything a topic's settings amount to.
+/// A topic's resolved settings.
 #[derive(Clone, PartialEq, Debug)]
 pub struct TopicSettings {
-    /// When an append is acknowledged.
     pub durability: Durability,
-    /// The largest record batch, its header included.
+    /// Maximum size of a record batch, including its header.
     pub message_bytes_max: usize,
-    /// How batches are stored.
     pub compression: Compression,
-    /// Whose timestamps records have.
     pub timestamps: Timestamps,
-    /// Replicas that have to hold a record before acks=all is answered.
+    /// Minimum number of in-sync replicas for a write with `acks=all`.
     pub in_sync_replicas_min: u32,
-    /// Whether a replica that lacks records may lead when no other is left.
+    /// Whether an out-of-sync replica may become leader if no in-sync replica is available.
     pub unclean_election: bool,
-    /// When segments are closed.
     pub segments: SegmentSettings,
-    /// What is removed.
     pub cleanup: CleanupSettings,
-    /// Records after which Kafka would flush; see [`TopicSettings::durability`].
+    /// Kafka's `flush.messages`. Only the value 1 has an effect, on [`TopicSettings::durability`].
     pub flush_messages: u64,
-    /// Time after which Kafka would flush.
+    /// Kafka's `flush.ms`, which has no effect here.
     pub flush_interval: Duration,
-    /// Replicas whose leaders are throttled.
+    /// Replicas that are throttled on the leader side.
     pub leader_throttled: ThrottledReplicas,
-    /// Replicas whose followers are throttled.
+    /// Replicas that are throttled on the follower side.
     pub follower_throttled: ThrottledReplicas,
 }
 
 impl TopicSettings {
-    /// Resolves a topic's own settings over those of the broker, as Kafka does when they are
-    /// written. Names have to be known.
+    /// Validates a topic's overrides and resolves them against the broker's settings, as Kafka does
+    /// when they are altered.
     ///
     /// # Errors
-    /// The first setting that cannot be; Kafka's code for it is INVALID_CONFIG.
+    ///
+    /// Returns the first unknown or invalid setting (`INVALID_CONFIG`).
     pub fn resolve(
         overrides: &BTreeMap<String, String>,
         broker: &BrokerSettings,
@@ -163,9 +158,9 @@ impl TopicSettings {
         Self::over(broker.layers(), overrides)
     }
 
-    /// Resolves settings that were checked when they were given, over a broker that may have others
-    /// by now: of those that do not go together, the topic gives way with as few as can be. Without
-    /// its retention it would lose records.
+    /// Resolves stored overrides, which may conflict with broker settings that have changed since.
+    /// Drops only the conflicting overrides, because a topic that lost its retention override could
+    /// lose records.
     pub fn resolve_fitting(overrides: &BTreeMap<String, String>, broker: &BrokerSettings) -> Self {
         Self::resolve(overrides, broker).unwrap_or_else(|_| {
             let kept = fitting(overrides, |kept| Self::resolve(kept, broker).is_ok());
@@ -203,7 +198,7 @@ impl TopicSettings {
     }
 }
 
-/// The value of a topic's setting: its own, the broker's, or the default.
+/// Looks up a topic setting: the override, else the broker's value, else the default.
 pub(super) fn value_of(
     layers: &Layers,
     overrides: &BTreeMap<String, String>,
@@ -214,7 +209,7 @@ pub(super) fn value_of(
         return Some(Found { name, text, place });
     }
     let mut found = inherited(layers, definition)?;
-    // A broker's retention may be any negative number, a topic's only -1.
+    // A broker accepts any negative retention, but a topic only -1.
     let number = found.text.trim().parse::<i64>();
     if definition.name == "retention.ms" && number.is_ok_and(|number| number < 0) {
         found.text = "-1".to_owned();
@@ -222,8 +217,8 @@ pub(super) fn value_of(
     Some(found)
 }
 
-/// The first broker setting that a definition names and that is not null, in its unit, or else its
-/// default.
+/// Returns the first non-null broker setting that `definition` inherits from, converted to the
+/// definition's unit. Falls back to the definition's default.
 pub(super) fn inherited(layers: &Layers, definition: &Definition) -> Option<Found> {
     for Inherited { name, factor } in definition.inherited {
         let broker =
@@ -256,7 +251,7 @@ fn durability(
     reader: &Reader<'_>,
     overrides: &BTreeMap<String, String>,
 ) -> Result<Durability, SettingError> {
-    // Whoever has each record flushed, for a topic or for all, wants it on disk.
+    // Flushing every record, set for the topic or the broker, implies durability on disk.
     let flushes_each = reader.whole::<u64>("flush.messages")? == 1;
     if flushes_each && !overrides.contains_key("ack.durability") {
         return Ok(Durability::Disk);

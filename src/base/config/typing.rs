@@ -1,7 +1,7 @@
-//! What people type or paste without seeing it: invisible characters, quotes that became a part of a
-//! value, comments behind one.
+//! Detects typing and pasting mistakes that are hard to see: invisible characters, quotes around a
+//! value, and trailing comments.
 
-/// Whether a character is not seen, or looks like a blank that it is not.
+/// Whether a character is invisible, or is whitespace that only looks like an ASCII space.
 pub(super) fn is_invisible(character: char) -> bool {
     let is_other_blank = character.is_whitespace() && !character.is_ascii();
     let is_format = matches!(character,
@@ -15,14 +15,13 @@ fn is_quote(character: char) -> bool {
     matches!(character, '"' | '\'' | '`' | '\u{ab}' | '\u{bb}' | '\u{2018}'..='\u{201f}')
 }
 
-/// The name that an unknown one would be, were it not for letter case, quotes and characters that
-/// nobody sees.
+/// Normalizes a name: lower case, without quotes and invisible characters.
 pub(super) fn plain_name(name: &str) -> String {
     let kept = |character: &char| !is_invisible(*character) && !is_quote(*character);
     name.chars().filter(kept).flat_map(char::to_lowercase).collect::<String>().trim().to_owned()
 }
 
-/// What separates a name from the one that was meant.
+/// Describes how `name` differs from the intended name `meant`.
 pub(super) fn name_problem(name: &str, meant: &str) -> String {
     let difference = match name {
         _ if name.chars().any(is_invisible) => "without invisible characters",
@@ -32,8 +31,8 @@ pub(super) fn name_problem(name: &str, meant: &str) -> String {
     format!("expected {meant}, {difference}")
 }
 
-/// What a value probably has that its author did not mean to be a part of it. Blanks of ASCII around
-/// it do not count: Kafka removes them too.
+/// Describes characters in a value that are probably unintended. Surrounding ASCII whitespace is
+/// ignored, because Kafka trims it too.
 pub(super) fn value_problem(value: &str) -> Option<String> {
     let value = value.trim_matches(|character| character <= ' ');
     let is_control = |character: &char| character.is_control() && !character.is_ascii_whitespace();
@@ -43,7 +42,7 @@ pub(super) fn value_problem(value: &str) -> Option<String> {
             number(control)
         ));
     }
-    // Some scripts join or separate letters with characters that are not seen.
+    // Some scripts legitimately use invisible joiners and separators.
     let is_script = |character| {
         matches!(character, '\u{200c}' | '\u{200d}' | '\u{3000}' | '\u{fe00}'..='\u{fe0f}')
     };

@@ -1,30 +1,31 @@
-//! Values: from text as Kafka reads it, and back to the text that Kafka shows.
+//! Parses and formats setting values the way Kafka does.
 
 use core::fmt;
 
 use super::definition::{Allowed, Definition, Kind};
 use super::iso_duration;
 
-/// A value of a setting.
+/// The parsed value of a setting.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Value {
-    /// Of a [`Kind::Boolean`].
+    /// For [`Kind::Boolean`].
     Boolean(bool),
-    /// Of a [`Kind::Short`], [`Kind::Int`] or [`Kind::Long`].
+    /// For [`Kind::Short`], [`Kind::Int`] and [`Kind::Long`].
     Whole(i64),
-    /// Of a [`Kind::Double`].
+    /// For [`Kind::Double`].
     Number(f64),
-    /// Of a [`Kind::Text`], [`Kind::Class`] or [`Kind::Password`].
+    /// For [`Kind::Text`], [`Kind::Class`] and [`Kind::Password`].
     Text(String),
-    /// Of a [`Kind::List`].
+    /// For [`Kind::List`].
     List(Vec<String>),
 }
 
 impl Value {
-    /// Reads the value of a setting.
+    /// Parses and validates the value of a setting.
     ///
     /// # Errors
-    /// What was expected instead, in words.
+    ///
+    /// Returns a message that describes the expected value.
     pub fn parse(definition: &Definition, text: &str) -> Result<Self, String> {
         let trimmed = java_trim(text);
         let value = match definition.kind {
@@ -94,7 +95,7 @@ fn items_are_allowed(items: &[String], allowed: Allowed) -> bool {
     }
 }
 
-/// `partition:broker`; Kafka lets an item be empty.
+/// Whether `item` is `partition:broker` or empty, which Kafka also accepts.
 fn is_replica(item: &str) -> bool {
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     item.is_empty()
@@ -106,7 +107,7 @@ fn is_offset_reset(text: &str) -> bool {
     matches!(text, "earliest" | "latest") || duration.and_then(iso_duration::parse).is_some()
 }
 
-/// What Java takes for white space around a value.
+/// Trims whitespace like Java's `String.trim`.
 fn java_trim(text: &str) -> &str {
     text.trim_matches(|character| character <= ' ')
 }
@@ -125,8 +126,8 @@ fn parse_whole(kind: Kind, text: &str) -> Option<i64> {
     (from..=to).contains(&number).then_some(number)
 }
 
-/// A decimal number as Java writes it, with its suffixes for types. Java's hexadecimal numbers are
-/// refused, as are infinite ones and NaN, which Kafka takes in places where they do harm.
+/// Parses a Java decimal literal with an optional type suffix. Rejects hexadecimal literals, and
+/// also infinity and NaN, which Kafka accepts even where they do harm.
 fn parse_number(text: &str) -> Option<f64> {
     let digits = text.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(text);
     let ends_in_letter = |text: &str| text.ends_with(|last: char| last.is_ascii_alphabetic());
@@ -142,7 +143,7 @@ fn parse_list(text: &str, is_set: bool) -> Vec<String> {
     }
     let mut items = Vec::<String>::new();
     for item in text.split(',').map(java_trim) {
-        // An empty item stays, however often it comes, to be refused.
+        // Keep empty items, even repeated ones, so that validation can reject them.
         if !is_set || item.is_empty() || !items.iter().any(|seen| seen == item) {
             items.push(item.to_owned());
         }
@@ -150,8 +151,8 @@ fn parse_list(text: &str, is_set: bool) -> Vec<String> {
     items
 }
 
-/// What a value should have been, in words. The kind's own bounds are named only to those who
-/// crossed them.
+/// Describes the expected value. The limits of the integer type are mentioned only if `text` is an
+/// integer.
 fn expected(definition: &Definition, text: &str) -> String {
     match definition.allowed {
         Allowed::Whole { .. } | Allowed::WholeOr { .. } => expected_whole(definition, text),
@@ -206,7 +207,8 @@ fn alternatives(texts: &[&str]) -> String {
     }
 }
 
-/// How Java writes a number: with a fraction always, with an exponent outside of 0.001 to 10^7.
+/// Formats a number as Java does: always with a fraction, and with an exponent outside the range
+/// 0.001 to 10^7.
 fn java_number(number: f64) -> String {
     let size = number.abs();
     if number == 0.0 || (1e-3..1e7).contains(&size) {

@@ -1,4 +1,4 @@
-//! Settings for several brokers, with which one broker alone refuses what clients ask for.
+//! Warnings for replication settings that a standalone broker cannot satisfy.
 
 use crate::config::error::{Notice, SettingError};
 use crate::config::reader::Reader;
@@ -6,7 +6,8 @@ use crate::config::reader::Reader;
 const NO_TRANSACTIONS: &str =
     "this cluster has only one broker, so transactional producers cannot start: set it to 1";
 
-/// Settings that count replicas, and what one broker refuses where they are above 1.
+/// Replica-count settings, each with the warning that a standalone broker gives for a value above
+/// 1.
 const REFUSED: &[(&str, &str)] = &[
     (
         "default.replication.factor",
@@ -25,7 +26,7 @@ const REFUSED: &[(&str, &str)] = &[
     ),
 ];
 
-/// Says what clients would be refused, and the remedy.
+/// Adds a warning for each setting that would make client requests fail.
 pub(super) fn notices(reader: &Reader<'_>, notices: &mut Vec<Notice>) -> Result<(), SettingError> {
     for (name, problem) in REFUSED {
         if !reader.is_default(name) && reader.whole::<i64>(name)? > 1 {

@@ -1,4 +1,4 @@
-//! A node's place in a cluster: its roles, where the controllers are, and the timers between nodes.
+//! Cluster settings of a node: its roles, the controllers' addresses, and inter-node timeouts.
 
 use core::net::IpAddr;
 use core::time::Duration;
@@ -18,9 +18,10 @@ const SESSION: &str = "broker.session.timeout.ms";
 const NEVER: Duration = Duration::from_secs(10 * 365 * 86_400);
 const SHARED_LISTENER: &str = "clients share the inter-broker listener, so any client can pose as \
     a broker: add a listener that only nodes reach, and name it in inter.broker.listener.name";
-/// Ends the notice about a mistake in the cluster settings of a single node.
+/// Suffix of the warning for a single node whose cluster settings are invalid.
 pub const RUNS_STANDALONE: &str = "; this broker runs standalone, and no node can join it";
-/// Earlier releases did not open the listener, so an upgrade must not do so silently.
+/// Earlier releases did not open the controller listener, so an upgrade must not expose it
+/// silently.
 const EXPOSED_CONTROLLER: &str = "other machines can reach the controller listener, which accepts \
     changes such as deleting topics: let only nodes reach it, or give it the host 127.0.0.1";
 
@@ -29,18 +30,19 @@ const EXPOSED_CONTROLLER: &str = "other machines can reach the controller listen
 pub struct ClusterSettings {
     pub is_broker: bool,
     pub is_controller: bool,
-    /// In the order of their names, each with an advertised address. Empty without the role.
+    /// Ordered as in `controller_listener_names`, each with an advertised address. Empty on a node
+    /// without the controller role.
     pub controller_listeners: Vec<Listener>,
-    /// In capitals, at least one. Nodes connect to the first.
+    /// Upper case, never empty. Nodes connect to the first listener.
     pub controller_listener_names: Vec<String>,
     /// The name of the listener at which brokers reach each other.
     pub inter_broker_listener: String,
-    /// False on a node without the broker role whose file does not name that listener.
+    /// False on a controller-only node that does not set `inter.broker.listener.name`.
     pub knows_inter_broker_listener: bool,
     pub voters: Vec<(NodeId, Address)>,
-    /// If both this and `voters` are empty, a new node founds a cluster by itself.
+    /// If both this list and `voters` are empty, a new node bootstraps a single-node cluster.
     pub bootstrap_servers: Vec<Address>,
-    /// From the environment's `CLUSTER_ID`.
+    /// Taken from the `CLUSTER_ID` environment variable.
     pub cluster_id: Option<ClusterId>,
     /// Whether a new controller makes itself a voter.
     pub auto_join: bool,
@@ -59,7 +61,7 @@ pub struct ClusterSettings {
     pub heartbeat_interval: Duration,
     pub session_timeout: Duration,
     pub controlled_shutdown: bool,
-    /// How often leadership returns to the preferred replicas; none for never.
+    /// Interval of preferred leader elections; `None` disables them.
     pub leader_rebalance: Option<Duration>,
 }
 
@@ -99,8 +101,8 @@ pub(super) fn needs_other_nodes(
         || !servers.iter().filter_map(|text| parse_address(text)).all(is_own))
 }
 
-/// None for a standalone broker. Releases without clusters ignored these settings, so a mistake in
-/// them does not stop a node that can run alone.
+/// Reads the cluster settings; returns `None` for a standalone broker. Releases without clustering
+/// ignored these settings, so invalid values do not stop a node that can run alone.
 pub(super) fn read(
     reader: &Reader<'_>,
     node: NodeId,
@@ -195,7 +197,8 @@ fn heartbeat_interval(reader: &Reader<'_>) -> Result<Duration, SettingError> {
     Ok(interval)
 }
 
-/// An idle follower must fetch again before it counts as lagging, or its request as lost.
+/// Checks that an idle follower fetches again before it counts as lagging and before its request
+/// times out.
 fn check_fetch_wait(reader: &Reader<'_>) -> Result<(), SettingError> {
     const WAIT: &str = "replica.fetch.wait.max.ms";
     for name in ["replica.lag.time.max.ms", "replica.socket.timeout.ms"] {
@@ -236,8 +239,8 @@ fn bootstrap_servers(reader: &Reader<'_>) -> Result<Vec<Address>, SettingError> 
     reader.list(BOOTSTRAP)?.iter().map(address).collect()
 }
 
-/// The address is that of `advertised.listeners`, else of the node's own entry among the voters,
-/// else of the listener.
+/// Gives each controller listener an advertised address: from `advertised.listeners`, else from the
+/// node's own voter entry, else the listener's bind address.
 fn advertised_controllers(listeners: &Listeners, own: Option<&Address>) -> Vec<Listener> {
     let mut controllers = listeners.for_controller.clone();
     for (index, listener) in controllers.iter_mut().enumerate() {

@@ -1,35 +1,30 @@
-//! Committed offsets, groups and transactions.
+//! Settings for committed offsets, groups and transactions.
 
 use core::time::Duration;
 
 use crate::config::error::SettingError;
 use crate::config::reader::Reader;
 
-/// Committed offsets and the topic that holds them.
+/// Settings for committed offsets and the `__consumer_offsets` topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OffsetSettings {
-    /// Partitions of the topic.
     pub partitions: i32,
-    /// Replicas of the topic; none for up to three, as there are brokers when it is created.
+    /// `None` means the number of brokers at topic creation, at most 3.
     pub replication_factor: Option<i16>,
-    /// The segment size of the topic.
     pub segment_bytes_max: u64,
     /// How long the offsets of an empty group are kept.
     pub retention: Duration,
-    /// How often offsets to forget are looked for.
+    /// Interval between scans for expired offsets.
     pub retention_check_interval: Duration,
-    /// How long a commit may take.
     pub commit_timeout: Duration,
-    /// The longest note stored with an offset.
+    /// Maximum size of the metadata string of a committed offset.
     pub metadata_bytes_max: usize,
 }
 
-/// What groups of the classic protocol may do.
+/// Settings for groups of the classic protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClassicGroups {
-    /// The shortest session timeout of a member.
     pub session_timeout_min: Duration,
-    /// The longest session timeout of a member.
     pub session_timeout_max: Duration,
     /// How long a new group waits for more members.
     pub initial_rebalance_delay: Duration,
@@ -39,14 +34,14 @@ pub struct ClassicGroups {
 /// How the broker assigns partitions to the members of a group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Assignor {
-    /// As many for each as for the others, and as few moves as that needs.
+    /// Balances the partition counts of the members with as few moves as possible.
     Uniform,
-    /// A range of each topic for each.
+    /// Gives each member a contiguous range of each topic's partitions.
     Range,
 }
 
 impl Assignor {
-    /// The name that members use.
+    /// The assignor's name in the protocol.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
@@ -54,43 +49,43 @@ impl Assignor {
         }
     }
 
-    /// The assignor of a name; none if there is no such.
+    /// Looks up an assignor by name.
     pub fn named(name: &str) -> Option<Self> {
         [Self::Uniform, Self::Range].into_iter().find(|assignor| assignor.name() == name)
     }
 }
 
-/// What groups of the consumer protocol may do.
+/// Settings for groups of the consumer protocol (KIP-848).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConsumerGroups {
     pub members_max: usize,
-    /// Whether they are served (`group.coordinator.rebalance.protocols`).
+    /// Whether `group.coordinator.rebalance.protocols` enables this protocol.
     pub served: bool,
-    /// The ways in which partitions are assigned, at least one; the first is the default.
+    /// The enabled assignors, at least one. The first is the default.
     pub assignors: Vec<Assignor>,
-    /// How often subscriptions by regular expression are matched again.
+    /// Interval at which regex subscriptions are re-evaluated.
     pub expression_interval: Duration,
-    /// Whether a classic group may become one of these.
+    /// Whether a classic group may be converted to a consumer group.
     pub upgrade: bool,
-    /// Whether a group of these may become a classic one.
+    /// Whether a consumer group may be converted to a classic group.
     pub downgrade: bool,
 }
 
-/// What streams groups may do.
+/// Settings for streams groups (KIP-1071).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StreamsGroups {
     pub members_max: usize,
-    /// Whether they are served (`group.coordinator.rebalance.protocols`).
+    /// Whether `group.coordinator.rebalance.protocols` enables this protocol.
     pub served: bool,
 }
 
-/// Transactions and the topic that holds their state.
+/// Settings for transactions and the `__transaction_state` topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TransactionSettings {
     pub partitions: i32,
-    /// None for up to three, as there are brokers when the topic is created.
+    /// `None` means the number of brokers at topic creation, at most 3.
     pub replication_factor: Option<i16>,
-    /// None for up to two, as the topic has replicas.
+    /// `None` means the topic's replication factor, at most 2.
     pub in_sync_replicas_min: Option<i32>,
     pub segment_bytes_max: u64,
     /// The longest timeout that a producer may choose.
@@ -98,12 +93,13 @@ pub struct TransactionSettings {
     pub timeout_check_interval: Duration,
     /// How long an idle transactional id is kept.
     pub id_expiry: Duration,
-    /// How long it is kept at least, when new ids need its memory.
+    /// Minimum time an idle transactional id is kept, even if new ids need its memory.
     pub id_expiry_min: Duration,
     pub expiry_check_interval: Duration,
-    /// Whether the coordinator confirms the first batch of a client that adds partitions itself.
+    /// Whether a partition's first transactional batch is verified with the coordinator, for
+    /// clients that add partitions explicitly.
     pub verifies_partitions: bool,
-    /// The epoch of a new transactional id: 0, except in tests that want the epochs to run out.
+    /// The epoch of a new transactional id: 0, except in tests of epoch exhaustion.
     pub first_producer_epoch: i16,
 }
 
@@ -169,7 +165,7 @@ pub(super) fn consumer_groups(reader: &Reader<'_>) -> Result<ConsumerGroups, Set
     const ASSIGNORS: &str = "group.consumer.assignors";
     let policy = reader.text("group.consumer.migration.policy")?.to_ascii_uppercase();
     let assignors = reader.list(ASSIGNORS)?;
-    // Kafka takes the names of Java's classes too, also those of its own assignors.
+    // Kafka also accepts Java class names, including those of its built-in assignors.
     let short = |name: &str| name.rsplit('.').next().unwrap_or_default().to_ascii_lowercase();
     let named =
         assignors.iter().map(|name| Assignor::named(short(name).trim_end_matches("assignor")));

@@ -1,19 +1,19 @@
-//! The log directories, and those of them that get no new partitions.
+//! Log directory settings, including cordoned directories, which get no new partitions.
 
 use super::BrokerSettings;
 use crate::config::error::SettingError;
 use crate::config::reader::Reader;
 
-/// Stands for every directory in `cordoned.log.dirs`.
+/// The wildcard that matches every directory in `cordoned.log.dirs`.
 const ALL: &str = "*";
 
-/// `log.dirs`, or `log.dir` where that is not set.
+/// Reads `log.dirs`, falling back to `log.dir`.
 pub(super) fn log_directories(reader: &Reader<'_>) -> Result<Vec<String>, SettingError> {
     let directories = reader.list("log.dirs")?;
     if directories.is_empty() { reader.list("log.dir") } else { Ok(directories) }
 }
 
-/// `cordoned.log.dirs`, all of which have to be among `directories`.
+/// Reads `cordoned.log.dirs` and checks that each entry is in `directories`.
 pub(super) fn cordoned(
     reader: &Reader<'_>,
     directories: &[String],
@@ -29,7 +29,8 @@ pub(super) fn cordoned(
     Ok(cordoned)
 }
 
-/// Whether two paths are of one directory. One may have been given from where the broker was started.
+/// Whether two paths name the same directory. Either may be relative to the broker's working
+/// directory.
 fn is_same(one: &str, other: &str) -> bool {
     let [one, other] = [one, other].map(|path| path.trim_end_matches('/'));
     let ends = |whole: &str, end: &str| {
@@ -46,7 +47,7 @@ impl BrokerSettings {
         given.map(|given| given.text.trim()).filter(|path| !path.is_empty())
     }
 
-    /// Whether new partitions stay away from the log directory with this path.
+    /// Whether the log directory at `path` is closed to new partitions.
     pub fn is_cordoned(&self, path: &str) -> bool {
         self.cordoned_log_directories.iter().any(|it| it == ALL || is_same(it, path))
     }

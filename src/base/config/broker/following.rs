@@ -1,4 +1,4 @@
-//! Defaults that follow the given settings, so that a default never contradicts one of those.
+//! Adjusts defaults so that they never contradict an explicitly configured setting.
 
 use std::collections::BTreeMap;
 
@@ -11,16 +11,16 @@ const REQUEST: &str = "socket.request.max.bytes";
 const WAL_FILE: &str = "wal.file.bytes";
 const WAL: &str = "wal.bytes.max";
 const MIB: i64 = 1 << 20;
-/// Heartbeats in a session, where one of the two times follows the other.
+/// Heartbeats per session timeout, when one of the two settings is derived from the other.
 const HEARTBEATS: i64 = 4;
 
 /// Two settings of which `lower` must not exceed `upper`.
 struct OrderedPair {
     lower: String,
     upper: String,
-    /// Whether equal values are a contradiction too.
+    /// If set, `lower` must be strictly less than `upper`.
     is_strict: bool,
-    /// `upper` divided by `lower` after one of them has followed the other.
+    /// The ratio `upper / lower` to use when one value is derived from the other.
     ratio: i64,
 }
 
@@ -50,7 +50,7 @@ fn pairs() -> Vec<OrderedPair> {
     pairs
 }
 
-/// The given numbers, and the defaults that have moved so far.
+/// The configured values, and the defaults adjusted so far.
 struct Numbers<'a> {
     given: &'a BTreeMap<String, Given>,
     moved: BTreeMap<&'static str, String>,
@@ -67,7 +67,8 @@ impl Numbers<'_> {
         }
     }
 
-    /// Moves a default. Returns false if the setting is given, or cannot have that value.
+    /// Adjusts a default. Returns false if the setting is explicitly configured or rejects the
+    /// value.
     fn follow(&mut self, name: &str, number: i64) -> bool {
         let definition = definitions::broker_setting(name).expect("a setting of the tables");
         let (_, most) = definition.kind.whole_range().expect("a whole number");
@@ -79,12 +80,12 @@ impl Numbers<'_> {
         may
     }
 
-    /// Given values outrank moved defaults, and those outrank untouched ones.
+    /// Configured values outrank adjusted defaults, which outrank untouched defaults.
     fn rank(&self, name: &str) -> (bool, bool) {
         (self.given.contains_key(name), self.moved.contains_key(name))
     }
 
-    /// Returns whether a default has moved.
+    /// Adjusts a default if the pair is out of order. Returns true if a default changed.
     fn put_in_order(&mut self, pair: &OrderedPair) -> bool {
         let (lower, upper) = (self.get(&pair.lower), self.get(&pair.upper));
         if lower < upper || (lower == upper && !pair.is_strict) {
@@ -96,7 +97,8 @@ impl Numbers<'_> {
         }
     }
 
-    /// A file holds the largest request, and the log holds two files.
+    /// Adjusts the WAL defaults so that a file holds the largest request and the log holds two
+    /// files.
     fn fit_wal(&mut self) {
         let mut file = self.get(WAL_FILE).max((self.get(REQUEST) / MIB + 1) * MIB);
         if self.given.contains_key(WAL) {
@@ -107,10 +109,11 @@ impl Numbers<'_> {
     }
 }
 
-/// The defaults that differ from the tables because of `given`, whose values are valid each by itself.
-/// Contradictions between given values remain, for the checks to name.
+/// Returns the defaults adjusted to fit `given`, whose values must be individually valid. Conflicts
+/// between configured values are left for later checks to report.
 pub(super) fn defaults(given: &BTreeMap<String, Given>) -> BTreeMap<&'static str, String> {
-    /// One more than the longest chain: a bound, the heartbeat, the session, and its bound.
+    /// One more than the longest chain of adjustments: a bound, the heartbeat interval, the session
+    /// timeout, and its bound.
     const ROUNDS_MAX: usize = 5;
     let (mut numbers, pairs) = (Numbers { given, moved: BTreeMap::new() }, pairs());
     numbers.fit_wal();
@@ -120,6 +123,6 @@ pub(super) fn defaults(given: &BTreeMap<String, Given>) -> BTreeMap<&'static str
             return numbers.moved;
         }
     }
-    // No defaults fit between the given values. With those of the tables the error names a given one.
+    // No defaults fit. Keep the tables' defaults, so that the error names a configured setting.
     of_wal
 }

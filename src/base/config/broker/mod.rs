@@ -1,5 +1,5 @@
-//! A broker's settings: defaults, under its file, under its command line, under what was altered
-//! while it ran.
+//! Broker settings. In ascending precedence: defaults, the configuration file, the command line,
+//! and dynamic alterations.
 
 mod alone;
 mod cluster;
@@ -38,88 +38,83 @@ use super::reader::{self, Reader};
 use super::topic::TopicSettings;
 use crate::types::NodeId;
 
-/// What a topic gets that is created without saying so.
+/// Defaults and permissions for creating and deleting topics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TopicCreation {
     pub partitions: i32,
     pub replication_factor: i16,
-    /// Whether it is created when a client asks for it.
+    /// Whether an unknown topic is created when a client requests it.
     pub automatic: bool,
     /// Whether topics can be deleted.
     pub deletion: bool,
 }
 
-/// Everything a broker's settings amount to, and what was given.
+/// A broker's resolved settings, together with the raw values they came from.
 #[derive(Clone, PartialEq, Debug)]
 pub struct BrokerSettings {
-    /// Its number in the cluster.
     pub node_id: NodeId,
-    /// Where it stands.
     pub rack: Option<String>,
-    /// Cores to use; 0 for all.
+    /// Number of cores to use; 0 means all.
     pub cores: u32,
-    /// Whether partitions and connections change cores with the load.
+    /// Whether partitions and connections move between cores according to load.
     pub balances_cores: bool,
     /// The listeners for clients.
     pub listeners: Vec<Listener>,
-    /// None for a standalone broker.
+    /// `None` for a standalone broker.
     pub cluster: Option<ClusterSettings>,
     /// Set if the settings name other nodes or lack the broker role: the node cannot run standalone.
     pub needs_other_nodes: bool,
     pub replication: ReplicationSettings,
-    /// Connections and sizes of requests.
     pub network: NetworkSettings,
-    /// The directories with the data, at least one.
+    /// The data directories, at least one.
     pub log_directories: Vec<String>,
-    /// Those of them that get no new partitions, as given: see [`BrokerSettings::is_cordoned`].
+    /// Directories that get no new partitions, as configured. See [`BrokerSettings::is_cordoned`].
     pub cordoned_log_directories: Vec<String>,
-    /// How the broker is watched.
+    /// Admin port and logging.
     pub operation: OperationSettings,
     /// Memory, write-ahead log, background work.
     pub storage: StorageSettings,
     pub topic_creation: TopicCreation,
-    /// The settings of a topic that has none of its own.
+    /// The settings of a topic without overrides.
     pub topic_defaults: TopicSettings,
-    /// Committed offsets.
     pub offsets: OffsetSettings,
-    /// The codec for committed offsets, by its number.
+    /// Numeric id of the compression codec for committed offsets.
     pub offsets_codec: u8,
-    /// Groups of the classic protocol.
     pub classic_groups: ClassicGroups,
-    /// Groups of the consumer protocol.
     pub consumer_groups: ConsumerGroups,
     pub streams_groups: StreamsGroups,
     pub transactions: TransactionSettings,
-    /// How what clients use is measured.
     pub quotas: QuotaSettings,
-    /// The settings of a group that has none of its own.
+    /// The settings of a group without overrides.
     pub group_defaults: GroupSettings,
     layers: Layers,
 }
 
-/// Settings, and what to tell the person who started the broker.
+/// Resolved settings, with the notices to show to the operator at startup.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Resolved {
     pub settings: BrokerSettings,
-    /// What to tell, in the order of the file and then of the command line; what needs a decision
-    /// comes last.
+    /// Notices for the file in line order, then for the command line. [`Notice::Doubtful`] comes
+    /// last.
     pub notices: Vec<Notice>,
 }
 
 impl BrokerSettings {
-    /// Resolves what a broker is started with.
+    /// Resolves the broker's startup configuration.
     ///
     /// # Errors
-    /// Everything that is wrong with it: values, names when they are to be strict, and, if there is
-    /// none of that, the first contradiction between settings.
+    ///
+    /// Returns all invalid values and, in strict mode, all unknown names. If there are none,
+    /// returns the first conflict between settings.
     pub fn resolve(sources: &Sources<'_>) -> Result<Resolved, SettingErrors> {
         Self::resolve_in(sources, &Nowhere)
     }
 
-    /// As [`BrokerSettings::resolve`], with what config providers read.
+    /// Like [`BrokerSettings::resolve`], but config providers read from `surroundings`.
     ///
     /// # Errors
-    /// As [`BrokerSettings::resolve`].
+    ///
+    /// See [`BrokerSettings::resolve`].
     pub fn resolve_in(
         sources: &Sources<'_>,
         surroundings: &dyn Surroundings,
@@ -131,10 +126,12 @@ impl BrokerSettings {
         Ok(Resolved { settings, notices })
     }
 
-    /// The same broker after alterations: of the defaults for all brokers, and of its own.
+    /// Returns these settings with cluster-wide (`for_all`) and per-broker (`for_this`) alterations
+    /// applied.
     ///
     /// # Errors
-    /// As [`BrokerSettings::resolve`].
+    ///
+    /// See [`BrokerSettings::resolve`].
     pub fn altered(
         &self,
         for_all: &BTreeMap<String, String>,
@@ -153,8 +150,8 @@ impl BrokerSettings {
         Ok(self.over(layers)?)
     }
 
-    /// The same broker after alterations that were checked when they were made, for another file
-    /// perhaps: those that do not go with this one are left out.
+    /// Applies stored alterations, skipping those that conflict with the current configuration.
+    /// They were validated when they were made, but possibly against a different file.
     #[must_use]
     pub fn altered_fitting(
         &self,
@@ -167,8 +164,8 @@ impl BrokerSettings {
         self.altered(&for_all, &for_this).unwrap_or_else(|_| self.clone())
     }
 
-    /// The same broker with segments of a size that no user may choose, so that a simulation fills
-    /// many of them.
+    /// Returns these settings with a segment size that may be below the minimum for users, so that
+    /// a simulation fills many segments.
     #[cfg(feature = "simulation")]
     #[must_use]
     pub fn with_segment_bytes(&self, bytes: u64) -> Self {
@@ -181,7 +178,7 @@ impl BrokerSettings {
         self.layers.given(name).is_some()
     }
 
-    /// The same node over other layers. Its place in a cluster is decided once, at the start.
+    /// Re-reads the settings from `layers`. The cluster settings are fixed at startup and are kept.
     fn over(&self, layers: Layers) -> Result<Self, SettingError> {
         Ok(Self { cluster: self.cluster.clone(), ..Self::of(layers, &mut Vec::new())? })
     }
@@ -239,7 +236,7 @@ impl BrokerSettings {
     }
 }
 
-/// `broker.id` is an older name of `node.id`; given both, they have to agree.
+/// Reads `node.id`. If its older name `broker.id` is also set, the two must agree.
 fn node_id(reader: &Reader<'_>) -> Result<NodeId, SettingError> {
     let node_id: i32 = reader.whole("node.id")?;
     let broker_id: i32 = reader.whole("broker.id")?;

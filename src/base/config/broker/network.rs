@@ -1,4 +1,4 @@
-//! Connections, and sizes of requests and answers.
+//! Network settings.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -7,34 +7,31 @@ use crate::config::alteration::OVERRIDES;
 use crate::config::error::SettingError;
 use crate::config::reader::Reader;
 
-/// Connections, and sizes of requests and answers.
+/// Limits on connections and on request and response sizes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NetworkSettings {
-    /// The largest request that is read.
     pub request_bytes_max: usize,
-    /// The most bytes in one answer to a fetch.
+    /// Maximum size of a Fetch response.
     pub fetch_bytes_max: u64,
-    /// Fetch sessions that are remembered.
+    /// Capacity of the fetch session cache.
     pub fetch_sessions_max: usize,
-    /// Partitions in one answer to DescribeTopicPartitions.
+    /// Maximum number of partitions in a DescribeTopicPartitions response.
     pub partitions_described_max: usize,
-    /// The most bytes of metrics that a client may send at a time.
+    /// Maximum size of the metrics that a client may push in one request.
     pub telemetry_bytes_max: i32,
-    /// Connections that are open at a time.
     pub connections_max: u32,
-    /// Connections that one address may have open at a time.
     pub connections_per_ip_max: u32,
-    /// Other numbers for single addresses.
+    /// Per-address overrides of `connections_per_ip_max`.
     pub connections_per_ip_overrides: BTreeMap<String, u32>,
-    /// Connections that are accepted in a second.
+    /// Maximum rate at which new connections are accepted.
     pub connections_per_second_max: u32,
-    /// How long a silent connection stays open; none for ever.
+    /// How long an idle connection stays open; `None` means forever.
     pub idle_max: Option<Duration>,
-    /// Connections that may wait to be accepted.
+    /// Length of the listen queue.
     pub backlog: u32,
-    /// The send buffer of a socket; none for the system's own.
+    /// Socket send buffer size; `None` keeps the OS default.
     pub send_buffer_bytes: Option<u32>,
-    /// The receive buffer of a socket; none for the system's own.
+    /// Socket receive buffer size; `None` keeps the OS default.
     pub receive_buffer_bytes: Option<u32>,
 }
 
@@ -61,7 +58,7 @@ pub(super) fn read(reader: &Reader<'_>) -> Result<NetworkSettings, SettingError>
     Ok(settings)
 }
 
-/// `address:number,address:number`.
+/// Parses the format `address:number,address:number`.
 fn per_ip_overrides(reader: &Reader<'_>) -> Result<BTreeMap<String, u32>, SettingError> {
     let text = reader.text(OVERRIDES)?;
     let mut overrides = BTreeMap::new();

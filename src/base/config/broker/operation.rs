@@ -1,29 +1,29 @@
-//! How the broker is watched: its admin port and its log.
+//! Observability settings.
 
 use std::net::SocketAddr;
 
 use crate::config::error::SettingError;
 use crate::config::reader::Reader;
 
-/// How lines of the log look.
+/// The format of log lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One JSON object each.
+    /// One JSON object per line.
     Json,
 }
 
-/// How the broker is watched.
+/// Settings for the admin port and for logging.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OperationSettings {
-    /// Where metrics and health are served; none for nowhere.
+    /// Address of the metrics and health endpoints; `None` disables them.
     pub admin_address: Option<SocketAddr>,
-    /// Somebody chose that address, so that no other one will do.
+    /// Set if `admin.listen` was configured explicitly, which rules out falling back to another
+    /// address.
     pub admin_is_chosen: bool,
-    /// How lines of the log look.
     pub log_format: LogFormat,
-    /// The least that is logged, as `tracing` names it.
+    /// Minimum level that is logged, as a `tracing` level name.
     pub log_level: String,
 }
 

@@ -1,20 +1,20 @@
-//! How what clients use is measured.
+//! Quota settings.
 
 use core::time::Duration;
 
 use crate::config::error::SettingError;
 use crate::config::reader::Reader;
 
-/// How what clients use is measured.
+/// The sliding windows over which client usage is measured.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct QuotaSettings {
-    /// Windows that are remembered, the current one included.
+    /// Number of windows retained, including the current one.
     pub windows: u32,
-    /// The length of each.
+    /// Length of one window.
     pub window: Duration,
-    /// The same for partitions created and deleted.
+    /// Number of windows for the quota on partition creations and deletions.
     pub mutation_windows: u32,
-    /// The same.
+    /// Length of one window for that quota.
     pub mutation_window: Duration,
 }
 

@@ -8,7 +8,7 @@ use crate::config::reader::Reader;
 const SELECTOR: &str = "replica.selector.class";
 const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 const WAIT: &str = "replica.fetch.wait.max.ms";
-/// Longer times are cut, so that adding one to an instant cannot overflow.
+/// Longer durations are clamped, so that adding one to an instant cannot overflow.
 const MILLIS_MAX: i64 = 1 << 38;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,15 +23,17 @@ pub struct ReplicationSettings {
     pub response_bytes_max: i32,
     /// Whether consumers are sent to a replica in their own rack.
     pub is_rack_aware: bool,
-    /// Bytes per second that the whole broker sends for throttled replicas; none without a limit.
+    /// Broker-wide limit for sending to throttled replicas, in bytes per second; `None` if
+    /// unlimited.
     pub leader_rate: Option<u64>,
-    /// Bytes per second that it fetches for them.
+    /// Broker-wide limit for fetching throttled replicas, in bytes per second; `None` if unlimited.
     pub follower_rate: Option<u64>,
     pub scrub_bytes_per_second: u64,
     pub scrub_interval: Duration,
 }
 
-/// A standalone broker uses none of these and accepts any value; `cluster` checks them.
+/// Reads the settings without checking them, because a standalone broker ignores them. The
+/// `cluster` module checks them for cluster nodes.
 pub(super) fn read(
     reader: &Reader<'_>,
     notices: &mut Vec<Notice>,

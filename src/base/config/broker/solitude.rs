@@ -1,5 +1,5 @@
-//! Settings that were written for one of several nodes, although they name no other node. With them
-//! each node would serve as a cluster of its own, so `serve` refuses them for a new data directory.
+//! Detects configurations that are meant for a multi-node cluster but name no other node. Each node
+//! would form a cluster of its own, so `serve` rejects them for a new data directory.
 
 use super::BrokerSettings;
 use super::cluster::{BOOTSTRAP, ROLES, VOTERS, has_role, parse_voter};
@@ -20,7 +20,8 @@ const REPLICA_COUNTS: [&str; 5] = [
 ];
 
 impl BrokerSettings {
-    /// An unknown setting that was probably meant to name the other nodes, if no setting names any.
+    /// Finds an unknown setting that is probably a misspelled list of the other nodes, unless a
+    /// valid setting already names them.
     pub fn misspelt_quorum(&self) -> Option<SettingError> {
         self.sign(|reader| {
             let names_quorum = quorum_setting(reader)?.is_some();
@@ -31,7 +32,7 @@ impl BrokerSettings {
             let mut unknown = self.layers.effective().filter(|(name, _)| is_unknown(name));
             Ok(unknown.find_map(|(name, given)| {
                 let meant = meant_setting(name)?;
-                // Kafka's sample file names the node itself, and a list of nodes gets added to it.
+                // Kafka's sample file already lists this node, so a second, longer list is suspect.
                 let adds_nodes = meant != ROLES && given.text.contains(',');
                 let problem = format!("unknown setting that looks like {meant}: correct its name");
                 (!names_quorum || adds_nodes)
@@ -40,7 +41,7 @@ impl BrokerSettings {
         })
     }
 
-    /// Any other setting that expects more nodes, if this node would serve without them.
+    /// Finds any other setting that implies more nodes, if this node would run without them.
     pub fn sign_of_other_nodes(&self) -> Option<SettingError> {
         self.sign(|reader| match quorum_setting(reader)? {
             None => self.sign_without_quorum(reader),
@@ -73,7 +74,7 @@ impl BrokerSettings {
         }
         let several = self.one_of_several(reader)?;
         if let Some(given) = self.layers.given(ZOOKEEPER) {
-            // Files for one broker have id 1, or like Kafka's sample id 0 and one replica.
+            // Single-broker files use id 1, or id 0 and one replica like Kafka's sample.
             let is_first = self.node_id.get() == 0 && reader.is_default(OFFSETS_REPLICAS);
             if several.is_some() || is_first || given.text.contains(',') {
                 let problem = format!(
@@ -95,7 +96,8 @@ impl BrokerSettings {
         Ok(empty.or(several).map(|name| reader.refuse(name, problem)))
     }
 
-    /// For a broker that names a quorum in `setting`, and runs standalone because of a mistake.
+    /// Handles a broker that names a quorum in `setting` but runs standalone because its cluster
+    /// settings are invalid.
     fn sign_of_standalone(
         &self,
         reader: &Reader<'_>,
@@ -113,7 +115,7 @@ impl BrokerSettings {
         Ok(name.map(|name| reader.refuse(name, problem.to_owned())))
     }
 
-    /// A setting whose value is usual only where there are several nodes.
+    /// Finds a setting whose value suggests a multi-node cluster.
     fn one_of_several(&self, reader: &Reader<'_>) -> Result<Option<&'static str>, SettingError> {
         for name in REPLICA_COUNTS {
             if reader.whole_if_given::<i64>(name)?.is_some_and(|count| count > 1) {
@@ -124,7 +126,7 @@ impl BrokerSettings {
     }
 }
 
-/// The first of the two settings that names controllers.
+/// Returns the name of the first non-empty setting that lists controllers.
 fn quorum_setting(reader: &Reader<'_>) -> Result<Option<&'static str>, SettingError> {
     for name in [VOTERS, BOOTSTRAP] {
         if !reader.list(name)?.is_empty() {
@@ -134,8 +136,8 @@ fn quorum_setting(reader: &Reader<'_>) -> Result<Option<&'static str>, SettingEr
     Ok(None)
 }
 
-/// The setting of a cluster that an unknown name resembles, also after a prefix such as `cfg.` and
-/// in the spelling of an environment variable.
+/// Returns the cluster setting that an unknown name resembles. Allows for a prefix such as `cfg.`
+/// and for environment variable spelling.
 fn meant_setting(name: &str) -> Option<&'static str> {
     let plain = name.to_lowercase().replace(['_', '-'], ".");
     let mut ends = plain.match_indices('.').map(|(at, _)| &plain[at + 1..]).chain([&*plain]);

@@ -1,4 +1,4 @@
-//! What a broker is started with, and what is wrong or worth telling about it.
+//! The sources of a broker's startup configuration, and their validation.
 
 use std::collections::BTreeMap;
 
@@ -13,25 +13,25 @@ use crate::config::providers::{Provided, Providers, Surroundings};
 use crate::config::reader::{self, Reader};
 use crate::config::typing;
 
-/// `memory.bytes` on a machine so small that a quarter of it would be less.
+/// Lower bound of the default `memory.bytes`, which is a quarter of the machine's memory.
 const MEMORY_BYTES_MIN: u64 = 256 << 20;
-/// More is taken only when it is asked for: memory that is touched for the first time costs more
-/// than writing the record (`docs/decisions.md`), and serves only readers that are further behind.
+/// Upper bound per core of the default `memory.bytes`. Faulting in fresh memory costs more than
+/// writing the record (`docs/decisions.md`), and more memory only helps consumers that lag further.
 const MEMORY_BYTES_PER_CORE_MAX: u64 = 1 << 30;
 
 const ONE_LISTENER_LIKE_ANOTHER: &str = "listeners have no settings of their own yet";
 
-/// What defaults depend on.
+/// The machine's resources, from which some defaults are computed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Machine {
     /// The memory that the process may use.
     pub memory_bytes: u64,
-    /// The processors that it may use.
+    /// The number of processors that the process may use.
     pub cores: u16,
 }
 
 impl Machine {
-    /// `memory.bytes` for a broker that is told to use so many cores; 0 means all.
+    /// Default `memory.bytes` for a broker configured with `told` cores (0 means all).
     fn default_memory_bytes(self, told: u64) -> u64 {
         let cores = if told == 0 { u64::from(self.cores.max(1)) } else { told };
         let most = MEMORY_BYTES_PER_CORE_MAX * cores;
@@ -39,20 +39,21 @@ impl Machine {
     }
 }
 
-/// What a broker is started with.
+/// The inputs to a broker's startup configuration.
 #[derive(Clone, Copy, Debug)]
 pub struct Sources<'a> {
     pub file: Option<&'a Properties>,
-    /// `name=value` from the command line, which wins over the file; the last of a name counts.
+    /// `name=value` pairs from the command line. They override the file, and the last duplicate
+    /// wins.
     pub overrides: &'a [&'a str],
-    /// What defaults depend on.
     pub machine: Machine,
     /// Whether an unknown name is an error.
     pub strict: bool,
 }
 
 impl Sources<'_> {
-    /// The log directories alone, whatever is wrong with other settings; empty if they cannot be read.
+    /// Reads only the log directories, ignoring errors in other settings. Returns an empty list if
+    /// they cannot be read.
     pub fn log_directories(&self, surroundings: &dyn Surroundings) -> Vec<String> {
         let mut given = self.given(&mut Vec::new());
         let provided = provide(&mut given, surroundings, &mut Vec::new()).unwrap_or_default();
@@ -62,7 +63,7 @@ impl Sources<'_> {
         directories::log_directories(&reader).unwrap_or_default()
     }
 
-    /// What was given, once every value of it is known to be one, and what to tell about it.
+    /// Validates each configured value, and returns the layers with the notices for the operator.
     pub(super) fn layers(
         &self,
         surroundings: &dyn Surroundings,
@@ -83,7 +84,7 @@ impl Sources<'_> {
             return Err(SettingErrors(errors));
         }
         let computed = self.computed(&given);
-        // As Kafka does, so that both names are described.
+        // Copy one id to the other name, as Kafka does, so that DescribeConfigs reports both.
         for (name, other) in [("node.id", "broker.id"), ("broker.id", "node.id")] {
             if !given.contains_key(name)
                 && let Some(found) = given.get(other)
@@ -94,7 +95,7 @@ impl Sources<'_> {
         Ok((Layers::new(given, computed, provided), notices))
     }
 
-    /// Defaults that depend on the machine or on another setting.
+    /// Computes the defaults that depend on the machine or on another setting.
     fn computed(&self, given: &BTreeMap<String, Given>) -> BTreeMap<&'static str, String> {
         let told = given.get("cores").and_then(|cores| cores.text.trim().parse().ok());
         let memory_bytes = self.machine.default_memory_bytes(told.unwrap_or(0));
@@ -107,7 +108,7 @@ impl Sources<'_> {
         computed
     }
 
-    /// Values that look different in another encoding.
+    /// Warns about values that are not UTF-8 and were decoded as Latin-1.
     fn latin1(&self) -> Vec<Notice> {
         let Some(file) = self.file else { return Vec::new() };
         let notice = |property: &Property| {
@@ -156,7 +157,7 @@ impl Sources<'_> {
         given
     }
 
-    /// Whether a name and its value can be accepted, and what to tell about them.
+    /// Validates one name and value. Returns a notice if the operator should be warned.
     fn check(&self, name: &str, given: &Given) -> Result<Option<Notice>, SettingError> {
         let Given { text, place } = given;
         let Some(definition) = definitions::broker_setting(name) else {
@@ -178,7 +179,7 @@ impl Sources<'_> {
         }
     }
 
-    /// As [`Sources::check`], for a name without a definition.
+    /// Like [`Sources::check`], for a name without a definition.
     fn check_undeclared(&self, name: &str, given: &Given) -> Result<Option<Notice>, SettingError> {
         let Given { text, place } = given;
         let fail = |value, problem| Err(SettingError::new(place.clone(), name, value, problem));
@@ -209,7 +210,8 @@ fn no_effect(name: &str, place: &Place, reason: &'static str) -> Option<Notice> 
     Some(Notice::NoEffect { place: place.clone(), what: name.to_owned(), reason })
 }
 
-/// Gives variables their values. One without a value is left where it does no harm.
+/// Substitutes config provider variables. An unresolved variable is an error, unless its setting is
+/// unknown or has no effect.
 fn provide(
     given: &mut BTreeMap<String, Given>,
     surroundings: &dyn Surroundings,
@@ -218,7 +220,7 @@ fn provide(
     let providers = Providers::new(given, surroundings)?;
     let mut provided = Provided::default();
     given.retain(|name, Given { text, place }| {
-        // How providers are set up is read as it stands, as in Kafka.
+        // As in Kafka, the providers' own settings are not substituted.
         if !text.contains("${") || name.starts_with("config.providers") {
             return true;
         }

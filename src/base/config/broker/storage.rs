@@ -1,58 +1,55 @@
-//! Memory, write-ahead log, checkpoints, and work in the background.
+//! Storage settings.
 
 use core::time::Duration;
 
 use crate::config::error::SettingError;
 use crate::config::reader::Reader;
 
-/// The alignment of what is written to a write-ahead log.
+/// Alignment of writes to the write-ahead log.
 const COMMIT_BLOCK_BYTES: usize = 4096;
 
-/// How closely compressed batches are looked at: `produce.validation`.
+/// How thoroughly compressed batches are validated (`produce.validation`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Validation {
     Header,
-    /// Their records are read one by one.
+    /// Decompresses the batch and checks every record.
     Full,
 }
 
-/// What compaction of all cores together may take: `log.cleaner.*`.
+/// Compaction limits for all cores together (`log.cleaner.*`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CompactionSettings {
-    /// Whether it runs at all.
     pub enabled: bool,
-    /// Memory for keys.
+    /// Maximum size of the key map.
     pub map_bytes_max: usize,
-    /// Bytes read and written in a second.
+    /// Limit on bytes read and written per second.
     pub bytes_per_second: u64,
     /// The pause when there is nothing to compact.
     pub backoff: Duration,
 }
 
-/// Memory, write-ahead log, checkpoints, and work in the background.
+/// Settings for memory, the write-ahead log, checkpoints and background work.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StorageSettings {
-    /// How closely compressed batches are looked at.
     pub validation: Validation,
     /// Memory for recent data.
     pub memory_bytes: usize,
     /// Disk space for the write-ahead logs of all cores together.
     pub wal_bytes_max: u64,
-    /// The largest file of a write-ahead log.
+    /// Maximum size of one write-ahead log file.
     pub wal_file_bytes_max: u64,
-    /// The most bytes written to a write-ahead log at once.
+    /// Maximum size of one write to the write-ahead log.
     pub wal_commit_bytes_max: usize,
-    /// Bytes logged since the last checkpoint after which the next begins.
+    /// A checkpoint starts once this amount has been logged since the previous one.
     pub checkpoint_bytes: u64,
     /// The longest time between two checkpoints.
     pub checkpoint_interval: Duration,
-    /// Disk space that produce leaves alone.
+    /// Disk space that produce requests may not use.
     pub disk_reserve_bytes: u64,
-    /// How often segments are looked at for removal.
+    /// Interval between scans for segments past their retention.
     pub retention_check_interval: Duration,
-    /// What compaction may take.
     pub compaction: CompactionSettings,
-    /// Bytes that are copied in a second to move partitions between log directories.
+    /// Rate limit for moving partitions between log directories.
     pub moved_bytes_per_second: u64,
     /// How long an idle producer's sequence numbers are remembered.
     pub producer_id_expiry: Duration,
@@ -95,14 +92,14 @@ fn check_wal(
         let problem = format!("expected a multiple of {COMMIT_BLOCK_BYTES}");
         return Err(reader.refuse("wal.commit.bytes.max", problem));
     }
-    // A batch is logged in one piece. Where a default cannot follow, the log makes a larger file for it.
+    // A batch is logged in one piece. If a default is too small, the WAL creates a larger file.
     let request = "socket.request.max.bytes";
     let are_given = !reader.is_default(request) && !reader.is_default("wal.file.bytes");
     if are_given && settings.wal_file_bytes_max <= request_bytes_max as u64 {
         let problem = format!("expected more than {request}, which is {request_bytes_max}");
         return Err(reader.refuse_pair("wal.file.bytes", request, problem));
     }
-    // One file is filled while the other is carried over to the segments.
+    // One file is filled while the other is checkpointed to the segments.
     if settings.wal_bytes_max / 2 < settings.wal_file_bytes_max {
         let file = settings.wal_file_bytes_max;
         let problem = format!("expected at least twice wal.file.bytes, which is {file}");

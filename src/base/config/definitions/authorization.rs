@@ -1,4 +1,4 @@
-//! Who may do what; delegation tokens.
+//! Settings for authorization and delegation tokens.
 
 use super::reasons::{AUTHORIZER, PRINCIPALS, TOKENS};
 use crate::config::definition::{
@@ -9,7 +9,6 @@ use crate::config::definition::{
     from, row,
 };
 
-/// The settings.
 #[rustfmt::skip]
 pub(super) static ROWS: &[Definition] = &[
     row("authorizer.class.name", Text, Some(""), Any, ReadOnly, AUTHORIZER,

@@ -1,4 +1,4 @@
-//! Clean-up policy and compaction.
+//! Settings for the cleanup policy and compaction.
 
 use super::reasons::COMPACTION;
 use crate::config::definition::{
@@ -11,7 +11,6 @@ use crate::config::definition::{
     from, row,
 };
 
-/// The settings.
 #[rustfmt::skip]
 pub(super) static ROWS: &[Definition] = &[
     row("log.cleanup.policy", List, Some("delete"), CLEANUP_POLICIES, ClusterWide, Effective,

@@ -1,4 +1,4 @@
-//! Settings of single groups, with the broker settings they default to.
+//! Per-group settings, with the broker settings they default to.
 
 use super::reasons::SHARE;
 use crate::config::definition::{
@@ -9,7 +9,6 @@ use crate::config::definition::{
     from, inheriting, same,
 };
 
-/// The settings.
 #[rustfmt::skip]
 pub(super) static ROWS: &[Definition] = &[
     inheriting("consumer.session.timeout.ms", Int, Some("45000"), from(1),

@@ -1,4 +1,4 @@
-//! Committed offsets, classic and consumer groups.
+//! Broker settings for committed offsets, classic groups and consumer groups.
 
 use super::reasons::{COORDINATOR, ONE_THREAD_PER_CORE};
 use crate::config::definition::{
@@ -11,7 +11,6 @@ use crate::config::definition::{
     from, row,
 };
 
-/// The settings.
 #[rustfmt::skip]
 pub(super) static ROWS: &[Definition] = &[
     row("offsets.topic.num.partitions", Int, Some("50"), from(1), ReadOnly, Effective,

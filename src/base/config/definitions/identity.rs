@@ -1,4 +1,4 @@
-//! Who this broker is, where it listens, how it starts.
+//! Settings for the broker's identity, listeners and startup.
 
 use super::reasons::{ONE_START, OUTGOING, SECURE_BROKERS, STABLE_ONLY, WAITS_FOR_QUORUM};
 use crate::config::definition::{
@@ -11,7 +11,6 @@ use crate::config::definition::{
     from, row,
 };
 
-/// The settings.
 #[rustfmt::skip]
 pub(super) static ROWS: &[Definition] = &[
     row("node.id", Int, Some("1"), from(0), ReadOnly, Effective,

@@ -1,4 +1,4 @@
-//! Metrics, and the windows in which quotas are measured.
+//! Settings for metrics and quota windows.
 
 use super::reasons::{EVEN_THROTTLE, JAVA, JMX, MOVES, QUOTA_CLASS};
 use crate::config::definition::{
@@ -10,7 +10,6 @@ use crate::config::definition::{
     from, row,
 };
 
-/// The settings.
 #[rustfmt::skip]
 pub(super) static ROWS: &[Definition] = &[
     row("metric.reporters", List, Some("org.apache.kafka.common.metrics.JmxReporter"), ItemsOrNone,

@@ -1,4 +1,4 @@
-//! Every setting that is known: those of Kafka 4.3 and Millstream's own, as tables.
+//! Tables of all known settings: Kafka 4.3's and Millstream's own.
 
 mod authorization;
 mod compaction;
@@ -48,15 +48,15 @@ static BROKER_TABLES: &[&[Definition]] = &[
     metrics::ROWS,
 ];
 
-/// Broker settings of which one stands for the others, the first that is set. A dynamic value of
-/// one hides the static values of all.
+/// Groups of synonymous broker settings, in order of precedence. A dynamic value for one of them
+/// hides the static values of the whole group.
 static SYNONYMS: &[&[&str]] = &[
     &["log.retention.ms", "log.retention.minutes", "log.retention.hours"],
     &["log.roll.ms", "log.roll.hours"],
     &["log.roll.jitter.ms", "log.roll.jitter.hours"],
 ];
 
-/// Settings that a mechanism of a listener may have: `listener.name.<listener>.<mechanism>.<setting>`.
+/// Settings that can be given per SASL mechanism: `listener.name.<listener>.<mechanism>.<setting>`.
 static MECHANISM_SETTINGS: &[&str] = &[
     "sasl.jaas.config",
     "sasl.login.callback.handler.class",
@@ -65,12 +65,12 @@ static MECHANISM_SETTINGS: &[&str] = &[
     "connections.max.reauth.ms",
 ];
 
-/// The settings of brokers. Those of [`broker_throttles`] are not among them.
+/// All broker settings except [`broker_throttles`].
 pub fn broker_settings() -> impl Iterator<Item = &'static Definition> {
     BROKER_TABLES.iter().flat_map(|table| table.iter())
 }
 
-/// The throttles of brokers, which Kafka describes only where they are set.
+/// The broker throttle rates, which Kafka describes only when they are set.
 pub fn broker_throttles() -> &'static [Definition] {
     quotas::BROKER_ROWS
 }
@@ -83,7 +83,7 @@ pub fn group_settings() -> &'static [Definition] {
     group::ROWS
 }
 
-/// The settings of subscriptions to clients' metrics.
+/// The settings of client metrics subscriptions.
 pub fn client_metrics_settings() -> &'static [Definition] {
     quotas::CLIENT_METRICS_ROWS
 }
@@ -97,42 +97,40 @@ pub fn address_quotas() -> &'static [Definition] {
     quotas::ADDRESS_ROWS
 }
 
-/// What is known of a broker setting; `listener.name.<listener>.<setting>` is known as `<setting>`.
+/// Looks up a broker setting. `listener.name.<listener>.<setting>` resolves to `<setting>`.
 pub fn broker_setting(name: &str) -> Option<&'static Definition> {
     let name = of_listener(name).unwrap_or(name);
     broker_settings().chain(broker_throttles()).find(|definition| definition.name == name)
 }
 
-/// What is known of a topic setting.
 pub fn topic_setting(name: &str) -> Option<&'static Definition> {
     topic_settings().find(|definition| definition.name == name)
 }
 
-/// What is known of a group setting.
 pub fn group_setting(name: &str) -> Option<&'static Definition> {
     group_settings().iter().find(|definition| definition.name == name)
 }
 
-/// Names, and beginnings of names, that are known though they have no definition.
+/// Names and name prefixes that are recognized although they have no definition.
 pub fn undeclared_broker_settings() -> impl Iterator<Item = (&'static str, Effect)> {
     undeclared::NAMES.iter().chain(undeclared::PREFIXES).copied()
 }
 
-/// What a broker setting without a definition does; none where it is unknown.
+/// The effect of a broker setting without a definition; `None` if the name is not recognized.
 pub(super) fn undeclared_effect(name: &str) -> Option<Effect> {
     undeclared::effect(name)
 }
 
-/// The broker setting that was probably meant by an unknown name.
+/// Suggests a broker setting for an unknown name.
 pub(super) fn nearest_broker_setting(name: &str) -> Option<&'static str> {
-    // Settings of topics in a broker's file are the most likely mistake of all.
+    // The most likely mistake is a topic setting in the broker's file.
     let of_topic = topic_setting(name).and_then(|definition| definition.inherited.first());
     of_topic
         .map(|inherited| inherited.name)
         .or_else(|| nearest(name, broker_settings().map(|definition| definition.name)))
 }
 
-/// The topic setting that was probably meant by an unknown name.
+/// Suggests a topic setting for an unknown name.
 pub(super) fn nearest_topic_setting(name: &str) -> Option<&'static str> {
     let inherits = |definition: &&Definition| {
         definition.inherited.iter().any(|Inherited { name: broker, .. }| *broker == name)
@@ -143,7 +141,7 @@ pub(super) fn nearest_topic_setting(name: &str) -> Option<&'static str> {
         .or_else(|| nearest(name, topic_settings().map(|definition| definition.name)))
 }
 
-/// The group setting that was probably meant by an unknown name.
+/// Suggests a group setting for an unknown name.
 pub(super) fn nearest_group_setting(name: &str) -> Option<&'static str> {
     nearest(name, group_settings().iter().map(|definition| definition.name))
 }
@@ -159,16 +157,16 @@ pub(super) fn synonyms(name: &str) -> Vec<&str> {
     }
 }
 
-/// The settings of which values given at start do not count while this one is altered.
+/// The settings whose static values are ignored while `name` has a dynamic value.
 pub(super) fn hidden_by(name: &str) -> &'static [&'static str] {
     match name {
-        // Kafka treats these two so in one direction only.
+        // Kafka treats these two as synonyms in one direction only.
         "log.flush.interval.ms" => &["log.flush.interval.ms", "log.flush.scheduler.interval.ms"],
         _ => SYNONYMS.iter().find(|names| names.contains(&name)).copied().unwrap_or_default(),
     }
 }
 
-/// The setting in `listener.name.<listener>.<setting>`, whose listener may have a mechanism.
+/// Extracts `<setting>` from `listener.name.<listener>.[<mechanism>.]<setting>`.
 fn of_listener(name: &str) -> Option<&str> {
     let (_, setting) = name.strip_prefix("listener.name.")?.split_once('.')?;
     let of_mechanism = MECHANISM_SETTINGS.iter().find(|known| setting.ends_with(*known));

@@ -1,4 +1,4 @@
-//! Threads, sockets, connections and sizes of requests.
+//! Settings for threads, sockets, connections and request sizes.
 
 use super::reasons::{ONE_THREAD_PER_CORE, OUTGOING, PURGATORY, SASL};
 use crate::config::definition::{
@@ -11,7 +11,6 @@ use crate::config::definition::{
     from, row,
 };
 
-/// The settings.
 #[rustfmt::skip]
 pub(super) static ROWS: &[Definition] = &[
     row("num.network.threads", Int, Some("3"), from(1), ClusterWide, ONE_THREAD_PER_CORE,

@@ -1,4 +1,4 @@
-//! Millstream's own settings, which Kafka does not know.
+//! Settings that Millstream has and Kafka does not.
 
 use crate::config::definition::{
     Allowed::{Any, OneOf},
@@ -9,7 +9,6 @@ use crate::config::definition::{
     between, from, inheriting, row, same,
 };
 
-/// Settings of brokers.
 #[rustfmt::skip]
 pub(super) static BROKER_ROWS: &[Definition] = &[
     row("ack.durability", Text, Some("disk"), DURABILITIES, ClusterWide, Effective,
@@ -54,7 +53,6 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
         "How long a transactional id has to be idle before it expires to make room for a new one."),
 ];
 
-/// Settings of topics.
 #[rustfmt::skip]
 pub(super) static TOPIC_ROWS: &[Definition] = &[
     inheriting("ack.durability", Text, Some("disk"), DURABILITIES, &[same("ack.durability")],

@@ -1,4 +1,4 @@
-//! The controller, its quorum and its metadata log.
+//! Settings for the controller quorum and the metadata log.
 
 use super::reasons::{JMX, METADATA_LOG, NO_LINGER, OUTGOING};
 use crate::config::definition::{
@@ -10,7 +10,6 @@ use crate::config::definition::{
     from, row,
 };
 
-/// The settings.
 #[rustfmt::skip]
 pub(super) static ROWS: &[Definition] = &[
     row("controller.listener.names", List, Some("CONTROLLER"), Items, ReadOnly, Effective,

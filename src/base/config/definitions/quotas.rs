@@ -1,4 +1,4 @@
-//! Quotas of brokers, users, clients and addresses, and subscriptions to clients' metrics.
+//! Broker throttles, quotas for users, clients and IP addresses, and client metrics subscriptions.
 
 use crate::config::definition::{
     Allowed::{Any, ItemsOrNone},
@@ -11,7 +11,7 @@ use crate::config::definition::{
     from, inheriting, row,
 };
 
-/// Throttles of one broker.
+/// Broker throttle rates.
 #[rustfmt::skip]
 pub(super) static BROKER_ROWS: &[Definition] = &[
     row("leader.replication.throttled.rate", Long, LONG_MAX, from(0), ClusterWide, Effective,
@@ -36,14 +36,14 @@ pub(super) static CLIENT_ROWS: &[Definition] = &[
         "Partitions that a client may create or delete in a second."),
 ];
 
-/// Quotas of addresses.
+/// Quotas of IP addresses.
 #[rustfmt::skip]
 pub(super) static ADDRESS_ROWS: &[Definition] = &[
     inheriting("connection_creation_rate", Int, INT_MAX, from(0), &[], Effective,
         "Connections that an address may open in a second."),
 ];
 
-/// Subscriptions to clients' metrics.
+/// Settings of client metrics subscriptions.
 #[rustfmt::skip]
 pub(super) static CLIENT_METRICS_ROWS: &[Definition] = &[
     inheriting("interval.ms", Int, Some("300000"), Any, &[], Effective,

@@ -1,13 +1,13 @@
-//! Why settings have no effect here, or are refused. A setting that gains an effect loses its reason
-//! in its table.
+//! The reasons why settings are ignored or rejected. To implement a setting, replace the reason in
+//! its table row with `Effective`.
 //!
-//! A setting is refused if clients are served without what it asks for: a permission, a proof of who
-//! they are, a quota, a policy. Settings of how TLS or SASL work are accepted, since a
-//! listener that would need them is refused itself.
+//! A setting is rejected if ignoring it would serve clients without the authorization,
+//! authentication, quota or policy that it asks for. Settings that only tune TLS or SASL are
+//! accepted, because a listener that would use them is rejected.
 
 use crate::config::definition::Effect::{self, NoEffect, Refused};
 
-/// Also for the settings that Kafka's own authorizer reads.
+/// Also used for the settings of Kafka's built-in authorizer.
 pub(super) const AUTHORIZER: Effect = Refused {
     harmless: &[""],
     way_out: "authorization is not supported yet, so every client may do everything: remove this \

@@ -1,4 +1,4 @@
-//! Followers, in-sync replicas, leaders.
+//! Settings for followers, in-sync replicas and leader election.
 
 use super::reasons::{MOVES, ONE_THREAD_PER_CORE, SYSTEM_BUFFERS, TIERED};
 use crate::config::definition::{
@@ -10,7 +10,6 @@ use crate::config::definition::{
     from, row,
 };
 
-/// The settings.
 #[rustfmt::skip]
 pub(super) static ROWS: &[Definition] = &[
     row("replica.lag.time.max.ms", Long, Some("30000"), Any, ReadOnly, Effective,

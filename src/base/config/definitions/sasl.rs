@@ -1,4 +1,4 @@
-//! Authentication by SASL, with OAuth.
+//! Settings for SASL authentication, including OAuth.
 
 use super::reasons::{JAVA, REAUTHENTICATION, SASL};
 use crate::config::definition::{
@@ -9,7 +9,6 @@ use crate::config::definition::{
     between, row,
 };
 
-/// The settings.
 #[rustfmt::skip]
 pub(super) static ROWS: &[Definition] = &[
     row("sasl.enabled.mechanisms", List, Some("GSSAPI"), ItemsOrNone, PerBroker, SASL,
@@ -63,7 +62,7 @@ pub(super) static ROWS: &[Definition] = &[
         "How long a client may go without authenticating again; 0 means for ever."),
 ];
 
-/// Tokens and the assertions they are got with.
+/// Settings for OAuth tokens and the assertions used to obtain them.
 #[rustfmt::skip]
 pub(super) static OAUTH_ROWS: &[Definition] = &[
     row("sasl.oauthbearer.token.endpoint.url", Text, None, Any, ReadOnly, SASL,

@@ -1,4 +1,4 @@
-//! Share groups and their coordinator.
+//! Settings for share groups and their coordinator.
 
 use super::reasons::SHARE;
 use crate::config::definition::{
@@ -9,7 +9,6 @@ use crate::config::definition::{
     between, from, row,
 };
 
-/// The settings.
 #[rustfmt::skip]
 pub(super) static ROWS: &[Definition] = &[
     row("group.share.session.timeout.ms", Int, Some("45000"), from(1), ReadOnly, SHARE,

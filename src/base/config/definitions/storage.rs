@@ -1,4 +1,4 @@
-//! Directories, retention, segments, flushes and checkpoints.
+//! Settings for log directories, retention, segments, flushes and checkpoints.
 
 use super::reasons::{
     CHECKPOINTS, FLUSHES, LAZY_EXPIRY, ONE_START, ONE_THREAD_PER_CORE, PREALLOCATED,
@@ -14,7 +14,6 @@ use crate::config::definition::{
     from, row,
 };
 
-/// The settings.
 #[rustfmt::skip]
 pub(super) static ROWS: &[Definition] = &[
     row("log.dirs", List, None, Items, ReadOnly, Effective,
@@ -66,7 +65,7 @@ pub(super) static ROWS: &[Definition] = &[
         "How often producers that may be forgotten are looked for.").internal(),
 ];
 
-/// Flushes and checkpoints.
+/// Settings for flushes and checkpoints.
 #[rustfmt::skip]
 pub(super) static FLUSH_ROWS: &[Definition] = &[
     row("log.flush.interval.messages", Long, LONG_MAX, from(1), ClusterWide, Effective,

@@ -1,4 +1,4 @@
-//! Streams groups.
+//! Broker settings for streams groups.
 
 use crate::config::definition::{
     Definition,
@@ -9,7 +9,6 @@ use crate::config::definition::{
     from, row,
 };
 
-/// The settings.
 #[rustfmt::skip]
 pub(super) static ROWS: &[Definition] = &[
     row("group.streams.session.timeout.ms", Int, Some("45000"), from(1), ReadOnly, Effective,

@@ -1,4 +1,4 @@
-//! Tiered storage.
+//! Settings for tiered storage.
 
 use super::reasons::{TIERED, TIERED_STORAGE};
 use crate::config::definition::{
@@ -10,7 +10,6 @@ use crate::config::definition::{
     from, row,
 };
 
-/// The settings.
 #[rustfmt::skip]
 pub(super) static ROWS: &[Definition] = &[
     row("remote.log.storage.system.enable", Boolean, Some("false"), Any, ReadOnly, TIERED_STORAGE,

@@ -1,4 +1,4 @@
-//! TLS.
+//! Settings for TLS.
 
 use super::reasons::{CERTIFICATES, JAVA, TLS};
 use crate::config::definition::{
@@ -9,7 +9,6 @@ use crate::config::definition::{
     row,
 };
 
-/// The settings.
 #[rustfmt::skip]
 pub(super) static ROWS: &[Definition] = &[
     row("ssl.protocol", Text, Some("TLSv1.3"), Any, PerBroker, TLS,

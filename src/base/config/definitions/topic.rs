@@ -1,4 +1,4 @@
-//! Settings of single topics, with the broker settings they default to.
+//! Per-topic settings, with the broker settings they default to.
 
 use super::reasons::{FLUSHES, PREALLOCATED, REMOVED_AT_ONCE, TIERED, TIERED_TOPIC};
 use crate::config::definition::{
@@ -10,7 +10,6 @@ use crate::config::definition::{
     LONG_MAX, TIMESTAMP_TYPES, between, from, hours, inheriting, minutes, same,
 };
 
-/// The settings.
 #[rustfmt::skip]
 pub(super) static ROWS: &[Definition] = &[
     inheriting("cleanup.policy", List, Some("delete"), CLEANUP_POLICIES,

@@ -1,4 +1,4 @@
-//! Defaults and safety of topics; sizes, codecs and timestamps of messages.
+//! Broker settings for topic defaults and safety, message sizes, compression and timestamps.
 
 use super::reasons::{ELECTS_AT_ONCE, POLICY};
 use crate::config::definition::{
@@ -12,7 +12,6 @@ use crate::config::definition::{
     between, from, row,
 };
 
-/// The settings.
 #[rustfmt::skip]
 pub(super) static ROWS: &[Definition] = &[
     row("num.partitions", Int, Some("1"), from(1), ReadOnly, Effective,

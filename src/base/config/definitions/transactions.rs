@@ -1,4 +1,4 @@
-//! Transactions.
+//! Settings for transactions.
 
 use super::reasons::{COORDINATOR, TRANSACTION_WAITS, TWO_PHASE};
 use crate::config::definition::{
@@ -10,7 +10,6 @@ use crate::config::definition::{
     from, row,
 };
 
-/// The settings.
 #[rustfmt::skip]
 pub(super) static ROWS: &[Definition] = &[
     row("transaction.max.timeout.ms", Int, Some("900000"), from(1), ReadOnly, Effective,

@@ -1,5 +1,5 @@
-//! Names that files for Kafka hold though the definition of Kafka 4.3 does not list them: settings
-//! of older versions, and of parts that read their settings themselves.
+//! Names that appear in Kafka configuration files although Kafka 4.3 does not define them: settings
+//! of older versions, and of components that parse their own settings.
 
 use super::reasons::{ACLS_REQUIRED, AUTHORIZER, TIERED};
 use crate::config::definition::Effect::{self, Effective, NoEffect};
@@ -13,7 +13,7 @@ const OLD_TIMESTAMPS: Effect = NoEffect("replaced by log.message.timestamp.befor
 const REPLACED: Effect = NoEffect("Kafka 4 dropped the setting");
 const ZOOKEEPER: Effect = NoEffect("there is no ZooKeeper; Kafka 4 dropped the setting");
 
-/// The names, in order.
+/// Exact names, sorted.
 pub(super) static NAMES: &[(&str, Effect)] = &[
     ("advertised.host.name", OLD_ADDRESS),
     ("advertised.port", OLD_ADDRESS),
@@ -41,7 +41,7 @@ pub(super) static NAMES: &[(&str, Effect)] = &[
     ("super.users", AUTHORIZER),
 ];
 
-/// What names begin with, in order.
+/// Name prefixes, sorted.
 pub(super) static PREFIXES: &[(&str, Effect)] = &[
     ("config.providers.", Effective),
     ("password.encoder.", ZOOKEEPER),
@@ -50,7 +50,7 @@ pub(super) static PREFIXES: &[(&str, Effect)] = &[
     ("zookeeper.", ZOOKEEPER),
 ];
 
-/// What a name without a definition does; none where it is unknown.
+/// The effect of a name without a definition; `None` if the name is not recognized.
 pub(super) fn effect(name: &str) -> Option<Effect> {
     let named = NAMES.iter().find(|(known, _)| *known == name);
     let prefixed = || PREFIXES.iter().find(|(prefix, _)| name.starts_with(prefix));
