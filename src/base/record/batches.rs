@@ -1,30 +1,31 @@
-//! Batches that follow each other in a byte range: a segment, a fetch response, a WAL entry.
+//! Iterates over consecutive batches in a byte range: a segment, a fetch response or a WAL entry.
 
 use super::crc::crc32c;
 use super::header::{CHECKED_FROM, HEADER_BYTES};
 use super::{BatchHeader, Codec, DecompressError, HeaderError, Records, decompress};
 
-/// A whole batch of format 2 in borrowed bytes.
+/// A complete batch of format 2, borrowed from a buffer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Batch<'a> {
     header: BatchHeader,
     bytes: &'a [u8],
 }
 
-/// Why a batch's records cannot be had.
+/// Why a batch's records cannot be decompressed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SectionError {
-    /// The attributes name codec 5, 6 or 7, which do not exist.
+    /// The attributes specify codec 5, 6 or 7, which do not exist.
     UnknownCodec(u8),
-    /// The compressed bytes cannot be decompressed, or only to more than was allowed.
+    /// The compressed data is corrupt, or its output exceeds the limit.
     Decompress(DecompressError),
 }
 
 impl<'a> Batch<'a> {
-    /// The batch at the start of `bytes`. Its checksum and records are not looked at.
+    /// Parses the batch at the start of `bytes`, without checking its checksum or records.
     ///
     /// # Errors
-    /// The bytes are too few, or are no batch of this format.
+    ///
+    /// Fails if the batch is incomplete or is not of format 2.
     #[inline]
     pub fn first(bytes: &'a [u8]) -> Result<Self, HeaderError> {
         let header = BatchHeader::decode(bytes)?;
@@ -34,7 +35,6 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// The decoded header.
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
@@ -49,17 +49,17 @@ impl<'a> Batch<'a> {
         &self.bytes[HEADER_BYTES..]
     }
 
-    /// Whether the checksum is that of the bytes. It covers neither the base offset, the length
-    /// nor the leader epoch.
+    /// Whether the checksum matches. It does not cover the base offset, the length or the leader
+    /// epoch.
     pub fn checksum_holds(&self) -> bool {
         crc32c(&self.bytes[CHECKED_FROM..]) == self.header.crc
     }
 
-    /// The records without compression: borrowed from the batch itself, or decompressed into
-    /// `scratch` to at most `bytes_max` bytes.
+    /// Returns the uncompressed records: borrowed from the batch, or decompressed into `scratch`.
     ///
     /// # Errors
-    /// The codec does not exist, the bytes are damaged, or there are more than `bytes_max`.
+    ///
+    /// Fails if the codec is unknown, the data is corrupt, or the output exceeds `bytes_max`.
     pub fn section<'b>(
         &self,
         bytes_max: usize,
@@ -79,10 +79,11 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// The records, decompressed as by [`Batch::section`].
+    /// Iterates over the records, decompressing them as [`Batch::section`] does.
     ///
     /// # Errors
-    /// As for [`Batch::section`].
+    ///
+    /// See [`Batch::section`].
     pub fn records<'b>(
         &self,
         bytes_max: usize,
@@ -98,17 +99,17 @@ impl<'a> Batch<'a> {
 /// How a range of batches ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BatchesEnd {
-    /// With the last byte of a batch.
+    /// The range ends on a batch boundary.
     Exact,
-    /// In the midst of a batch, as a fetch response or a torn file may.
+    /// The range ends inside a batch, as a fetch response or a torn file may.
     Partial {
-        /// How many bytes from [`Batches::position`] on make that batch complete, or tell at
-        /// least how long it is.
+        /// Bytes needed from [`Batches::position`] to complete the batch, or at least to read its
+        /// length.
         bytes_needed: usize,
     },
-    /// With a message of format 0 or 1.
+    /// The next message has format 0 or 1.
     OldFormat(u8),
-    /// With bytes that are no batch.
+    /// The next bytes are not a batch.
     Garbage(HeaderError),
 }
 
@@ -120,17 +121,17 @@ pub struct Batches<'a> {
 }
 
 impl<'a> Batches<'a> {
-    /// The batches of `bytes`, which start with one.
+    /// `bytes` must start on a batch boundary.
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, position: 0 }
     }
 
-    /// The bytes of all batches yielded so far.
+    /// The total size of the batches yielded so far.
     pub fn position(&self) -> usize {
         self.position
     }
 
-    /// Why no further batch follows; `None` while one does.
+    /// Why iteration stops here; `None` if another batch follows.
     pub fn end(&self) -> Option<BatchesEnd> {
         let rest = &self.bytes[self.position..];
         if rest.is_empty() {

@@ -1,4 +1,4 @@
-//! Batches made here: of internal topics, of control records, of what compaction keeps.
+//! Builds batches for internal topics, control records and compaction output.
 
 use super::crc::crc32c;
 use super::header::{CHECKED_FROM, HEADER_BYTES, LENGTH_END, LENGTH_MAX, LENGTH_MIN};
@@ -8,46 +8,43 @@ use super::{
 };
 use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
-/// The producer's part of a batch (KIP-98).
+/// The producer fields of a batch header (KIP-98).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Producer {
-    /// The producer, or -1.
+    /// The producer id, or -1.
     pub id: ProducerId,
-    /// Its epoch, or -1.
+    /// The producer epoch, or -1.
     pub epoch: ProducerEpoch,
     /// The sequence number of the first record, or -1.
     pub base_sequence: i32,
 }
 
 impl Producer {
-    /// No idempotence.
+    /// The values for a batch without idempotence.
     pub const NONE: Self =
         Self { id: ProducerId::NONE, epoch: ProducerEpoch::new(-1), base_sequence: -1 };
 }
 
-/// All of a batch but its records.
+/// The properties of a batch other than its records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchOptions {
     /// The offset of the first record.
     pub base_offset: Offset,
-    /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
-    /// Who wrote the records.
     pub producer: Producer,
-    /// Whether they belong to a transaction.
+    /// Whether the records belong to a transaction.
     pub transactional: bool,
-    /// Whether they are control records.
+    /// Whether the records are control records.
     pub control: bool,
-    /// The time of the append, if it is to stand in place of the records' own timestamps.
+    /// If set, this append time replaces the records' own timestamps.
     pub log_append_time: Option<Timestamp>,
     /// When compaction may drop the tombstones and markers of this batch (KIP-534).
     pub delete_horizon: Option<Timestamp>,
-    /// How the records are compressed.
     pub compression: Compression,
 }
 
 impl Default for BatchOptions {
-    /// Offset 0, no producer, no flags, no compression: what a client sends.
+    /// Offset 0, no producer, no flags and no compression, like a plain client batch.
     fn default() -> Self {
         Self {
             base_offset: Offset::ZERO,
@@ -63,8 +60,8 @@ impl Default for BatchOptions {
 }
 
 impl BatchOptions {
-    /// Options that make a batch like an existing one, to be filled with a part of its records.
-    /// Its codec is used at the default level; one that does not exist is none.
+    /// Copies the options of an existing batch, to rebuild it with some of its records. Uses the
+    /// codec's default level; an unknown codec becomes no compression.
     pub fn like(header: &BatchHeader) -> Self {
         let attributes = header.attributes;
         let append_time = attributes.timestamp_type() == TimestampType::LogAppendTime;
@@ -101,22 +98,21 @@ impl BatchOptions {
 /// A record to be written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NewRecord<'a> {
-    /// Its timestamp, or -1.
+    /// The timestamp, or -1 for none.
     pub timestamp: Timestamp,
     /// The key, `None` for null.
     pub key: Option<&'a [u8]>,
     /// The value, `None` for null.
     pub value: Option<&'a [u8]>,
-    /// The headers in their order.
     pub headers: &'a [Header<'a>],
 }
 
-/// Why a record cannot be added, or a batch not be made.
+/// Why a record cannot be added or a batch cannot be built.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BuildError {
-    /// The record's offset is not above those before it, or too far above the base offset.
+    /// The record's offset is not above the previous one, or is too far from the base offset.
     Offset,
-    /// The batch would be longer than its length field can say, 2 GiB.
+    /// The batch would exceed the 2 GiB that its length field can express.
     TooLarge,
 }
 
@@ -126,14 +122,14 @@ pub struct BatchBuilder {
     options: BatchOptions,
     section: Vec<u8>,
     record_count: i32,
-    /// The delta of the last record, -1 while there is none.
+    /// The offset delta of the last record; -1 while the batch is empty.
     last_offset_delta: i32,
     base_timestamp: Option<Timestamp>,
     max_timestamp: Timestamp,
 }
 
 impl BatchBuilder {
-    /// A batch without records.
+    /// Starts an empty batch.
     pub fn new(options: BatchOptions) -> Self {
         Self {
             options,
@@ -145,12 +141,11 @@ impl BatchBuilder {
         }
     }
 
-    /// The records added so far.
     pub fn record_count(&self) -> usize {
         self.record_count as usize
     }
 
-    /// The bytes that the batch has so far, before compression.
+    /// The current size of the batch before compression.
     pub fn total_bytes(&self) -> usize {
         HEADER_BYTES + self.section.len()
     }
@@ -177,10 +172,11 @@ impl BatchBuilder {
         self.push(&fields)
     }
 
-    /// Adds a record of another batch with its offset, timestamp and headers.
+    /// Copies a record from another batch, keeping its offset, timestamp and headers.
     ///
     /// # Errors
-    /// The offset is not above the last one, or the batch is full.
+    ///
+    /// Fails if the offset is not above the previous one, or if the batch is full.
     pub fn append_record(&mut self, record: &Record<'_>) -> Result<(), BuildError> {
         let offset_delta = self.delta_of(record.offset)?;
         if offset_delta <= self.last_offset_delta {
@@ -198,11 +194,12 @@ impl BatchBuilder {
         self.push(&fields)
     }
 
-    /// Makes the batch reach to `offset` even if its last record lies before it. Compaction keeps
-    /// the offsets of a batch and, for its producer, an empty batch where no record is left.
+    /// Extends the batch's offset range to `offset`, past its last record. Compaction preserves a
+    /// batch's offset range, and keeps an empty batch for the producer's state.
     ///
     /// # Errors
-    /// A record lies behind `offset`, or it is too far above the base offset.
+    ///
+    /// Fails if a record lies after `offset`, or if `offset` is too far from the base offset.
     pub fn extend_to(&mut self, offset: Offset) -> Result<(), BuildError> {
         let offset_delta = self.delta_of(offset)?;
         if offset_delta < self.last_offset_delta {
@@ -212,16 +209,18 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Sets the maximum timestamp to at least `timestamp`, for a batch that lost its records.
+    /// Raises the maximum timestamp to at least `timestamp`, for a batch whose records were
+    /// removed.
     pub fn extend_max_timestamp(&mut self, timestamp: Timestamp) {
         self.max_timestamp = self.max_timestamp.max(timestamp);
     }
 
-    /// Appends the batch to `out` and returns its header. A batch without records is written as
-    /// its header alone, not compressed.
+    /// Appends the batch to `out` and returns its header. An empty batch is written as an
+    /// uncompressed header.
     ///
     /// # Errors
-    /// The compressed records are too large, in which case `out` is as before.
+    ///
+    /// Fails if the compressed records are too large. `out` is then unchanged.
     pub fn finish(&self, out: &mut Vec<u8>) -> Result<BatchHeader, BuildError> {
         let compression = match self.record_count {
             0 => Compression::default(),
@@ -268,8 +267,8 @@ impl BatchBuilder {
     }
 }
 
-/// Appends a batch of these records to `out`: the header with its length, codec and checksum
-/// filled in, then the records in that codec.
+/// Compresses `section` and appends it to `out` as a batch, filling in the header's length, codec
+/// and checksum.
 pub(super) fn write_batch(
     header: BatchHeader,
     section: &[u8],
@@ -291,11 +290,12 @@ pub(super) fn write_batch(
     Ok(seal(header, &mut out[start..]))
 }
 
-/// Writes a header, with the length and checksum that it must have, in front of its records.
-/// `batch` has room for it and then the records, compressed as the header says.
+/// Fills in the length and checksum of `header` and writes it at the start of `batch`. `batch` must
+/// hold space for the header, followed by the records in the header's codec.
 ///
 /// # Panics
-/// When `batch` has no room for a header, or is longer than a batch can be.
+///
+/// Panics if `batch` is shorter than a header or exceeds the maximum batch size.
 pub fn seal(header: BatchHeader, batch: &mut [u8]) -> BatchHeader {
     assert!(batch.len() <= LENGTH_MAX as usize + LENGTH_END, "a batch has 2 GiB at most");
     let mut header = BatchHeader { batch_length: (batch.len() - LENGTH_END) as u32, ..header };
@@ -305,19 +305,19 @@ pub fn seal(header: BatchHeader, batch: &mut [u8]) -> BatchHeader {
     header
 }
 
-/// A record on its way into a batch.
+/// The fields of a record to encode.
 struct Fields<'a> {
     offset_delta: i32,
     timestamp: Timestamp,
     key: Option<&'a [u8]>,
     value: Option<&'a [u8]>,
     header_count: usize,
-    /// The headers as they are encoded.
+    /// The encoded headers.
     headers: &'a [u8],
 }
 
 impl Fields<'_> {
-    /// The bytes behind the record's length.
+    /// The encoded size of the record, excluding its length prefix.
     fn len(&self, timestamp_delta: i64) -> usize {
         let attributes = 1;
         attributes

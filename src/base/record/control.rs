@@ -1,9 +1,9 @@
-//! Control records: what brokers write among the records of clients (KIP-98).
+//! Control records, which brokers write between the records of clients (KIP-98).
 
 use super::{BatchBuilder, BatchHeader, BatchOptions, BuildError, NewRecord, Producer, Record};
 use crate::types::Timestamp;
 
-/// The kinds of control records, by the number in their key.
+/// The type of a control record, as encoded in its key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ControlKind {
     /// A transaction was aborted.
@@ -20,7 +20,7 @@ pub enum ControlKind {
     KraftVersion,
     /// The voters of Kafka's metadata quorum (KIP-853).
     KraftVoters,
-    /// Any other, which readers skip.
+    /// An unknown type, which readers skip.
     Unknown(i16),
 }
 
@@ -35,15 +35,15 @@ impl ControlKind {
         Self::KraftVoters,
     ];
 
-    /// The kind that the key of a control record names, `None` when it is too short. The version
-    /// in front of it is not looked at, since later versions only append fields.
+    /// Decodes the type from a control record's key; `None` if the key is too short. The key's
+    /// version is ignored, because later versions only append fields.
     pub fn from_key(key: &[u8]) -> Option<Self> {
         let id = i16::from_be_bytes(*key.get(2..)?.first_chunk()?);
         let known = usize::try_from(id).ok().and_then(|id| Self::KNOWN.get(id));
         Some(known.copied().unwrap_or(Self::Unknown(id)))
     }
 
-    /// The key of a control record of this kind, version 0.
+    /// Encodes the key of a control record of this type, in version 0.
     pub fn key(self) -> [u8; 4] {
         let id = match self {
             Self::Unknown(id) => id,
@@ -57,14 +57,15 @@ impl ControlKind {
 /// The end of a transaction in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EndTransactionMarker {
-    /// Whether it was committed, or else aborted.
+    /// True for a commit, false for an abort.
     pub committed: bool,
-    /// The epoch of the coordinator that ended it; a lower one is fenced.
+    /// The epoch of the coordinator that ended the transaction. Lower epochs are fenced.
     pub coordinator_epoch: i32,
 }
 
 impl EndTransactionMarker {
-    /// The marker in a record of a control batch, `None` when it is of another kind or damaged.
+    /// Decodes a marker from a control record; `None` if the record is of another type or is
+    /// malformed.
     pub fn from_record(record: &Record<'_>) -> Option<Self> {
         let committed = match ControlKind::from_key(record.key?)? {
             ControlKind::Commit => true,
@@ -75,11 +76,12 @@ impl EndTransactionMarker {
         Some(Self { committed, coordinator_epoch })
     }
 
-    /// Appends a batch with this marker of `producer` to `out` and returns its header. Its offset
-    /// and leader epoch are still to be stamped. Markers have no sequence number.
+    /// Appends a marker batch for `producer` to `out` and returns its header. The caller still has
+    /// to stamp the offset and leader epoch. Markers have no sequence number.
     ///
     /// # Errors
-    /// None that could occur with a record as small as this.
+    ///
+    /// Never fails in practice, because the record is tiny.
     pub fn write_batch(
         self,
         producer: Producer,

@@ -1,6 +1,6 @@
 //! CRC-32C (Castagnoli, RFC 3720 appendix B.4): the checksum of record batches and of the WAL.
 
-/// Castagnoli's polynomial with its bits reflected, as the checksum's bits are.
+/// The Castagnoli polynomial in reflected bit order, like the checksum.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
 /// `POWERS[i][n]` is x to the power of 8 * n * 256^i modulo the polynomial: multiplying by it is
@@ -13,17 +13,17 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
     ::crc32c::crc32c(bytes)
 }
 
-/// The CRC-32C of bytes that arrive in pieces.
+/// An incremental CRC-32C.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Crc32c(u32);
 
 impl Crc32c {
-    /// The checksum of nothing.
+    /// The checksum of empty input.
     pub const fn new() -> Self {
         Self(0)
     }
 
-    /// Goes on with `bytes`.
+    /// Adds `bytes` to the checksum.
     pub fn update(&mut self, bytes: &[u8]) {
         self.0 = ::crc32c::crc32c_append(self.0, bytes);
     }
@@ -34,12 +34,12 @@ impl Crc32c {
     }
 }
 
-/// The checksum that a message has after its first bytes were exchanged, without reading the rest:
-/// `whole` is the checksum so far, `old` and `new` are those of the first bytes before and after,
-/// equally many, and `behind` counts the unchanged bytes that follow.
+/// Updates a message's checksum after its prefix was replaced by one of equal length, without
+/// reading the rest. `whole` is the message's old checksum, `old` and `new` are the checksums of
+/// the two prefixes, and `behind` is the number of unchanged bytes that follow.
 ///
-/// The rest keeps the protection it came with: if it was damaged in memory since `whole` was
-/// verified, the new checksum does not match it either, which computing it afresh would hide.
+/// Unlike recomputing, this preserves end-to-end protection: if the rest was corrupted in memory
+/// after `whole` was verified, the new checksum does not match it either.
 pub fn crc32c_with_new_start(whole: u32, old: u32, new: u32, behind: u32) -> u32 {
     let mut difference = old ^ new;
     for (power, count) in POWERS.iter().zip(behind.to_le_bytes()) {
@@ -50,8 +50,8 @@ pub fn crc32c_with_new_start(whole: u32, old: u32, new: u32, behind: u32) -> u32
     whole ^ difference
 }
 
-/// The product of two polynomials modulo Castagnoli's; the highest bit is the power 0. Without
-/// branches, since its bits are as good as random.
+/// Multiplies two polynomials modulo the Castagnoli polynomial; the highest bit is x^0.
+/// Branch-free, because the bits are unpredictable.
 const fn multiply(mut a: u32, mut b: u32) -> u32 {
     let mut product = 0;
     let mut bit = 0;

@@ -1,44 +1,43 @@
-//! The 61 bytes in front of a batch's records (KIP-98: message format 2).
+//! The 61-byte header of a record batch (message format 2, KIP-98).
 
 use super::Codec;
 use super::crc::{crc32c, crc32c_with_new_start};
 use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
-/// The bytes of a batch's header.
 pub const HEADER_BYTES: usize = 61;
 
-/// The bytes in front of those that the length field counts: base offset and length.
+/// The size of the base offset and length fields, which the batch length does not include.
 pub(super) const LENGTH_END: usize = 12;
-/// Where the magic byte stands, in this and all older formats.
+/// The position of the magic byte, in this and all older formats.
 pub(super) const MAGIC_AT: usize = 16;
 /// The first byte that the checksum covers.
 pub(super) const CHECKED_FROM: usize = 21;
-/// The smallest value of the length field: a header and no record.
+/// The smallest value of the length field: a header without records.
 pub(super) const LENGTH_MIN: u32 = (HEADER_BYTES - LENGTH_END) as u32;
-/// The same of a message of format 0, the shortest there is.
+/// The smallest value of the length field in any format, that of format 0.
 const LENGTH_MIN_OF_ANY_FORMAT: u32 = 14;
 /// The largest value of the length field, which is signed on the wire.
 pub(super) const LENGTH_MAX: u32 = i32::MAX as u32;
 
 const MAGIC: u8 = 2;
 
-/// Why bytes do not start with a batch of format 2.
+/// Why a buffer does not start with a batch of format 2.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HeaderError {
-    /// Nothing is wrong with these bytes, but there are fewer than the batch has.
+    /// The bytes are valid so far, but the batch is incomplete.
     Partial {
-        /// How many bytes make the batch complete, or tell at least how long it is.
+        /// Bytes needed to complete the batch, or at least to read its length.
         bytes_needed: usize,
     },
-    /// The length field is below that of an empty batch or negative.
+    /// The length field is negative or too small for an empty batch.
     Length(i32),
     /// A message of format 0 or 1, from before Kafka 0.11.
     OldFormat(u8),
-    /// A format that does not exist.
+    /// An unknown magic byte.
     UnknownFormat(u8),
 }
 
-/// What a batch's timestamps mean (KIP-32).
+/// The meaning of a batch's timestamps (KIP-32).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TimestampType {
     /// Each record carries the time its producer gave it.
@@ -58,26 +57,24 @@ impl Attributes {
     const CONTROL: u16 = 0x20;
     const DELETE_HORIZON: u16 = 0x40;
 
-    /// Attributes from their 16 bits.
     pub const fn new(bits: u16) -> Self {
         Self(bits)
     }
 
-    /// The 16 bits.
     pub const fn get(self) -> u16 {
         self.0
     }
 
-    /// How the records are compressed; the bare number if no codec has it.
+    /// The compression codec.
     ///
     /// # Errors
-    /// 5, 6 or 7.
+    ///
+    /// Returns the raw id if it is 5, 6 or 7, which no codec uses.
     pub fn codec(self) -> Result<Codec, u8> {
         let id = (self.0 & Self::CODEC) as u8;
         Codec::from_id(id).ok_or(id)
     }
 
-    /// What the timestamps mean.
     pub const fn timestamp_type(self) -> TimestampType {
         if self.0 & Self::LOG_APPEND_TIME == 0 {
             TimestampType::CreateTime
@@ -101,36 +98,32 @@ impl Attributes {
         self.0 & Self::DELETE_HORIZON != 0
     }
 
-    /// The bits that have no meaning yet.
+    /// The bits that the format does not define.
     pub const fn unknown_bits(self) -> u16 {
         self.0 & !0x7f
     }
 
-    /// The same with another codec.
     #[must_use]
     pub fn with_codec(self, codec: Codec) -> Self {
         Self(self.0 & !Self::CODEC | u16::from(codec.id()))
     }
 
-    /// The same with another meaning of the timestamps.
     #[must_use]
     pub fn with_timestamp_type(self, timestamp_type: TimestampType) -> Self {
         self.with(Self::LOG_APPEND_TIME, timestamp_type == TimestampType::LogAppendTime)
     }
 
-    /// The same, of a transaction or not.
     #[must_use]
     pub fn with_transactional(self, transactional: bool) -> Self {
         self.with(Self::TRANSACTIONAL, transactional)
     }
 
-    /// The same, of control records or not.
     #[must_use]
     pub fn with_control(self, control: bool) -> Self {
         self.with(Self::CONTROL, control)
     }
 
-    /// The same, with a delete horizon as the base timestamp or not.
+    /// Sets or clears the flag that marks the base timestamp as a delete horizon.
     #[must_use]
     pub fn with_delete_horizon(self, delete_horizon: bool) -> Self {
         self.with(Self::DELETE_HORIZON, delete_horizon)
@@ -141,52 +134,53 @@ impl Attributes {
     }
 }
 
-/// The decoded header of a batch of format 2. Only its format and the lower bound of its length
-/// are certain: everything else may be any value until the batch has been validated.
+/// The decoded header of a batch of format 2. Decoding checks only the format and the minimum
+/// length; all other fields are untrusted until the batch is validated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchHeader {
     /// The offset of the first record; kept when compaction drops that record.
     pub base_offset: Offset,
-    /// The bytes that follow the length field, 49 or more.
+    /// The number of bytes after the length field; at least 49.
     pub batch_length: u32,
     /// The epoch of the leader that appended the batch; not covered by the checksum.
     pub leader_epoch: LeaderEpoch,
-    /// The CRC-32C of everything from the attributes on.
+    /// The CRC-32C of all bytes from the attributes to the end of the batch.
     pub crc: u32,
     /// Codec and flags.
     pub attributes: Attributes,
     /// The last record's offset minus the base offset; kept when compaction drops that record.
     pub last_offset_delta: i32,
-    /// What the records' timestamps are relative to, or the delete horizon.
+    /// The base of the records' timestamp deltas. Also serves as the delete horizon if that flag is
+    /// set.
     pub base_timestamp: Timestamp,
     /// The largest timestamp of the records, or the time of the append.
     pub max_timestamp: Timestamp,
-    /// The producer; negative without idempotence.
+    /// Negative for a batch without idempotence.
     pub producer_id: ProducerId,
-    /// The producer's epoch; without meaning when there is no producer id.
+    /// Meaningless without a producer id.
     pub producer_epoch: ProducerEpoch,
-    /// The sequence number of the first record; without meaning when there is no producer id.
+    /// The sequence number of the first record; meaningless without a producer id.
     pub base_sequence: i32,
-    /// The number of records; 0 where compaction kept only the header.
+    /// The number of records; 0 if compaction kept only the header.
     pub record_count: i32,
 }
 
-/// What the leader writes into a batch when it appends it.
+/// The header fields that the leader assigns when it appends a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Stamp {
-    /// The offset that the first record gets.
+    /// The offset assigned to the first record.
     pub base_offset: Offset,
-    /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
     /// The time of the append, in topics with `message.timestamp.type=LogAppendTime`.
     pub log_append_time: Option<Timestamp>,
 }
 
 impl BatchHeader {
-    /// Decodes the header at the start of `bytes`; what follows it may be missing.
+    /// Decodes the header at the start of `bytes`. The records need not be present.
     ///
     /// # Errors
-    /// The bytes are too few to hold a header, or are none of this format.
+    ///
+    /// Fails if the header is incomplete or is not of format 2.
     #[inline]
     pub fn decode(bytes: &[u8]) -> Result<Self, HeaderError> {
         let Some(header) = bytes.first_chunk::<HEADER_BYTES>() else {
@@ -214,7 +208,6 @@ impl BatchHeader {
         })
     }
 
-    /// The 61 bytes of this header.
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
         bytes[..8].copy_from_slice(&self.base_offset.get().to_be_bytes());
@@ -233,28 +226,28 @@ impl BatchHeader {
         bytes
     }
 
-    /// The bytes of the whole batch.
+    /// The size of the batch, including the header.
     pub fn total_bytes(&self) -> usize {
         LENGTH_END + self.batch_length as usize
     }
 
-    /// The bytes of the records as they are stored, compressed or not.
+    /// The stored size of the records, after any compression.
     pub fn section_bytes(&self) -> u32 {
         self.batch_length - LENGTH_MIN
     }
 
-    /// The offset of the last record. In a batch that was never validated it may mean nothing.
+    /// The offset of the last record. May be meaningless if the batch was never validated.
     pub fn last_offset(&self) -> Offset {
         Offset::new(self.base_offset.get().saturating_add(i64::from(self.last_offset_delta)))
     }
 
-    /// The offset behind the last record.
+    /// The offset after the last record.
     pub fn next_offset(&self) -> Offset {
         Offset::new(self.last_offset().get().saturating_add(1))
     }
 
-    /// The timestamp of the first record, as far as the header tells: where compaction keeps the
-    /// delete horizon in its place, and under LogAppendTime, the largest of the batch.
+    /// The timestamp of the first record. Falls back to the maximum timestamp under
+    /// `LogAppendTime`, and if the base timestamp holds a delete horizon.
     pub fn first_timestamp(&self) -> Timestamp {
         let appended = self.attributes.timestamp_type() == TimestampType::LogAppendTime;
         match appended || self.attributes.has_delete_horizon() {
@@ -268,7 +261,7 @@ impl BatchHeader {
         self.producer_id.get() >= 0
     }
 
-    /// The sequence number of the last record. Sequences go from `i32::MAX` on to 0 (KIP-98).
+    /// The sequence number of the last record. Sequences wrap from `i32::MAX` to 0 (KIP-98).
     pub fn last_sequence(&self) -> i32 {
         if self.base_sequence < 0 {
             return self.base_sequence;
@@ -277,8 +270,8 @@ impl BatchHeader {
         (sum & i64::from(i32::MAX)) as i32
     }
 
-    /// The header that the leader appends: everything but the stamp stays as it is, and so does
-    /// the rest of the batch. Kafka keeps the base timestamp also under LogAppendTime.
+    /// Returns the header with `stamp` applied; the records need no change. As in Kafka, the base
+    /// timestamp is kept even under `LogAppendTime`.
     #[must_use]
     pub fn stamped(&self, stamp: Stamp) -> Self {
         let header =
@@ -289,8 +282,8 @@ impl BatchHeader {
         }
     }
 
-    /// The same header with other timestamps and the checksum that goes with them. Of the body
-    /// only its length is needed; see [`crc32c_with_new_start`].
+    /// Returns the header with a new timestamp type and maximum timestamp, and an updated checksum.
+    /// The records are not read; see [`crc32c_with_new_start`].
     #[must_use]
     pub fn with_max_timestamp(&self, timestamp_type: TimestampType, max: Timestamp) -> Self {
         let attributes = self.attributes.with_timestamp_type(timestamp_type);
@@ -304,7 +297,7 @@ impl BatchHeader {
     }
 }
 
-/// The bytes of a header that were not decoded yet.
+/// The header bytes that are not decoded yet.
 struct Fields<'a>(&'a [u8]);
 
 impl Fields<'_> {
@@ -321,7 +314,7 @@ fn check(batch_length: u32, magic: u8) -> Result<(), HeaderError> {
         MAGIC => LENGTH_MIN,
         _ => LENGTH_MIN_OF_ANY_FORMAT,
     };
-    // The length first: zeros, such as a file's reserved space, are no message of format 0.
+    // Check the length first, so that zeros (preallocated space) do not pass as format 0.
     if !(length_min..=LENGTH_MAX).contains(&batch_length) {
         return Err(HeaderError::Length(batch_length as i32));
     }
@@ -332,7 +325,7 @@ fn check(batch_length: u32, magic: u8) -> Result<(), HeaderError> {
     }
 }
 
-/// Tells the start of a batch from bytes that can never become one.
+/// Classifies input shorter than a header as either an incomplete batch or invalid data.
 #[cold]
 fn why_too_short(bytes: &[u8]) -> HeaderError {
     let length = bytes.get(8..LENGTH_END).and_then(|field| field.first_chunk().copied());

@@ -1,36 +1,36 @@
-//! The records of a batch, one after the other, borrowed from its uncompressed bytes.
+//! Iterates over the records of a batch, borrowing from its uncompressed bytes.
 
 use super::{BatchHeader, TimestampType, varint};
 use crate::types::{Offset, Timestamp};
 
-/// What is wrong with a batch's records.
+/// An encoding error in a batch's records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RecordError {
-    /// The bytes end where another record should start.
+    /// The batch has fewer records than its header declares.
     Missing,
-    /// A record's length is negative or reaches beyond the bytes.
+    /// A record's length is negative or extends past the end of the batch.
     Length,
-    /// A field reaches beyond its record, or an integer is longer than its type allows.
+    /// A field extends past its record, or a varint is too long for its type.
     Field,
-    /// The length of a key, value or header value is below -1, which means "null".
+    /// A key, value or header value has a length below -1 (null).
     NegativeLength,
     /// The number of headers is negative or larger than the record has room for.
     HeaderCount,
     HeaderKey,
-    /// Bytes are left in a record behind its last header.
+    /// A record has bytes after its last header.
     LongerThanContent,
-    /// Bytes are left behind the last record.
+    /// The batch has bytes after its last record.
     TrailingBytes,
-    /// The offset deltas are not 0, 1, 2 and so on. Only validation asks for that.
+    /// The offset deltas are not 0, 1, 2 and so on. Only validation checks this.
     OffsetDelta,
 }
 
 /// A record of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Record<'a> {
-    /// Its offset, if the batch has its place in a log.
+    /// Meaningful only once the batch has been appended to a log.
     pub offset: Offset,
-    /// Its timestamp; the time of the append when the batch says so.
+    /// The record's own timestamp, or the append time under `LogAppendTime`.
     pub timestamp: Timestamp,
     /// The key, `None` for null.
     pub key: Option<&'a [u8]>,
@@ -43,13 +43,13 @@ pub struct Record<'a> {
 /// A record's header.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Header<'a> {
-    /// Its key: UTF-8 by convention, which Kafka does not check.
+    /// UTF-8 by convention, which Kafka does not check.
     pub key: &'a [u8],
-    /// Its value, `None` for null.
+    /// The value, `None` for null.
     pub value: Option<&'a [u8]>,
 }
 
-/// The headers of a record. They were checked when the record was read.
+/// The headers of a record, validated when the record was read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Headers<'a> {
     count: usize,
@@ -61,25 +61,24 @@ impl<'a> Headers<'a> {
         self.count
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The headers in their order. Keys may repeat.
+    /// Iterates over the headers in order. Keys may repeat.
     pub fn iter(&self) -> impl Iterator<Item = Header<'a>> + use<'a> {
         let (bytes, mut at) = (self.bytes, 0);
         (0..self.count)
             .map(move |_| read_header(bytes, &mut at).expect("checked when the record was read"))
     }
 
-    /// The encoded headers without their number.
+    /// The encoded headers, without the count.
     pub(super) fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
 }
 
-/// Yields a batch's records, or an error and then nothing more.
+/// Yields a batch's records, and stops after the first error.
 #[derive(Clone, Debug)]
 pub struct Records<'a> {
     section: &'a [u8],
@@ -91,13 +90,13 @@ pub struct Records<'a> {
 }
 
 impl<'a> Records<'a> {
-    /// The records of a batch with this header in its uncompressed `section`.
+    /// `section` holds the uncompressed records of the batch described by `header`.
     pub fn new(header: &BatchHeader, section: &'a [u8]) -> Self {
         let append_time = header.attributes.timestamp_type() == TimestampType::LogAppendTime;
         Self {
             section,
             at: 0,
-            // One turn more than records, which sees that no bytes are left.
+            // One extra iteration checks for trailing bytes.
             left: header.record_count.max(0).unsigned_abs() + 1,
             base_offset: header.base_offset.get(),
             base_timestamp: header.base_timestamp.get(),
@@ -142,7 +141,7 @@ impl<'a> Iterator for Records<'a> {
     }
 }
 
-/// A record as it is encoded: everything relative to its batch.
+/// A record as encoded, with its offset and timestamp relative to the batch.
 pub(super) struct RawRecord<'a> {
     pub(super) timestamp_delta: i64,
     pub(super) offset_delta: i32,
@@ -152,8 +151,8 @@ pub(super) struct RawRecord<'a> {
 }
 
 impl<'a> RawRecord<'a> {
-    /// Reads the record at `at` and moves it behind. The attributes are 8 bits that have no
-    /// meaning and that Kafka does not look at either.
+    /// Reads the record at `at` and advances `at` past it. The attributes byte is unused and is
+    /// ignored, as in Kafka.
     #[inline(always)]
     pub(super) fn read(section: &'a [u8], at: &mut usize) -> Result<Self, RecordError> {
         if *at == section.len() {
@@ -184,7 +183,7 @@ fn read_nullable<'a>(body: &'a [u8], at: &mut usize) -> Result<Option<&'a [u8]>,
     Ok(Some(bytes))
 }
 
-/// The headers, which are all that is left of a record.
+/// Reads the headers, which must fill the rest of the record.
 #[inline(always)]
 fn read_headers(body: &[u8], mut at: usize) -> Result<Headers<'_>, RecordError> {
     let count = varint::read_i32(body, &mut at).ok_or(RecordError::Field)?;

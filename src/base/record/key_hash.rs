@@ -1,12 +1,13 @@
-//! The hashes by which Kafka chooses the partition of a record's key, and of a coordinator's.
+//! Kafka's hash functions for mapping record keys and coordinator keys to partitions.
 
 use crate::types::PartitionIndex;
 
-/// The partition that holds a group or a transactional id: Java's hash of the name, without its
-/// sign, modulo the number of partitions (as `Utils.abs` of Kafka's clients has it).
+/// The partition that holds a group or transactional id: the absolute value of Java's string hash
+/// (as in Kafka's `Utils.abs`), modulo the partition count.
 ///
 /// # Panics
-/// When `partitions` is not positive.
+///
+/// Panics if `partitions` is zero.
 pub fn coordinator_partition(key: &str, partitions: i32) -> PartitionIndex {
     let hash = key
         .encode_utf16()
@@ -19,7 +20,7 @@ pub fn murmur2(bytes: &[u8]) -> u32 {
     const SEED: u32 = 0x9747_b28c;
     const FACTOR: u32 = 0x5bd1_e995;
     const SHIFT: u32 = 24;
-    // Only the low bits of the length count, as in Java.
+    // The length is truncated to 32 bits, as in Java.
     let mut hash = SEED ^ bytes.len() as u32;
     let mut words = bytes.chunks_exact(4);
     for word in &mut words {

@@ -1,8 +1,8 @@
-//! Record batches of format 2, as on the wire and in segments (KIP-98): reading, checking what
-//! clients send, stamping, building, compressing.
+//! Record batches of format 2 (KIP-98), as on the wire and in segments: parsing, validation,
+//! stamping, building and compression.
 //!
-//! The bytes of a batch are trusted nowhere: every function here takes any bytes, and fails
-//! instead of panicking, reading beyond them or allocating what they announce.
+//! Batch bytes are never trusted. On arbitrary input, functions return errors rather than panic,
+//! read out of bounds or allocate a declared size.
 
 mod batches;
 mod building;

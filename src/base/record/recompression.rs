@@ -1,18 +1,19 @@
-//! A batch in another codec, for topics whose `compression.type` is not the producer's.
+//! Recompresses batches for topics whose `compression.type` differs from the producer's codec.
 
 use super::building::write_batch;
 use super::{BatchHeader, BuildError, Compression};
 
-/// Appends to `out` the batch of `header` with its records in another codec, and returns the new
-/// header. `section` holds the records without compression, from [`super::Batch::section`].
+/// Appends the batch to `out` in another codec and returns the new header. `section` holds the
+/// uncompressed records from [`super::Batch::section`].
 ///
-/// Offsets, timestamps, producer and flags stay as they are, and so does every byte of the
-/// records: Kafka encodes them afresh, relative to the first record's timestamp and without their
-/// attributes, which no reader can tell. As there, control batches should not be recompressed and
-/// the result has to be compared again with `max.message.bytes`.
+/// Offsets, timestamps, producer fields, flags and the record bytes stay unchanged. Kafka
+/// re-encodes the records instead (relative to the first timestamp, without attributes), but
+/// readers cannot see the difference. As in Kafka, the caller should skip control batches and must
+/// check the result against `max.message.bytes` again.
 ///
 /// # Errors
-/// The new batch is longer than a length field can say; `out` is as before.
+///
+/// Fails if the new batch is too long for its length field. `out` is then unchanged.
 pub fn recompress(
     header: &BatchHeader,
     section: &[u8],

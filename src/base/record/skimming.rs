@@ -1,6 +1,5 @@
-//! The records of a batch without their keys and values: what validation and the search for a
-//! timestamp need of a compressed batch. The batch is decompressed piece by piece, so that no record
-//! has to fit into memory.
+//! Scans the records of a compressed batch while skipping keys and values, for validation and
+//! timestamp lookups. Decompression is streamed, so no record has to fit in memory.
 
 use super::compression::Decompressor;
 use super::varint::{I32_BYTES_MAX, I64_BYTES_MAX, from_bits_32, from_bits_64};
@@ -8,23 +7,23 @@ use super::walk::Walk;
 use super::{BatchHeader, Codec, DecompressError, Invalid, RecordError};
 use crate::types::{Offset, Timestamp};
 
-/// What is known of a record that was passed over.
+/// The metadata of a skimmed record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Skimmed {
-    /// Its offset, if the batch has its place in a log.
+    /// Meaningful only once the batch has been appended to a log.
     pub offset: Offset,
-    /// Its own timestamp.
+    /// The record's own timestamp, even under `LogAppendTime`.
     pub timestamp: Timestamp,
-    /// Whether its key is not null.
+    /// Whether the key is non-null.
     pub has_key: bool,
 }
 
-/// Why the records cannot be passed over.
+/// Why skimming failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SkimError {
-    /// They cannot be decompressed, or only to more than was allowed.
+    /// The compressed data is corrupt, or its output exceeds the limit.
     Decompress(DecompressError),
-    /// One of them is not encoded as it must be.
+    /// A record is malformed.
     Record(RecordError),
 }
 
@@ -49,24 +48,24 @@ impl From<SkimError> for Invalid {
     }
 }
 
-/// Yields what is known of each record, or an error and then nothing more.
+/// Yields the metadata of each record, and stops after the first error.
 #[derive(Debug)]
 pub struct Skimmer<'a> {
     source: Decompressor<'a>,
     base_offset: i64,
     base_timestamp: i64,
-    /// Records to come, and one turn more, which sees that no bytes are left.
+    /// The remaining records, plus one iteration that checks for trailing bytes.
     turns: u32,
-    /// Bytes of the record at hand.
+    /// Unread bytes of the current record.
     left: usize,
 }
 
 impl<'a> Skimmer<'a> {
-    /// The records of a batch with this header in its `stored_section`, which may be decompressed to
-    /// at most `bytes_max` bytes.
+    /// Starts to skim `stored_section`, with a limit of `bytes_max` on its decompressed size.
     ///
     /// # Errors
-    /// The codec does not exist, or the bytes are damaged at their start.
+    ///
+    /// Fails if the codec is unknown or the start of the data is corrupt.
     pub fn new(
         header: &BatchHeader,
         stored_section: &'a [u8],
@@ -86,11 +85,11 @@ impl<'a> Skimmer<'a> {
         if self.source.fill()?.is_empty() {
             return Err(RecordError::Missing.into());
         }
-        // The length stands in front of what it counts.
+        // The length prefix does not count toward the record's length.
         self.left = usize::MAX;
         let length = self.read_i32(RecordError::Length)?;
         self.left = usize::try_from(length).map_err(|_| RecordError::Length)?;
-        // The attributes have no meaning.
+        // Skip the unused attributes byte.
         self.byte(RecordError::Field)?;
         let timestamp_delta = from_bits_64(self.bits(I64_BYTES_MAX, RecordError::Field)?);
         let offset_delta = self.read_i32(RecordError::Field)?;
@@ -115,7 +114,7 @@ impl<'a> Skimmer<'a> {
         Ok(byte)
     }
 
-    /// The bits of an integer of at most `bytes_max` bytes.
+    /// Reads a varint of at most `bytes_max` bytes, without zigzag decoding.
     fn bits(&mut self, bytes_max: usize, missing: RecordError) -> Result<u64, SkimError> {
         let mut bits = 0;
         for index in 0..bytes_max {
@@ -132,7 +131,7 @@ impl<'a> Skimmer<'a> {
         Ok(from_bits_32(self.bits(I32_BYTES_MAX, missing)?))
     }
 
-    /// Passes over a key or value; `false` when it is null.
+    /// Skips a key or value. Returns `false` if it is null.
     fn skip_nullable(&mut self) -> Result<bool, SkimError> {
         let length = self.read_i32(RecordError::Field)?;
         let Ok(mut count) = usize::try_from(length) else {
@@ -191,7 +190,7 @@ impl Iterator for Skimmer<'_> {
     }
 }
 
-/// As [`super::walk::walk`], for a compressed batch.
+/// Like [`super::walk::walk`], for a compressed batch.
 pub(super) fn walk(
     header: &BatchHeader,
     stored_section: &[u8],

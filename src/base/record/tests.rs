@@ -1,4 +1,4 @@
-//! Batches built here, checked as a client's, and read back.
+//! Tests that build batches, validate them as client input, and read them back.
 
 use proptest::prelude::*;
 
@@ -25,7 +25,7 @@ fn check(bytes: &[u8], rules: &Rules) -> Result<BatchHeader, Invalid> {
     validate(bytes, rules).map(|validated| validated.header)
 }
 
-/// A record that owns its parts.
+/// A record that owns its data.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Owned {
     timestamp: i64,
@@ -88,7 +88,7 @@ fn plain() -> Vec<u8> {
     build(BatchOptions::default(), &[keyed(NOW), keyed(NOW - 7), keyed(NOW + 9)])
 }
 
-/// The batch with other bytes at `at` and the checksum to go with them.
+/// Overwrites bytes of a batch at `at` and fixes its checksum.
 fn patched(batch: &[u8], at: usize, bytes: &[u8]) -> Vec<u8> {
     let mut patched = batch.to_vec();
     patched[at..at + bytes.len()].copy_from_slice(bytes);
@@ -97,7 +97,7 @@ fn patched(batch: &[u8], at: usize, bytes: &[u8]) -> Vec<u8> {
     patched
 }
 
-/// A batch whose records are these bytes.
+/// Builds a batch whose records section is `section`.
 fn with_section(count: i32, section: &[u8]) -> Vec<u8> {
     let mut batch = plain();
     batch.truncate(HEADER_BYTES);
@@ -193,7 +193,7 @@ proptest! {
         let mut batch = build(options, &records);
         let at = CHECKED_FROM + at.index(batch.len() - CHECKED_FROM);
         batch[at] ^= change;
-        // A codec, or a transaction, that is not allowed is noticed even before.
+        // A disallowed codec or transaction would be rejected before the checksum is checked.
         prop_assert_eq!(check(&batch, &rules()), Err(Invalid::Checksum));
         prop_assert!(!Batch::first(&batch).unwrap().checksum_holds());
     }
@@ -216,7 +216,7 @@ proptest! {
         check_walk(&section, records.len(), records[0].timestamp);
     }
 
-    /// Passing over compressed records must find what reading each one finds.
+    /// Skimming compressed records must give the same result as parsing each record.
     #[test]
     fn skimming_agrees_with_reading_each_record(
         records in records(),
@@ -271,7 +271,7 @@ proptest! {
     }
 }
 
-/// The quick way through usual records must find what reading each one finds.
+/// The fast path for usual records must give the same result as parsing each record.
 fn check_walk(section: &[u8], count: usize, base_timestamp: i64) {
     let batch = with_section(count as i32, section);
     let batch = patched(&batch, 27, &base_timestamp.to_be_bytes());
@@ -388,7 +388,7 @@ fn a_clients_header_is_checked() {
     assert_eq!(check(&fewer, &rules()), Err(error));
     let more = patched(&patched(&batch, 57, &4_i32.to_be_bytes()), 23, &3_i32.to_be_bytes());
     assert_eq!(check(&more, &rules()), Err(Invalid::Record(RecordError::Missing)));
-    // The leader epoch is the leader's to write.
+    // Any leader epoch is accepted, because the leader overwrites it.
     assert!(check(&patched(&batch, 12, &99_i32.to_be_bytes()), &rules()).is_ok());
 }
 
@@ -452,7 +452,7 @@ fn requests_and_topics_limit_what_may_come() {
 fn lz4_blocks_that_refer_to_earlier_ones_are_refused() {
     let compression = Compression::new(Codec::Lz4);
     let lz4 = build(BatchOptions { compression, ..BatchOptions::default() }, &[keyed(NOW)]);
-    // Behind the four bytes of the frame's magic stand its flags.
+    // The frame's flags follow its four magic bytes.
     let linked = patched(&lz4, HEADER_BYTES + 4, &[0x40]);
     for validation in [Validation::HeaderOnly, Validation::Full] {
         let rules = Rules { validation, ..rules() };
@@ -506,7 +506,7 @@ fn records_are_checked_to_their_last_byte() {
     assert_eq!(header(&[0]), Err(Invalid::Record(RecordError::Field)));
     let longer = with(&[18, 0, 0, 0, 2, b'k', 2, b'v', 0, 0]);
     assert_eq!(longer, Err(Invalid::Record(RecordError::LongerThanContent)));
-    // What Kafka takes: any attributes, longer integers than needed.
+    // Kafka accepts any attributes, and varints that are longer than necessary.
     assert!(with(&[16, 9, 0, 0, 2, b'k', 2, b'v', 0]).is_ok());
     assert!(with(&[20, 0, 0x80, 0, 0x80, 0, 2, b'k', 2, b'v', 0]).is_ok());
 }
@@ -537,7 +537,7 @@ fn timestamps_must_be_near_now() {
         let append_time = Rules { timestamps: TimestampRule::LogAppendTime, ..rules };
         assert!(allowed(&[5, NOW * 2], codec, &append_time));
     }
-    // By the header alone, only the maximum is known.
+    // Header-only validation sees only the maximum timestamp.
     let header_only = Rules { validation: Validation::HeaderOnly, ..rules };
     assert!(allowed(&[NOW, NOW - 1001], Codec::Lz4, &header_only));
     assert!(!allowed(&[NOW, NOW + 501], Codec::Lz4, &header_only));
@@ -585,7 +585,7 @@ fn faults_name_each_record() {
         let times = Rules { timestamps: rule, ..rules() };
         let both = vec![time(1, NOW - 5000), time(4, NOW + 5000)];
         assert_eq!(faults(&times), (Invalid::Timestamp, both));
-        // One record with a wrong timestamp decides, and a record has one fault: its key.
+        // A bad timestamp determines the batch's error, but a keyless record reports only its key.
         let all = vec![time(1, NOW - 5000), key(2), key(4)];
         assert_eq!(faults(&Rules { timestamps: rule, ..keys }), (Invalid::Timestamp, all));
         let header_only = Rules { validation: Validation::HeaderOnly, ..times };

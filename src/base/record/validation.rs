@@ -1,10 +1,14 @@
-//! What a leader checks before it appends a batch that a client sent, and refuses.
+//! Validation of a client's batch before the leader appends it.
 //!
-//! As strict as Kafka 4.3 with records that are looked into, and stricter where Kafka appends what
-//! readers stumble over: bytes behind the batch (Kafka drops a partial batch there), attribute bits
-//! without meaning, a delete horizon, the leader's timestamp type (Kafka refuses it only with
-//! LogAppendTime), offset deltas out of order, record lengths that do not fit compressed records,
-//! lengths below -1, a producer id below -1 or with a negative epoch.
+//! Records that are inspected are checked as strictly as in Kafka 4.3. The following are also
+//! rejected, because they trip up readers although Kafka appends them:
+//!
+//! - bytes after the batch (Kafka drops a partial batch there)
+//! - undefined attribute bits, or a delete horizon
+//! - the `LogAppendTime` flag (Kafka rejects it only in `LogAppendTime` topics)
+//! - offset deltas out of order
+//! - wrong record lengths in compressed batches, and lengths below -1
+//! - a producer id below -1 or with a negative epoch
 
 use super::compression::has_linked_blocks;
 use super::header::HEADER_BYTES;
@@ -15,36 +19,35 @@ use super::{
 };
 use crate::types::Timestamp;
 
-/// The fewest bytes of a record: a length, attributes, two deltas, no key, no value, no headers.
+/// The size of the smallest record: length, attributes, two deltas, and no key, value or headers.
 const RECORD_BYTES_MIN: usize = 7;
 
-/// No batch has more bytes without its compression: its consumers could not hold them.
+/// Maximum uncompressed size of a batch's records. Consumers could not hold more in memory.
 pub const SECTION_BYTES_MAX: usize = 1 << 30;
 
-/// What a topic and a request allow.
+/// The validation rules that follow from the topic's settings and the request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rules {
     /// `max.message.bytes`: the largest batch, header included.
     pub bytes_max: usize,
-    /// The most bytes that the records may have without their compression, where that is looked at.
-    /// They are never held together.
+    /// Maximum decompressed size of the records, checked only if they are decompressed. They are
+    /// never all in memory at once.
     pub section_bytes_max: usize,
     /// Whether zstd may be used: Produce version 7 and later (KIP-110).
     pub zstd_allowed: bool,
-    /// Whether the batch may be of a transaction: the request names one and may write to it.
+    /// Whether the batch may be transactional: the request has a transactional id that it may write
+    /// to.
     pub transactional_allowed: bool,
     /// Whether each record must have a key: `cleanup.policy` contains `compact`.
     pub keys_required: bool,
-    /// What the topic does with timestamps.
     pub timestamps: TimestampRule,
-    /// How closely compressed records are looked at.
     pub validation: Validation,
     /// The leader's clock.
     pub now: Timestamp,
 }
 
 impl Rules {
-    /// Whether compressed records are decompressed: only so can their keys be seen.
+    /// Whether compressed batches are decompressed, which is the only way to check their keys.
     pub fn looks_into_compressed(&self) -> bool {
         self.validation == Validation::Full || self.keys_required
     }
@@ -53,7 +56,8 @@ impl Rules {
 /// A topic's `message.timestamp.type`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TimestampRule {
-    /// Timestamps are the producers' and must lie in a range around now; -1 always may.
+    /// Producer timestamps are kept and must lie in a window around now. The value -1 is always
+    /// allowed.
     CreateTime {
         /// `message.timestamp.before.max.ms`.
         before_max_ms: i64,
@@ -73,71 +77,72 @@ impl TimestampRule {
     }
 }
 
-/// How closely compressed records are looked at. Others are always read one by one.
+/// How thoroughly compressed batches are validated. Uncompressed batches are always checked record
+/// by record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Validation {
-    /// The header has to do, unless keys are required.
+    /// Checks only the header, unless keys are required.
     HeaderOnly,
-    /// They are decompressed and read one by one.
+    /// Decompresses the batch and checks every record.
     Full,
 }
 
-/// What a client did wrong. Each variant names the error code of the Kafka protocol it is meant to
-/// be answered with.
+/// Why a client's batch is rejected. Each variant names the Kafka error code for the response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Invalid {
-    /// Sent no batch, or only a part of one. `INVALID_RECORD`.
+    /// The batch is missing or truncated. `INVALID_RECORD`.
     Incomplete,
-    /// Sent something behind the batch, of which there must be one. `INVALID_RECORD`.
+    /// Bytes follow the first batch, but only one batch is allowed. `INVALID_RECORD`.
     MoreThanOneBatch,
-    /// Sent messages of format 0 or 1. `INVALID_RECORD`.
+    /// The messages have format 0 or 1. `INVALID_RECORD`.
     OldFormat,
-    /// Sent a format that does not exist. `CORRUPT_MESSAGE`.
+    /// The magic byte is unknown. `CORRUPT_MESSAGE`.
     UnknownFormat,
-    /// Sent a length that no batch has. `CORRUPT_MESSAGE`.
+    /// The length field is out of range. `CORRUPT_MESSAGE`.
     Length,
-    /// Sent zstd in a version of Produce that does not have it. `UNSUPPORTED_COMPRESSION_TYPE`.
+    /// The batch uses zstd, but the Produce version does not support it.
+    /// `UNSUPPORTED_COMPRESSION_TYPE`.
     CodecNotAllowed,
-    /// Named a codec that does not exist. `UNSUPPORTED_COMPRESSION_TYPE`.
+    /// The codec is unknown. `UNSUPPORTED_COMPRESSION_TYPE`.
     UnknownCodec,
-    /// Chose a base offset, which is the leader's to choose. `INVALID_RECORD`.
+    /// The base offset is not 0; only the leader assigns offsets. `INVALID_RECORD`.
     BaseOffset,
-    /// Sent a batch above the limit. `MESSAGE_TOO_LARGE`, upon which producers split the batch.
+    /// The batch exceeds the size limit. `MESSAGE_TOO_LARGE`, which makes producers split the
+    /// batch.
     TooLarge,
-    /// Sent records above the limit once their compression is undone. `MESSAGE_TOO_LARGE`.
+    /// The decompressed records exceed the size limit. `MESSAGE_TOO_LARGE`.
     SectionTooLarge,
-    /// Sent a checksum that is not that of the bytes. `CORRUPT_MESSAGE`, upon which they are sent
-    /// again.
+    /// The checksum does not match. `CORRUPT_MESSAGE`, which makes producers retry.
     Checksum,
-    /// Set attribute bits that have no meaning or that only compaction sets. `INVALID_RECORD`.
+    /// An attribute bit is set that is undefined or reserved for compaction. `INVALID_RECORD`.
     Attributes,
-    /// Sent control records, which only brokers write. `INVALID_RECORD`.
+    /// The batch holds control records, which only brokers write. `INVALID_RECORD`.
     Control,
-    /// Sent a batch of a transaction it did not name. `TRANSACTIONAL_ID_AUTHORIZATION_FAILED`.
+    /// The batch is transactional, but the request has no transactional id.
+    /// `TRANSACTIONAL_ID_AUTHORIZATION_FAILED`.
     Transactional,
-    /// Announced no records, or more than can be. `INVALID_RECORD`.
+    /// The record count is not positive or is impossibly large. `INVALID_RECORD`.
     RecordCount,
-    /// Sent a last offset delta that is not the number of records less one. `INVALID_RECORD`.
+    /// The last offset delta is not the record count minus one. `INVALID_RECORD`.
     LastOffsetDelta,
-    /// Sent a producer id below -1, or a transaction without one. `INVALID_RECORD`.
+    /// The producer id is below -1, or is missing in a transactional batch. `INVALID_RECORD`.
     ProducerId,
-    /// Sent a producer id with a negative epoch. `INVALID_PRODUCER_EPOCH`.
+    /// The batch has a producer id but a negative epoch. `INVALID_PRODUCER_EPOCH`.
     ProducerEpoch,
-    /// Sent a producer id with a negative sequence number. `INVALID_RECORD`.
+    /// The batch has a producer id but a negative sequence number. `INVALID_RECORD`.
     Sequence,
-    /// Set the timestamp type that is the leader's to set. `INVALID_TIMESTAMP`.
+    /// The timestamp type is `LogAppendTime`, which only the leader may set. `INVALID_TIMESTAMP`.
     TimestampType,
-    /// Sent a timestamp too far from now; see [`record_faults`]. `INVALID_TIMESTAMP`.
+    /// A timestamp is too far from now; see [`record_faults`]. `INVALID_TIMESTAMP`.
     Timestamp,
-    /// Sent a record without a key to a compacted topic; see [`record_faults`].
-    /// `INVALID_RECORD`.
+    /// A record for a compacted topic has no key; see [`record_faults`]. `INVALID_RECORD`.
     KeyMissing,
-    /// Encoded a record wrongly. `INVALID_RECORD`.
+    /// A record is malformed. `INVALID_RECORD`.
     Record(RecordError),
-    /// Sent compressed bytes that cannot be decompressed. `INVALID_RECORD`.
+    /// The compressed data is corrupt. `INVALID_RECORD`.
     Corrupt,
-    /// Sent an LZ4 frame whose blocks refer to earlier ones, which Kafka's own consumers cannot read
-    /// and its brokers refuse. `INVALID_RECORD`.
+    /// The LZ4 frame has linked blocks, which Kafka's consumers cannot read and its brokers reject.
+    /// `INVALID_RECORD`.
     LinkedBlocks,
 }
 
@@ -164,17 +169,18 @@ impl From<DecompressError> for Invalid {
 /// A batch that may be appended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Validated<'a> {
-    /// The header to be stamped and appended. It differs from the one that came where the maximum
-    /// timestamp was not that of the records, which Kafka corrects too.
+    /// The header to stamp and append. If the client's maximum timestamp did not match the records,
+    /// it is corrected here, as in Kafka.
     pub header: BatchHeader,
-    /// The records as they came, to be appended behind the header.
+    /// The records as received, to be appended after the header.
     pub stored_section: &'a [u8],
 }
 
-/// Checks what a client sent for one partition.
+/// Validates the bytes that a client sent for one partition.
 ///
 /// # Errors
-/// The first thing found wrong. Where several are, the order is Kafka's.
+///
+/// Returns the first fault, checking in the same order as Kafka.
 pub fn validate<'a>(bytes: &'a [u8], rules: &Rules) -> Result<Validated<'a>, Invalid> {
     let batch = Batch::first(bytes)?;
     let header = batch.header();
@@ -207,13 +213,13 @@ pub fn validate<'a>(bytes: &'a [u8], rules: &Rules) -> Result<Validated<'a>, Inv
     Ok(Validated { header, stored_section })
 }
 
-/// By value: with a reference to it the header could not stay in registers all along.
+/// Takes the header by value, because a reference would force it out of registers in the caller.
 #[cold]
 fn corrected(header: BatchHeader, max: Timestamp) -> BatchHeader {
     header.with_max_timestamp(TimestampType::CreateTime, max)
 }
 
-/// What Kafka checks before the checksum.
+/// The checks that Kafka makes before it verifies the checksum.
 #[inline(always)]
 fn check_frame(header: &BatchHeader, bytes: &[u8], rules: &Rules) -> Result<(), Invalid> {
     if header.attributes.codec() == Ok(Codec::Zstd) && !rules.zstd_allowed {
@@ -234,7 +240,7 @@ fn check_frame(header: &BatchHeader, bytes: &[u8], rules: &Rules) -> Result<(), 
     Ok(())
 }
 
-/// What the rest of the header tells; returns the codec.
+/// Checks the remaining header fields and returns the codec.
 #[inline(always)]
 fn check_header(header: &BatchHeader) -> Result<Codec, Invalid> {
     let attributes = header.attributes;
@@ -264,7 +270,8 @@ fn check_header(header: &BatchHeader) -> Result<Codec, Invalid> {
     Ok(codec)
 }
 
-/// Without a producer id, epoch and sequence may be anything: some clients send zeros.
+/// Epoch and sequence are checked only if there is a producer id, because some clients send zeros
+/// without one.
 #[inline(always)]
 fn check_producer(header: &BatchHeader) -> Result<(), Invalid> {
     let id = header.producer_id.get();
@@ -280,7 +287,7 @@ fn check_producer(header: &BatchHeader) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// The range of timestamps needs no more than its ends looked at.
+/// Checks keys and timestamps. The smallest and largest timestamp suffice for the range check.
 fn check_walk(walk: &Walk, rules: &Rules) -> Result<(), Invalid> {
     let ends = [walk.min_timestamp, walk.max_timestamp];
     if !ends.into_iter().all(|end| rules.timestamps.allows(end, rules.now)) {
@@ -292,27 +299,26 @@ fn check_walk(walk: &Walk, rules: &Rules) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// Why one record of a refused batch was refused.
+/// An invalid record in a rejected batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecordFault {
-    /// The record's place in its batch, from 0.
+    /// The record's 0-based index in the batch.
     pub index: u32,
-    /// What is wrong.
     pub kind: FaultKind,
 }
 
-/// What a record may be refused for by itself (KIP-467).
+/// The faults that are reported per record (KIP-467).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FaultKind {
-    /// It has no key, and the topic is compacted.
+    /// The record has no key, but the topic is compacted.
     KeyMissing,
     /// This timestamp is too far from now.
     Timestamp(Timestamp),
 }
 
-/// The records for which [`validate`] answered [`Invalid::Timestamp`] or [`Invalid::KeyMissing`],
-/// in their order, given the same rules. Kafka names all of them in its answer.
-/// There are none when only the header of a compressed batch was looked at.
+/// Lists the records that made [`validate`] return [`Invalid::Timestamp`] or
+/// [`Invalid::KeyMissing`] under the same rules; Kafka reports all of them in its response. The
+/// list is empty if only the header of a compressed batch was checked.
 pub fn record_faults<'a>(
     bytes: &'a [u8],
     rules: &'a Rules,

@@ -1,13 +1,13 @@
-//! Zigzag integers of variable length, as in the records of a batch (KIP-98, after protobuf).
+//! Zigzag varints as used in records (KIP-98, based on protobuf).
 //!
-//! Reading takes what Kafka's own reader takes: longer forms than needed, up to 5 bytes for 32 bits
-//! and 10 bytes for 64 bits, where bits beyond the integer's width are dropped.
+//! Like Kafka's reader, this module accepts non-minimal encodings of up to 5 bytes for 32 bits and
+//! 10 bytes for 64 bits, and drops bits beyond the integer's width.
 
-/// The longest forms of 32 and of 64 bits.
+/// Maximum encoded sizes of 32-bit and 64-bit varints.
 pub(super) const I32_BYTES_MAX: usize = 5;
 pub(super) const I64_BYTES_MAX: usize = 10;
 
-/// Reads 32 bits at `at` and moves it behind them; `None` when `bytes` end or the form is too long.
+/// Reads a 32-bit varint and advances `at`. Returns `None` if it is truncated or too long.
 #[inline(always)]
 pub(super) fn read_i32(bytes: &[u8], at: &mut usize) -> Option<i32> {
     let start = *at;
@@ -24,7 +24,7 @@ pub(super) fn read_i32(bytes: &[u8], at: &mut usize) -> Option<i32> {
     read_long_form(bytes, at, I32_BYTES_MAX).map(from_bits_32)
 }
 
-/// Reads 64 bits at `at` and moves it behind them; `None` when `bytes` end or the form is too long.
+/// Reads a 64-bit varint and advances `at`. Returns `None` if it is truncated or too long.
 #[inline(always)]
 pub(super) fn read_i64(bytes: &[u8], at: &mut usize) -> Option<i64> {
     let start = *at;
@@ -45,7 +45,7 @@ pub(super) fn read_i64(bytes: &[u8], at: &mut usize) -> Option<i64> {
 fn read_long_form(bytes: &[u8], at: &mut usize, bytes_max: usize) -> Option<u64> {
     let mut bits = 0;
     for (index, byte) in bytes[*at..].iter().take(bytes_max).enumerate() {
-        // Bits beyond the 64th fall off, as they do in Kafka's reader.
+        // Bits beyond the 64th are dropped, as in Kafka's reader.
         bits |= u64::from(byte & 0x7f) << (7 * index);
         if *byte < 0x80 {
             *at += index + 1;
@@ -55,7 +55,7 @@ fn read_long_form(bytes: &[u8], at: &mut usize, bytes_max: usize) -> Option<u64>
     None
 }
 
-/// The integer of these bits; those beyond its width are dropped.
+/// Zigzag-decodes the low 32 bits of `bits`.
 #[inline(always)]
 pub(super) fn from_bits_32(bits: u64) -> i32 {
     unzigzag_32(bits as u32)
@@ -66,13 +66,13 @@ fn unzigzag_32(bits: u32) -> i32 {
     (bits >> 1) as i32 ^ -((bits & 1) as i32)
 }
 
-/// The integer of these bits.
+/// Zigzag-decodes `bits`.
 #[inline(always)]
 pub(super) fn from_bits_64(bits: u64) -> i64 {
     (bits >> 1) as i64 ^ -((bits & 1) as i64)
 }
 
-/// Appends `value` in the shortest form.
+/// Appends `value` in its shortest encoding.
 pub(super) fn push(out: &mut Vec<u8>, value: i64) {
     let mut bits = zigzag(value);
     while bits >= 0x80 {
@@ -82,7 +82,7 @@ pub(super) fn push(out: &mut Vec<u8>, value: i64) {
     out.push(bits as u8);
 }
 
-/// The bytes of the shortest form of `value`. 32-bit values have the same form as 64-bit ones.
+/// The size of the shortest encoding of `value`, which is the same for 32-bit and 64-bit types.
 pub(super) fn len(value: i64) -> usize {
     let bits = (64 - (zigzag(value) | 1).leading_zeros()) as usize;
     bits.div_ceil(7)

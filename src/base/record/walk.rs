@@ -1,9 +1,9 @@
-//! One pass over all records of a batch that is to be appended.
+//! The validation pass over all records of an uncompressed batch.
 //!
-//! It decides what validation costs beyond the checksum, so records of the usual shape are read in
-//! a loop of their own: no headers, every integer in one or two bytes, numbered as they should be.
-//! That loop takes a third of the time that any record takes. It never refuses a record, but leaves
-//! each unusual one to [`RawRecord::read`].
+//! This pass dominates the cost of validation apart from the checksum, so "usual" records have a
+//! fast path: no headers, varints of at most two bytes, and the expected offset delta. The fast
+//! path is three times as fast as the general one. It never rejects a record, but leaves unusual
+//! ones to [`RawRecord::read`].
 
 use core::ops::Range;
 
@@ -11,33 +11,35 @@ use super::RecordError;
 use super::iteration::RawRecord;
 use crate::types::Timestamp;
 
-/// The integers of two bytes are below this, and above its opposite.
+/// Two-byte varints lie in `-TWO_BYTES_BELOW..TWO_BYTES_BELOW`.
 const TWO_BYTES_BELOW: i32 = 1 << 13;
-/// Base timestamps with which no sum of two bytes overflows or is -1, which means "none".
+/// Base timestamps for which adding a two-byte delta can neither overflow nor give -1 (no
+/// timestamp).
 const USUAL_BASE_TIMESTAMPS: Range<i64> = TWO_BYTES_BELOW as i64..i64::MAX - TWO_BYTES_BELOW as i64;
-/// At least the bytes of the integers in front of a key, in a usual record.
+/// Large enough for all fields before the key of a usual record.
 const WINDOW_BYTES: usize = 16;
 
-/// How many records are read one by one after an unusual one: they tend to be alike.
+/// Number of records that skip the fast path after an unusual one, because neighbours tend to be
+/// alike.
 const UNUSUAL_RUN: i32 = 16;
 
-/// What a pass over the records brought.
+/// The summary of a pass over a batch's records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Walk {
-    /// The earliest timestamp other than -1; -1 where all are.
+    /// The earliest timestamp other than -1, or -1 if no record has one.
     pub(super) min_timestamp: i64,
     /// The latest timestamp, at least -1.
     pub(super) max_timestamp: i64,
-    /// Whether there is a record without a key.
+    /// Whether any record lacks a key.
     pub(super) keyless: bool,
 }
 
 impl Walk {
-    /// Before the first record.
+    /// The state before the first record.
     pub(super) const EMPTY: Self =
         Self { min_timestamp: i64::MAX, max_timestamp: Timestamp::NONE.get(), keyless: false };
 
-    /// Behind the last one.
+    /// Finalizes the summary after the last record.
     pub(super) fn ended(mut self) -> Self {
         self.min_timestamp = self.min_timestamp.min(self.max_timestamp);
         self
@@ -51,7 +53,8 @@ impl Walk {
     }
 }
 
-/// Reads every record: as many as the header says, numbered from 0 without a gap, to the last byte.
+/// Reads all records. Checks that their count matches the header, that offset deltas count up from
+/// 0, and that no bytes are left.
 pub(super) fn walk(
     section: &[u8],
     record_count: i32,
@@ -90,13 +93,13 @@ pub(super) fn walk(
     Ok(walk.ended())
 }
 
-/// Usual records that follow each other.
+/// A run of consecutive usual records.
 struct UsualRun {
-    /// Where the next record starts.
+    /// The position of the next record.
     at: usize,
-    /// How many records stand before it.
+    /// The index of the next record.
     index: i32,
-    /// The timestamps passed, relative to the batch's.
+    /// The smallest timestamp delta in the run.
     min_delta: i32,
     max_delta: i32,
     keyless: bool,
@@ -107,7 +110,7 @@ impl UsualRun {
         Self { at, index, min_delta: i32::MAX, max_delta: i32::MIN, keyless: false }
     }
 
-    /// Passes records until one is unusual or there are `count`.
+    /// Advances until a record is unusual or the index reaches `count`.
     fn pass(&mut self, section: &[u8], count: i32) {
         while self.index < count.min(1 << 6) {
             let offset_delta = (self.index << 1) as u8;
@@ -124,7 +127,7 @@ impl UsualRun {
         }
     }
 
-    /// Passes a record if it is usual and its offset delta is encoded in these bytes.
+    /// Advances past one record, if it is usual and its encoded offset delta equals `offset_delta`.
     #[inline(always)]
     fn step<const N: usize>(&mut self, section: &[u8], offset_delta: [u8; N]) -> Option<()> {
         let rest = section.get(self.at..)?;
@@ -139,7 +142,7 @@ impl UsualRun {
         let value = record.get(key_at + (key_length >> 1) as usize..)?;
         let (value_length, content_at) = short(value.first_chunk::<2>()?, 0)?;
         let (header_count, content) = value.split_last()?;
-        // Odd lengths are negative, and 1 is the -1 of a null key.
+        // Odd zigzag values are negative; 1 encodes -1, a null key.
         if key_length & 1 != 0 {
             if key_length != 1 {
                 return None;
@@ -159,7 +162,8 @@ impl UsualRun {
     }
 }
 
-/// The integer in one or two bytes at `at`, without its zigzag undone, and the place behind it.
+/// Reads a one- or two-byte varint at `at`, without zigzag decoding. Also returns the position
+/// after it.
 #[inline(always)]
 fn short<const N: usize>(bytes: &[u8; N], at: usize) -> Option<(u32, usize)> {
     let first = u32::from(bytes[at]);

@@ -1,13 +1,13 @@
-//! Gzip: one or more members (RFC 1952), of which Kafka writes one.
+//! Gzip (RFC 1952). Input may have several members; Kafka writes one.
 
 use std::io::{Read as _, Write as _};
 
 use super::DecompressError;
 
-/// The first step in which output is allocated; each next one is as large as all before.
+/// The initial output allocation. Each later step doubles the output.
 const STEP_BYTES: usize = 16 * 1024;
 
-/// A decoder that gives its output piece by piece.
+/// A streaming decoder.
 pub(super) type Stream<'a> = flate2::bufread::MultiGzDecoder<&'a [u8]>;
 
 pub(super) fn decompress(
@@ -17,7 +17,7 @@ pub(super) fn decompress(
 ) -> Result<(), DecompressError> {
     let mut decoder = Stream::new(input);
     loop {
-        // One byte more than allowed tells a full output from one that is too large.
+        // Read one byte past the limit to detect oversized output.
         let step = out.len().max(STEP_BYTES).min(bytes_max.saturating_add(1) - out.len());
         out.reserve_exact(step);
         let read = decoder.by_ref().take(step as u64).read_to_end(out);

@@ -1,6 +1,6 @@
-//! LZ4 frames (LZ4 frame format 1.6). Kafka writes independent blocks of 64 KiB without checksums;
-//! other clients' frames may have larger or linked blocks, checksums and a content size, all of
-//! which are read and verified here. Linked blocks are more than Kafka's own reader takes.
+//! LZ4 frames (frame format 1.6). Kafka writes independent 64 KiB blocks without checksums. This
+//! module also reads and verifies the larger blocks, checksums and content sizes of other clients,
+//! as well as linked blocks, which Kafka's reader rejects.
 
 use core::hash::Hasher as _;
 
@@ -13,11 +13,11 @@ const MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
 /// Flags and block size as Kafka writes them: version 1, independent blocks, at most 64 KiB each.
 const DESCRIPTOR: [u8; 2] = [VERSION | INDEPENDENT, 4 << 4];
 const BLOCK_BYTES: usize = 64 * 1024;
-/// The bit of a block's length that says that the block is stored as it is.
+/// The bit in a block's length that marks the block as uncompressed.
 const STORED: u32 = 1 << 31;
-/// No more output comes of a byte of a block.
+/// Maximum number of output bytes per input byte.
 const EXPANSION_MAX: usize = 255;
-/// How far back linked blocks refer.
+/// How far back a linked block may reference earlier output.
 const WINDOW_BYTES: usize = 64 * 1024;
 
 const VERSION: u8 = 0x40;
@@ -26,15 +26,15 @@ const INDEPENDENT: u8 = 0x20;
 const BLOCK_CHECKSUM: u8 = 0x10;
 const CONTENT_SIZE: u8 = 0x08;
 const CONTENT_CHECKSUM: u8 = 0x04;
-/// A reserved bit, and a dictionary that nobody could send along.
+/// A reserved bit, and the dictionary flag: the protocol cannot transmit a dictionary.
 const UNSUPPORTED: u8 = 0x03;
 
-/// Whether a frame says that its blocks refer to earlier ones.
+/// Whether the frame's flags allow blocks to reference earlier blocks.
 pub(in crate::record) fn has_linked_blocks(frame: &[u8]) -> bool {
     frame.get(MAGIC.len()).is_some_and(|flags| flags & INDEPENDENT == 0)
 }
 
-/// The rest of the input.
+/// The unread input.
 struct Input<'a>(&'a [u8]);
 
 impl<'a> Input<'a> {
@@ -50,7 +50,7 @@ impl<'a> Input<'a> {
         Ok(u32::from_le_bytes(*taken))
     }
 
-    /// Reads the checksum of `content`.
+    /// Reads a checksum and verifies it against `content`.
     fn verify(&mut self, content: &[u8]) -> Result<(), DecompressError> {
         if self.take_u32()? == XxHash32::oneshot(0, content) {
             return Ok(());
@@ -59,7 +59,7 @@ impl<'a> Input<'a> {
     }
 }
 
-/// What a frame says of itself before its first block.
+/// The parsed frame header.
 struct Frame {
     flags: u8,
     block_bytes_max: usize,
@@ -97,7 +97,7 @@ impl Frame {
         self.flags & flag != 0
     }
 
-    /// Appends the next block to `out`; `false` at the mark that ends the frame.
+    /// Appends the next block to `out`. Returns `false` at the frame's end mark.
     fn next_block(
         &self,
         input: &mut Input<'_>,
@@ -126,7 +126,8 @@ impl Frame {
         Ok(true)
     }
 
-    /// What stands behind the last block: perhaps the checksum of all content, and nothing else.
+    /// Verifies the end of the frame: the optional content checksum and size, and that no bytes
+    /// follow.
     fn end(
         &self,
         mut input: Input<'_>,
@@ -147,7 +148,7 @@ impl Frame {
     ) -> Result<(), DecompressError> {
         let start = out.len();
         let room = bytes_max - start;
-        // By the input there is and not by the size announced, which may be 4 MiB for a few bytes.
+        // Size the output by the actual input: a tiny block may declare a maximum of 4 MiB.
         let expansion = content.len().saturating_mul(EXPANSION_MAX);
         let output_max = self.block_bytes_max.min(expansion);
         let output_bytes = output_max.min(room);
@@ -204,8 +205,8 @@ impl<'a> Blocks<'a> {
         Ok(Self { input, frame, checksum: XxHash32::with_seed(0), bytes: 0, ended: false })
     }
 
-    /// Puts the next block into `out`, behind what later blocks may refer to. Returns where the
-    /// block starts; where nothing starts, the frame has ended.
+    /// Decodes the next block into `out`, after the window that later blocks may reference. Returns
+    /// the block's start position, which equals `out.len()` at the end of the frame.
     pub(super) fn next(&mut self, out: &mut Vec<u8>) -> Result<usize, DecompressError> {
         let kept = out.len().min(WINDOW_BYTES);
         out.drain(..out.len() - kept);

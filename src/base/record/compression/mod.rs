@@ -1,7 +1,7 @@
-//! The compressed forms of a batch's records, as Kafka's Java client writes and reads them.
+//! Compression of a batch's records, compatible with Kafka's Java client.
 //!
-//! Decompression never outputs more than its limit and allocates only for output that there is,
-//! whatever length the input announces.
+//! Decompression never exceeds its output limit. It allocates for actual output only, regardless of
+//! the length that the input declares.
 
 mod gzip;
 mod lz4;
@@ -15,7 +15,7 @@ use core::ops::RangeInclusive;
 pub(super) use self::lz4::has_linked_blocks;
 pub use self::stream::Decompressor;
 
-/// The codecs of batch attributes, with their numbers on the wire.
+/// The compression codecs, with their ids in the batch attributes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub enum Codec {
     /// Not compressed.
@@ -23,7 +23,7 @@ pub enum Codec {
     None = 0,
     /// RFC 1952.
     Gzip = 1,
-    /// Snappy blocks in the framing of the Java library, or one bare block.
+    /// Snappy blocks in the Java library's framing, or a single raw block.
     Snappy = 2,
     /// The LZ4 frame format.
     Lz4 = 3,
@@ -32,20 +32,20 @@ pub enum Codec {
 }
 
 impl Codec {
-    /// All codecs in the order of their numbers.
+    /// All codecs, in id order.
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
-    /// The codec with this number on the wire.
+    /// Looks up a codec by its id on the wire.
     pub fn from_id(id: u8) -> Option<Self> {
         Self::ALL.get(usize::from(id)).copied()
     }
 
-    /// The codec's number on the wire.
+    /// The codec's id on the wire.
     pub const fn id(self) -> u8 {
         self as u8
     }
 
-    /// The codec with this name in Kafka's settings and tools.
+    /// Looks up a codec by its name in Kafka's settings and tools.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|codec| codec.name() == name)
     }
@@ -61,8 +61,8 @@ impl Codec {
         }
     }
 
-    /// The levels that `compression.<codec>.level` may have (KIP-390), where there is such a
-    /// setting. Gzip's default has the number -1 besides.
+    /// The valid range of `compression.<codec>.level` (KIP-390); `None` for codecs without levels.
+    /// Gzip also accepts -1 for its default.
     pub const fn levels(self) -> Option<RangeInclusive<i32>> {
         match self {
             Self::None | Self::Snappy => None,
@@ -89,7 +89,7 @@ impl fmt::Display for Codec {
     }
 }
 
-/// A codec with a level that it has.
+/// A codec with a valid compression level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Compression {
     codec: Codec,
@@ -102,8 +102,8 @@ impl Compression {
         Self { codec, level: codec.level_default() }
     }
 
-    /// A codec at a level; `None` when it has no such level. All levels of lz4 compress alike, as
-    /// fast as Kafka's default does, because its slow form exists only in C.
+    /// Returns `None` if the codec does not have this level. All lz4 levels use the fast mode, like
+    /// Kafka's default, because the high-compression mode exists only in C.
     pub fn with_level(codec: Codec, level: i32) -> Option<Self> {
         let exists = codec.levels().is_some_and(|levels| levels.contains(&level));
         (exists || level == codec.level_default()).then_some(Self { codec, level })
@@ -114,21 +114,21 @@ impl Compression {
     }
 }
 
-/// Why compressed bytes were refused.
+/// Why decompression failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DecompressError {
     /// The output would be larger than the limit.
     TooLarge,
-    /// The input is not in the codec's format, is cut off, goes on behind its end, or does not fit
-    /// the checksum that it carries.
+    /// The input is malformed, is truncated, has trailing bytes, or fails its checksum.
     Corrupt,
 }
 
-/// Replaces what is in `out` by the decompressed `input`, at most `bytes_max` bytes. On an error
-/// `out` holds nothing of use.
+/// Decompresses `input` into `out`, replacing its content. After an error, the content of `out` is
+/// unspecified.
 ///
 /// # Errors
-/// The output is larger than `bytes_max`, or the input is damaged.
+///
+/// Fails if the output exceeds `bytes_max` or the input is corrupt.
 pub fn decompress(
     codec: Codec,
     input: &[u8],
@@ -149,10 +149,11 @@ pub fn decompress(
     }
 }
 
-/// Appends the compressed `input` to `out`.
+/// Compresses `input` and appends the result to `out`.
 ///
 /// # Panics
-/// When the codec's own library is out of memory.
+///
+/// Panics if the codec's library runs out of memory.
 pub fn compress(compression: Compression, input: &[u8], out: &mut Vec<u8>) {
     match compression.codec {
         Codec::None => out.extend_from_slice(input),
@@ -163,8 +164,8 @@ pub fn compress(compression: Compression, input: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Makes room for `additional` bytes in steps that double, but never for more than `bytes_max` or
-/// what is needed now.
+/// Reserves `additional` bytes. Capacity doubles up to `bytes_max`, and beyond that grows only as
+/// needed.
 fn reserve(out: &mut Vec<u8>, additional: usize, bytes_max: usize) {
     if out.capacity() - out.len() < additional {
         let doubled = out.capacity().saturating_mul(2).min(bytes_max);

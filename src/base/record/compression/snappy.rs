@@ -1,15 +1,14 @@
-//! Snappy blocks. The Java client frames them as the xerial library does: 16 bytes of header, then
-//! blocks, each behind its length in 4 bytes. Some clients send one bare block instead, which
-//! Kafka takes too.
+//! Snappy. The Java client uses the xerial library's framing: a 16-byte header, then blocks with
+//! 4-byte length prefixes. Some clients send a single raw block instead, which Kafka also accepts.
 
 use super::{DecompressError, reserve};
 
 const MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
-/// The version of the framing and the lowest version that reads it: both 1, and nobody checks.
+/// The framing version and the minimum compatible version, both 1. Readers ignore them.
 const VERSIONS: &[u8; 8] = b"\0\0\0\x01\0\0\0\x01";
-/// The bytes that the Java library puts into a block.
+/// The uncompressed block size that the Java library uses.
 const BLOCK_BYTES: usize = 32 * 1024;
-/// No element of a block yields more output per input: 64 bytes from 3.
+/// Maximum ratio of output to input: a 3-byte element yields at most 64 bytes.
 const EXPANSION_MAX: usize = 22;
 
 pub(super) fn decompress(
@@ -22,7 +21,7 @@ pub(super) fn decompress(
     Ok(())
 }
 
-/// The blocks of an input, one by one.
+/// Decodes the input block by block.
 pub(super) struct Blocks<'a> {
     rest: &'a [u8],
     framed: bool,
@@ -38,8 +37,8 @@ impl<'a> Blocks<'a> {
         Ok(Self { rest, framed: true, ended: rest.is_empty() })
     }
 
-    /// Appends the next block to `out`, which may have `bytes_max` bytes then; `false` when there
-    /// is none.
+    /// Appends the next block to `out`, which may grow to `bytes_max` bytes. Returns `false` at the
+    /// end of the input.
     pub(super) fn next(
         &mut self,
         bytes_max: usize,

@@ -1,15 +1,15 @@
-//! Decompression piece by piece, for who looks at everything and keeps nothing: a batch of a megabyte
-//! can be gigabytes without its compression.
+//! Streaming decompression, for callers that scan all records but keep none. A 1 MB batch can
+//! expand to gigabytes.
 //!
-//! What is held is a piece of 64 KiB, a block of LZ4 (at most 4 MiB), the window that a zstd frame
-//! refers back to (at most 128 MiB, and no more than there was output), or a block of Snappy, which
-//! cannot be decoded in parts and has at most 22 times the bytes of its input.
+//! Memory use is one of: a 64 KiB piece; one LZ4 block (at most 4 MiB); the zstd window (at most
+//! 128 MiB, and no more than the output so far); or one Snappy block, which cannot be decoded in
+//! parts and is at most 22 times its input.
 
 use std::io::Read;
 
 use super::{Codec, DecompressError, gzip, lz4, snappy, zstd};
 
-/// How much is decompressed at once by codecs that stop anywhere.
+/// The output size of one step, for codecs that can pause anywhere.
 const PIECE_BYTES: usize = 64 << 10;
 
 enum Source<'a> {
@@ -20,13 +20,13 @@ enum Source<'a> {
     Zstd(zstd::Stream<'a>),
 }
 
-/// The decompressed bytes of an input, the next ones at a time.
+/// A streaming decompressor that yields its output in pieces.
 pub struct Decompressor<'a> {
     source: Source<'a>,
     buffer: Vec<u8>,
-    /// What comes next in the buffer.
+    /// The read position in `buffer`.
     at: usize,
-    /// Output that is still allowed.
+    /// Bytes remaining until the output limit.
     left: usize,
 }
 
@@ -37,10 +37,11 @@ impl core::fmt::Debug for Decompressor<'_> {
 }
 
 impl<'a> Decompressor<'a> {
-    /// Decompresses `input` to at most `bytes_max` bytes.
+    /// Starts to decompress `input`, with an output limit of `bytes_max`.
     ///
     /// # Errors
-    /// The input is damaged at its start.
+    ///
+    /// Fails if the start of the input is corrupt.
     pub fn new(codec: Codec, input: &'a [u8], bytes_max: usize) -> Result<Self, DecompressError> {
         let source = match codec {
             Codec::None => Source::Stored(input),
@@ -52,10 +53,11 @@ impl<'a> Decompressor<'a> {
         Ok(Self { source, buffer: Vec::new(), at: 0, left: bytes_max })
     }
 
-    /// The bytes that come next, some of them; none at the end.
+    /// Returns the next piece of output, or an empty slice at the end.
     ///
     /// # Errors
-    /// The input is damaged, or has more than the allowed output.
+    ///
+    /// Fails if the input is corrupt or the output exceeds the limit.
     #[inline]
     pub fn fill(&mut self) -> Result<&[u8], DecompressError> {
         if self.at == self.buffer.len() {
@@ -64,7 +66,7 @@ impl<'a> Decompressor<'a> {
         Ok(&self.buffer[self.at..])
     }
 
-    /// Passes over `count` of the bytes that [`Decompressor::fill`] gave.
+    /// Consumes `count` of the bytes that [`Decompressor::fill`] returned.
     #[inline]
     pub fn consume(&mut self, count: usize) {
         self.at += count;
@@ -96,7 +98,7 @@ impl<'a> Decompressor<'a> {
     }
 }
 
-/// Replaces what is in `buffer` by what comes next; returns where it starts there.
+/// Refills `buffer` from `stream`. Returns the start position of the new data, which is always 0.
 fn read(stream: &mut impl Read, buffer: &mut Vec<u8>) -> Result<usize, DecompressError> {
     buffer.resize(PIECE_BYTES, 0);
     let read = stream.read(buffer).map_err(|_| DecompressError::Corrupt)?;

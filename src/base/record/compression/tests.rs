@@ -16,12 +16,12 @@ fn decompressed(codec: Codec, input: &[u8], bytes_max: usize) -> Result<Vec<u8>,
     decompress(codec, input, bytes_max, &mut out).map(|()| out)
 }
 
-/// Bytes that compress, but not to nothing.
+/// Moderately compressible test data.
 fn text(bytes: usize) -> Vec<u8> {
     (0..bytes).map(|index| b"a log, a log, my kingdom"[(index * index / 7) % 24]).collect()
 }
 
-/// An LZ4 frame with these flags, block size and blocks, the rest filled in as the flags say.
+/// Builds an LZ4 frame, with the optional fields that `flags` asks for.
 fn lz4_frame(flags: u8, size: u8, blocks: &[(bool, &[u8])], content: &[u8]) -> Vec<u8> {
     let checksum = |bytes: &[u8]| twox_hash::XxHash32::oneshot(0, bytes);
     let mut descriptor = vec![0x40 | flags, size];
@@ -96,7 +96,7 @@ fn what_is_cut_off_or_goes_on_is_corrupt() {
     for codec in CODECS {
         let packed = compressed(Compression::new(codec), &input);
         for cut in 0..packed.len() {
-            // Where a block of the Java framing ends, more may follow or not.
+            // The Java framing may validly end right after its header.
             if codec == Codec::Snappy && cut == 16 {
                 continue;
             }
@@ -133,7 +133,7 @@ fn snappy_is_read_framed_and_bare() {
     assert_eq!(at, framed.len());
     let bare = snap::raw::Encoder::new().compress_vec(&input).unwrap();
     assert_eq!(decompressed(Codec::Snappy, &bare, 70_000), Ok(input));
-    // A block that announces 1 GiB.
+    // A block that declares 1 GiB of output.
     let bomb = [0x80, 0x80, 0x80, 0x80, 0x04, 0x00, b'x'];
     assert_eq!(decompressed(Codec::Snappy, &bomb, 1 << 30), Err(DecompressError::Corrupt));
 }
@@ -148,7 +148,7 @@ fn lz4_is_written_as_kafka_does() {
     }));
     let packed = compressed(Compression::new(Codec::Lz4), &input);
     assert_eq!(&packed[..7], b"\x04\x22\x4d\x18\x60\x40\x82");
-    // The second block does not compress and is stored.
+    // The second block is incompressible and is stored raw.
     assert_eq!(&packed[packed.len() - 1008..][..4], (1000 | 1_u32 << 31).to_le_bytes());
     assert_eq!(decompressed(Codec::Lz4, &packed, input.len()), Ok(input));
 }
@@ -186,7 +186,7 @@ fn lz4_frames_must_be_what_they_announce() {
 
 #[test]
 fn zstd_frames_need_not_announce_their_size() {
-    // Java's stream writes such frames, and the output has to be tried in growing sizes.
+    // Java's stream writes such frames, so the decoder must retry with larger buffers.
     let input = text(900_000).repeat(2);
     let frame = zstd_stream(&input);
     for capacity in [0, 4 << 20] {

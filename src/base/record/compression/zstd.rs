@@ -1,7 +1,8 @@
 //! Zstandard (RFC 8878).
 //!
-//! Where all output is wanted, frames are decoded whole into it: the streaming decoder allocates the
-//! window that a frame's header asks for, up to 128 MiB, though what no output fills is never touched.
+//! If the caller needs all output, frames are decoded in one call. The streaming decoder would
+//! allocate the window that the frame header requests, up to 128 MiB, although it touches only the
+//! part that output fills.
 
 use std::io::Cursor;
 
@@ -9,12 +10,13 @@ use ::zstd::zstd_safe::{self, zstd_sys::ZSTD_ErrorCode};
 
 use super::DecompressError;
 
-/// The smallest output that is tried.
+/// The smallest output buffer to try.
 const OUTPUT_BYTES_MIN: usize = 16 * 1024;
-/// How much more output than input is tried first, and believed when the input announces it.
+/// Initial output size as a multiple of the input size, for frames that do not declare their size.
+/// A declared size is trusted up to `EXPANSION_BELIEVED` times the input.
 const EXPANSION_FIRST: usize = 8;
 const EXPANSION_BELIEVED: usize = 64;
-/// By how much the next output tried is larger; the input is decoded again from its start.
+/// The factor by which the output buffer grows before decoding restarts from the beginning.
 const GROWTH: usize = 4;
 
 pub(super) fn decompress(
@@ -26,7 +28,7 @@ pub(super) fn decompress(
     loop {
         out.reserve_exact(capacity);
         match zstd_safe::decompress(out, input) {
-            // The vector may have brought more room than it was asked to have.
+            // The vector's capacity may exceed the requested size.
             Ok(length) if length > bytes_max => return Err(DecompressError::TooLarge),
             Ok(_) => return Ok(()),
             Err(code) if code != OUTPUT_TOO_SMALL => return Err(DecompressError::Corrupt),
@@ -35,15 +37,15 @@ pub(super) fn decompress(
         }
         let grown = out.capacity().saturating_mul(GROWTH);
         capacity = grown.max(OUTPUT_BYTES_MIN).min(bytes_max);
-        // Given back before the larger one is taken, since nothing in it is kept.
+        // Free the old buffer before allocating a larger one; its content is not needed.
         *out = Vec::new();
     }
 }
 
-/// The largest window, as with Kafka's reader: 128 MiB, which level 22 asks for.
+/// Log2 of the largest window, as in Kafka's reader: 128 MiB, which level 22 needs.
 const WINDOW_LOG_MAX: u32 = 27;
 
-/// A decoder that gives its output piece by piece.
+/// A streaming decoder.
 pub(super) type Stream<'a> = ::zstd::stream::read::Decoder<'static, &'a [u8]>;
 
 pub(super) fn stream(input: &[u8]) -> Result<Stream<'_>, DecompressError> {
@@ -52,7 +54,8 @@ pub(super) fn stream(input: &[u8]) -> Result<Stream<'_>, DecompressError> {
     Ok(decoder)
 }
 
-/// The room for a first attempt, by the bytes there are rather than the length they announce.
+/// The output capacity for the first attempt, bounded by the input's actual size rather than its
+/// declared length.
 fn capacity_first(input: &[u8], bytes_max: usize) -> Result<usize, DecompressError> {
     let at_least = |expansion: usize| {
         input.len().saturating_mul(expansion).max(OUTPUT_BYTES_MIN).min(bytes_max)
