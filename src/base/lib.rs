@@ -1,4 +1,4 @@
-//! Record batches, settings, metrics and the vocabulary of I/O.
+//! Record batches, settings, metrics and I/O types.
 
 pub mod config;
 pub mod formats;

@@ -1,10 +1,10 @@
-//! Bugs planted on purpose, so that the simulator proves it would find them. Outside of the
-//! `simulation` feature every question is answered `false` at compile time.
+//! Deliberate bugs that tests switch on to prove that the simulator detects them. Without the
+//! `simulation` feature, [`planted`] is a constant `false`.
 
 macro_rules! bugs {
     ($($(#[$doc:meta])* $bug:ident),* $(,)?) => {
-        /// A bug that one test build can switch on. Each is caught by a property of `sim/check/`,
-        /// except `Quorum*` and `Controller*`, which the unit tests of those modules catch.
+        /// A bug that a test can switch on. Each is caught by a property in `sim/check/`, except
+        /// `Quorum*` and `Controller*`, which the unit tests of those modules catch.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         #[non_exhaustive]
         pub enum Bug {
@@ -18,137 +18,139 @@ macro_rules! bugs {
 }
 
 bugs! {
-    /// Acknowledges a batch that is durable here and missing on other replicas.
+    /// Acknowledges a batch that is durable locally but not yet replicated.
     AcknowledgeUnreplicated,
-    /// Does the same for the retry of a batch.
+    /// Acknowledges the retry of a batch that is not yet replicated.
     AnswerDuplicateUnreplicated,
-    /// Lets a read go on to the durable end.
+    /// Lets reads go past the high watermark, up to the locally durable end.
     ReadUnreplicated,
-    /// Compacts up to the durable end.
+    /// Compacts past the high watermark, up to the locally durable end.
     CompactUnreplicated,
-    /// Ends the loading of a coordinator at the high watermark, which lags on a new leader.
+    /// Stops loading a coordinator at the high watermark, which lags on a new leader.
     LoadToHighWatermark,
-    /// Takes a gap in a follower's offsets for lost records at a restart.
+    /// Treats a gap in a follower's offsets as lost records at restart.
     RefuseGaps,
     /// Replays entries of the write-ahead log that precede a truncation.
     ReplayTruncated,
-    /// Shortens segments before the write-ahead log has the truncation.
+    /// Shortens segments before the truncation is committed to the write-ahead log.
     ShortenBeforeCommit,
-    /// Does not sync the files and names that a truncation changes.
+    /// Does not sync the files and directories that a truncation changes.
     ShortenUnsynced,
-    /// Remembers the sequences of truncated batches.
+    /// Keeps the producer sequences of truncated batches.
     KeepTruncatedProducers,
     /// Acknowledges appends before their commit is durable.
     AcknowledgeBeforeCommit,
     /// Recycles a WAL file before the segments it covers are synced.
     RecycleBeforeSync,
-    /// Keeps neither the record nor the WAL files of a partition that has gone to another shard.
+    /// Keeps neither the record nor the WAL files of a partition that was transferred to another
+    /// shard.
     ForgetTransferredPartition,
     /// Tells the source of a transfer to forget the partition before a checkpoint has its state.
     ReleaseTransferEarly,
-    /// Sends new questions ahead of those that waited for a transfer.
+    /// Sends new requests ahead of those that were held during a partition transfer.
     OvertakeHeldQuestions,
     /// Recycles one WAL file too many.
     RecycleOffByOne,
-    /// Writes every checkpoint into the same slot, so that a torn one leaves none.
+    /// Writes every checkpoint into the same slot, so that a torn write leaves no valid checkpoint.
     OverwriteSlot,
-    /// Believes the bytes that a segment file has above the checkpoint.
+    /// Trusts the bytes of a segment file beyond the checkpoint.
     BelieveSegment,
-    /// Gives up a chunk that has not been written to its segment.
+    /// Releases a chunk that has not been written to its segment.
     ReleaseUnwrittenChunk,
     /// Counts written bytes as synced.
     CountUnsynced,
-    /// Forgets that a block which is rewritten has to stand in the write-ahead log.
+    /// Does not copy a partial block into the write-ahead log before the block is rewritten.
     ForgetCarriedBlock,
-    /// Never lets a held segment be written again.
+    /// Never releases a held segment for writing.
     ForgetRelease,
-    /// Believes index entries behind what is known to be synced.
+    /// Trusts index entries beyond the synced part of the log.
     TrustIndex,
-    /// Does not sync the directory in which a WAL file was made.
+    /// Does not sync the directory after creating a WAL file.
     ForgetWalDirectory,
-    /// Does not sync the directory in which a segment was made.
+    /// Does not sync the directory after creating a segment.
     ForgetPartitionDirectory,
-    /// Does not sync the directory in which a metadata snapshot was renamed.
+    /// Does not sync the directory after renaming a metadata snapshot.
     ForgetSnapshotDirectory,
-    /// Goes on with an older metadata snapshot where the newest is damaged.
+    /// Falls back to an older metadata snapshot if the newest is damaged.
     BelieveOldSnapshot,
-    /// Forgets the producers at a restart.
+    /// Loses producer state at restart.
     LoseProducers,
-    /// Answers a duplicate before the original's commit.
+    /// Acknowledges a duplicate batch before the original is committed.
     AnswerDuplicateEarly,
-    /// Applies WAL entries by the partition's number, whatever their topic's id.
+    /// Applies WAL entries by partition index, ignoring the topic id.
     IgnoreTopicId,
-    /// Does not look at the CRC of the records in a commit.
+    /// Does not verify the CRC of the records in a commit.
     SkipCrc,
-    /// Sorts carried blocks before the appends that they hold.
+    /// Sorts carried blocks before the appends that they contain.
     SortCarriedFirst,
-    /// Lets a checkpoint begin before every partition is back.
+    /// Starts a checkpoint before every partition has been recovered.
     CheckpointBeforeRecovery,
-    /// Removes the write-ahead logs of earlier lives before all shards have drained them.
+    /// Removes the write-ahead logs of previous runs before all shards have drained them.
     DropWalBeforeDrain,
-    /// Shows consumers what was appended instead of what is durable.
+    /// Exposes appended records to consumers before they are durable.
     ShowLogEnd,
-    /// Skips the last record of a batch when it looks an offset up.
+    /// Skips the last record of a batch in an offset lookup.
     LookUpOffByOne,
-    /// Decides a metadata command before its commit.
+    /// Completes a metadata command before its commit is durable.
     DecideBeforeCommit,
-    /// Appends whatever memory the tails hold.
+    /// Accepts appends regardless of the tails' memory use.
     IgnoreMemory,
-    /// Never tells appends that wait for room that there is some.
+    /// Never wakes appends that are waiting for room.
     ForgetRoom,
-    /// Removes segments before the log start offset that passed them is durable.
+    /// Removes segments before the new log start offset is durable.
     RemoveBeforeLogStart,
-    /// Keeps no record of a key that has newer ones, not even the newest.
+    /// Compaction also drops the newest record of a key that has several.
     DropLatest,
-    /// Passes over a batch for who reads from an offset that compaction has removed.
+    /// Skips a batch when a read starts at an offset that compaction has removed.
     SkipBehindGap,
-    /// Puts compacted segments in place before they are on disk.
+    /// Swaps compacted segments in before they are synced.
     SwapUnsynced,
-    /// Forgets at a restart that compacted segments were about to take their place.
+    /// Forgets a pending swap of compacted segments at restart.
     ForgetSwap,
-    /// Forgets at a restart how the log start offset moved since the last checkpoint.
+    /// Loses changes of the log start offset since the last checkpoint at restart.
     ForgetLogStart,
-    /// Says that a log starts where its first segment does.
+    /// Reports the first segment's base offset as the log start offset.
     ListSegmentStart,
-    /// Lets what says that a key is deleted go before the records that it deletes.
+    /// Drops a tombstone before the records that it deletes.
     ExpireUnseen,
-    /// Forgets what partitions need whose log directory has failed.
+    /// Discards the recovery data of partitions whose log directory has failed.
     ForgetOffline,
-    /// Makes a log directory that is missing anew.
+    /// Recreates a missing log directory.
     MakeMissingDirectory,
-    /// Answers a commit of offsets before it is durable.
+    /// Acknowledges an offset commit before it is durable.
     AnswerOffsetsEarly,
-    /// Shows committed offsets before they are durable.
+    /// Exposes committed offsets before they are durable.
     ShowOffsetsEarly,
-    /// Takes commits of members that the group has gone on without.
+    /// Accepts offset commits from fenced members.
     AcceptFencedCommit,
-    /// Commits the offset behind the one that a member sends.
+    /// Commits the offset after the one that a member sends.
     CommitOneMore,
-    /// Forgets committed offsets at a restart.
+    /// Loses committed offsets at restart.
     ForgetOffsets,
-    /// Takes groups for loaded when the first piece of their partition has been read.
+    /// Treats groups as loaded after the first read of their partition.
     LoadFirstPiece,
-    /// Assigns partitions that other members have not given up.
+    /// Assigns partitions that other members have not yet revoked.
     AssignTaken,
-    /// Keeps members whose sessions have ended.
+    /// Keeps members whose sessions have expired.
     KeepDeadMembers,
-    /// Moves a partition to another log directory before its copy there is on disk.
+    /// Completes a move to another log directory before the copy is synced.
     MoveUnsynced,
-    /// Forgets what was appended while a partition was copied to another log directory.
+    /// Loses records appended while a partition was being copied to another log directory.
     MoveWithoutRest,
-    /// Logs that appends are in their segment which went past the write-ahead log, before they are.
+    /// Logs appends that bypassed the write-ahead log as synced before their segment is synced.
     LogUnsynced,
-    /// Forgets the bytes behind the last whole block of such appends.
+    /// Does not log the last partial block of appends that bypassed the write-ahead log.
     ForgetRestOfGroup,
-    /// Deletes by the wall clock, whoever has set it.
+    /// Deletes by the wall clock, even right after it has jumped forward.
     BelieveClock,
-    /// Appends small batches before large ones that came first and are still being compressed.
+    /// Appends small batches ahead of earlier large ones that are still being compressed.
     OvertakeJobs,
-    /// Answers a request before earlier ones of its connection have written what it reads.
+    /// Serves a request before earlier requests of its connection have written the data that it
+    /// reads.
     ReadBeforeWrites,
-    /// Takes the high watermark for the last stable offset.
+    /// Uses the high watermark as the last stable offset.
     StableIsHighWatermark,
-    /// Moves the last stable offset past a marker that a crash or an election may still take.
+    /// Moves the last stable offset past a marker that a crash or an election could still remove.
     StableBeforeMarker,
     /// Forgets open transactions at a restart.
     ForgetOpenTransactions,
@@ -158,7 +160,7 @@ bugs! {
     LoseAbortedAtRoll,
     /// Also lists the aborted transaction whose marker precedes the fetch offset.
     AbortedOffByOne,
-    /// Looks for aborted transactions only in the segment that is read.
+    /// Looks for aborted transactions only in the segment being read.
     AbortedOfOneSegment,
     /// Lets a marker of an old producer epoch end the next transaction.
     AcceptOldMarker,
@@ -166,7 +168,7 @@ bugs! {
     AcceptOldEpochData,
     /// Opens a transaction without asking the coordinator.
     SkipVerification,
-    /// Relies on a verification that a marker has outdated.
+    /// Relies on a verification that a later marker has invalidated.
     AcceptStaleGuard,
     /// Expires a producer that has an open transaction.
     EvictOpenProducer,
@@ -180,7 +182,7 @@ bugs! {
     KeepAbortedInCompaction,
     /// Acknowledges transactional batches before they are durable.
     TransactionFromMemory,
-    /// Answers EndTxn before the decision is durable.
+    /// Responds to EndTxn before the decision is durable.
     EndBeforePrepare,
     /// Completes a transaction before its last marker is written.
     CompleteBeforeMarkers,
@@ -188,7 +190,7 @@ bugs! {
     ForgetMarkers,
     /// Lets the producer epoch overflow without a new producer id.
     KeepExhaustedId,
-    /// Shows group offsets of an open transaction.
+    /// Exposes the group offsets of an open transaction.
     ShowPendingOffsets,
     /// Forgets group offsets of open transactions when a group is loaded.
     LosePendingOffsets,
@@ -196,7 +198,8 @@ bugs! {
     OlderCommitWins,
     /// Commits the group offsets of an aborted transaction.
     CommitAbortedOffsets,
-    /// Answers a consumer that requires stable offsets while a transaction has newer ones.
+    /// Returns offsets to a consumer that requires stable offsets, although a transaction has newer
+    /// ones pending.
     IgnoreRequireStable,
     /// Confirms a partition of a transaction before the coordinator's record is committed.
     VerifyBeforeCommit,
@@ -204,13 +207,13 @@ bugs! {
     NeverTimeOut,
     /// Gives a new instance of a producer the epoch of the old one.
     InitKeepsEpoch,
-    /// A vote is answered before it is on disk.
+    /// A vote is granted before it is on disk.
     QuorumVoteNotStored,
-    /// A voter grants a second candidate of one epoch.
+    /// A voter votes for two candidates in one epoch.
     QuorumVotesTwice,
-    /// A vote ignores the candidate's log.
+    /// A voter ignores the candidate's log when it votes.
     QuorumVotesForStaleLog,
-    /// A restarted leader leads on in its old epoch.
+    /// A restarted leader continues to lead in its old epoch.
     QuorumLeadsAfterRestart,
     /// A leader counts its own unsynced records.
     QuorumCommitsUnsynced,
@@ -218,71 +221,73 @@ bugs! {
     QuorumFetchesUnsynced,
     /// The high watermark moves before a record of the leader's epoch has a majority.
     QuorumCommitsOldEpoch,
-    /// A leader without a majority stays (KAFKA-15489).
+    /// A leader that has lost its majority does not resign (KAFKA-15489).
     QuorumNeverResigns,
     /// A leader ignores the last fetched epoch.
     QuorumIgnoresDivergence,
     /// A truncation does not reach the disk.
     QuorumTruncatesInMemory,
-    /// A truncated voter set stays in force.
+    /// A voter set stays in force after its record is truncated.
     QuorumKeepsTruncatedVoters,
     /// A voter change begins before the previous one is committed.
     QuorumOverlapsVoterChanges,
-    /// A leader that removed itself counts for the majority.
+    /// A leader that removed itself still counts toward the majority.
     QuorumCountsRemovedLeader,
-    /// An emptied disk counts as the old voter.
+    /// A node with a wiped disk counts as the old voter.
     QuorumIgnoresDirectoryId,
     /// A removed voter adds itself again (KAFKA-19850).
     QuorumRejoinsAfterRemoval,
-    /// A node founds before all named nodes have answered.
+    /// A node bootstraps the cluster before all configured nodes have responded.
     QuorumFoundsWithoutAll,
     /// A late pre-vote counts as a vote.
     QuorumCountsPreVotes,
     /// A snapshot holds the latest voter set instead of the one at its offset.
     QuorumSnapshotsLatestVoters,
-    /// A start keeps a log that a fetched snapshot has replaced.
+    /// Startup keeps a log that a fetched snapshot has replaced.
     QuorumKeepsLogBeforeSnapshot,
-    /// A start takes the log that it read for synced.
+    /// Startup assumes that the log it read is synced.
     QuorumSkipsSyncAtStart,
-    /// A follower whose joining is pending does not hold the high watermark back.
+    /// A follower whose addition to the in-sync set is pending does not hold back the high
+    /// watermark.
     HighWatermarkIgnoresJoiner,
-    /// A follower stops counting before the controller has removed it.
+    /// The leader drops a follower from the in-sync set before the controller has confirmed the
+    /// change.
     ShrinkBeforeController,
     /// A follower joins the in-sync set without all committed records.
     JoinBelowHighWatermark,
     /// The offset of a diverging fetch counts as replicated (KAFKA-13141).
     CountDivergingFetch,
-    /// A follower fetches on before its own commit.
+    /// A follower sends its next fetch before its own commit is durable.
     FetchBeforeCommit,
-    /// A follower does not name the epoch of its last batch.
+    /// A follower does not send the epoch of its last batch.
     IgnoreDivergence,
-    /// A new follower cuts its log at its high watermark, as before KIP-101.
+    /// A new follower truncates its log to its high watermark, as before KIP-101.
     TruncateToHighWatermark,
     /// A response to a fetch of an earlier leader epoch is applied (KAFKA-18991).
     AcceptStaleFetch,
-    /// A new leader takes its log end for its followers' position.
+    /// A new leader assumes that its followers have reached its log end.
     AssumeFollowersCaughtUp,
-    /// acks=all is accepted and acknowledged below min.insync.replicas.
+    /// `acks=all` is accepted and acknowledged below `min.insync.replicas`.
     AdvanceBelowMinInSync,
     /// A deposed leader acknowledges its waiting producers.
     KeepWaitingProducers,
     /// A follower accepts a client's batch.
     AppendOnFollower,
-    /// A follower takes its log end for the high watermark.
+    /// A follower uses its log end as the high watermark.
     FollowerShowsLogEnd,
     /// After a restart the high watermark is the log end.
     RestartAtLogEnd,
-    /// A start replays the entries of a replica that was removed.
+    /// Startup replays the entries of a replica that was removed.
     ReviveRemovedReplica,
     /// A follower below its leader's log start never catches up.
     NeverBeginAnew,
     /// A new leader reports a latest offset below one reported before (KIP-207).
     ListOffsetsTooEarly,
-    /// A stranded leader accepts acks=1.
+    /// A stranded leader accepts `acks=1`.
     LeadWithoutSession,
-    /// A leader without a session refuses acks=1 although its followers fetch.
+    /// A leader without a session rejects `acks=1` although its followers are fetching.
     RefuseWithoutSession,
-    /// The batch behind a retriable refusal gets OUT_OF_ORDER_SEQUENCE_NUMBER.
+    /// The batch after a retriable rejection gets `OUT_OF_ORDER_SEQUENCE_NUMBER`.
     RefuseSequenceBehindRetry,
     /// A leader on a full disk keeps its partitions.
     LeadOnFullDisk,
@@ -296,23 +301,23 @@ bugs! {
     ProjectBeforeRegistration,
     /// Keeps a coordinator after its partition's leader epoch has changed.
     CoordinateAsFollower,
-    /// The controller answers before its records are committed.
+    /// The controller responds before its records are committed.
     AnswerBeforeMetadataCommit,
-    /// Takes a marker for another node as written when the call fails.
+    /// Treats a marker for another node as written although the call failed.
     ForgetRemoteMarker,
-    /// Hands a block of producer ids out twice.
+    /// Hands out a block of producer ids twice.
     ReuseProducerIdBlock,
     /// A node that is marked as restored stays eligible to lead.
     TrustRestoredDisk,
-    /// Finds a damaged batch, and leaves it.
+    /// Detects a damaged batch but does not repair it.
     NeverRepair,
     /// Elects a replica that is not in sync although unclean elections are off.
     ControllerElectsOutOfSync,
     /// Leaves a fenced broker among the in-sync replicas.
     ControllerKeepsFencedInSync,
-    /// Accepts in-sync replicas that were proposed for an older partition epoch.
+    /// Accepts an in-sync set that was proposed for an older partition epoch.
     ControllerIgnoresPartitionEpoch,
-    /// Takes a replica for in sync although its broker has restarted since (KIP-903).
+    /// Treats a replica as in sync although its broker has restarted (KIP-903).
     ControllerIgnoresReplicaEpoch,
     /// Lets a fenced broker join the in-sync replicas.
     ControllerAdmitsFenced,
@@ -320,7 +325,7 @@ bugs! {
     ControllerTrustsUncleanRestart,
     /// Keeps eligible leaders although enough replicas are in sync again.
     ControllerKeepsEligibleLeaders,
-    /// Hands out a block of producer ids without a record of it.
+    /// Hands out a block of producer ids without writing a metadata record.
     ControllerReusesProducerIds,
     /// Gives a new incarnation of a broker the epoch of the old one.
     ControllerKeepsBrokerEpoch,
@@ -360,7 +365,7 @@ mod switch {
 #[cfg(feature = "simulation")]
 pub use switch::{plant, planted};
 
-/// Whether `bug` is switched on: never, in this build.
+/// Always false, because this build has no planted bugs.
 #[cfg(not(feature = "simulation"))]
 #[inline(always)]
 pub const fn planted(_bug: Bug) -> bool {

@@ -1,4 +1,4 @@
-//! What is worth a line in a log. The core says it as data; whoever drives it writes the line.
+//! Log events as data. The core emits them, and the driver formats and writes them.
 
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
@@ -9,23 +9,23 @@ use crate::types::{ClientFault, PartitionIndex};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DisconnectedClient {
     pub fault: ClientFault,
-    /// What is wrong, and what to do about it.
+    /// A description of the problem and its remedy.
     pub problem: String,
     pub peer: SocketAddr,
-    /// The client id; empty if the client has not named itself.
+    /// The client id; empty if the client has not sent one.
     pub client: String,
-    /// The API key and the version of the request, if it has a header.
+    /// The API key and version of the request, if its header could be read.
     pub request: Option<(i16, i16)>,
 }
 
-/// What a transaction coordinator reports.
+/// Log events of the transaction coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TransactionEvent {
     /// `__transaction_state` cannot be created.
     NoTopic {
         problem: String,
     },
-    /// A partition of it cannot be read, and is tried again.
+    /// A partition of `__transaction_state` cannot be read; loading is retried.
     NotLoaded {
         partition: PartitionIndex,
         problem: String,
@@ -46,87 +46,78 @@ pub enum TransactionEvent {
     MemoryFull,
 }
 
-/// Something that happened.
+/// An event that the driver writes to the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
-    /// A change of this node's place in the cluster, or a decision of the controller.
+    /// A change of this node's role in the cluster, or a decision of the controller.
     Cluster(String),
-    /// A problem between nodes, and what to do about it.
+    /// A problem between nodes, with its remedy.
     ClusterProblem(String),
-    /// The broker disconnects a client because of what it sent.
+    /// The broker disconnects a client for the reason in [`ClientFault`].
     ClientDisconnected(Box<DisconnectedClient>),
     /// A topic that a client needs cannot be created on demand.
     TopicNotCreated {
         topic: String,
-        /// Why.
         problem: String,
     },
-    /// An address has as many connections as it may: another one is closed.
+    /// A connection was closed because its address has reached the connection limit.
     TooManyConnections {
         address: IpAddr,
     },
-    /// Clients have connected that are not served yet, because there are as many as may be, or came as
-    /// fast as may be.
+    /// New connections are waiting because of `max.connections` or `max.connection.creation.rate`.
     ConnectionsWait,
-    /// A part of a partition's log cannot be read.
+    /// Part of a partition's log cannot be read.
     LogDamaged {
         /// The partition's directory.
         directory: String,
-        /// What is wrong.
         problem: String,
     },
-    /// A partition's log is not compacted.
+    /// Compaction of a partition failed.
     NotCompacted {
         /// The partition's directory.
         directory: String,
-        /// Why.
         problem: String,
-        /// It is tried again later; else not in this life.
+        /// If false, compaction is not retried until the broker restarts.
         again: bool,
     },
     /// A partition has moved to another log directory.
     Moved {
-        /// The partition's directory before.
+        /// The partition's old directory.
         from: String,
-        /// Its directory now.
+        /// The partition's new directory.
         to: String,
     },
-    /// A partition that is to move to another log directory stays where it is; the move is tried again.
+    /// Moving a partition to another log directory failed; the move is retried.
     NotMoved {
         /// The partition's directory.
         directory: String,
-        /// The log directory that it is to move to.
+        /// The target log directory.
         to: String,
-        /// Why.
         problem: String,
     },
-    /// Groups whose state cannot be read: no client is told anything of them, rather than
-    /// something old.
+    /// The state of some groups cannot be read. Their clients get errors rather than stale state.
     GroupsLost {
-        /// Their partition of `__consumer_offsets`.
+        /// The affected partition of `__consumer_offsets`.
         partition: PartitionIndex,
-        /// Why.
         problem: String,
     },
-    /// Records of groups that say nothing, and are passed over.
+    /// Invalid group records were skipped.
     GroupRecordsIgnored {
-        /// Their partition of `__consumer_offsets`.
+        /// The affected partition of `__consumer_offsets`.
         partition: PartitionIndex,
-        /// Which, and what is wrong with them.
+        /// Identifies the records and their defect.
         problem: String,
     },
-    /// Groups have nowhere to be kept.
+    /// `__consumer_offsets` could not be created.
     NoOffsetsTopic {
-        /// Why it cannot be created.
         problem: String,
     },
     Transactions(TransactionEvent),
-    /// Some of what was altered while the broker ran fits its configuration no more, and is not used.
+    /// Some dynamic settings conflict with the broker's current configuration and are ignored.
     AlterationsUnused {
-        /// Why.
         problem: String,
     },
-    /// A directory belongs to no topic that is known; its files are kept under another name.
+    /// A directory that belongs to no known topic was renamed; its files are kept.
     StrayDirectory {
         from: String,
         to: String,
@@ -136,47 +127,42 @@ pub enum Event {
         from: String,
         to: String,
     },
-    /// The operator has declared a log directory's disk replaced.
+    /// The operator has declared that a log directory's disk was replaced.
     DirectoryReplaced {
         directory: String,
-        /// The partitions that begin again, empty.
+        /// The number of partitions that restart empty.
         partitions: usize,
     },
-    /// A client gave a setting a value, which does nothing.
+    /// A client changed a setting that has no effect.
     SettingWithoutEffect {
-        /// The setting.
         name: &'static str,
-        /// Why it does nothing.
         reason: &'static str,
     },
-    /// The shard has its partitions back from disk.
+    /// The shard has recovered its partitions from disk.
     Recovered {
-        /// How many it owns.
+        /// The number of partitions that the shard owns.
         partitions: usize,
     },
-    /// Somebody has set the wall clock forward: what is deleted by age waits an hour before it goes by
-    /// the new time.
+    /// The wall clock jumped forward. Age-based deletion waits an hour before it uses the new time.
     ClockSetForward {
         by: Duration,
     },
-    /// Connections are accepted.
+    /// The broker accepts connections.
     Serving,
-    /// What was begun is finished, and everything brought to disk.
+    /// The broker is shutting down: it finishes pending work and flushes all data.
     Stopping,
-    /// A log directory is missing or has failed: its partitions are not served until a start finds it
-    /// in order.
+    /// A log directory is missing or has failed. Its partitions stay offline until a restart finds
+    /// it healthy.
     DirectoryOffline {
         /// The log directory.
         directory: String,
         partitions: usize,
-        /// What is wrong.
         problem: String,
     },
-    /// The device of a log directory has no space for what clients send.
+    /// The device of a log directory has no space left for produced records.
     DeviceFull {
         /// The log directory.
         directory: String,
-        /// What it has left.
         free_bytes: u64,
     },
     /// The device has space again.

@@ -1,5 +1,5 @@
-//! A disk for unit tests: it answers at once, knows how long its files are, and keeps no byte: what is read
-//! are zeros.
+//! A fake disk for unit tests. Requests complete immediately. It tracks file lengths but stores no
+//! data, so reads return zeros.
 
 use core::any::Any;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ impl OpenFile for AnsweringFile {
     }
 }
 
-/// Files by name, and what the file system claims to have free.
+/// File lengths by path, and the free space to report.
 #[derive(Debug)]
 pub struct AnsweringDisk {
     pub lengths: BTreeMap<String, u64>,
@@ -25,16 +25,17 @@ pub struct AnsweringDisk {
 }
 
 impl AnsweringDisk {
-    /// An empty one of a size.
+    /// Creates an empty disk with the given capacity.
     pub fn new(total_bytes: u64) -> Self {
         let free = FreeSpace { free_bytes: total_bytes, total_bytes, ..FreeSpace::default() };
         Self { lengths: BTreeMap::new(), free }
     }
 
-    /// Carries a request out.
+    /// Executes a request.
     ///
     /// # Errors
-    /// Those of a disk.
+    ///
+    /// Returns `NotFound` if a file to remove does not exist.
     pub fn answer(&mut self, op: DiskOp) -> DiskResult {
         match op {
             DiskOp::Open { path, .. } => {
@@ -66,7 +67,7 @@ impl AnsweringDisk {
         Ok(DiskDone::Done)
     }
 
-    /// Gives a file, or all in a directory, another name, or none.
+    /// Renames a file or a directory tree, or removes it if `to` is `None`.
     fn rename(&mut self, from: &str, to: Option<&FileName>) {
         let inside = |path: &String| {
             path.strip_prefix(from).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))

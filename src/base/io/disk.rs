@@ -1,4 +1,4 @@
-//! What the core asks of a disk, as data, and what comes back.
+//! Disk requests and their results, represented as data.
 
 use core::{any::Any, fmt, ops::Deref};
 use std::sync::Arc;
@@ -10,7 +10,6 @@ use super::MemoryRange;
 pub struct FileName(Arc<str>);
 
 impl FileName {
-    /// A path as typed.
     pub fn new(path: &str) -> Self {
         Self(Arc::from(path))
     }
@@ -21,7 +20,7 @@ impl FileName {
         Self(Arc::from(format!("{}/{name}", self.0)))
     }
 
-    /// The path of the directory that this lies in, if it has one.
+    /// The parent directory, if the path has one.
     pub fn parent(&self) -> Option<Self> {
         let (parent, _) = self.0.trim_end_matches('/').rsplit_once('/')?;
         Some(Self::new(if parent.is_empty() { "/" } else { parent }))
@@ -48,19 +47,19 @@ impl fmt::Display for FileName {
     }
 }
 
-/// A file that a driver has opened. The last handle dropped closes it.
+/// A file opened by a driver. Dropping the last handle closes the file.
 pub trait OpenFile: Any + Send + Sync + fmt::Debug {
-    /// For the driver, to find its own type again.
+    /// Lets the driver downcast to its own file type.
     fn as_any(&self) -> &dyn Any;
 
-    /// Why something in this part of the file could not be read a moment ago.
+    /// The error of a recent failed read in this byte range, if any.
     fn failure(&self, _position: u64, _len: u64) -> Option<DiskError> {
         None
     }
 }
 
-/// An open file, pinned to the inode it was opened on: renames and unlinks do not change what it
-/// reads. Cheap to clone, and may travel to another core.
+/// An open file, pinned to its inode: renames and unlinks do not change the data it reads. Cheap to
+/// clone, and can be sent to another core.
 #[derive(Clone, Debug)]
 pub struct FileHandle(Arc<dyn OpenFile>);
 
@@ -75,12 +74,12 @@ impl FileHandle {
         self.0.as_any().downcast_ref()
     }
 
-    /// Why something in this part of the file could not be read a moment ago.
+    /// The error of a recent failed read in this byte range, if any.
     pub fn failure(&self, position: u64, len: u64) -> Option<DiskError> {
         self.0.failure(position, len)
     }
 
-    /// Whether both were cloned from one opening.
+    /// Whether both handles come from the same open call.
     pub fn same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
@@ -89,153 +88,136 @@ impl FileHandle {
 /// How a file is opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OpenMode {
-    /// Whole aligned blocks past the page cache; durable after [`DiskOp::Sync`].
+    /// Direct I/O in whole aligned blocks. Writes are durable after [`DiskOp::Sync`].
     Direct,
-    /// Whole aligned blocks past the page cache; durable when the write completes.
+    /// Direct I/O in whole aligned blocks. Writes are durable when they complete.
     DirectSync,
     /// Through the page cache, for small files.
     Buffered,
-    /// Through the page cache, for reading and sending only what will not be written again. The rest of
-    /// the file may grow by direct writes meanwhile.
+    /// Through the page cache, for reading and sending ranges that will never be written again.
+    /// Direct writes may extend the file meanwhile.
     ReadOnly,
 }
 
-/// One request to a disk. Requests run at the same time and in any order: who needs an order waits
-/// for the answer before asking further.
+/// A disk operation. Operations run concurrently and complete in any order. To order two
+/// operations, wait for the first to complete before submitting the second.
 #[derive(Debug)]
 pub enum DiskOp {
-    /// Opens a file; answers [`DiskDone::Opened`].
+    /// Opens a file; completes with [`DiskDone::Opened`].
     Open {
         path: FileName,
-        /// The way it will be used.
         mode: OpenMode,
-        /// Create it when it does not exist.
+        /// Creates the file if it does not exist.
         create: bool,
     },
-    /// Writes all of `bytes`; with a direct mode, `bytes` and `position` are whole blocks.
+    /// Writes all of `bytes`. In a direct mode, `bytes` and `position` must be block-aligned.
     Write {
         file: FileHandle,
-        /// The first byte's position.
         position: u64,
-        /// What to write; kept alive by the request.
+        /// The request keeps this memory alive until it completes.
         bytes: MemoryRange,
     },
-    /// Reads up to `len` bytes, fewer only at the end of the file; answers [`DiskDone::Read`].
+    /// Reads `len` bytes, or fewer at the end of the file; completes with [`DiskDone::Read`].
     Read {
         file: FileHandle,
-        /// The first byte's position, a whole block with a direct mode.
+        /// Must be block-aligned in a direct mode.
         position: u64,
-        /// How many bytes, whole blocks with a direct mode.
+        /// Must be a multiple of the block size in a direct mode.
         len: usize,
     },
-    /// Makes all writes that completed before durable (`fdatasync`).
+    /// Makes all previously completed writes durable (`fdatasync`).
     Sync { file: FileHandle },
-    /// Reserves space for `position..position + len` and extends the file to its end.
+    /// Reserves space for `position..position + len` and extends the file to cover that range.
     Allocate {
         file: FileHandle,
-        /// The first byte to reserve.
         position: u64,
-        /// How many bytes.
         len: u64,
     },
-    /// Cuts or extends the file to exactly `len` bytes.
+    /// Truncates or extends the file to exactly `len` bytes.
     SetLength {
         file: FileHandle,
-        /// The length.
         len: u64,
     },
-    /// Reads a small file whole; answers [`DiskDone::Bytes`].
+    /// Reads an entire small file; completes with [`DiskDone::Bytes`].
     ReadFile {
         path: FileName,
-        /// A longer file is an error, [`DiskError::TooLarge`].
+        /// A longer file fails with [`DiskError::TooLarge`].
         bytes_max: u64,
     },
-    /// Writes a small file whole and makes its content durable; its name only by
-    /// [`DiskOp::SyncDirectory`].
+    /// Writes an entire small file and makes its content durable. The directory entry is durable
+    /// only after [`DiskOp::SyncDirectory`].
     WriteFile {
         path: FileName,
-        /// All of its content.
         bytes: Vec<u8>,
     },
-    /// Writes a part of a small file through the page cache and does not make it durable: for
-    /// caches that can be rebuilt. Creates the file.
+    /// Writes part of a small file through the page cache, without syncing, and creates the file if
+    /// needed. Meant for caches that can be rebuilt.
     WriteAt {
         path: FileName,
         position: u64,
-        /// What to write.
         bytes: Vec<u8>,
     },
-    /// Renames, replacing what was there.
+    /// Renames `from` to `to`, replacing an existing file.
     Rename {
-        /// The old path.
         from: FileName,
-        /// The new path, in the same file system.
+        /// Must be on the same file system as `from`.
         to: FileName,
     },
     /// Removes a file.
     Remove { path: FileName },
-    /// Creates a directory; its parent exists. One that exists already is no error.
+    /// Creates a directory, or does nothing if it already exists. The parent must exist.
     CreateDirectory {
-        /// The directory.
         path: FileName,
     },
     /// Removes a directory with everything in it.
     RemoveDirectory {
-        /// The directory.
         path: FileName,
     },
-    /// Makes names created, renamed and removed in a directory durable.
+    /// Makes the creations, renames and removals in a directory durable.
     SyncDirectory {
-        /// The directory.
         path: FileName,
     },
-    /// Lists a directory; answers [`DiskDone::Listed`] sorted by name.
+    /// Lists a directory; completes with [`DiskDone::Listed`], sorted by name.
     List {
-        /// The directory.
         path: FileName,
     },
-    /// Creates a file if need be and locks it, for as long as the handle lives; answers
-    /// [`DiskDone::Opened`], or [`DiskError::InUse`] when another process has locked it.
+    /// Locks a file for the lifetime of the handle, creating the file if needed. Completes with
+    /// [`DiskDone::Opened`], or with [`DiskError::InUse`] if another process holds the lock.
     Lock { path: FileName },
-    /// Asks how full the file system is; answers [`DiskDone::Free`].
+    /// Queries the file system's free space; completes with [`DiskDone::Free`].
     FreeSpace { path: FileName },
 }
 
-/// What a request brought.
+/// The result of a successful disk operation.
 #[derive(Debug)]
 pub enum DiskDone {
-    /// Done, with nothing to tell.
+    /// The operation returns no data.
     Done,
-    /// The file, and its length in bytes.
     Opened {
-        /// The open file.
         file: FileHandle,
-        /// Its length when it was opened.
+        /// The file's length in bytes when it was opened.
         len: u64,
     },
     /// The bytes read.
     Read(MemoryRange),
-    /// A whole small file.
+    /// The content of an entire small file.
     Bytes(Vec<u8>),
     /// A directory's entries.
     Listed(Vec<DirectoryEntry>),
-    /// The file system's space.
     Free(FreeSpace),
 }
 
-/// A file system's space in bytes.
+/// The capacity and free space of a file system.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct FreeSpace {
-    /// What this process may still use.
+    /// Space available to this process.
     pub free_bytes: u64,
-    /// The size of all of it.
     pub total_bytes: u64,
-    /// The device and the inode of the directory that was asked about: another one has taken its place
-    /// where they change.
+    /// Device and inode number of the queried directory. A change means that the directory was
+    /// replaced.
     pub directory: (u64, u64),
 }
 
-/// A directory's entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DirectoryEntry {
     /// The name without the directory.
@@ -245,34 +227,34 @@ pub struct DirectoryEntry {
     pub len: u64,
 }
 
-/// What a directory's entry is.
+/// The file type of a directory entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EntryKind {
-    /// A plain file.
+    /// A regular file.
     File,
     Directory,
-    /// A link, device, socket: never ours.
+    /// A link, device or socket. The broker never creates these.
     Other,
 }
 
-/// Why a request failed.
+/// The error of a failed disk operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DiskError {
     /// No such file or directory.
     NotFound,
     /// The device or the quota is full.
     Full,
-    /// The process may not.
+    /// Permission denied.
     Permission,
     /// The file is longer than the request allowed.
     TooLarge,
     /// Too many files are open in this process or system.
     TooManyOpenFiles,
-    /// Another process has locked it.
+    /// Another process holds the lock.
     InUse,
-    /// Another directory has its name by now.
+    /// The path now refers to a different directory.
     Replaced,
-    /// Anything else, with the number the kernel gave.
+    /// Any other error, with its `errno`.
     Other(i32),
 }
 
@@ -293,20 +275,20 @@ impl fmt::Display for DiskError {
     }
 }
 
-/// The answer to a request.
+/// The outcome of a disk operation.
 pub type DiskResult = Result<DiskDone, DiskError>;
 
-/// A request with its sender: the answer comes back under the same owner and token.
+/// A disk operation with its sender. The result is delivered with the same `owner` and `token`.
 #[derive(Debug)]
 pub struct DiskRequest {
-    /// The part of the shard that asked.
+    /// The shard component that submitted the request.
     pub owner: u32,
-    /// What it asked for, in its own words.
+    /// Chosen by the owner to match the result to the request.
     pub token: u32,
     pub op: DiskOp,
 }
 
-/// Where one part of the shard puts its requests.
+/// The queue into which one shard component submits its disk requests.
 #[derive(Debug)]
 pub struct DiskQueue<'a> {
     owner: u32,
@@ -314,12 +296,11 @@ pub struct DiskQueue<'a> {
 }
 
 impl<'a> DiskQueue<'a> {
-    /// The queue of `owner`.
     pub fn new(owner: u32, requests: &'a mut Vec<DiskRequest>) -> Self {
         Self { owner, requests }
     }
 
-    /// Asks for `op`; the answer carries `token`.
+    /// Submits `op`. Its result carries `token`.
     pub fn push(&mut self, token: u32, op: DiskOp) {
         self.requests.push(DiskRequest { owner: self.owner, token, op });
     }

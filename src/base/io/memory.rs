@@ -1,38 +1,38 @@
-//! Block-aligned memory that is written once, front to back, and shared while it grows.
+//! Block-aligned, append-only memory that can be shared while it grows.
 //!
-//! A [`Buffer`] is the only handle that writes, and it writes only behind its length. A
-//! [`MemoryRange`] covers bytes in front of that length and keeps the memory alive until the send
-//! or write that uses it has completed, also on another core. So no byte is ever read and written
-//! at the same time, which is the whole argument for the `unsafe` below.
+//! A [`Buffer`] is the only writer, and it writes only past its current length. A [`MemoryRange`]
+//! covers bytes before that length and keeps the memory alive until the send or write that uses it
+//! completes, even on another core. No byte is ever read and written at the same time; all `unsafe`
+//! code below relies on this.
 
 use core::ptr::NonNull;
 use core::{fmt, ops::Deref, ops::Range, slice};
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::sync::Arc;
 
-/// The unit of direct I/O and of torn writes: 4 KiB on every device that we support.
+/// The unit of direct I/O and of torn writes: 4 KiB on every supported device.
 pub const BLOCK_BYTES: usize = 4096;
 
-/// The largest multiple of [`BLOCK_BYTES`] that is not above `bytes`.
+/// Rounds `bytes` down to a multiple of [`BLOCK_BYTES`].
 pub const fn round_down_to_block(bytes: u64) -> u64 {
     bytes & !(BLOCK_BYTES as u64 - 1)
 }
 
-/// The smallest multiple of [`BLOCK_BYTES`] that is not below `bytes`.
+/// Rounds `bytes` up to a multiple of [`BLOCK_BYTES`].
 pub const fn round_up_to_block(bytes: u64) -> u64 {
     round_down_to_block(bytes + BLOCK_BYTES as u64 - 1)
 }
 
-/// A block-aligned allocation. All of it is initialised from the start.
+/// A block-aligned, zero-initialised allocation.
 struct Memory {
     start: NonNull<u8>,
     capacity: usize,
 }
 
-// SAFETY: the memory is plain bytes owned by this value; who may touch which of them at which time
-// is ruled by `Buffer` and `MemoryRange` as the module's text says.
+// SAFETY: the memory is plain bytes owned by this value. `Buffer` and `MemoryRange` control all
+// access, as the module documentation describes.
 unsafe impl Send for Memory {}
-// SAFETY: as above; shared access only ever reads bytes that no one writes any more.
+// SAFETY: as above; shared access reads only bytes that are no longer written.
 unsafe impl Sync for Memory {}
 
 impl Memory {
@@ -43,7 +43,7 @@ impl Memory {
     fn new(capacity: usize) -> Self {
         assert!(capacity > 0 && capacity.is_multiple_of(BLOCK_BYTES));
         let layout = Self::layout(capacity);
-        // SAFETY: the layout has a size above zero.
+        // SAFETY: the layout's size is not zero.
         let start = unsafe { alloc_zeroed(layout) };
         let Some(start) = NonNull::new(start) else { handle_alloc_error(layout) };
         Self { start, capacity }
@@ -52,12 +52,12 @@ impl Memory {
 
 impl Drop for Memory {
     fn drop(&mut self) {
-        // SAFETY: allocated in `new` with this very layout, and freed only here.
+        // SAFETY: allocated in `new` with the same layout, and freed only here.
         unsafe { dealloc(self.start.as_ptr(), Self::layout(self.capacity)) }
     }
 }
 
-/// Memory that is filled front to back. Not `Clone`: there is one writer.
+/// An append-only buffer. It is not `Clone`, so that there is only one writer.
 pub struct Buffer {
     memory: Arc<Memory>,
     len: usize,
@@ -70,7 +70,7 @@ impl Buffer {
         Self { memory: Arc::new(Memory::new(blocks * BLOCK_BYTES)), len: 0 }
     }
 
-    /// Takes the memory of a range back for writing, if nobody else refers to it any more.
+    /// Turns a range's memory back into an empty buffer, if no other reference to it exists.
     pub fn reuse(range: MemoryRange) -> Option<Self> {
         let mut memory = range.memory;
         Arc::get_mut(&mut memory)?;
@@ -82,31 +82,30 @@ impl Buffer {
         Arc::strong_count(&self.memory) == 1
     }
 
-    /// Starts again at the front.
+    /// Empties the buffer.
     ///
     /// # Panics
-    /// When a range of this buffer is still held.
+    ///
+    /// Panics if a range of this buffer is still held.
     pub fn clear(&mut self) {
         assert!(Arc::get_mut(&mut self.memory).is_some(), "a range of this buffer is in use");
         self.len = 0;
     }
 
-    /// The bytes that can be held.
     pub fn capacity(&self) -> usize {
         self.memory.capacity
     }
 
-    /// The bytes written so far.
+    /// The number of bytes written so far.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether nothing has been written.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The bytes that still fit.
+    /// The number of bytes that still fit.
     pub fn remaining(&self) -> usize {
         self.memory.capacity - self.len
     }
@@ -114,7 +113,8 @@ impl Buffer {
     /// Appends `bytes`.
     ///
     /// # Panics
-    /// When they do not fit.
+    ///
+    /// Panics if the bytes do not fit.
     pub fn extend(&mut self, bytes: &[u8]) {
         self.spare()[..bytes.len()].copy_from_slice(bytes);
         self.len += bytes.len();
@@ -123,30 +123,32 @@ impl Buffer {
     /// Appends `count` zeros.
     ///
     /// # Panics
-    /// When they do not fit.
+    ///
+    /// Panics if the zeros do not fit.
     pub fn extend_zeros(&mut self, count: usize) {
         self.spare()[..count].fill(0);
         self.len += count;
     }
 
-    /// Appends zeros up to the next block.
+    /// Appends zeros up to the next block boundary.
     pub fn pad_to_block(&mut self) {
         self.extend_zeros(self.len.next_multiple_of(BLOCK_BYTES) - self.len);
     }
 
-    /// Replaces bytes that were written but not shared yet: headers that are known last.
+    /// Overwrites bytes that are not shared yet, such as a header that is filled in last.
     ///
     /// # Panics
-    /// When a range of this buffer exists, or `bytes` would reach behind what is written.
+    ///
+    /// Panics if a range of this buffer exists, or if `bytes` would extend past the written length.
     pub fn rewrite(&mut self, at: usize, bytes: &[u8]) {
         assert!(at + bytes.len() <= self.len);
         assert!(Arc::get_mut(&mut self.memory).is_some(), "a range of this buffer is in use");
-        // SAFETY: no range exists, and this buffer is borrowed mutably: nobody else reads.
+        // SAFETY: no range exists and this buffer is borrowed mutably, so there is no other reader.
         let filled = unsafe { slice::from_raw_parts_mut(self.memory.start.as_ptr(), self.len) };
         filled[at..at + bytes.len()].copy_from_slice(bytes);
     }
 
-    /// The space behind the length, for a driver that fills it; see [`Buffer::advance`].
+    /// The unwritten space, for a driver to fill before calling [`Buffer::advance`].
     pub fn spare(&mut self) -> &mut [u8] {
         // SAFETY: ranges end at or before `len`, there is one `Buffer`, and it is borrowed
         // mutably, so these bytes have no other reader or writer. They are initialised.
@@ -155,25 +157,27 @@ impl Buffer {
         }
     }
 
-    /// Counts `count` bytes of [`Buffer::spare`] as written.
+    /// Marks `count` bytes of [`Buffer::spare`] as written.
     ///
     /// # Panics
-    /// When that is more than there is.
+    ///
+    /// Panics if `count` exceeds the remaining capacity.
     pub fn advance(&mut self, count: usize) {
         assert!(count <= self.remaining());
         self.len += count;
     }
 
-    /// What has been written.
+    /// The bytes written so far.
     pub fn filled(&self) -> &[u8] {
         // SAFETY: the bytes before `len` are never written again while this buffer is borrowed.
         unsafe { slice::from_raw_parts(self.memory.start.as_ptr(), self.len) }
     }
 
-    /// A shared view of a part of what has been written.
+    /// Returns a shared view of part of the written bytes.
     ///
     /// # Panics
-    /// When the range is not wholly written.
+    ///
+    /// Panics if `range` extends past the written length.
     pub fn range(&self, range: Range<usize>) -> MemoryRange {
         assert!(range.start <= range.end && range.end <= self.len);
         MemoryRange {
@@ -190,7 +194,7 @@ impl fmt::Debug for Buffer {
     }
 }
 
-/// Bytes that do not change any more, and the memory they lie in kept alive.
+/// An immutable view of bytes that keeps the underlying allocation alive.
 #[derive(Clone)]
 pub struct MemoryRange {
     memory: Arc<Memory>,
@@ -199,17 +203,18 @@ pub struct MemoryRange {
 }
 
 impl MemoryRange {
-    /// Copies `bytes` into memory of their own.
+    /// Copies `bytes` into a new allocation.
     pub fn copy_of(bytes: &[u8]) -> Self {
         let mut buffer = Buffer::with_capacity(bytes.len());
         buffer.extend(bytes);
         buffer.range(0..bytes.len())
     }
 
-    /// A part of this range, counted from its start.
+    /// Returns a sub-range; `range` is relative to the start of this range.
     ///
     /// # Panics
-    /// When `range` is not within this one.
+    ///
+    /// Panics if `range` is out of bounds.
     #[must_use]
     pub fn slice(&self, range: Range<usize>) -> Self {
         assert!(range.start <= range.end && range.end <= self.len());
@@ -218,12 +223,12 @@ impl MemoryRange {
         Self { memory: Arc::clone(&self.memory), start, end }
     }
 
-    /// Whether nothing else keeps its memory from being freed.
+    /// Whether this range is the only reference to its allocation.
     pub fn is_unshared(&self) -> bool {
         Arc::strong_count(&self.memory) == 1
     }
 
-    /// The bytes of memory that this range keeps from being freed.
+    /// The size of the allocation that this range keeps alive.
     pub fn pinned_bytes(&self) -> usize {
         self.memory.capacity
     }
@@ -234,8 +239,8 @@ impl Deref for MemoryRange {
 
     fn deref(&self) -> &[u8] {
         let (start, end) = (self.start as usize, self.end as usize);
-        // SAFETY: ranges are made only over written bytes, and those are written again only by a
-        // `Buffer` that has proved, with `Arc::get_mut`, that no range is left.
+        // SAFETY: a range covers only written bytes. A `Buffer` overwrites them only after
+        // `Arc::get_mut` has proved that no range exists.
         unsafe { slice::from_raw_parts(self.memory.start.as_ptr().add(start), end - start) }
     }
 }

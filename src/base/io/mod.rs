@@ -1,5 +1,5 @@
-//! The vocabulary between the core and its drivers: memory that the kernel may hold on to, and
-//! what the core asks of a disk. Nothing here performs I/O.
+//! Types shared by the broker core and its drivers: memory that the kernel may hold during I/O, and
+//! disk requests. This module performs no I/O.
 
 mod disk;
 mod memory;

@@ -1,16 +1,16 @@
-//! How long things took: counts in buckets of a fixed size, two for each doubling.
+//! A latency histogram with fixed buckets, two per power of two.
 
-/// The smallest bound is two to this power, in nanoseconds: 8 microseconds.
+/// The smallest bucket bound is 2^13 ns, about 8 microseconds.
 const FIRST_POWER: u32 = 13;
-/// The largest is two to this power: 69 seconds.
+/// The largest bucket bound is 2^36 ns, about 69 seconds.
 const LAST_POWER: u32 = 36;
 const BOUNDS: usize = 2 * (LAST_POWER - FIRST_POWER) as usize + 1;
 
-/// Durations in nanoseconds. A bound is at most one and a half times the one before it, and so is
-/// the error of a quantile.
+/// A histogram of durations in nanoseconds. Each bound is at most 1.5 times the previous one, so
+/// quantiles are accurate within that factor.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Histogram {
-    /// The last holds what is above all bounds.
+    /// The last element counts durations above the largest bound.
     counts: [u64; BOUNDS + 1],
     sum_nanos: u64,
 }
@@ -22,13 +22,12 @@ impl Default for Histogram {
 }
 
 impl Histogram {
-    /// Counts a duration.
     pub fn record(&mut self, nanos: u64) {
         self.counts[bucket(nanos)] += 1;
         self.sum_nanos = self.sum_nanos.saturating_add(nanos);
     }
 
-    /// Adds what another one has counted.
+    /// Merges another histogram into this one.
     pub fn add(&mut self, other: &Self) {
         for (count, more) in self.counts.iter_mut().zip(&other.counts) {
             *count += more;
@@ -36,28 +35,28 @@ impl Histogram {
         self.sum_nanos = self.sum_nanos.saturating_add(other.sum_nanos);
     }
 
-    /// Durations that were counted.
+    /// The number of recorded durations.
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
     }
 
-    /// All of them together, in nanoseconds.
+    /// The sum of all recorded durations.
     pub fn sum_nanos(&self) -> u64 {
         self.sum_nanos
     }
 
-    /// How many durations each bucket has, to be sent elsewhere; [`Histogram::of`] takes them again.
+    /// The count of each bucket, for serialization. [`Histogram::of`] is the inverse.
     pub fn counts(&self) -> &[u64] {
         &self.counts
     }
 
-    /// What [`Histogram::counts`] and [`Histogram::sum_nanos`] told of another one; none where it had
-    /// other buckets.
+    /// Rebuilds a histogram from [`Histogram::counts`] and [`Histogram::sum_nanos`]. Returns `None`
+    /// if the number of buckets differs.
     pub fn of(counts: &[u64], sum_nanos: u64) -> Option<Self> {
         Some(Self { counts: counts.try_into().ok()?, sum_nanos })
     }
 
-    /// What was counted since `before`, an earlier state of the same one.
+    /// The durations recorded since `before`, an earlier snapshot of this histogram.
     #[must_use]
     pub fn since(&self, before: &Self) -> Self {
         let mut since = self.clone();
@@ -68,14 +67,14 @@ impl Histogram {
         since
     }
 
-    /// The duration that this part of all are not above, in nanoseconds, as if a bucket's were spread
-    /// over it evenly; none where nothing was counted.
+    /// The quantile `part` (0 to 1) in nanoseconds, interpolated linearly within its bucket.
+    /// Returns `None` if the histogram is empty.
     pub fn quantile(&self, part: f64) -> Option<u64> {
         let count = self.count();
         let wanted = (part * count as f64).ceil().max(1.0) as u64;
         let (mut below, mut from) = (0, 0);
         for (index, in_bucket) in self.counts.iter().enumerate() {
-            // What is above all bounds is at least the last.
+            // The overflow bucket reports the largest bound.
             let to = if index < BOUNDS { bound(index) } else { from };
             if below + in_bucket >= wanted && count > 0 {
                 let inside = (wanted - below) as f64 / *in_bucket as f64;
@@ -86,7 +85,7 @@ impl Histogram {
         None
     }
 
-    /// Each bound in nanoseconds with how many durations are not above it, ascending.
+    /// Yields each bound in nanoseconds with its cumulative count, in ascending order.
     pub fn cumulated(&self) -> impl Iterator<Item = (u64, u64)> {
         let mut below = 0;
         self.counts[..BOUNDS].iter().enumerate().map(move |(index, count)| {
@@ -108,7 +107,7 @@ fn bucket(nanos: u64) -> usize {
 }
 
 fn bound(bucket: usize) -> u64 {
-    // In halves of the first: 2, 3, 4, 6, 8, 12 and so on.
+    // In units of half the first bound: 2, 3, 4, 6, 8, 12 and so on.
     let (doublings, upper_half) = (bucket / 2, bucket as u64 % 2);
     (2 + upper_half) << doublings << (FIRST_POWER - 1)
 }

@@ -1,5 +1,5 @@
-//! What a shard counts of itself: plain integers that only it changes. Whoever wants rates reads
-//! them twice.
+//! Per-shard metrics: plain integers that only the owning shard updates. To get a rate, read a
+//! counter twice.
 
 mod histogram;
 mod slow;
@@ -12,66 +12,67 @@ pub use self::slow::{SlowRequest, SlowRequests, add_by_stall};
 pub use self::times::{Stall, Stamps, Times};
 use crate::types::{ClientFault, Instant};
 
-/// The requests of one API.
+/// Request metrics for one API.
 #[derive(Clone, Debug, Default)]
 pub struct ApiMetrics {
-    /// Requests that were answered, or are done without an answer.
+    /// Completed requests, including those that need no response.
     pub requests: u64,
-    /// From a request's last byte to its answer being ready.
+    /// Time from the request's last byte until the response is ready.
     pub total: Histogram,
-    /// Where that time went, by [`Times::STAGES`]: of those requests that waited there.
+    /// Time per stage, indexed like [`Times::STAGES`]. Counts only requests that spent time in the
+    /// stage.
     pub stages: [Histogram; Times::STAGES.len()],
-    /// From there until the client's socket has taken the answer's last byte.
+    /// Time from the response being ready until the socket has accepted its last byte.
     pub send: Histogram,
 }
 
-/// A response on its way: whose it is, and since when it is ready.
+/// Tags an outgoing response with its API and the time it became ready.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Mark {
-    /// The key of its API.
+    /// The API key.
     pub api: i16,
     pub ready: Instant,
 }
 
-/// What one shard has counted since it began.
+/// One shard's counters, cumulative since startup.
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
     pub connections_opened: u64,
-    /// Those that were closed because their addresses had enough.
+    /// Connections closed because their address had reached its connection limit.
     pub connections_refused: u64,
-    /// Clients that were disconnected because of what they sent, by [`ClientFault::ALL`].
+    /// Clients disconnected for invalid input, indexed like [`ClientFault::ALL`].
     pub disconnected: [u64; ClientFault::ALL.len()],
-    /// Partitions and connections that have come from other shards.
+    /// Partitions received from other shards.
     pub partition_transfers: u64,
     pub connection_transfers: u64,
-    /// Bytes that clients sent.
+    /// Bytes received from clients.
     pub received_bytes: u64,
-    /// Bytes that clients were sent.
+    /// Bytes sent to clients.
     pub sent_bytes: u64,
-    /// Answers that told a client to wait, for its quota's sake.
+    /// Responses that throttled a client for exceeding its quota.
     pub throttled: u64,
     pub transactions_committed: u64,
     /// Includes the transactions that timed out.
     pub transactions_aborted: u64,
     pub transactions_timed_out: u64,
     pub transactional_ids_expired: u64,
-    /// The expired ids that made room for new ones.
+    /// Ids that were expired early to make room for new ones.
     pub transactional_ids_expired_early: u64,
-    /// By key; an API takes memory when it is first asked for.
+    /// Indexed by API key. An entry is allocated on the API's first request.
     apis: Vec<Option<Box<ApiMetrics>>>,
-    /// How often each error code was answered.
+    /// How often each error code was returned.
     errors: BTreeMap<i16, u64>,
 }
 
 impl Metrics {
-    /// Notes that a request has its answer, without having waited for anybody.
+    /// Records a request that completed without waiting in any stage.
     pub fn answered_at_once(&mut self, api: i16, nanos: u64) {
         let api = self.api(api);
         api.requests += 1;
         api.total.record(nanos);
     }
 
-    /// Notes that a request has its answer.
+    /// Records a completed request and its time per stage.
     pub fn answered(&mut self, api: i16, times: &Times) {
         let api = self.api(api);
         api.requests += 1;
@@ -83,30 +84,30 @@ impl Metrics {
         }
     }
 
-    /// Notes that an answer is with the client.
+    /// Records that a response has been sent.
     pub fn sent(&mut self, mark: Mark, now: Instant) {
         let nanos = now.get().saturating_sub(mark.ready.get());
         self.api(mark.api).send.record(nanos);
     }
 
-    /// Notes error codes that an answer has.
+    /// Counts the error codes of a response.
     pub fn failed(&mut self, codes: &[i16]) {
         for code in codes {
             *self.errors.entry(*code).or_insert(0) += 1;
         }
     }
 
-    /// The APIs that were asked for, by key.
+    /// The metrics of each API that has been used, by API key.
     pub fn apis(&self) -> impl Iterator<Item = (i16, &ApiMetrics)> {
         (0..).zip(&self.apis).filter_map(|(key, api)| Some((key, api.as_deref()?)))
     }
 
-    /// The error codes that were answered, and how often.
+    /// The error codes that were returned, with their counts.
     pub fn errors(&self) -> impl Iterator<Item = (i16, u64)> {
         self.errors.iter().map(|(code, count)| (*code, *count))
     }
 
-    /// Adds what another shard has counted.
+    /// Adds another shard's counters to these.
     pub fn add(&mut self, other: &Self) {
         self.connections_opened += other.connections_opened;
         self.connections_refused += other.connections_refused;

@@ -1,5 +1,5 @@
-//! The slowest requests of the last minutes, so that somebody can see what they waited for. Requests
-//! that waited for the same stall are kept as one: hundreds of them would push out everything else.
+//! Keeps the slowest recent requests, so that an operator can see where their time went. Requests
+//! delayed by the same stall share one entry; otherwise hundreds of them would evict all others.
 
 use core::net::IpAddr;
 use core::time::Duration;
@@ -8,30 +8,29 @@ use std::sync::Arc;
 use super::{Stall, Times};
 use crate::types::{Instant, Timestamp};
 
-/// Requests kept of each API.
+/// Number of entries kept per API.
 const KEPT: usize = 10;
-/// How long at least; at most twice as long.
+/// Length of one period. An entry is kept during its own period and the next one.
 const KEPT_FOR: Duration = Duration::from_secs(600);
 
-/// A request that took long.
+/// A request that was among the slowest of its API.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SlowRequest {
-    /// The key of its API.
+    /// The API key.
     pub api: i16,
-    /// When its answer was ready.
+    /// When the response was ready.
     pub at: Timestamp,
-    /// What the client calls itself.
+    /// The client id.
     pub client: Arc<str>,
     pub address: IpAddr,
     pub bytes: usize,
-    /// The partitions that it was about; none where that is not counted.
+    /// The number of partitions in the request; 0 for APIs that do not count them.
     pub partitions: usize,
-    /// Where its time went.
     pub times: Times,
     /// See [`Stamps::waited_for_checkpoint`](super::Stamps::waited_for_checkpoint).
     pub during_checkpoint: bool,
-    /// Requests that waited for the same stall, as far as they were among the slowest; this one
-    /// included. It is the slowest of them.
+    /// The number of slow requests that the same stall delayed. This entry is the slowest of them,
+    /// and is included.
     pub requests: u64,
 }
 
@@ -41,8 +40,8 @@ impl SlowRequest {
     }
 }
 
-/// Adds a request to those of its API, the slowest first, or to the one that waited for the same
-/// stall.
+/// Inserts `request` into `kept`, which is sorted slowest first. Merges it with an entry that the
+/// same stall delayed.
 pub fn add_by_stall(kept: &mut Vec<SlowRequest>, mut request: SlowRequest) {
     let stall = request.stall();
     if let Some(place) = kept.iter().position(|other| other.stall().is_same(&stall)) {
@@ -57,12 +56,12 @@ pub fn add_by_stall(kept: &mut Vec<SlowRequest>, mut request: SlowRequest) {
     kept.insert(place, request);
 }
 
-/// The slowest of one API.
+/// The slowest requests of one API.
 #[derive(Clone, Debug, Default)]
 struct Slowest {
-    /// The slowest first.
+    /// The current period, slowest first.
     now: Vec<SlowRequest>,
-    /// Those of the time before.
+    /// The previous period.
     before: Vec<SlowRequest>,
 }
 
@@ -70,12 +69,12 @@ struct Slowest {
 #[derive(Clone, Debug, Default)]
 pub struct SlowRequests {
     by_api: Vec<Slowest>,
-    /// When those of now become those of before.
+    /// When the current period ends.
     next: Instant,
 }
 
 impl SlowRequests {
-    /// Whether a request of an API that took so many nanoseconds is among the slowest of now.
+    /// Whether a request that took `nanos` ranks among its API's slowest in the current period.
     pub fn is_slow(&self, api: i16, nanos: u64, now: Instant) -> bool {
         if now >= self.next {
             return true;
@@ -84,7 +83,7 @@ impl SlowRequests {
         slowest.is_none_or(|last| nanos > last.times.own())
     }
 
-    /// Notes a request that is.
+    /// Adds a request for which [`SlowRequests::is_slow`] returned true.
     pub fn add(&mut self, request: SlowRequest, now: Instant) {
         if now >= self.next {
             self.next = now.after(KEPT_FOR);
@@ -101,7 +100,7 @@ impl SlowRequests {
         kept.truncate(KEPT);
     }
 
-    /// All of them, the slowest of each API first.
+    /// The slowest requests of both periods, grouped by API, slowest first.
     pub fn all(&self) -> Vec<SlowRequest> {
         let of_api = |api: &Slowest| {
             let mut all = [&api.now[..], &api.before[..]].concat();
@@ -161,7 +160,7 @@ mod tests {
         const MILLI: u64 = 1_000_000;
         let (mut slow, now) = (SlowRequests::default(), Instant::new(0));
         (0..5).for_each(|number| slow.add(request(1, 100 * number, 20 * MILLI), now));
-        // They arrive one after the other, and their answers are ready together.
+        // The requests arrive one after another, and their responses are ready together.
         (1..=500).for_each(|number| slow.add(request(1, 9_000, (500 + number % 400) * MILLI), now));
         let kept = slow.all();
         let kept: Vec<_> = kept.iter().map(|it| (it.times.answer / MILLI, it.requests)).collect();

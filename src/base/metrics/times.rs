@@ -1,27 +1,27 @@
-//! Where the time of a request went.
+//! Breaks a request's latency down into stages.
 
 use crate::types::{Instant, Timestamp};
 
-/// What a request waited for, one after the other, in nanoseconds. Together that is all of the time
-/// until its answer was ready.
+/// Nanoseconds that a request spent in each consecutive stage. The stages add up to the time until
+/// the response was ready.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Times {
-    /// Until there was room in the store for what it brings.
+    /// Waiting for room in the store.
     pub room: u64,
-    /// Until its batches were validated and compressed, where that was done off the core.
+    /// Validating and compressing batches on a worker thread.
     pub prepare: u64,
-    /// Until every partition's core had them in its log.
+    /// Waiting until the core of every partition has appended its batches.
     pub append: u64,
-    /// Until that was durable.
+    /// Waiting until the appends are durable.
     pub commit: u64,
-    /// What the client wanted to wait for: new data, or other members of its group.
+    /// Waiting that the client asked for: for new data, or for other group members.
     pub wait: u64,
-    /// The rest, until the answer was ready.
+    /// The remaining time until the response was ready.
     pub answer: u64,
 }
 
 impl Times {
-    /// The names of the stages, in their order.
+    /// The names of the stages, in order.
     pub const STAGES: [&str; 6] = ["room", "prepare", "append", "commit", "wait", "answer"];
 
     /// The stages, in the order of [`Times::STAGES`].
@@ -33,27 +33,27 @@ impl Times {
         self.stages().iter().sum()
     }
 
-    /// What the broker took: all but what the client wanted to wait for.
+    /// The time attributable to the broker: the total without `wait`.
     pub fn own(&self) -> u64 {
         self.total() - self.wait
     }
 }
 
-/// Shorter waits are no stall: each request stands for itself.
+/// Shorter delays are not stalls, so their requests are never merged.
 const NANOS_MIN: u64 = 1_000_000;
 
-/// The longest of the stages of a request that count as the broker's time, and when it was.
+/// A request's longest stage other than `wait`, and when that stage ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Stall {
-    /// The place in [`Times::STAGES`].
+    /// Index into [`Times::STAGES`].
     stage: usize,
     nanos: u64,
-    /// In nanoseconds since 1970, as precise as a [`Timestamp`].
+    /// Nanoseconds since the Unix epoch, with the precision of a [`Timestamp`].
     end: i64,
 }
 
 impl Stall {
-    /// Of a request whose response was ready `at` this time.
+    /// The stall of a request whose response was ready at time `at`.
     pub fn of(at: Timestamp, times: &Times) -> Self {
         let own = Times { wait: 0, ..*times }.stages();
         let stage = (0..own.len()).max_by_key(|stage| own[*stage]).unwrap_or_default();
@@ -62,8 +62,8 @@ impl Stall {
         Self { stage, nanos: own[stage], end: ready.saturating_sub_unsigned(later) }
     }
 
-    /// Whether two requests waited for the same thing. They may have begun at any time, but it ended
-    /// for both at about the same time: within half of the shorter wait.
+    /// Whether two requests were delayed by the same event: they stalled in the same stage, and
+    /// their stalls ended within half of the shorter stall of each other.
     pub fn is_same(&self, other: &Self) -> bool {
         let shorter = self.nanos.min(other.nanos);
         let is_stall = shorter >= NANOS_MIN && self.stage == other.stage;
@@ -71,32 +71,33 @@ impl Stall {
     }
 }
 
-/// When a request got how far. What it did not come to happened when it began.
+/// The instants at which a request finished each stage. A skipped stage keeps the default value and
+/// counts as zero time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stamps {
-    /// Its last byte was there.
+    /// The request's last byte arrived.
     pub received: Instant,
-    /// There was room for it, and it was begun.
+    /// The store had room, and processing started.
     pub begun: Instant,
-    /// The last of its batches was ready to be appended.
+    /// The last batch was ready to be appended.
     pub prepared: Instant,
-    /// The last was appended.
+    /// The last batch was appended.
     pub appended: Instant,
-    /// The last was durable.
+    /// The last batch became durable.
     pub durable: Instant,
-    /// The last moment at which the shard of one of its batches ran a checkpoint.
+    /// The latest instant at which a shard that received one of the batches was checkpointing.
     pub checkpoint_until: Instant,
 }
 
 impl Stamps {
-    /// Whether the request spent most of its time on the store, while a checkpoint ran there.
+    /// Whether the request spent most of its time in the store while a checkpoint was running.
     pub fn waited_for_checkpoint(&self, times: &Times) -> bool {
         let in_store = times.room + times.append + times.commit;
         self.checkpoint_until > self.received && in_store > times.own() / 2
     }
 
-    /// Where the time went of a request whose answer is ready now, `wait` nanoseconds of which it
-    /// wanted to wait.
+    /// Computes the stage times of a request whose response is ready at `now`. `wait` is the time
+    /// in nanoseconds spent waiting at the client's request.
     pub fn times(&self, now: Instant, wait: u64) -> Times {
         let mut last = self.received;
         let mut until = |instant: Instant| {
@@ -163,7 +164,7 @@ mod tests {
         assert_eq!(times.total(), 307);
         let waited = stamps.times(at(1000), 800);
         assert_eq!((waited.stages(), waited.own()), ([10, 0, 0, 0, 800, 90], 100));
-        // The clocks of two cores may differ by a moment.
+        // The clocks of two cores may differ slightly.
         assert_eq!(appended.times(at(390), 0).total(), 300);
     }
 }

@@ -1,8 +1,8 @@
-//! Which connections of a broker are served: `max.connections`, `max.connections.per.ip` with its
-//! overrides, and `max.connection.creation.rate` (KIP-402, KIP-612).
+//! Connection admission: enforces `max.connections`, `max.connections.per.ip` with its overrides,
+//! and `max.connection.creation.rate` (KIP-402, KIP-612).
 //!
-//! One shard decides for all. A connection above the broker's limits waits until others end or time
-//! has passed; one above its address's limit is refused.
+//! One shard decides for all shards. A connection over a broker-wide limit waits until others close
+//! or the rate allows it. A connection over its address's limit is refused.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -11,7 +11,7 @@ use super::Windows;
 use super::rate::Rate;
 use crate::types::{Instant, Map};
 
-/// How many connections there may be. The settings' largest number stands for no limit.
+/// Limits on connections. `i32::MAX` means unlimited.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConnectionLimits {
     /// `max.connections`.
@@ -32,7 +32,7 @@ impl Default for ConnectionLimits {
 }
 
 impl ConnectionLimits {
-    /// Whether there is none.
+    /// Whether no limit is set.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -42,15 +42,15 @@ impl ConnectionLimits {
     }
 }
 
-/// What becomes of a connection.
+/// The admission decision for a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
     Serve,
-    /// It is closed: its address has as many as it may.
+    /// Close the connection: its address has reached its limit.
     Refuse,
 }
 
-/// The connections of all shards. `K` names one.
+/// Tracks and admits the connections of all shards. `K` identifies a connection.
 #[derive(Debug)]
 pub struct Admission<K> {
     limits: ConnectionLimits,
@@ -59,12 +59,12 @@ pub struct Admission<K> {
     by_address: Map<IpAddr, u32>,
     waiting: VecDeque<(K, IpAddr)>,
     rate: Rate,
-    /// When the rate allows the next.
+    /// When the rate limit allows the next connection.
     next: Option<Instant>,
 }
 
 impl<K: Copy + PartialEq> Admission<K> {
-    /// No connection and no limit; rates are counted in these windows.
+    /// Starts without connections or limits. The connection rate is measured over `windows`.
     pub fn new(windows: Windows) -> Self {
         Self {
             limits: ConnectionLimits::default(),
@@ -77,24 +77,24 @@ impl<K: Copy + PartialEq> Admission<K> {
         }
     }
 
-    /// Takes over other limits. Whoever is served stays.
+    /// Replaces the limits. Connections that are already admitted stay open.
     pub fn set_limits(&mut self, limits: ConnectionLimits) {
         self.limits = limits;
         self.next = None;
     }
 
-    /// A client has connected, and waits for [`Admission::decide`].
+    /// Queues a new connection for [`Admission::decide`].
     pub fn connected(&mut self, connection: K, address: IpAddr) {
         self.waiting.push_back((connection, address));
     }
 
-    /// Counts a connection that was there before anybody had to ask.
+    /// Counts a connection without checking the limits, such as one opened before limits were set.
     pub fn count(&mut self, address: IpAddr) {
         self.served += 1;
         *self.by_address.entry(address).or_default() += 1;
     }
 
-    /// A connection has ended that was told of before, refused or not.
+    /// Removes a closed connection, whether it was waiting, admitted or refused.
     pub fn gone(&mut self, connection: K, address: IpAddr) {
         if let Some(at) = self.waiting.iter().position(|(waiting, _)| *waiting == connection) {
             self.waiting.remove(at);
@@ -108,17 +108,17 @@ impl<K: Copy + PartialEq> Admission<K> {
         }
     }
 
-    /// Whether connections wait for others to end, or for time to pass.
+    /// Whether any connection is waiting for admission.
     pub fn is_full(&self) -> bool {
         !self.waiting.is_empty()
     }
 
-    /// When [`Admission::decide`] can say more although nothing happens.
+    /// When to call [`Admission::decide`] again for a connection held back by the rate limit.
     pub fn deadline(&self) -> Option<Instant> {
         self.next.filter(|_| !self.waiting.is_empty() && self.served < self.limits.all)
     }
 
-    /// Decides about the connection that has waited longest, if that is possible now.
+    /// Decides on the connection that has waited longest, unless a broker-wide limit holds it back.
     pub fn decide(&mut self, now: Instant) -> Option<(K, Verdict)> {
         if self.served >= self.limits.all || self.next.is_some_and(|next| next > now) {
             return None;
@@ -136,8 +136,8 @@ impl<K: Copy + PartialEq> Admission<K> {
         }
         self.waiting.pop_front();
         let has = self.by_address.get(&address).copied().unwrap_or(0);
-        // One that is refused counts too until it is closed, which cannot be told from the end of one
-        // that was just served.
+        // A refused connection counts too until it closes, because `gone` cannot distinguish it
+        // from an admitted one.
         self.count(address);
         let refused = has >= self.limits.of(address);
         Some((connection, if refused { Verdict::Refuse } else { Verdict::Serve }))

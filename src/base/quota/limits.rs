@@ -1,4 +1,4 @@
-//! Who has which quota.
+//! The configured quotas, and the rules that match them to clients.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -6,27 +6,28 @@ use std::sync::Arc;
 
 use super::{Bucket, Kind, distinct};
 
-/// A part of whom a quota is for.
+/// The user part or the client id part of a quota entity.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Part {
-    /// It does not matter.
+    /// The entity does not have this part.
     Absent,
-    /// All that have no quota of their own.
+    /// Matches every name that has no quota of its own.
     Default,
     Named(Arc<str>),
 }
 
-/// All quotas.
+/// All configured quotas.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Limits {
     by_client: BTreeMap<(Kind, Part, Part), f64>,
-    /// Of connections, by address; the default is under none.
+    /// Connection rate quotas by address. The key `None` holds the default.
     by_address: BTreeMap<Option<IpAddr>, f64>,
 }
 
 impl Limits {
-    /// What the cluster's quotas amount to: each with whom it is for (names by type, none for the
-    /// default of that type) and under Kafka's name. Quotas of other names limit nothing here.
+    /// Builds the limits from triples of entity, Kafka quota name and value. An entity maps each
+    /// entity type to a name, or to `None` for that type's default. Unknown quota names are
+    /// ignored.
     pub fn of_entities<'a>(
         quotas: impl IntoIterator<Item = (&'a BTreeMap<String, Option<String>>, &'a str, f64)>,
     ) -> Self {
@@ -46,7 +47,7 @@ impl Limits {
                     match entity.get("ip").and_then(Option::as_deref).map(str::parse) {
                         None => limits.set_for_address(None, limit),
                         Some(Ok(address)) => limits.set_for_address(Some(address), limit),
-                        // The controller takes addresses only.
+                        // The controller accepts only IP addresses.
                         Some(Err(_)) => {}
                     }
                     continue;
@@ -58,12 +59,12 @@ impl Limits {
         limits
     }
 
-    /// Gives users and client ids a quota.
+    /// Sets the quota of a user and client id entity.
     pub fn set(&mut self, kind: Kind, user: Part, client: Part, limit: f64) {
         self.by_client.insert((kind, user, client), limit);
     }
 
-    /// Gives an address a quota of connections, or all that have none of their own.
+    /// Sets the connection rate quota of an address, or the default if `address` is `None`.
     pub fn set_for_address(&mut self, address: Option<IpAddr>, limit: f64) {
         self.by_address.insert(address.map(|address| address.to_canonical()), limit);
     }
@@ -77,8 +78,8 @@ impl Limits {
         self.by_client.range(from..).next().is_some_and(|((found, ..), _)| *found == kind)
     }
 
-    /// The quota of a client and who shares it, by Kafka's order: what names a user comes before
-    /// what names its client id only, and names before defaults.
+    /// Finds a client's quota and the bucket that it is counted in. Precedence follows Kafka:
+    /// entities with a user come before those with only a client id, and names before defaults.
     pub(super) fn of(&self, kind: Kind, user: &str, client: &str) -> Option<(Bucket, f64)> {
         if !self.has(kind) {
             return None;
@@ -97,14 +98,14 @@ impl Limits {
         ];
         order.into_iter().find_map(|(by_user, by_client)| {
             let limit = self.by_client.get(&(kind, by_user.clone(), by_client.clone()))?;
-            // Each one that a default stands for has a count of its own.
+            // Each name that matches a default gets its own bucket.
             let shared = |part: &Part, name: &str| (*part != Part::Absent).then(|| Arc::from(name));
             let (user, client) = (shared(by_user, user), shared(by_client, client));
             Some((Bucket { kind, user, client }, *limit))
         })
     }
 
-    /// The quota behind a bucket of clients, as [`Limits::of`] finds it.
+    /// The quota of a client bucket, with the same precedence as [`Limits::of`].
     pub(super) fn of_bucket(&self, bucket: &Bucket) -> Option<f64> {
         let parts = |name: &Option<Arc<str>>| match name {
             None => [Part::Absent, Part::Absent],

@@ -1,8 +1,8 @@
-//! Quotas: how much of a broker each client may use, counted in sliding windows, and how long who
-//! used more has to wait (KIP-13, KIP-124, KIP-219, KIP-599, KIP-612).
+//! Client quotas: measures usage in sliding windows and computes throttle times (KIP-13, KIP-124,
+//! KIP-219, KIP-599, KIP-612).
 //!
-//! Each shard counts by itself and tells the others once per window what was used. So every shard
-//! knows the whole: its own share at once, that of the others at most a window later.
+//! Each shard counts locally and reports its usage to the other shards once per window. A shard
+//! therefore sees its own usage immediately, and that of the others at most one window later.
 
 mod admission;
 mod limits;
@@ -21,30 +21,30 @@ use self::rate::{LIMIT_MIN, Rate};
 use self::tokens::Tokens;
 use crate::types::Instant;
 
-/// Clients that are told apart. The names are the clients' own choice: above this number, those
-/// that are new share one count.
+/// Maximum number of buckets. Clients choose their own ids, so beyond this limit new ids share one
+/// bucket.
 const BUCKETS_MAX: usize = 10_000;
-/// So much of a client id tells clients apart, in bytes: a request may name one of 32 KiB.
+/// Client ids are truncated to this length for quotas, because an id can be 32 KiB long.
 const NAME_BYTES_MAX: usize = 256;
-/// Nobody waits longer, however small a quota is.
+/// Upper bound on any throttle time, however small the quota.
 const THROTTLE_MAX: Duration = Duration::from_secs(3600);
 
-/// What a quota counts.
+/// The resource that a quota limits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Kind {
-    /// `producer_byte_rate`: bytes in a second.
+    /// `producer_byte_rate`: bytes per second.
     Produce,
-    /// `consumer_byte_rate`: bytes in a second.
+    /// `consumer_byte_rate`: bytes per second.
     Fetch,
     /// `request_percentage`: percent of one core's time.
     RequestTime,
-    /// `connection_creation_rate`: connections in a second.
+    /// `connection_creation_rate`: connections per second.
     Connections,
-    /// `controller_mutation_rate`: partitions created and deleted in a second.
+    /// `controller_mutation_rate`: partitions created or deleted per second.
     Mutations,
 }
 
-/// Who shares a count: a user, a client id, both, or an address.
+/// The key under which usage is counted: a user, a client id, both, or an address.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Bucket {
     kind: Kind,
@@ -53,15 +53,15 @@ pub struct Bucket {
     client: Option<Arc<str>>,
 }
 
-/// What of a client id tells clients apart.
+/// Truncates a client id to the prefix that identifies it for quotas.
 pub fn distinct(client_id: &str) -> &str {
     &client_id[..client_id.floor_char_boundary(NAME_BYTES_MAX)]
 }
 
-/// What shards tell each other: who used how much since the last time.
+/// One shard's usage per bucket since its last report to the other shards.
 pub type Usage = Arc<[(Bucket, f64)]>;
 
-/// The quotas of one shard.
+/// The quota state of one shard.
 #[derive(Debug)]
 pub struct Quotas {
     windows: Windows,
@@ -73,7 +73,8 @@ pub struct Quotas {
 }
 
 impl Quotas {
-    /// No quotas, to be counted in these windows, and mutations in their own.
+    /// Starts without quotas. Mutations are measured over `mutation_windows`, all other kinds over
+    /// `windows`.
     pub fn new(windows: Windows, mutation_windows: Windows) -> Self {
         Self {
             windows,
@@ -85,12 +86,12 @@ impl Quotas {
         }
     }
 
-    /// Takes over other limits. What was used stays counted.
+    /// Replaces the limits. Recorded usage is kept.
     pub fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
     }
 
-    /// Whether nobody has a quota: then there is nothing to count.
+    /// Whether no quota is set, in which case nothing needs to be counted.
     pub fn is_empty(&self) -> bool {
         self.limits.is_empty()
     }
@@ -114,13 +115,13 @@ impl Quotas {
         let bucket = among(&self.rates, bucket);
         let Some(rate) = self.rates.get_mut(&bucket) else { return Duration::ZERO };
         let wait = rate.time_until_within(limit, &self.windows, now);
-        // A burst of work is forgiven within a window, as in Kafka.
+        // As in Kafka, throttling for request time is capped at one window.
         let most = if kind == Kind::RequestTime { self.windows.length } else { THROTTLE_MAX };
         wait.min(most)
     }
 
-    /// How many partitions a client may create and delete now; below zero, none: what it begins
-    /// before that is done to its end.
+    /// The number of partitions that a client may still create or delete. Can be negative, because
+    /// an admitted request always runs to completion.
     pub fn mutations_left(&mut self, user: &str, client: &str, now: Instant) -> i64 {
         let windows = self.mutation_windows;
         self.tokens_of(user, client)
@@ -150,15 +151,16 @@ impl Quotas {
         Some((self.tokens.entry(bucket).or_default(), limit))
     }
 
-    /// The most that a client may be sent at once, in bytes: what its quota allows in all windows.
+    /// The largest fetch response for a client, in bytes: its quota summed over the measurement
+    /// period.
     pub fn fetch_bytes_max(&self, user: &str, client: &str) -> u64 {
         let limit = self.limits.of(Kind::Fetch, user, client).map(|(_, limit)| limit);
         limit.map_or(u64::MAX, |limit| (limit * self.windows.total().as_secs_f64()) as u64)
     }
 
-    /// Counts a connection from an address, and says how long it is to be left alone before it is
-    /// closed; none when it may stay. Those that may not are not counted: who goes on trying gets
-    /// in as often as its quota allows.
+    /// Counts a new connection. Returns `None` if it is within the quota, otherwise the delay
+    /// before closing it. Rejected connections are not counted, so a client that keeps retrying
+    /// still gets its quota.
     pub fn connected(&mut self, address: IpAddr, now: Instant) -> Option<Duration> {
         let (bucket, limit) = self.limits.of_address(address)?;
         let bucket = among(&self.rates, bucket);
@@ -178,7 +180,7 @@ impl Quotas {
         rate.untold += amount;
     }
 
-    /// What others have to be told now, if anything.
+    /// Takes the usage to report to the other shards, if a report is due.
     pub fn take_usage(&mut self, now: Instant) -> Option<Usage> {
         if self.deadline().is_none_or(|tell_at| now < tell_at) {
             return None;
@@ -197,18 +199,18 @@ impl Quotas {
         (!usage.is_empty()).then_some(usage)
     }
 
-    /// When [`Quotas::take_usage`] has something to do.
+    /// When to call [`Quotas::take_usage`] next.
     pub fn deadline(&self) -> Option<Instant> {
         (!self.rates.is_empty() || !self.tokens.is_empty()).then_some(self.tell_at)
     }
 
-    /// Counts what another shard tells.
+    /// Adds the usage that another shard reported.
     pub fn used_elsewhere(&mut self, usage: &[(Bucket, f64)], now: Instant) {
         for (bucket, amount) in usage {
             if bucket.kind == Kind::Mutations {
                 let limit = self.limits.of_bucket(bucket);
                 let tokens = self.tokens.entry(among(&self.tokens, bucket.clone())).or_default();
-                // What came back until now came back before this was spent.
+                // Refill first, so that earlier idle time does not pay for this usage.
                 limit.map(|limit| tokens.left(limit, &self.mutation_windows, now));
                 tokens.spend(*amount, now);
                 continue;
@@ -219,7 +221,7 @@ impl Quotas {
     }
 }
 
-/// The bucket itself, or the one that new clients share when there are too many.
+/// Returns `bucket`, or the shared overflow bucket if `bucket` is new and the map is full.
 fn among<T>(known: &BTreeMap<Bucket, T>, bucket: Bucket) -> Bucket {
     if known.len() < BUCKETS_MAX || known.contains_key(&bucket) {
         return bucket;

@@ -1,34 +1,35 @@
-//! A rate over the last windows, counted as Kafka counts it, so that the same quota means the same.
+//! A sliding-window rate, computed as in Kafka so that quotas behave identically.
 
 use core::time::Duration;
 use std::collections::VecDeque;
 
 use crate::types::Instant;
 
-/// How rates are counted: `quota.window.num` and `quota.window.size.seconds`.
+/// The sliding windows of a rate: `quota.window.num` and `quota.window.size.seconds`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Windows {
-    /// Windows that count, the current one included; at least one.
+    /// Number of windows, including the current one; at least 1.
     pub count: u32,
     pub length: Duration,
 }
 
 impl Windows {
-    /// All but the current one together, and at least one: over so long a rate is taken at least.
+    /// The shortest period over which a rate is measured: all windows but the current one, and at
+    /// least one window.
     pub fn total(&self) -> Duration {
         self.length * (self.count - 1).max(1)
     }
 }
 
-/// The smallest limit: nothing is divided by zero.
+/// Lower bound on limits, to avoid division by zero.
 pub(super) const LIMIT_MIN: f64 = 1e-9;
 
-/// What was used in the last windows.
+/// Usage in the most recent windows.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rate {
-    /// When each window began, and what was used in it; the newest last.
+    /// The start and usage of each window, oldest first.
     samples: VecDeque<(Instant, f64)>,
-    /// What other shards do not know of yet.
+    /// Usage not yet reported to the other shards.
     pub(super) untold: f64,
 }
 
@@ -41,26 +42,26 @@ impl Rate {
         }
     }
 
-    /// Drops windows that count no more.
+    /// Drops expired windows.
     fn forget(&mut self, windows: &Windows, now: Instant) {
         let age_max = windows.length * windows.count;
         while self.samples.pop_front_if(|(begun, _)| now.since(*begun) >= age_max).is_some() {}
     }
 
-    /// Whether nothing was used in any window that counts.
+    /// Whether all windows have expired.
     pub(super) fn is_over(&mut self, windows: &Windows, now: Instant) -> bool {
         self.forget(windows, now);
         self.samples.is_empty()
     }
 
-    /// What was used in all windows that count.
+    /// The total usage in all unexpired windows.
     pub(super) fn total(&mut self, windows: &Windows, now: Instant) -> f64 {
         self.forget(windows, now);
         self.samples.iter().map(|(_, used)| used).sum()
     }
 
-    /// The time over which the rate is taken, in seconds. With few windows behind it, it counts as
-    /// if those missing had been empty: a burst at the start is no rate yet.
+    /// The period over which the rate is measured, in seconds. Missing windows count as empty, so
+    /// that an initial burst is averaged over the full period.
     fn elapsed(&self, windows: &Windows, now: Instant) -> f64 {
         let length = windows.length.as_secs_f64();
         let since = self.samples.front().map_or(Duration::ZERO, |(begun, _)| now.since(*begun));
@@ -69,7 +70,7 @@ impl Rate {
         (elapsed + missing * length).max(length)
     }
 
-    /// How long nothing may be used until the rate is down to `limit`.
+    /// How long usage must pause for the rate to fall to `limit`.
     pub(super) fn time_until_within(
         &mut self,
         limit: f64,
@@ -80,7 +81,7 @@ impl Rate {
         let total = self.total(windows, now);
         let elapsed = self.elapsed(windows, now);
         let over = total / elapsed - limit;
-        // Rounding in the last digit is no reason to wait.
+        // Do not throttle for floating-point rounding errors.
         if over <= limit * 1e-9 {
             return Duration::ZERO;
         }

@@ -26,7 +26,7 @@ fn who_uses_more_waits_until_the_average_is_within_the_quota() {
     quotas.charge(Kind::Produce, "u", "c", 10_000.0, at(0));
     assert_eq!(quotas.throttle(Kind::Produce, "u", "c", at(0)), Duration::ZERO);
     quotas.charge(Kind::Produce, "u", "c", 5_000.0, at(0));
-    // 1,500 in a second over ten seconds: half of the quota too much.
+    // 15,000 over ten seconds is 1,500 per second: 50 % over the quota.
     let wait = quotas.throttle(Kind::Produce, "u", "c", at(0));
     assert_eq!(wait, Duration::from_secs(5));
     assert_eq!(quotas.throttle(Kind::Produce, "u", "c", at(11_000)), Duration::ZERO);
@@ -34,7 +34,7 @@ fn who_uses_more_waits_until_the_average_is_within_the_quota() {
     assert_eq!(quotas.throttle(Kind::Produce, "u", "other", at(0)), Duration::ZERO);
 }
 
-/// A client that does what it is told gets its quota, on average, and no more.
+/// A client that honours its throttle times gets its quota on average, and no more.
 #[test]
 fn an_obedient_client_gets_its_quota() {
     for request in [10.0, 700.0, 3_000.0] {
@@ -97,7 +97,7 @@ fn shards_together_keep_to_a_quota() {
     other.used_elsewhere(&usage, at(10));
     let wait = other.throttle(Kind::Produce, "u", "c", at(10)).as_millis();
     assert!((5_900..=6_000).contains(&wait), "{wait}");
-    // What others told is not told on.
+    // Usage reported by other shards is not forwarded.
     assert_eq!(other.take_usage(at(10)).unwrap().len(), 1);
     assert_eq!(other.take_usage(at(2_000)), None);
     assert!(other.deadline().is_some());
@@ -127,8 +127,8 @@ fn addresses_have_a_rate_of_connections() {
     assert_eq!(refused(&mut quotas, known), 0);
 }
 
-/// Kafka does not count those that it refuses, or a client that tries again at once would never
-/// get in.
+/// As in Kafka, refused connections are not counted. Otherwise a client that retries immediately
+/// would never get in.
 #[test]
 fn an_address_that_goes_on_trying_gets_its_rate() {
     let mut limits = Limits::default();
@@ -182,7 +182,7 @@ fn strange_limits_and_many_names_do_no_harm() {
 #[test]
 fn partitions_are_created_as_long_as_there_are_tokens() {
     let mut quotas = quotas(&[(Kind::Mutations, Part::Absent, named("c"), 2.0)]);
-    // Two a second, for eleven windows.
+    // Two per second, for eleven windows.
     assert_eq!(quotas.mutations_left("u", "c", at(0)), 22);
     assert_eq!(quotas.mutations_left("u", "other", at(0)), i64::MAX);
     quotas.mutated("u", "c", 30, at(0));
@@ -202,7 +202,7 @@ fn partitions_that_were_created_elsewhere_count_here() {
     other.used_elsewhere(&usage, at(0));
     assert_eq!(other.mutations_left("u", "c", at(0)), -4);
     assert!(one.take_usage(at(5_000)).is_none());
-    // Nobody gets back for idle times what is spent behind them.
+    // Idle time does not pay for later usage beyond the bucket's capacity.
     one.mutated("u", "c", 30, at(600_000));
     let usage = one.take_usage(at(600_000)).unwrap();
     other.used_elsewhere(&usage, at(600_000));

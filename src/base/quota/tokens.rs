@@ -1,20 +1,20 @@
-//! Tokens that a client spends on partitions that it creates and deletes (KIP-599). They come back
-//! at the rate of its quota, up to as many as that gives in all windows.
+//! A token bucket for partition creations and deletions (KIP-599). Tokens refill at the quota's
+//! rate, up to the quota summed over all windows.
 
 use core::time::Duration;
 
 use super::Windows;
 use crate::types::Instant;
 
-/// What one client has spent.
+/// One client's token bucket.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Tokens {
-    /// And has not got back by `at`.
+    /// Tokens spent and not yet refilled as of `at`.
     spent: f64,
     at: Instant,
-    /// When it last spent something.
+    /// When tokens were last spent.
     active: Instant,
-    /// What other shards do not know of yet.
+    /// Spending not yet reported to the other shards.
     pub(super) untold: f64,
 }
 
@@ -27,12 +27,13 @@ impl Tokens {
         self.active = now;
     }
 
-    /// Whether nothing was spent for so long.
+    /// Whether no tokens have been spent for longer than `time`.
     pub(super) fn is_idle(&self, time: Duration, now: Instant) -> bool {
         now.since(self.active) > time
     }
 
-    /// What is left at a rate of `limit` in a second; below zero, nothing more may be spent.
+    /// Refills at `limit` tokens per second and returns the balance. A negative balance blocks
+    /// further spending.
     pub(super) fn left(&mut self, limit: f64, windows: &Windows, now: Instant) -> f64 {
         self.spent = (self.spent - limit * now.since(self.at).as_secs_f64()).max(0.0);
         self.at = now;

@@ -1,5 +1,5 @@
-//! A disk that keeps no promise it did not make: what was not synced may be there after a power cut
-//! or not, sector by sector, and names whose directory was not synced may be gone.
+//! A simulated disk that guarantees only what was synced. After a power cut, each unsynced sector
+//! may or may not survive, and entries of an unsynced directory may be gone.
 
 mod names;
 
@@ -13,39 +13,39 @@ use crate::io::{
 };
 use crate::prng::Prng;
 
-/// What the device writes as a whole or not at all.
+/// The unit that the device writes atomically.
 const SECTOR_BYTES: usize = 512;
 const EIO: i32 = 5;
 type Sector = [u8; SECTOR_BYTES];
 
-/// How the disk misbehaves while it runs.
+/// The rates at which faults are injected.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DiskFaults {
-    /// Syncs that fail, out of a million; what they should have synced is never durable.
+    /// Failed syncs per million. The data of a failed sync never becomes durable.
     pub sync_failures: u64,
-    /// Writes that fail, out of a million.
+    /// Failed writes per million.
     pub write_failures: u64,
-    /// Requests that take long, out of a hundred.
+    /// Percentage of requests that are slow.
     pub slow: u64,
 }
 
-/// What happened, for the report.
+/// Event counters for the simulation report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskCounts {
-    /// Requests carried out.
+    /// Completed requests.
     pub requests: u64,
     /// Power cuts.
     pub cuts: u64,
-    /// Sectors that a cut took back to older bytes.
+    /// Sectors that a power cut reverted to older content.
     pub sectors_lost: u64,
-    /// Writes that a cut caught on their way.
+    /// Writes that were in flight during a power cut.
     pub writes_torn: u64,
-    /// Names that a cut took back.
+    /// Directory changes that a power cut undid.
     pub names_lost: u64,
     pub syncs_failed: u64,
     /// Requests refused because the disk was full.
     pub refused_full: u64,
-    /// Blocks that a cut left as garbage while they were being written.
+    /// Blocks that a power cut turned into garbage while they were being written.
     pub blocks_shorn: u64,
 }
 
@@ -76,11 +76,11 @@ impl OpenFile for SimFile {
     }
 }
 
-/// The bytes a sector had since it was last durable.
+/// The contents that a sector has had since it was last durable.
 #[derive(Debug, Clone)]
 struct History {
     durable: Sector,
-    /// What was written since, and when; the last is what reads see.
+    /// Later contents, each with its write number. Reads see the last one.
     versions: Vec<(u64, Sector)>,
 }
 
@@ -89,11 +89,12 @@ struct Inode {
     data: Vec<u8>,
     durable_len: usize,
     dirty: BTreeMap<usize, History>,
-    /// Counts writes, so that a sync knows what came before it.
+    /// Counts writes, so that a sync can tell which writes preceded it.
     writes: u64,
-    /// Its repair writes bytes that may be read meanwhile.
+    /// Set once the file was corrupted. Its repair may rewrite bytes while they are being read.
     has_rotted: bool,
-    /// The position of a block that fails every request but a write of all of it.
+    /// The position of a bad block. Requests that touch it fail, except a write that covers it
+    /// fully.
     unreadable: Option<u64>,
 }
 
@@ -143,7 +144,7 @@ impl Inode {
         }
     }
 
-    /// Makes what was written up to `count` durable.
+    /// Makes the first `count` writes and the length `len` durable.
     fn sync(&mut self, count: u64, len: usize) {
         self.durable_len = len;
         self.dirty.retain(|_, history| {
@@ -156,7 +157,7 @@ impl Inode {
         });
     }
 
-    /// What is left after the power went. Counts the sectors that went back.
+    /// Simulates a power cut. Returns the number of sectors that lost their latest content.
     fn cut(&mut self, prng: &mut Prng) -> u64 {
         let mut lost = 0;
         if self.durable_len != self.data.len() && prng.percent(50) {
@@ -176,7 +177,7 @@ impl Inode {
     }
 }
 
-/// A file of which some bits have changed, and what it had been.
+/// A corrupted file, with its content before and after the corruption.
 #[derive(Clone, Debug)]
 pub struct Rot {
     pub path: FileName,
@@ -184,18 +185,18 @@ pub struct Rot {
     after: Vec<u8>,
 }
 
-/// A request on its way.
+/// A submitted request that has not completed.
 #[derive(Debug)]
 struct InFlight {
     op: DiskOp,
-    /// For a sync: the writes and the length it covers.
+    /// For a sync: the write count and file length at submission.
     covers: (u64, usize),
 }
 
 /// A disk with one log directory.
 #[derive(Debug)]
 pub struct SimDisk {
-    /// Its number among the machine's.
+    /// The disk's index within its machine.
     disk: usize,
     names: Names,
     inodes: BTreeMap<u64, Inode>,
@@ -203,17 +204,16 @@ pub struct SimDisk {
     in_flight: BTreeMap<u64, InFlight>,
     next_request: u64,
     capacity: u64,
-    /// What is written takes new space first, also where the file has bytes already.
+    /// If set, even overwriting existing bytes needs free space.
     copies_on_write: bool,
-    /// Faults now.
+    /// The current fault rates.
     pub faults: DiskFaults,
-    /// What happened so far.
     pub counts: DiskCounts,
     prng: Prng,
 }
 
 impl SimDisk {
-    /// An empty disk of `capacity` bytes with one directory; `disk` is its number.
+    /// Creates an empty disk of `capacity` bytes with the directory `root`; `disk` is its index.
     pub fn new(disk: usize, root: &str, capacity: u64, prng: Prng) -> Self {
         Self {
             disk,
@@ -230,17 +230,16 @@ impl SimDisk {
         }
     }
 
-    /// Nothing is refused any more.
+    /// Turns fault injection off.
     pub fn stop_failing(&mut self) {
         self.faults = DiskFaults::default();
     }
 
-    /// Behaves as btrfs does, or any file system with shared blocks.
+    /// Makes overwrites need free space, as on btrfs or any file system with shared blocks.
     pub fn copy_on_write(&mut self) {
         self.copies_on_write = true;
     }
 
-    /// Changes how much fits.
     pub fn set_capacity(&mut self, capacity: u64) {
         self.capacity = capacity;
     }
@@ -251,7 +250,7 @@ impl SimDisk {
         self.inodes.values().map(blocks).sum()
     }
 
-    /// Takes a request on; answers its number and how long it will take, in nanoseconds.
+    /// Submits a request. Returns its number and its latency in nanoseconds.
     pub fn submit(&mut self, op: DiskOp) -> (u64, u64) {
         let covers = match &op {
             DiskOp::Sync { file } => {
@@ -276,7 +275,7 @@ impl SimDisk {
         file.downcast::<SimFile>().is_some_and(|file| file.mode == OpenMode::DirectSync)
     }
 
-    /// A part of a file as a reader sees it now.
+    /// Returns the current content of a file range.
     pub fn peek(&self, file: &FileHandle, position: u64, len: u64) -> Vec<u8> {
         self.assert_unchanging(file, position, len);
         let data = &self.inodes[&inode_of(file)].data;
@@ -284,7 +283,8 @@ impl SimDisk {
         data[start..start + usize::try_from(len).expect("small files")].to_vec()
     }
 
-    /// Some files grow while they are read: see [`OpenMode::ReadOnly`].
+    /// Asserts that a range read through [`OpenMode::ReadOnly`] has no unsynced or in-flight
+    /// writes.
     fn assert_unchanging(&self, file: &FileHandle, position: u64, len: u64) {
         let SimFile { inode, mode, .. } = file.downcast().expect("a simulated file");
         if *mode != OpenMode::ReadOnly || self.inodes[inode].has_rotted {
@@ -302,15 +302,16 @@ impl SimDisk {
         assert!(!is_dirty && !is_written, "read while it may still be written");
     }
 
-    /// Whether a request is still on its way: a cut may have taken it.
+    /// Whether a request is still in flight. A power cut discards in-flight requests.
     pub fn is_in_flight(&self, number: u64) -> bool {
         self.in_flight.contains_key(&number)
     }
 
-    /// Carries a request out.
+    /// Executes a submitted request.
     ///
     /// # Errors
-    /// As a real disk would, and as the faults say.
+    ///
+    /// Fails where a real disk would, or by an injected fault.
     pub fn complete(&mut self, number: u64) -> DiskResult {
         let InFlight { op, covers } = self.in_flight.remove(&number).expect("submitted");
         self.counts.requests += 1;
@@ -330,7 +331,7 @@ impl SimDisk {
         result
     }
 
-    /// A failed sync drops what it should have made durable, and lets reads go on seeing it.
+    /// Injects a failure. The data of a failed sync stays readable, but never becomes durable.
     fn fail(&mut self, op: &DiskOp) -> DiskError {
         if let DiskOp::Sync { file } = op {
             let inode = self.inodes.get_mut(&inode_of(file)).expect("open");
@@ -397,7 +398,7 @@ impl SimDisk {
             DiskOp::Lock { path } => self.open(&path, OpenMode::Buffered, true),
             DiskOp::FreeSpace { .. } => {
                 let free_bytes = self.capacity.saturating_sub(self.used());
-                // Every second disk passes for a directory on the first one's device.
+                // Even-numbered disks report one device, odd-numbered disks another.
                 let (total_bytes, directory) = (self.capacity, (self.disk as u64 % 2, 0));
                 Ok(DiskDone::Free(FreeSpace { free_bytes, total_bytes, directory }))
             }
@@ -501,15 +502,15 @@ impl SimDisk {
         Ok(DiskDone::Listed(entries.into_iter().map(entry).collect()))
     }
 
-    /// The process that asked is gone: what was on its way arrives nevertheless, and nobody hears.
+    /// Simulates a process crash: in-flight requests still complete, but their results are dropped.
     pub fn abandon(&mut self) {
         for number in self.in_flight.keys().copied().collect::<Vec<_>>() {
             drop(self.complete(number));
         }
     }
 
-    /// The power goes. What was on its way may have arrived in part; what was not synced may be lost
-    /// in part.
+    /// Simulates a power cut: in-flight requests may be partly applied, and unsynced data may be
+    /// partly lost.
     pub fn cut(&mut self) {
         self.counts.cuts += 1;
         let mut prng = self.prng.fork();
@@ -537,7 +538,7 @@ impl SimDisk {
                     }
                 }
                 if shorn && !bytes.is_empty() {
-                    // The device was in the middle of a block: what it held before is gone as well.
+                    // The cut hit in the middle of a block, which destroys its old content too.
                     let block = prng.below((bytes.len() / BLOCK_BYTES).max(1) as u64) as usize;
                     let garbage = vec![0x5a; BLOCK_BYTES.min(bytes.len())];
                     inode.write(position + block * BLOCK_BYTES, &garbage, true);
@@ -560,14 +561,14 @@ impl SimDisk {
                     }
                 }
             }
-            // Anything else is done or not.
+            // Other operations are atomic: applied fully or not at all.
             other if prng.percent(50) => drop(self.perform(other, covers)),
             _ => {}
         }
     }
 
-    /// Puts index files of other content beside the last segment of some partitions, as a copy or an
-    /// operator may leave them. Answers beside how many.
+    /// Writes bogus index files next to the last segment of some partitions, as a file copy or an
+    /// operator might leave behind. Returns the number of affected partitions.
     pub fn plant_indexes(&mut self, prng: &mut Prng) -> u64 {
         let mut last = BTreeMap::new();
         for path in self.names.files() {
@@ -590,7 +591,7 @@ impl SimDisk {
             }
             for (kind, bytes) in [("index", offsets), ("timeindex", times)] {
                 let path = FileName::new(&format!("{directory}/{base}.{kind}"));
-                // On a full disk there is nothing to copy to.
+                // The write may fail on a full disk, as a real copy would.
                 drop(self.write_file(&path, &bytes));
             }
         }
@@ -608,7 +609,7 @@ impl SimDisk {
         })
     }
 
-    /// Fills one written sector with noise, in one of the files that `is_meant`.
+    /// Fills one written sector with noise, in a random file whose path passes `is_meant`.
     pub fn rot_sector(&mut self, is_meant: impl Fn(&str) -> bool, prng: &mut Prng) -> Option<Rot> {
         let mut paths = self.names.files();
         paths.retain(|path| is_meant(path));
@@ -620,7 +621,7 @@ impl SimDisk {
         })
     }
 
-    /// Changes a file unknown to its users.
+    /// Silently corrupts a file by applying `change` to its content.
     pub fn rot(&mut self, path: FileName, change: impl FnOnce(&mut [u8])) -> Option<Rot> {
         let Some(Node::File(inode)) = self.names.find(&path) else { return None };
         let Inode { data, has_rotted, .. } = self.inodes.get_mut(&inode).expect("named");
@@ -640,12 +641,12 @@ impl SimDisk {
         Some(&self.inodes[&inode].data)
     }
 
-    /// Whether a damaged file is as it was before, or gone.
+    /// Whether a corrupted file has its original content again, or has been removed.
     pub fn is_repaired(&self, rot: &Rot) -> bool {
         self.content(&rot.path).is_none_or(|data| data == rot.before)
     }
 
-    /// Restores a damaged file from a copy, unless another one has taken its name.
+    /// Restores a corrupted file's original content, unless the file has changed since.
     pub fn restore(&mut self, rot: &Rot) {
         let Some(Node::File(inode)) = self.names.find(&rot.path) else { return };
         let data = &mut self.inodes.get_mut(&inode).expect("named").data;
@@ -659,7 +660,7 @@ fn overlaps(block: u64, position: u64, len: usize) -> bool {
     position < block + BLOCK_BYTES as u64 && block < position + len as u64
 }
 
-/// The number of the disk that a file is on.
+/// The index of the disk that holds `file`.
 pub fn disk_of(file: &FileHandle) -> usize {
     file.downcast::<SimFile>().expect("a simulated file").disk
 }

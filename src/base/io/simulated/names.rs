@@ -1,19 +1,19 @@
-//! The directories of a simulated disk: what programs see, and what a power cut would leave.
+//! The directory tree of a simulated disk, in its visible state and its durable state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::io::DiskError;
 use crate::prng::Prng;
 
-/// What a name stands for.
+/// The target of a directory entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Node {
-    /// A file's content.
+    /// Holds the inode number.
     File(u64),
     Directory(u64),
 }
 
-/// A change of names that its directory has not been synced for.
+/// A directory change that has not been synced yet.
 #[derive(Clone, Debug)]
 enum Change {
     Set(String, Node),
@@ -76,7 +76,7 @@ impl Names {
         })
     }
 
-    /// The directory that a path lies in, and its last part.
+    /// Splits a path into its parent directory and its last component.
     fn place<'a>(&self, path: &'a str) -> Result<(u64, &'a str), DiskError> {
         let parts = self.parts(path).ok_or(DiskError::NotFound)?;
         let (name, parents) = parts.split_last().ok_or(DiskError::NotFound)?;
@@ -153,7 +153,8 @@ impl Names {
         Some(entries.iter().map(|(name, node)| (name.clone(), *node)).collect())
     }
 
-    /// What is left after the power went: of each directory's changes a prefix, or any of them.
+    /// Simulates a power cut: each directory keeps a prefix or a random subset of its unsynced
+    /// changes. Returns the number of lost changes.
     pub(super) fn cut(&mut self, prng: &mut Prng) -> u64 {
         let mut lost = 0;
         for directory in self.directories.values_mut() {
@@ -175,7 +176,7 @@ impl Names {
         lost
     }
 
-    /// Every file that has a name.
+    /// The inodes of all files that are reachable by a path.
     pub(super) fn inodes(&self) -> BTreeSet<u64> {
         let mut inodes = BTreeSet::new();
         self.walk(ROOT, &self.root, &mut |_, inode| {
