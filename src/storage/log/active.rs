@@ -1,4 +1,4 @@
-//! The segment that is appended to, and the one that is being completed after a roll.
+//! The active segment, and the segment that is being sealed after a roll.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -15,28 +15,29 @@ use crate::planted::{Bug, planted};
 use crate::record::BatchHeader;
 use crate::types::{Offset, Position, Timestamp};
 
-/// The parts of a topic's settings that a log needs, resolved.
+/// The resolved topic settings that a log needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LogSettings {
-    /// `segment.bytes`: a batch that would reach behind it starts a new segment.
+    /// `segment.bytes`: a batch that would make the segment larger starts a new one.
     pub segment_bytes: u64,
     /// `segment.ms` less this partition's share of `segment.jitter.ms`.
     pub segment_age_max: Duration,
-    /// `index.interval.bytes`: a batch this far behind the last indexed one is indexed.
+    /// `index.interval.bytes`: a batch is indexed if it starts more than this many bytes after the
+    /// last indexed batch.
     pub index_interval_bytes: u64,
     /// `segment.index.bytes`: a full index starts a new segment.
     pub index_bytes_max: u64,
 }
 
-/// How many index entries are saved at once: what a restart has to read again is at most the
-/// data behind them.
+/// Minimum number of index entries saved in one write. Bounds the data that a restart must scan to
+/// restore unsaved entries.
 const SAVED_ENTRIES: usize = 128;
 
 /// The segment that is appended to.
 #[derive(Debug)]
 pub(super) struct Active {
     pub(super) writer: SegmentWriter,
-    /// The bytes appended.
+    /// Bytes appended so far.
     pub(super) size: Position,
     pub(super) offsets: OffsetIndex,
     pub(super) times: TimeIndex,
@@ -45,9 +46,9 @@ pub(super) struct Active {
     pub(super) bytes_since_entry: u64,
     /// The largest timestamp and its batch's last offset.
     largest: Option<(Timestamp, Offset)>,
-    /// The first batch's largest timestamp, which `segment.ms` counts from.
+    /// Largest timestamp of the first batch. The age for `segment.ms` is measured from it.
     first_timestamp: Option<Timestamp>,
-    /// A previous run left a transaction index, which may name markers that a power cut took.
+    /// Set if a previous run left a transaction index, which may list markers lost in a power cut.
     pub(super) has_transaction_index: bool,
 }
 
@@ -56,7 +57,7 @@ impl Active {
         Self::recovered(base, serial, Position::ZERO, OffsetIndex::default(), TimeIndex::default())
     }
 
-    /// A segment of which the bytes before `synced` are on disk, with what its indexes say.
+    /// Resumes a segment that is on disk up to `synced`, with its recovered indexes.
     pub(super) fn recovered(
         base: Offset,
         serial: u16,
@@ -83,8 +84,8 @@ impl Active {
         self.writer.base_offset
     }
 
-    /// The bytes that are durable and will not be written again: whole blocks, unless a clean stop
-    /// wrote everything and nothing came after.
+    /// End of the bytes that are durable and will not be rewritten. Block-aligned, unless a clean
+    /// stop wrote everything and nothing was appended since.
     pub(super) fn synced(&self) -> Position {
         let synced = Position::new(self.writer.synced());
         if synced >= self.size {
@@ -112,7 +113,7 @@ impl Active {
         too_large || too_old || too_far || index_full
     }
 
-    /// Counts a batch in.
+    /// Updates the size, timestamps and indexes for an appended batch.
     pub(super) fn appended(&mut self, header: &BatchHeader, settings: &LogSettings) {
         let bytes = header.total_bytes() as u64;
         let timestamp = header.max_timestamp;
@@ -133,8 +134,8 @@ impl Active {
         self.size = self.size.plus(bytes);
     }
 
-    /// Takes over what a checkpoint knew, unless the index knows better: `first` is missing in those of
-    /// the first releases.
+    /// Restores the timestamps from a checkpoint, unless the index has a larger one. Checkpoints of
+    /// the earliest releases lack `first`.
     pub(super) fn set_timestamps(
         &mut self,
         largest: Option<(Timestamp, Offset)>,
@@ -152,14 +153,14 @@ impl Active {
         self.first_timestamp
     }
 
-    /// The largest timestamp and an offset at or behind its record.
+    /// The largest timestamp, and an offset at or after its record.
     pub(super) fn largest(&self) -> Option<(Timestamp, Offset)> {
         self.largest
     }
 
-    /// Saves index entries that a restart would otherwise have to find again, of batches before
-    /// `durable_end` only: what stands behind it a power cut may take back, and other batches with
-    /// the same offsets and places may follow.
+    /// Saves index entries so that a restart need not rebuild them. Only batches before
+    /// `durable_end` are covered: a power cut may lose later ones, and other batches may then take
+    /// their offsets and positions.
     pub(super) fn save_indexes(
         &mut self,
         directory: &FileName,
@@ -187,7 +188,7 @@ impl Active {
         self.saved_times = times_end;
     }
 
-    /// Turns the segment into one that is only to be completed.
+    /// Closes the segment for appends and starts sealing it.
     pub(super) fn seal(mut self, end_offset: Offset, snapshot: Option<Vec<u8>>) -> Sealing {
         if let Some((largest, offset)) = self.largest {
             self.times.push(self.base(), largest, offset);
@@ -200,7 +201,7 @@ impl Active {
             ),
             (FileKind::TimeIndex, self.base(), self.times.encode(0..self.times.len())),
         ]);
-        // Kafka names the producers' state after the segment that begins with it.
+        // Kafka names a producer snapshot after the base offset of the next segment.
         files.extend(snapshot.map(|bytes| (FileKind::ProducerSnapshot, end_offset, bytes)));
         let size = self.size;
         let mut writer = self.writer;
@@ -224,19 +225,19 @@ impl Active {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum SealingStage {
-    /// The last blocks, filled up with zeros.
+    /// Writing the last blocks, padded with zeros.
     Data,
-    /// The exact length.
+    /// Truncating the file to its exact length.
     Length,
-    /// The length, durable.
+    /// Syncing the new length.
     LengthSync,
-    /// Indexes and snapshot, then the names.
+    /// Writing the indexes and the producer snapshot.
     Files,
-    /// All done, once the directory's names up to a count are durable.
+    /// Waiting until this number of names created in the directory is durable.
     Names(u32),
 }
 
-/// A segment that gets its last bytes, its exact length and its other files.
+/// A rolled segment whose last bytes, exact length and companion files are still being written.
 #[derive(Debug)]
 pub(super) struct Sealing {
     pub(super) writer: SegmentWriter,
@@ -248,7 +249,7 @@ pub(super) struct Sealing {
     has_transaction_index: bool,
     files: VecDeque<(FileKind, Offset, Vec<u8>)>,
     stage: SealingStage,
-    /// A file found no room.
+    /// Set if writing a companion file failed because the device was full.
     refused: bool,
 }
 
@@ -257,7 +258,8 @@ impl Sealing {
         self.writer.base_offset
     }
 
-    /// Adds the transaction index to the files to write, from the entries of this and other segments.
+    /// Adds the transaction index to the files to write. `aborted` may include entries of other
+    /// segments.
     pub(super) fn index_aborted(&mut self, aborted: &[AbortedTransaction]) {
         assert!(self.is_writing_data());
         let own = transaction_index::from(aborted, self.base());
@@ -270,8 +272,7 @@ impl Sealing {
         }
     }
 
-    /// The count of names that must be durable before the segment is complete, once everything
-    /// else is done.
+    /// In the last stage, the number of created names that must be durable to complete the segment.
     pub(super) fn awaits_names(&self) -> Option<u32> {
         match self.stage {
             SealingStage::Names(count) => Some(count),
@@ -279,13 +280,13 @@ impl Sealing {
         }
     }
 
-    /// The bytes that are durable and will not be written again: whole blocks, until it is done.
+    /// End of the whole blocks that are durable and will not be rewritten.
     pub(super) fn synced(&self) -> Position {
         Position::new(self.writer.synced().min(round_down_to_block(self.size.get())))
     }
 
-    /// Asks for the next thing, once what came before is there.
-    /// `names` counts the names created in the directory.
+    /// Queues the next sealing step once the previous one has completed. `names` counts the names
+    /// created in the directory.
     pub(super) fn advance(
         &mut self,
         directory: &FileName,
@@ -331,13 +332,14 @@ impl Sealing {
         queue.push(token.encode(), write);
     }
 
-    /// The device had no room. Whether it was for a file, which can be written later.
+    /// Handles a full device. Returns true if the failed write was a companion file, which can be
+    /// retried.
     pub(super) fn refused(&mut self) -> bool {
         self.refused = self.stage == SealingStage::Files;
         self.refused
     }
 
-    /// Asks again for what found no room.
+    /// Retries the file write that failed on a full device, if any.
     pub(super) fn retry(&mut self, directory: &FileName, queue: &mut DiskQueue<'_>) {
         if core::mem::take(&mut self.refused) {
             self.write_file(directory, queue);
@@ -354,7 +356,7 @@ impl Sealing {
         sealed.first_timestamp = Some(self.first_timestamp);
         sealed.is_verified = true;
         sealed.aborted = (!self.has_transaction_index).then(Vec::new);
-        // Its indexes go: whoever reads it brings them back, and is counted for that.
+        // The indexes are dropped. A read loads them again, and their memory is accounted for then.
         sealed
     }
 }
@@ -363,8 +365,8 @@ impl Sealing {
 mod tests {
     use super::*;
 
-    /// Whoever reads it brings them back, so that they are counted: a log that nobody reads must not
-    /// take more memory with each segment.
+    /// Indexes are loaded and accounted for on demand: an unread log must not use more memory with
+    /// each segment.
     #[test]
     fn a_sealed_segment_keeps_no_index_in_memory() {
         let mut active = Active::new(Offset::new(7), 0);

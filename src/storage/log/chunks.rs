@@ -1,4 +1,4 @@
-//! The memory of a shard's tails: blocks of a few sizes, bounded in total, used again.
+//! Chunk pool for a shard's tails: reusable buffers of a few sizes, with a bounded total.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -6,28 +6,28 @@ use std::collections::VecDeque;
 use crate::io::{BLOCK_BYTES, Buffer};
 use crate::types::Instant;
 
-/// Chunk sizes, each four times the one before: a partition climbs while it is busy.
+/// Chunk sizes, each four times the previous one. A busy partition moves up to larger sizes.
 const SIZES: [usize; 5] = [BLOCK_BYTES, 16 << 10, 64 << 10, 256 << 10, 1 << 20];
 
-/// Touching a page for the first time costs more than receiving and writing its bytes. So tails take this much
-/// at once, and then grow at a limited rate; faster producers get chunks that were used before.
+/// Initial allowance for tails, in bytes. Beyond it they grow at a limited rate and fast producers
+/// reuse chunks, because faulting in a page costs more than receiving and writing its bytes.
 const FIRST_BYTES: usize = 64 << 20;
 const GROWTH_BYTES_PER_MILLISECOND: usize = 32 << 10;
-/// Growth that was not used expires after this time.
+/// Unused growth allowance expires after this time.
 const GROWTH_SAVED_MAX: Duration = Duration::from_secs(1);
 
-/// The place of a partition on the ladder of sizes.
+/// A chunk size class: an index into `SIZES`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct ChunkSize(u8);
 
 impl ChunkSize {
-    /// One block: what an idle partition keeps.
+    /// One block, the size for an idle partition.
     pub const SMALLEST: Self = Self(0);
 
-    /// What a busy partition gets.
+    /// The size for a busy partition.
     pub const LARGEST: Self = Self(SIZES.len() as u8 - 1);
 
-    /// The largest that `bytes` fill.
+    /// The largest size that is at most `bytes`, or else the smallest size.
     pub fn filled_by(bytes: usize) -> Self {
         let filled = SIZES.iter().take_while(|size| **size <= bytes).count();
         Self(filled.saturating_sub(1) as u8)
@@ -44,8 +44,8 @@ impl ChunkSize {
     }
 }
 
-/// All chunk memory of a shard. Chunks that were given back while a send or write still refers to
-/// them wait in `retired` and count as used until nobody does.
+/// All chunk memory of a shard. A returned chunk stays in `retired`, and counts as used, while a
+/// send or write still refers to it.
 #[derive(Debug)]
 pub struct Chunks {
     bytes_max: usize,
@@ -53,13 +53,13 @@ pub struct Chunks {
     free: [Vec<Buffer>; SIZES.len()],
     free_bytes: usize,
     retired: VecDeque<Buffer>,
-    /// What the tails may hold by now, and when that was last raised.
+    /// Current growth allowance of the tails, last raised at `raised_at`.
     allowed_bytes: usize,
     raised_at: Instant,
 }
 
 impl Chunks {
-    /// Memory for at most `bytes_max` bytes.
+    /// Creates a pool limited to `bytes_max`.
     pub fn new(bytes_max: usize) -> Self {
         Self {
             bytes_max,
@@ -72,17 +72,16 @@ impl Chunks {
         }
     }
 
-    /// Bytes that tails, sends and writes hold.
+    /// Bytes held by tails and by pending sends and writes.
     pub fn bytes_used(&self) -> usize {
         self.bytes_used
     }
 
-    /// The bound.
     pub fn bytes_max(&self) -> usize {
         self.bytes_max
     }
 
-    /// Whether chunks of `bytes` together can be had without giving any up.
+    /// Whether chunks totalling `bytes` can be taken without evicting any.
     pub fn has_room(&mut self, bytes: usize) -> bool {
         if self.bytes_used + bytes > self.bytes_max {
             self.collect();
@@ -90,7 +89,7 @@ impl Chunks {
         self.bytes_used + bytes <= self.bytes_max
     }
 
-    /// The bytes in use beyond the size that the tails may have grown to by `now`.
+    /// Bytes in use above the growth allowance at `now`.
     pub fn excess_bytes(&mut self, now: Instant) -> usize {
         if self.bytes_used <= self.allowed_bytes {
             return 0;
@@ -104,8 +103,8 @@ impl Chunks {
         self.bytes_used.saturating_sub(self.allowed_bytes)
     }
 
-    /// The largest size, up to `wanted`, of which a quarter of the memory that is left holds one
-    /// more for each of `partitions`: many busy partitions share memory by having smaller chunks.
+    /// The largest size, up to `wanted`, at which one chunk for each of `partitions` fits in a
+    /// quarter of the limit. Many busy partitions thus share the memory by using smaller chunks.
     pub fn affordable(&self, wanted: ChunkSize, partitions: usize) -> ChunkSize {
         let share = self.bytes_max / (4 * partitions.max(1));
         let fits = |size: &usize| *size <= share;
@@ -113,7 +112,7 @@ impl Chunks {
         wanted.min(ChunkSize(climbed as u8))
     }
 
-    /// An empty chunk. Above the bound too: who appends has asked [`Chunks::has_room`] before.
+    /// Returns an empty chunk, even above the limit. Appenders check [`Chunks::has_room`] first.
     pub fn take(&mut self, size: ChunkSize) -> Buffer {
         self.bytes_used += size.bytes();
         if let Some(buffer) = self.free[usize::from(size.0)].pop() {
@@ -138,7 +137,7 @@ impl Chunks {
         self.bytes_used -= bytes;
     }
 
-    /// Takes a chunk back.
+    /// Returns a chunk to the pool.
     pub fn give(&mut self, buffer: Buffer) {
         self.retired.push_back(buffer);
         if self.retired.len() > 64 {
@@ -146,7 +145,7 @@ impl Chunks {
         }
     }
 
-    /// Moves every retired chunk that nobody refers to any more to the free ones.
+    /// Frees every retired chunk that is no longer referenced.
     fn collect(&mut self) {
         for _ in 0..self.retired.len() {
             let Some(mut buffer) = self.retired.pop_front() else { break };
@@ -156,7 +155,7 @@ impl Chunks {
             }
             self.bytes_used -= buffer.capacity();
             let size = SIZES.iter().position(|size| *size == buffer.capacity());
-            // An eighth of the bound is kept warm; the rest goes back to the system.
+            // Up to 1/8 of the limit is kept for reuse; the rest goes back to the system.
             if let Some(size) = size
                 && self.free_bytes + buffer.capacity() <= self.bytes_max / 8
             {

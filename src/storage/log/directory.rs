@@ -1,21 +1,22 @@
-//! Where logs are.
+//! Log directories.
 
 use crate::io::FileName;
 use crate::types::Uuid;
 
-/// One of the broker's log directories, `log.dirs`, which is there in this life. Cheap to clone.
+/// One of the broker's `log.dirs` that is available in this run. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogDirectory {
-    /// Its place among them; the first has the write-ahead logs and the metadata too.
+    /// Position among the log directories. The first also holds the write-ahead logs and the
+    /// metadata.
     pub index: usize,
-    /// Its id, from its `meta.properties`.
+    /// The directory id from `meta.properties`.
     pub id: Uuid,
     pub path: FileName,
 }
 
 #[cfg(test)]
 impl LogDirectory {
-    /// The only one of a broker.
+    /// The directory of a broker that has only one.
     pub(crate) fn only(path: &str) -> Self {
         Self { index: 0, id: Uuid::ZERO, path: FileName::new(path) }
     }

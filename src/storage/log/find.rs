@@ -8,7 +8,7 @@ use crate::io::MemoryRange;
 use crate::record::BatchHeader;
 use crate::types::{Offset, Position, Timestamp};
 
-/// Which timestamp is wanted.
+/// The record that a timestamp search looks for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TimestampTarget {
     /// The first record with this timestamp or a later one.
@@ -17,24 +17,24 @@ pub enum TimestampTarget {
     Largest,
 }
 
-/// The batch in which the record stands.
+/// The batch that contains the record searched for.
 #[derive(Clone, Debug)]
 pub struct FoundBatch {
     pub header: BatchHeader,
     pub bytes: Ranges,
-    /// The first record with this timestamp or a later one is the one wanted.
+    /// The result is the batch's first record with this timestamp or a later one.
     pub timestamp: Timestamp,
     /// Records before this offset are deleted.
     pub log_start: Offset,
 }
 
-/// A search that has begun.
+/// A timestamp search in progress.
 #[derive(Debug)]
 pub struct TimestampSearch {
     target: TimestampTarget,
-    /// The segments' files as they were when it began: it begins again when they change.
+    /// The log's layout version when the search began. The search restarts if it changes.
     layout: Option<u64>,
-    /// In the segments before this one nothing qualifies.
+    /// No segment before this base offset has a match.
     from: Offset,
     walk: Option<Walk>,
 }
@@ -44,20 +44,21 @@ pub struct TimestampSearch {
 struct Walk {
     cursor: Cursor,
     timestamp: Timestamp,
-    /// The last offset of the batch that the index led to, until that is seen.
+    /// The last offset that the index promises for the first batch, until that batch is checked.
     landing: Option<Offset>,
 }
 
 impl TimestampSearch {
-    /// A search for `target`.
     pub fn new(target: TimestampTarget) -> Self {
         Self { target, layout: None, from: Offset::ZERO, walk: None }
     }
 
-    /// Goes on as far as it can; `None` when no record qualifies.
+    /// Advances the search as far as possible without I/O. The result is `None` if no record
+    /// matches.
     ///
     /// # Errors
-    /// The bytes are not what they should be.
+    ///
+    /// A segment is corrupt.
     pub fn step(&mut self, log: &Log) -> Result<Step<Option<FoundBatch>>, ReadError> {
         if self.layout.replace(log.layout) != Some(log.layout) {
             (self.walk, self.from) = (None, Offset::ZERO);
@@ -72,7 +73,7 @@ impl TimestampSearch {
             let base = cursor.place.segment_base_offset;
             let size = log.segment_size(base).unwrap_or(Position::ZERO);
             if cursor.place.position >= size {
-                // What qualifies in this segment is deleted.
+                // All matching records in this segment are deleted.
                 let next = log.segment_after(base);
                 let next = next.filter(|_| self.target != TimestampTarget::Largest);
                 let Some(next) = next else { return Ok(Step::Done(None)) };
@@ -83,7 +84,7 @@ impl TimestampSearch {
             let header = match cursor.header(log) {
                 Ok(step) => done!(step),
                 Err(ReadError::Corrupt(_)) if landing.take().is_some() => {
-                    // The index is another segment's.
+                    // The index does not match this segment: scan from the start.
                     cursor.place.position = Position::ZERO;
                     continue;
                 }
@@ -103,7 +104,8 @@ impl TimestampSearch {
         }
     }
 
-    /// Finds where to walk, unless that is known; there is no walk where no segment qualifies.
+    /// Chooses where to start walking, if not yet chosen. Leaves `walk` unset if no segment
+    /// matches.
     fn begin_walk(&mut self, log: &Log) -> Step<()> {
         if self.walk.is_none() {
             let candidate = match self.candidate(log) {
@@ -121,14 +123,14 @@ impl TimestampSearch {
         Step::Done(())
     }
 
-    /// Takes what a [`Load::Bytes`] brought.
+    /// Supplies the bytes read for a [`Load::Bytes`].
     pub fn loaded(&mut self, load: Load, bytes: MemoryRange) {
         if let Some(walk) = &mut self.walk {
             walk.cursor.loaded(load, bytes);
         }
     }
 
-    /// The segment to walk, from which offset, and for which timestamp.
+    /// Returns the segment to walk, the offset to start at, and the timestamp to look for.
     fn candidate(&self, log: &Log) -> Step<Option<(Offset, Offset, Timestamp)>> {
         let mut best: Option<(Offset, Offset, Timestamp)> = None;
         let mut bases = log.segment_bases().peekable();
@@ -142,8 +144,8 @@ impl TimestampSearch {
                 Step::Load(load) => return Step::Load(load),
             };
             let Some((largest, offset)) = largest else {
-                // Its index file may be missing, unless it was made or read since the start: then no
-                // record has a timestamp.
+                // An unverified segment may just lack its index file. In a verified one, no record
+                // has a timestamp.
                 let is_unknown = log.sealed_segment(base).is_some_and(|it| !it.is_verified);
                 match self.target {
                     TimestampTarget::AtOrAfter(wanted) if is_unknown => {
@@ -209,7 +211,7 @@ mod tests {
     use crate::record::{BatchBuilder, BatchOptions, HEADER_BYTES, NewRecord};
     use crate::types::Instant;
 
-    /// A log with a record of each timestamp, two in a segment.
+    /// A log with one record for each timestamp, two records per segment.
     fn log(timestamps: &[i64]) -> Log {
         let mut chunks = Chunks::new(1 << 20);
         let mut log = Log::new(&LogDirectory::only("/data"), "a-0", Vec::new());
@@ -246,7 +248,7 @@ mod tests {
     fn an_index_of_other_content_leads_nobody_astray() {
         let mut log = log(&[100, 200]);
         let second = log.end().position.get() / 2;
-        // Where another batch begins, and where none does.
+        // The entry points at another batch, then into the middle of a batch.
         for position in [second, 7] {
             let mut index = OffsetIndex::default();
             index.push(Offset::ZERO, Offset::ZERO, Position::new(position));

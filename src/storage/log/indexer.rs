@@ -16,7 +16,7 @@ pub(super) struct SegmentIndexer {
     largest: Option<(Timestamp, Offset)>,
 }
 
-/// How far the indexes of the active segment were at one of its batches.
+/// The state of the active segment's indexes at a batch boundary.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct IndexMark {
     position: Position,
@@ -37,7 +37,7 @@ impl IndexMark {
 }
 
 impl SegmentIndexer {
-    /// The indexer that has seen the batches before a mark.
+    /// An indexer that has processed the batches before `mark`.
     pub(super) fn at(active: &Active, mark: IndexMark) -> Self {
         let IndexMark { position, time_entries, bytes_since_entry, largest } = mark;
         let (offsets, times) = (active.offsets.before(position), active.times.prefix(time_entries));
@@ -61,7 +61,7 @@ impl SegmentIndexer {
         self.position = self.position.plus(bytes);
     }
 
-    /// The segment, and the content of its index files.
+    /// Returns the sealed segment and the contents of its index files.
     pub(super) fn finish(
         mut self,
         base: Offset,

@@ -1,4 +1,4 @@
-//! Which leader epoch began at which offset (KIP-101), and Kafka's file for it.
+//! The start offset of each leader epoch (KIP-101), and Kafka's checkpoint file for them.
 
 use core::fmt::Write as _;
 
@@ -29,17 +29,17 @@ impl LeaderEpochs {
         if self.latest() == Some(epoch) {
             return;
         }
-        // An epoch in which nothing was appended before this one began ends where it started.
-        // Higher epochs give way as in Kafka, so that a follower's epochs equal its leader's.
+        // Drop earlier epochs without records and, as Kafka does, higher epochs, so that a
+        // follower's epochs equal its leader's.
         while self.entries.last().is_some_and(|last| last.1 >= offset || last.0 >= epoch) {
             self.entries.pop();
         }
         self.entries.push((epoch, offset));
     }
 
-    /// The end of `epoch` in a log that ends at `log_end`: the largest epoch not above it, and the
-    /// offset behind the last record of that epoch. `None` for an epoch older than the log or newer
-    /// than the leader's own.
+    /// Returns the largest epoch not above `epoch` and the offset after its last record, in a log
+    /// that ends at `log_end`. `None` if `epoch` is newer than the leader's, or is older and the
+    /// log has no epochs.
     pub fn end_of(
         &self,
         epoch: LeaderEpoch,
@@ -56,7 +56,7 @@ impl LeaderEpochs {
         let end = self.entries.get(behind).map_or(log_end, |entry| entry.1);
         match behind.checked_sub(1) {
             Some(at) => Some((self.entries[at].0, end)),
-            // Kafka: an epoch below all known ends where the log starts.
+            // As in Kafka, an epoch below all known ones ends where the log starts.
             None => self.entries.first().map(|first| (epoch, first.1)),
         }
     }
@@ -76,7 +76,7 @@ impl LeaderEpochs {
         }
     }
 
-    /// Forgets epochs that begin at `end` or behind.
+    /// Forgets epochs that begin at or after `end`.
     pub fn truncate_end(&mut self, end: Offset) {
         self.entries.retain(|entry| entry.1 < end);
     }

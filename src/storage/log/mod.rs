@@ -1,8 +1,8 @@
-//! The log of one partition: sealed segments, the active one, and the tail in memory. Knows
-//! offsets, positions and files; nothing of brokers, replicas or requests.
+//! The log of one partition: sealed segments, the active segment, and the tail in memory. It deals
+//! with offsets, positions and files, not with brokers, replicas or requests.
 //!
-//! An append goes to memory only: the write-ahead log has made it durable, or will. From there full
-//! chunks flow to the active segment, and checkpoints push the rest.
+//! An append only writes to memory; the write-ahead log makes it durable. Full chunks are then
+//! written to the active segment, and checkpoints flush the rest.
 
 mod active;
 mod chunks;
@@ -70,37 +70,36 @@ pub use self::truncation::{KeptBatches, SegmentMark, Shortening};
 pub use self::unsynced::Unsynced;
 pub(crate) use self::writer::RESERVATION_BYTES_MIN;
 
-/// Kafka's file for the topic's id.
+/// Kafka's file that holds the topic id.
 pub const METADATA_FILE: &str = "partition.metadata";
-/// A chunk that fills within this time makes the next one larger.
+/// If a chunk fills within this time, the next chunk is one size larger.
 const BUSY: core::time::Duration = core::time::Duration::from_secs(1);
 
-/// A place in a log: between two batches.
+/// A byte position in a log, identified by segment and position within the segment.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Place {
     pub segment_base_offset: Offset,
-    /// The byte within it.
     pub position: Position,
 }
 
-/// How far the directory of the partition is.
+/// Creation state of the partition's directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Directory {
     Missing,
-    /// It may be there, without its first file.
+    /// Creation was interrupted: the directory may exist, but without `partition.metadata`.
     Unfinished,
     Creating,
     Present,
 }
 
-/// Names in the partition's directory, counted as they are created.
+/// Counts the file names created in the partition's directory, and how many are durable.
 #[derive(Clone, Copy, Debug, Default)]
 struct Names {
     created: u32,
     durable: u32,
-    /// How many a sync under way will have made durable.
+    /// The value of `durable` once the directory sync in flight completes.
     syncing: Option<u32>,
-    /// The directory's own name is durable.
+    /// Set once the directory's entry in its parent is durable.
     own_durable: bool,
 }
 
@@ -116,23 +115,25 @@ pub struct Log {
     start_offset: Offset,
     end_offset: Offset,
     sealed: VecDeque<SealedSegment>,
-    /// Counts changes of the sealed segments' files: what was read of them before is not theirs.
+    /// Layout version, incremented when the sealed segments' files change. Reads begun under an
+    /// older version are stale.
     layout: u64,
     removals: Removals,
-    /// Somebody compacts or copies the sealed segments: nobody else changes them now.
+    /// Set while a compaction, move or truncation has exclusive use of the sealed segments.
     is_claimed: bool,
-    /// A restart believes the files of the segments before this one, and asks for them no more.
+    /// Base offset of the segment that the durable checkpoint names. Recovery does not depend on
+    /// earlier segments.
     checkpointed: Offset,
     sealing: VecDeque<Sealing>,
     active: Option<Active>,
     tail: Tail,
     next_serial: u16,
     last_fill: Instant,
-    /// A checkpoint waits for this log.
+    /// Set once a checkpoint or a stop has requested a sync.
     sync_wanted: bool,
-    /// The end of a log whose last segment was ended without another after it.
+    /// The log end while there is no active segment.
     stopped: Option<Place>,
-    /// The device had no room for a name or a small file.
+    /// Set if creating the directory or a small file failed because the device was full.
     starved: bool,
     /// Everything before this place is durable in the write-ahead log or in the segments.
     durable_end: Place,
@@ -144,7 +145,7 @@ pub struct Log {
 }
 
 impl Log {
-    /// An empty log in `parent`, whose directory comes into being with the first append.
+    /// Creates an empty log in `parent`. Its directory is created with the first append.
     pub fn new(parent: &LogDirectory, name: &str, metadata: Vec<u8>) -> Self {
         Self {
             directory: parent.path.join(name),
@@ -174,8 +175,8 @@ impl Log {
         }
     }
 
-    /// Writes no segment until [`Log::release`] says that the write-ahead log has the first batch. A start
-    /// then knows that batches in a partition of which it has no trace are not its own.
+    /// Defers segment writes until [`Log::release`] reports that the write-ahead log has the first
+    /// batch. Startup can then treat batches as foreign if it has no record of their partition.
     pub fn hold_until_first_commit(&mut self) {
         self.awaits_first_commit = true;
     }
@@ -194,7 +195,7 @@ impl Log {
         &self.directory
     }
 
-    /// The log directory that this one lies in.
+    /// The log directory that contains this log.
     pub fn log_directory(&self) -> &LogDirectory {
         &self.parent
     }
@@ -216,7 +217,7 @@ impl Log {
         self.active.as_ref().map(end_of).or(self.stopped).unwrap_or_default()
     }
 
-    /// Memory of the tail.
+    /// Memory held by the tail.
     pub fn tail_bytes(&self) -> usize {
         self.tail.capacity_bytes()
     }
@@ -228,8 +229,8 @@ impl Log {
             .map_or(0, |active| active.writer.allocated().saturating_sub(active.size.get()))
     }
 
-    /// Whether the active segment has space for all its bytes and `more`. A closed file has none, since
-    /// opening it cuts its reservation off.
+    /// Whether the active segment has reserved space for its bytes plus `more`. A closed file has
+    /// no reservation, since reopening truncates it.
     pub fn has_reserved(&self, more: u64) -> bool {
         self.active.as_ref().is_some_and(|Active { writer, size, .. }| {
             writer.file().is_some() && writer.allocated() >= size.get() + more
@@ -263,14 +264,15 @@ impl Log {
         self.sealed.len() + self.sealing.len() + usize::from(self.active.is_some())
     }
 
-    /// The bytes of all segments.
+    /// Total size of all segments.
     pub fn size_bytes(&self) -> u64 {
         let sealed: u64 = self.sealed.iter().map(|segment| segment.size.get()).sum();
         let sealing: u64 = self.sealing.iter().map(|segment| segment.size.get()).sum();
         sealed + sealing + self.end().position.get()
     }
 
-    /// Where a batch will stand. `header` carries its final offsets and timestamps.
+    /// The place that an append of this batch would get. `header` carries its final offsets and
+    /// timestamps.
     pub fn place_for(&self, header: &BatchHeader, settings: &LogSettings) -> Place {
         match &self.active {
             Some(active)
@@ -280,7 +282,7 @@ impl Log {
                 self.end()
             }
             _ => {
-                // A segment begins where the log ends, unless a gap is too wide for its indexes.
+                // A new segment begins at the log end, unless the gap is too wide for its indexes.
                 let is_near =
                     header.last_offset().get() - self.end_offset.get() <= i64::from(i32::MAX);
                 let segment_base_offset =
@@ -290,19 +292,21 @@ impl Log {
         }
     }
 
-    /// New chunk memory that appending `bytes` may take.
+    /// Upper bound of the new chunk memory needed to append `bytes`.
     pub fn memory_needed(&self, bytes: usize) -> usize {
-        // One more: a chunk that is filled exactly opens the next.
+        // Allow for extra chunks: filling one exactly opens the next.
         self.tail.memory_needed(bytes) + 2 * self.tail.size().bytes()
     }
 
-    /// Appends a batch, `head` (its final header) followed by `body`, at `place`. If that starts a
-    /// new segment, `snapshot` makes the producers' state at that point, in Kafka's format. Returns
-    /// whether a chunk was filled or a segment ended, so that there is something to write.
+    /// Appends a batch, `head` (its final header) followed by `body`, at `place`. If the log rolls,
+    /// `snapshot` supplies the producer snapshot in Kafka's format. Returns true if a chunk was
+    /// filled or the log rolled, so that there is something to write.
+    ///
+    /// Offsets may skip ahead: a follower's log has the gaps that compaction left in its leader's.
     ///
     /// # Panics
-    /// When `place` is not what [`Log::place_for`] would answer, or the offsets go back. A follower's log has
-    /// the gaps that compaction left in its leader's.
+    ///
+    /// If `place` differs from the result of [`Log::place_for`], or if offsets go backwards.
     #[expect(clippy::too_many_arguments, reason = "one call per batch, all of it is needed")]
     pub fn append(
         &mut self,
@@ -333,7 +337,7 @@ impl Log {
         filled || rolls
     }
 
-    /// Whether a chunk was filled.
+    /// Returns true if a chunk was filled.
     fn append_bytes(
         &mut self,
         header: &BatchHeader,
@@ -349,14 +353,14 @@ impl Log {
         filled
     }
 
-    /// So many appended bytes from `place` on, if memory has them.
+    /// Copies `bytes` bytes starting at `place`, if the tail has all of them.
     pub fn in_memory(&self, place: Place, bytes: usize) -> Option<Vec<u8>> {
         let ranges = self.tail.ranges(place.segment_base_offset, place.position, bytes as u64);
         let held = ranges.iter().map(|range| &**range).collect::<Vec<_>>().concat();
         (held.len() == bytes).then_some(held)
     }
 
-    /// Lets the tail's chunks grow no further than to `size`.
+    /// Caps the size of the tail's next chunks at `size`.
     pub fn limit_chunks(&mut self, size: ChunkSize) {
         self.tail.set_size(self.tail.size().min(size));
     }
@@ -387,8 +391,9 @@ impl Log {
         serial
     }
 
-    /// The place before which everything is on disk for good: a restart reads it from the segments
-    /// and does not need the write-ahead log for it. Never goes back.
+    /// The place before which everything is durable in the segments, so that a restart does not
+    /// need the write-ahead log for it. It moves back only on a truncation, or to the start of a
+    /// partial block that is appended to after a clean stop.
     pub fn synced(&self) -> Place {
         let (writer, position) = match (self.sealing.front(), &self.active) {
             (Some(first), _) => (&first.writer, first.synced()),
@@ -400,14 +405,14 @@ impl Log {
         Place { segment_base_offset, position }
     }
 
-    /// What a checkpoint keeps of this log.
+    /// The state of this log for a checkpoint.
     pub fn checkpoint(&self) -> LogCheckpoint {
         let synced = self.synced();
         let last = || self.sealed.back().filter(|_| synced.position > Position::ZERO);
         let (largest, first_timestamp) = match (self.sealing.front(), &self.active) {
             (Some(first), _) => (first.times.last(first.base()), first.first_timestamp),
             (None, Some(active)) => (active.largest(), active.first_timestamp()),
-            // Without a position the next segment has not begun.
+            // At position zero the next segment has not begun, so it has no timestamps.
             (None, None) => last().map_or((None, None), |last| {
                 (last.largest.flatten(), last.first_timestamp.flatten())
             }),
@@ -420,7 +425,7 @@ impl Log {
         LogCheckpoint { synced, logged, start_offset, end_offset, largest, first_timestamp }
     }
 
-    /// What a checkpoint would keep of this log if all whole blocks were synced.
+    /// The checkpoint state that this log would have if all whole blocks were synced.
     pub fn checkpoint_to_come(&self) -> LogCheckpoint {
         let Self { start_offset, end_offset, .. } = *self;
         let end = self.end();
@@ -431,21 +436,21 @@ impl Log {
         LogCheckpoint { synced, logged: end, start_offset, end_offset, largest, first_timestamp }
     }
 
-    /// Notes that a durable checkpoint has [`Log::synced`] in the segment at `base`: the files of
-    /// those before it may change or go.
+    /// Notes that a durable checkpoint has [`Log::synced`] in the segment at `base`. Earlier
+    /// segments may now be replaced or removed.
     pub fn set_checkpointed(&mut self, base: Offset, queue: &mut DiskQueue<'_>) {
         self.checkpointed = base;
         self.remove_old(queue);
     }
 
-    /// Whether a power cut would leave the file under its name.
+    /// Whether the name of the writer's file would survive a power cut.
     fn is_named(&self, writer: &SegmentWriter) -> bool {
         let names = &self.names;
         names.own_durable && writer.named_at().is_some_and(|count| count <= names.durable)
     }
 
-    /// Asks for everything appended so far to become durable in the segments, whole blocks only.
-    /// [`Log::is_synced`] tells when it has.
+    /// Starts making all whole blocks appended so far durable in the segments. [`Log::is_synced`]
+    /// reports completion.
     pub fn sync(&mut self, queue: &mut DiskQueue<'_>) {
         self.sync_wanted = true;
         if let Some(active) = &mut self.active {
@@ -454,7 +459,7 @@ impl Log {
         self.pump(queue);
     }
 
-    /// Whether the last [`Log::sync`] has been done.
+    /// Whether the last [`Log::sync`] has completed.
     pub fn is_synced(&self) -> bool {
         let active = self.active.as_ref().is_none_or(|active| {
             let writer = &active.writer;
@@ -463,28 +468,28 @@ impl Log {
         active && self.sealing.is_empty()
     }
 
-    /// Whether every byte appended is in the segments, but for a block that is not full.
+    /// Whether all appended bytes are durable in the segments, except for a partial last block.
     pub fn is_clean(&self) -> bool {
         let end = self.end();
         let whole = Position::new(round_down_to_block(end.position.get()));
         self.synced() >= Place { position: whole, ..end }
     }
 
-    /// Gives up the oldest chunk of the tail if it is durable in its segment.
+    /// Evicts the oldest chunk of the tail if it is durable in its segment.
     pub fn evict(&mut self, chunks: &mut Chunks) -> bool {
         let synced = self.synced();
         self.tail.evict(is_before(synced), chunks)
     }
 
-    /// Reduces an idle partition to one block of memory and no file open for writing.
+    /// Shrinks an idle log to one block of memory and closes the file it writes to.
     pub fn rest(&mut self, chunks: &mut Chunks) {
         let synced = self.synced();
         self.tail.shrink(is_before(synced), chunks);
         self.close_if_clean();
     }
 
-    /// The same for one that has little in memory. What others have stays for those who read it soon, until
-    /// somebody needs the memory.
+    /// Like [`Log::rest`], but a tail with full chunks is kept for consumers until its memory is
+    /// needed.
     pub fn rest_if_small(&mut self, chunks: &mut Chunks) {
         if self.full_chunks() > 0 {
             self.close_if_clean();
@@ -493,7 +498,7 @@ impl Log {
         }
     }
 
-    /// Chunks of memory that nothing is appended to any more.
+    /// Number of chunks that are no longer appended to.
     pub fn full_chunks(&self) -> usize {
         self.tail.full_chunks()
     }
@@ -504,8 +509,8 @@ impl Log {
         }
     }
 
-    /// Writes everything to the segment, the last block too, and ends it with its exact length and
-    /// its other files. Nothing can be appended any more; [`Log::is_synced`] tells when it is done.
+    /// Seals the active segment, including its partial last block. No more appends are allowed.
+    /// [`Log::is_synced`] reports completion.
     pub fn stop(&mut self, snapshot: Option<Vec<u8>>, queue: &mut DiskQueue<'_>) {
         let end = self.end();
         let is_longer = self.active.as_ref().is_some_and(|active| active.writer.is_longer());
@@ -518,14 +523,14 @@ impl Log {
         self.pump(queue);
     }
 
-    /// The last block, which is not full, is on disk and nowhere else, and the next append will
-    /// write it again: nothing is written until [`Log::release`] says that the write-ahead log has
-    /// its bytes.
+    /// Defers segment writes until [`Log::release`] reports that the write-ahead log has the
+    /// partial last block. Until then the segment has its only durable copy, which the next append
+    /// would overwrite.
     pub fn hold(&mut self) {
         self.active.as_mut().expect("a log with a block has a segment").writer.hold();
     }
 
-    /// Lets writes go on.
+    /// Resumes segment writes that were deferred.
     pub fn release(&mut self, queue: &mut DiskQueue<'_>) {
         self.awaits_first_commit &= self.end_offset == Offset::ZERO;
         let active = self.active.iter_mut().map(|active| &mut active.writer);
@@ -539,7 +544,7 @@ impl Log {
         !self.end().position.get().is_multiple_of(BLOCK_BYTES as u64)
     }
 
-    /// The bytes behind the last whole block, which are only in memory and in the write-ahead log.
+    /// The bytes after the last whole block, which are only in memory and in the write-ahead log.
     pub fn partial_block(&self) -> Option<(Place, Vec<u8>)> {
         let end = self.end();
         let position = Position::new(round_down_to_block(end.position.get()));
@@ -551,10 +556,11 @@ impl Log {
         Some((place, bytes))
     }
 
-    /// Asks for whatever can be done now. To be called when a chunk was filled.
+    /// Queues all disk requests that are possible now. Call it when a chunk has been filled.
     ///
-    /// A segment is written only once everything before it is durable, in the write-ahead log or in sealed
-    /// segments. So a crash leaves no segment after a gap, and a start knows that such a one is not its own.
+    /// A segment is written only once everything before it is durable, in the write-ahead log or in
+    /// sealed segments. A crash therefore leaves no segment after a gap, and startup can treat such
+    /// a segment as foreign.
     pub fn pump(&mut self, queue: &mut DiskQueue<'_>) {
         if self.active.is_none() && self.sealing.is_empty() {
             return;
@@ -576,7 +582,7 @@ impl Log {
                 >= Place { segment_base_offset: sealing.base(), position: sealing.size };
             sealing.writer.pump(&self.directory, &self.tail, end, queue);
             if sealing.is_writing_data() {
-                // All of it may have been written before the segment ended.
+                // All data may already have been written before the roll.
                 sealing.advance(&self.directory, &mut self.names.created, queue);
             }
         }
@@ -610,11 +616,12 @@ impl Log {
         }
     }
 
-    /// Takes the answer to a request of this log.
+    /// Handles the result of one of this log's disk requests.
     ///
     /// # Errors
-    /// The disk failed: what was acknowledged is still in the write-ahead log, but nothing may be
-    /// acknowledged any more.
+    ///
+    /// The disk failed. Acknowledged records are still in the write-ahead log, but no further
+    /// appends may be acknowledged.
     pub fn completed(
         &mut self,
         raw: u32,
@@ -638,9 +645,9 @@ impl Log {
                 self.names.created += 1;
                 self.directory_state = Directory::Present;
             }
-            // A cache: what could not be saved is found again after a restart.
+            // Indexes are a cache, so a failed save is harmless.
             Step::SaveIndex => drop(result),
-            // What is still there is removed after the next start.
+            // A file that could not be removed is removed after the next startup.
             Step::Remove => self.removals.removed(),
             Step::SyncNames => {
                 result?;
@@ -662,8 +669,8 @@ impl Log {
         Ok(())
     }
 
-    /// The device has no room for a name or a small file: [`Log::retry`] asks again. `false` where
-    /// somebody else knows what to do.
+    /// Handles a full device for the directory or a small file; [`Log::retry`] repeats the request.
+    /// Returns `false` for other steps, which the caller handles.
     fn refused(&mut self, token: Token) -> bool {
         match token.step {
             Step::CreateDirectory | Step::WriteFile => self.directory_state = Directory::Unfinished,
@@ -726,14 +733,15 @@ impl Log {
         sealing.writer.completed(token, result, queue)
     }
 
-    /// The new name of a file that had the name of a new segment, once for each.
+    /// Takes the new name of a stray file that was renamed to make way for a new segment. Each is
+    /// returned once.
     pub fn take_stray(&mut self) -> Option<FileName> {
         let sealing = self.sealing.iter_mut().map(|sealing| &mut sealing.writer);
         let active = self.active.iter_mut().map(|active| &mut active.writer);
         sealing.chain(active).find_map(SegmentWriter::take_stray)
     }
 
-    /// Reserves space for appends to come.
+    /// Reserves disk space for future appends.
     pub fn reserve(&mut self, queue: &mut DiskQueue<'_>) {
         self.pump(queue);
         if self.directory_state == Directory::Present
@@ -750,19 +758,19 @@ impl Log {
         }
     }
 
-    /// Its directory's parent and name, if it has come into being.
+    /// The parent and name of the log's directory, if it may exist on disk.
     pub fn directory_on_disk(&self) -> Option<(FileName, String)> {
         let parent = &self.parent.path;
         let name = self.directory.strip_prefix(&**parent)?.trim_start_matches('/');
         (self.directory_state != Directory::Missing).then(|| (parent.clone(), name.to_owned()))
     }
 
-    /// Gives all memory back: the log is deleted.
+    /// Releases all memory of a deleted log.
     pub fn discard(&mut self, chunks: &mut Chunks) {
         self.tail.clear(chunks);
     }
 
-    /// Tries again to reserve space after the device was full.
+    /// Retries the reservations and writes that failed on a full device.
     pub fn retry(&mut self, queue: &mut DiskQueue<'_>) {
         if let Some(active) = &mut self.active {
             active.writer.retry();

@@ -1,5 +1,5 @@
-//! The offset index of a segment, in Kafka's format: for some batches, the offset of their last
-//! record relative to the segment's base offset, and their position. 8 bytes each, big-endian.
+//! The sparse offset index of a segment, in Kafka's format. An entry has a batch's last offset,
+//! relative to the segment's base offset, and its position: 8 bytes, big-endian.
 
 use core::ops::Range;
 
@@ -14,9 +14,8 @@ pub struct OffsetIndex {
 }
 
 impl OffsetIndex {
-    /// Reads a file's content: the entries up to the first that cannot be one of this segment,
-    /// whose bytes and offsets end before `end_position` and `end_offset`. Nothing is believed that
-    /// does not ascend: a power cut may have left zeros or older bytes.
+    /// Parses an index file up to the first invalid entry. Entries must lie before `end_position`
+    /// and `end_offset`, and must ascend: a power cut may have left zeros or stale bytes.
     pub fn parse(bytes: &[u8], base: Offset, end_position: Position, end_offset: Offset) -> Self {
         let mut entries: Vec<(u32, u32)> = Vec::with_capacity(bytes.len() / ENTRY_BYTES);
         for entry in bytes.chunks_exact(ENTRY_BYTES) {
@@ -52,12 +51,12 @@ impl OffsetIndex {
         &self.entries
     }
 
-    /// The bytes that the file has.
+    /// Size of the index file.
     pub fn bytes(&self) -> usize {
         self.entries.len() * ENTRY_BYTES
     }
 
-    /// How many entries are of batches that start before `position`.
+    /// Number of entries for batches that start before `position`.
     pub fn count_before(&self, position: Position) -> usize {
         self.entries.partition_point(|entry| u64::from(entry.1) < position.get())
     }
@@ -67,7 +66,7 @@ impl OffsetIndex {
         Self { entries: self.entries[..self.count_before(position)].to_vec() }
     }
 
-    /// A part of the file's content.
+    /// Encodes a range of entries in the file format.
     pub fn encode(&self, entries: Range<usize>) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(entries.len() * ENTRY_BYTES);
         for (relative, position) in &self.entries[entries] {
@@ -77,8 +76,8 @@ impl OffsetIndex {
         bytes
     }
 
-    /// Where to look for the batch that holds `offset`: at the last indexed batch that ends at or
-    /// below it, with its last offset, or at the start of the segment.
+    /// Where to start scanning for `offset`: the position and last offset of the last indexed batch
+    /// that ends at or below it, or else the start of the segment.
     pub fn floor(&self, base: Offset, offset: Offset) -> (Position, Option<Offset>) {
         let relative = offset.get() - base.get();
         let behind = self.entries.partition_point(|entry| i64::from(entry.0) <= relative);
@@ -87,14 +86,14 @@ impl OffsetIndex {
         (position_of(entry), Some(base.plus(i64::from(entry.0))))
     }
 
-    /// The last indexed batch that starts at or before `limit` and behind `start`.
+    /// The last indexed batch that starts after `start` and at or before `limit`.
     pub fn last_start(&self, start: Position, limit: Position) -> Option<Position> {
         let behind = self.entries.partition_point(|entry| u64::from(entry.1) <= limit.get());
         let position = position_of(self.entries[behind.checked_sub(1)?]);
         (position > start).then_some(position)
     }
 
-    /// The first indexed batch that starts behind `position`.
+    /// The first indexed batch that starts after `position`.
     pub fn next_start(&self, position: Position) -> Option<Position> {
         let behind = self.entries.partition_point(|entry| u64::from(entry.1) <= position.get());
         self.entries.get(behind).map(|entry| position_of(*entry))

@@ -7,11 +7,11 @@ use super::LeaderEpochs;
 use crate::record::{Batch, Batches};
 use crate::types::Offset;
 
-/// The places of the fields that identify a batch.
+/// Byte ranges of the header fields that identify a batch.
 const BASE_OFFSET: Range<usize> = 0..8;
 const CHECKSUM: Range<usize> = 17..21;
 
-/// What is known of a segment from one batch on, without reading it.
+/// Facts about the rest of a segment, from one batch on, that are known without reading it.
 #[derive(Debug)]
 pub(super) struct SegmentRest<'a> {
     /// The offset after the previous batch.
@@ -35,8 +35,8 @@ impl SegmentRest<'_> {
 
 /// The range of `copy` that repairs the first damage in `own`. The bytes before it are equal.
 ///
-/// A batch of the copy is known to have its place here if the own bytes have its offset and checksum there,
-/// if it ends with the segment, or if neither replica has removed a record up to it.
+/// A batch of `copy` belongs at its position if `own` has the same offset and checksum there, if it
+/// ends exactly where the segment ends, or if neither replica has removed a record up to it.
 pub(super) fn find(rest: &SegmentRest<'_>, own: &[u8], copy: &[u8]) -> Option<Range<usize>> {
     let first = (0..copy.len()).find(|at| own.get(*at) != copy.get(*at))?;
     let agree = |at: usize, field: Range<usize>| {

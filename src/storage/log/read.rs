@@ -1,7 +1,7 @@
-//! Reading: from an offset to ranges of memory and files, or to what must be loaded first.
+//! Resolves an offset to ranges in memory and in files.
 //!
-//! A read never waits. It names what it lacks, somebody loads that, and the read tries again from
-//! where it was: nothing is held in between but what was loaded.
+//! A read never blocks. It returns a [`Load`] for the missing data, the caller loads it, and the
+//! read resumes. In between, the read holds only the loaded bytes.
 
 use core::cmp::Ordering;
 use core::fmt;
@@ -22,27 +22,25 @@ use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, HEADER_BYTES};
 use crate::types::{Offset, Position};
 
-/// Headers are looked for in this much of a segment at once: an index entry is at most this far in
-/// front of the batch wanted, unless batches are larger, and then each has an entry.
+/// Minimum bytes loaded to scan for a header. An index entry is at most this far before the wanted
+/// batch, unless batches are larger, in which case each has its own entry.
 const WINDOW_BYTES: u64 = 8 << 10;
 
 /// A part of a log, ready to be sent.
 #[derive(Clone, Debug)]
 pub enum Part {
-    /// Bytes in memory.
     Memory(MemoryRange),
     /// Bytes of a segment that will not be written again.
     File {
         /// The file, as it was when the read began.
         file: FileHandle,
-        /// The first byte.
         position: u64,
         len: u64,
     },
 }
 
 impl Part {
-    /// Its bytes.
+    /// Length in bytes.
     pub fn len(&self) -> u64 {
         match self {
             Self::Memory(range) => range.len() as u64,
@@ -50,16 +48,15 @@ impl Part {
         }
     }
 
-    /// Whether it has none.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// Parts in the order of the log.
+/// Parts in log order.
 pub type Parts = SmallVec<[Part; 2]>;
 
-/// What a read lacks.
+/// Data that must be loaded before a read can continue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Load {
     /// A sealed segment's offset index.
@@ -73,24 +70,24 @@ pub enum Load {
     /// Bytes of a segment.
     Bytes {
         segment_base_offset: Offset,
-        /// The first byte.
+        /// Position of the first byte in the segment.
         position: Position,
         len: usize,
     },
 }
 
-/// Why a read cannot go on.
+/// Why a read failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReadError {
-    /// The place cannot be read from the disk.
+    /// The disk request failed.
     Disk(DiskError),
-    /// The segment's bytes are no record batches there.
+    /// The segment has no valid record batch at this place.
     Corrupt(Place),
     /// The transaction index of the segment is damaged.
     CorruptAborted(Offset),
-    /// The log start offset has moved past what was to be read.
+    /// The log start offset has moved past the requested offset.
     BelowLogStart,
-    /// A truncation has removed a part of it.
+    /// A truncation has removed part of the requested range.
     Truncated,
 }
 
@@ -111,16 +108,15 @@ impl fmt::Display for ReadError {
     }
 }
 
-/// Either the answer, or what must be loaded before asking again.
+/// The outcome of one attempt: a result, or a request to load data first.
 #[derive(Debug)]
 pub enum Step<T> {
-    /// The answer.
     Done(T),
-    /// Load this, and ask again.
+    /// Load this, then retry.
     Load(Load),
 }
 
-/// Unwraps an answer or returns what is lacking.
+/// Unwraps a `Step::Done`, or returns the `Step::Load` to the caller.
 macro_rules! done {
     ($step:expr) => {
         match $step {
@@ -139,7 +135,7 @@ struct Window {
     bytes: MemoryRange,
 }
 
-/// A place in the log from which batches are walked, and the bytes loaded for that.
+/// A position for walking batches, with the bytes loaded for it.
 #[derive(Debug, Default)]
 pub(super) struct Cursor {
     pub(super) place: Place,
@@ -151,7 +147,7 @@ impl Cursor {
         Self { place, window: None }
     }
 
-    /// Takes what a [`Load::Bytes`] brought.
+    /// Supplies the bytes read for a [`Load::Bytes`].
     pub(super) fn loaded(&mut self, load: Load, bytes: MemoryRange) {
         let Load::Bytes { segment_base_offset, position, .. } = load else {
             unreachable!("only bytes are kept with a read")
@@ -174,13 +170,13 @@ impl Cursor {
         Ok(Step::Done(BatchHeader::decode(&header).map_err(|_| corrupt)?))
     }
 
-    /// Moves on by a batch.
+    /// Advances past one batch.
     pub(super) fn advance(&mut self, batch_bytes: usize) {
         self.place.position = self.place.position.plus(batch_bytes as u64);
     }
 
-    /// `len` bytes from the cursor: from memory, from what was loaded, or from both. Fewer only
-    /// where the segment ends.
+    /// Returns `len` bytes at the cursor, from the tail, the loaded window, or both. Returns fewer
+    /// only at the end of the segment.
     pub(super) fn bytes(&self, log: &Log, len: u64) -> Result<Step<Ranges>, ReadError> {
         let Place { segment_base_offset, position } = self.place;
         let size = log.segment_size(segment_base_offset).ok_or(ReadError::Corrupt(self.place))?;
@@ -202,7 +198,7 @@ impl Cursor {
                     at = at.plus(range.len() as u64);
                     ranges.push(range);
                 }
-                // From the cursor on, so that the loaded bytes cover all that is wanted at once.
+                // Load from the cursor, so that one window covers the whole range.
                 None => return Ok(Step::Load(log.load_bytes(self.place, len, at))),
             }
         }
@@ -218,15 +214,15 @@ impl Cursor {
     }
 }
 
-/// Where a read has to stop: between two batches.
+/// The batch boundary at which a read must stop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ReadEnd {
     pub offset: Offset,
-    /// Saves a search for the offset, where it is known.
+    /// The place of `offset`, if known, which saves a search.
     pub place: Option<Place>,
 }
 
-/// What a consumer wants.
+/// The range and size limits of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReadLimits {
     /// The first batch returned holds this offset.
@@ -238,11 +234,11 @@ pub struct ReadLimits {
     pub first_whole: bool,
 }
 
-/// A read that has begun.
+/// A read in progress.
 #[derive(Debug)]
 pub struct Read {
     limits: ReadLimits,
-    /// The segments' files as they were when it began: it begins again when they change.
+    /// The log's layout version when the read began. The read restarts if it changes.
     layout: Option<u64>,
     first: BatchSearch,
     /// Looks for the end of the read, once the first batch is found.
@@ -264,15 +260,16 @@ impl Read {
         self.limits.offset
     }
 
-    /// The aborted transactions of a read that is done. Some may begin after its last record.
+    /// Takes the aborted transactions of a finished read. Some may begin after its last record.
     pub fn take_aborted(&mut self) -> Vec<AbortedTransaction> {
         self.aborted.take().map(|search| search.found).unwrap_or_default()
     }
 
-    /// Goes on as far as it can.
+    /// Advances the read as far as possible without I/O.
     ///
     /// # Errors
-    /// The bytes are not what they should be.
+    ///
+    /// The segment is corrupt or unreadable, or the requested range has been deleted.
     pub fn step(&mut self, log: &Log) -> Result<Step<Parts>, ReadError> {
         self.begin(log)?;
         let ReadLimits { offset, end, .. } = self.limits;
@@ -293,10 +290,11 @@ impl Read {
         Ok(Step::Done(parts))
     }
 
-    /// Goes on as far as it can to the header of the first batch, and no further.
+    /// Like [`Read::step`], but stops at the header of the first batch.
     ///
     /// # Errors
-    /// As [`Read::step`].
+    ///
+    /// As for [`Read::step`].
     pub fn header_step(&mut self, log: &Log) -> Result<Step<BatchHeader>, ReadError> {
         self.begin(log)?;
         let (place, _) = done!(self.first.step(log, self.limits.offset)?);
@@ -307,7 +305,7 @@ impl Read {
         if self.layout.replace(log.layout).is_some_and(|before| before != log.layout) {
             (self.first, self.end) = (BatchSearch::default(), None);
             self.aborted = self.aborted.take().map(|_| Box::default());
-            // Compaction moves batches, so only the offset still tells where the read ends.
+            // Compaction moves batches, so only the end offset is still valid.
             self.limits.end.place = None;
             if self.limits.end.offset > log.end_offset {
                 return Err(ReadError::Truncated);
@@ -319,7 +317,7 @@ impl Read {
         }
     }
 
-    /// Takes what a [`Load::Bytes`] brought.
+    /// Supplies the bytes read for a [`Load::Bytes`].
     pub fn loaded(&mut self, load: Load, bytes: MemoryRange) {
         let end = self.end.as_deref_mut().filter(|_| !self.first.is_loading);
         if let Some(cursor) = &mut end.unwrap_or(&mut self.first).cursor {
@@ -344,7 +342,7 @@ impl Read {
         }))
     }
 
-    /// A first batch that does not fit is not begun: its reader could do nothing with it.
+    /// Returns 0 if the first batch does not fit: a consumer cannot use a partial batch.
     fn bytes_wanted(&self, first_bytes: u64) -> u64 {
         match self.limits.bytes_max {
             bytes_max if self.limits.first_whole => bytes_max.max(first_bytes),
@@ -359,9 +357,9 @@ impl Read {
 struct BatchSearch {
     /// None if the tail has the batch.
     cursor: Option<Cursor>,
-    /// The last offset of the batch that the index led to, until that is seen.
+    /// The last offset that the index promises for the first batch, until that batch is checked.
     landing: Option<Offset>,
-    /// The index led astray; the segment is walked from its start.
+    /// Set if the index was wrong, so the segment is scanned from its start.
     index_distrusted: bool,
     is_loading: bool,
 }
@@ -381,7 +379,7 @@ impl BatchSearch {
         Ok(Step::Done((self.cursor.as_ref().expect("found").place, bytes)))
     }
 
-    /// Puts the cursor on the batch that holds the offset; answers its length.
+    /// Moves the cursor to the batch that holds `offset` and returns the batch's length.
     fn find(&mut self, log: &Log, offset: Offset) -> Result<Step<u64>, ReadError> {
         if self.cursor.is_none() {
             let (place, landing) = done!(log.floor(offset));
@@ -393,7 +391,7 @@ impl BatchSearch {
             let first = cursor.place.segment_base_offset;
             let size = log.segment_size(first).unwrap_or(Position::ZERO);
             if cursor.place.position >= size {
-                // The offset lies in a gap at the segment's end, as compaction leaves them.
+                // The offset is in a gap that compaction left at the segment's end.
                 let next = log.segment_after(first).ok_or(ReadError::Corrupt(cursor.place))?;
                 cursor.place = Place { segment_base_offset: next, position: Position::ZERO };
                 continue;
@@ -407,7 +405,7 @@ impl BatchSearch {
                     continue;
                 }
             };
-            // An index of other content may well lead to something that looks like a batch.
+            // A stale index may point at bytes that look like a valid batch.
             let is_other = self.landing.take().is_some_and(|last| header.last_offset() != last);
             if is_other && !self.index_distrusted {
                 self.distrust_index();
@@ -463,7 +461,7 @@ impl Log {
         self.segment_bases().rfind(|base| *base <= offset)
     }
 
-    /// The bytes of a segment, as far as they are batches.
+    /// The size of a segment's batches, without padding or reserved space.
     pub(super) fn segment_size(&self, base: Offset) -> Option<Position> {
         if let Some(active) = self.active.as_ref().filter(|active| active.base() == base) {
             return Some(active.size);
@@ -474,8 +472,8 @@ impl Log {
             .or_else(|| self.sealed_segment(base).map(|segment| segment.size))
     }
 
-    /// A place at or before the batch that holds `offset`, by the indexes, and the last offset of the
-    /// batch that has to be there.
+    /// Looks up `offset` in the indexes. Returns a place at or before its batch, and the last
+    /// offset of the batch expected there.
     pub(super) fn floor(&self, offset: Offset) -> Step<(Place, Option<Offset>)> {
         let segment = self.segment_of(offset);
         let base = segment.or_else(|| self.segment_bases().next()).unwrap_or_default();
@@ -496,8 +494,8 @@ impl Log {
         self.sealed_segment(base)?.offsets.as_deref()
     }
 
-    /// Shortens `len` bytes of a sealed segment so that they end with a batch, where the index knows one.
-    /// The first batch stays whole, whatever an index says that may be another segment's.
+    /// Shortens a range of a sealed segment to end at a batch boundary known to the index. The
+    /// first batch is never cut, since the index may be stale.
     fn whole_batches(&self, place: Place, len: u64, first_bytes: u64) -> u64 {
         let Place { segment_base_offset: base, position } = place;
         let end = position.plus(len);
@@ -507,10 +505,11 @@ impl Log {
         boundary.map_or(len, |it| (it.get() - position.get()).max(first_bytes).min(len))
     }
 
-    /// `len` bytes from `place`: from the file what memory lacks.
+    /// Returns `len` bytes from `place`, from the tail where possible and otherwise from the file.
     ///
     /// # Errors
-    /// The last client that was to be sent them could not be: they cannot be read.
+    ///
+    /// An earlier send of this file range failed because it is unreadable.
     fn parts(&self, place: Place, len: u64) -> Result<Step<Parts>, ReadError> {
         let Place { segment_base_offset: base, position: mut at } = place;
         let end = at.plus(len);
@@ -539,8 +538,8 @@ impl Log {
         Ok(Step::Done(parts))
     }
 
-    /// The end of what is never written again of a segment's file. Behind it, the file may hold
-    /// anything; the tail holds what is meant.
+    /// End of the part of a segment's file that is never rewritten. After it the file may hold
+    /// anything, and the tail has the valid bytes.
     pub(super) fn unchanging(&self, base: Offset) -> Position {
         let writer = self.writer_of(base);
         let blocks = writer.map(|writer| Position::new(round_down_to_block(writer.synced())));
@@ -555,8 +554,8 @@ impl Log {
         }
     }
 
-    /// What to load so that `wanted` bytes from `place` can be read, as far as they are on disk: memory
-    /// lacks the one at `missing`.
+    /// The load needed to read `wanted` bytes from `place`, as far as they are on disk. `missing`
+    /// is the first byte that is not in memory.
     fn load_bytes(&self, place: Place, wanted: u64, missing: Position) -> Load {
         let Place { segment_base_offset, position } = place;
         if self.file_of(segment_base_offset).is_none() {
@@ -582,8 +581,8 @@ impl Log {
         active.chain(sealing).find(|writer| writer.base_offset == base)
     }
 
-    /// What brings a read what it lacks: its answer goes to [`Log::loaded`] or, for bytes, to the read.
-    /// `None` when there is no such segment any more.
+    /// The disk request for a load; `None` if the segment no longer exists. Pass the result to
+    /// [`Log::loaded`] or, for [`Load::Bytes`], to the read.
     pub fn load(&self, load: Load) -> Option<DiskOp> {
         match load {
             Load::Offsets(base) => self.read_file(base, FileKind::OffsetIndex),
@@ -607,12 +606,13 @@ impl Log {
         Some(DiskOp::ReadFile { path, bytes_max: INDEX_BYTES_MAX })
     }
 
-    /// Counts changes of the sealed segments' files.
+    /// The layout version, which changes whenever the sealed segments' files change.
     pub fn layout(&self) -> u64 {
         self.layout
     }
 
-    /// A read of a removed replica must not take this log's files for its own.
+    /// Mixes the replica's generation into the layout version, so that a read of a removed replica
+    /// cannot continue on this log's files.
     pub fn set_generation(&mut self, generation: u32) {
         self.layout += u64::from(generation) << 32;
     }
@@ -627,7 +627,8 @@ impl Log {
         last.map_or(bytes_max, |last| last.get() - first.position.get())
     }
 
-    /// Gives up what reads opened and loaded of a segment; the next one brings it back.
+    /// Drops the file handle and indexes that reads loaded for a segment. The next read reloads
+    /// them.
     pub fn unload(&mut self, base: Offset) {
         if let Some(writer) = self.writer_mut_of(base) {
             writer.reader = None;
@@ -638,11 +639,13 @@ impl Log {
         }
     }
 
-    /// Takes the answer to a request of [`Log::load`], other than for bytes, which are the read's.
+    /// Handles the result of a [`Log::load`] request. Results for [`Load::Bytes`] go to the read
+    /// instead.
     ///
     /// # Errors
-    /// The file cannot be read. A missing or damaged offset or time index is not an error: the segment
-    /// is walked.
+    ///
+    /// The file cannot be read. A missing or damaged offset or time index is not an error: the
+    /// segment is scanned instead.
     pub fn loaded(&mut self, load: Load, result: DiskResult) -> Result<(), ReadError> {
         let (base, bytes, file) = match (load, result) {
             (
@@ -660,7 +663,7 @@ impl Log {
             writer.reader = file;
             return Ok(());
         }
-        // The segment may have been deleted meanwhile; then the read notices.
+        // The segment may have been deleted meanwhile; the read detects that.
         let Some(segment) = self.sealed_segment_mut(base) else { return Ok(()) };
         match load {
             Load::Offsets(_) => {

@@ -1,9 +1,9 @@
-//! Brings a partition's log back after a start: what the segments hold up to the checkpoint, and
-//! behind it what the write-ahead log holds.
+//! Recovers a partition's log at startup: from the segments up to the checkpoint, and from the
+//! write-ahead log after it.
 //!
-//! Bytes of the active segment behind the checkpointed position are never believed, even if they
-//! look right: they are cut off and written again from the write-ahead log. The survey (`survey.rs`) has
-//! made sure before that they are the broker's own.
+//! Bytes of the active segment after the checkpointed position are never trusted, even if they look
+//! valid. They are truncated and rewritten from the write-ahead log. The survey (`survey.rs`) has
+//! already verified that this broker wrote them.
 
 use core::fmt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,36 +34,36 @@ const TOKEN_NAMES: u32 = 8;
 const TOKEN_CUT: u32 = 9;
 const TOKEN_CUT_SYNC: u32 = 10;
 
-/// What the last checkpoint says of a log.
+/// The state of a log in a checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LogCheckpoint {
     /// Everything before this place is durable in the segments.
     pub synced: Place,
-    /// The write-ahead log has the bytes from there up to this place.
+    /// The write-ahead log has the bytes from `synced` up to this place.
     pub logged: Place,
     pub start_offset: Offset,
-    /// The log end, whose bytes the write-ahead log may have to complete.
+    /// The log end offset. Some bytes before it may be only in the write-ahead log.
     pub end_offset: Offset,
-    /// The largest timestamp in the segment of that place, and an offset in its batch.
+    /// The largest timestamp in the segment of `synced`, and an offset in its batch.
     pub largest: Option<(Timestamp, Offset)>,
-    /// The first batch's largest timestamp in that segment, if it is known.
+    /// Largest timestamp of that segment's first batch, if known.
     pub first_timestamp: Option<Timestamp>,
 }
 
 impl LogCheckpoint {
-    /// Whether it relies on any segment. A follower's log may begin at any offset before it has one.
+    /// Whether the checkpoint relies on a segment file. A follower's log may begin at any offset
+    /// before it has a segment.
     pub(super) fn needs_directory(&self) -> bool {
         self.synced.position > Position::ZERO || self.synced.segment_base_offset > self.start_offset
     }
 }
 
-/// Bytes that the write-ahead log holds of a log.
+/// Segment bytes replayed from the write-ahead log.
 #[derive(Clone, Debug)]
 pub struct ReplayedBytes {
-    /// Where they stand.
     pub place: Place,
     pub bytes: MemoryRange,
-    /// Whether they are one whole batch, or the rest of a block.
+    /// True for one whole batch, false for a carried partial block.
     pub is_batch: bool,
 }
 
@@ -73,23 +73,23 @@ impl ReplayedBytes {
     }
 }
 
-/// Why a log cannot be brought back.
+/// Why a log cannot be recovered.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RecoveryError {
-    /// The disk did not answer.
+    /// A disk request failed.
     Disk(DiskError),
-    /// The checkpoint counts on a segment file that is missing or too short.
+    /// The checkpoint relies on a segment file that is missing or too short.
     SegmentLost(Place),
-    /// Bytes between the checkpoint and the end of the log are nowhere.
+    /// Bytes between the checkpoint and the log end are missing.
     Gap(Place),
-    /// Bytes that were durable are no record batches.
+    /// Durable bytes are not valid record batches.
     Corrupt(Place),
-    /// A segment that compaction was about to put in place cannot be read.
+    /// A compacted segment that was about to be swapped in cannot be read.
     Swap(ReadError),
 }
 
 impl RecoveryError {
-    /// What the disk answered, where that is all that is wrong.
+    /// The underlying disk error, if the failure is one of I/O and not of the data.
     pub fn of_disk(&self) -> Option<DiskError> {
         match self {
             Self::Disk(error) | Self::Swap(ReadError::Disk(error)) => Some(*error),
@@ -118,13 +118,14 @@ impl From<DiskError> for RecoveryError {
     }
 }
 
-/// The machine. Drive it with [`LogRecovery::start`] and [`LogRecovery::completed`].
+/// State machine that recovers one log. Drive it with [`LogRecovery::start`] and
+/// [`LogRecovery::completed`].
 #[derive(Debug)]
 pub struct LogRecovery {
     log: Log,
     checkpoint: Option<LogCheckpoint>,
     entries: Vec<ReplayedBytes>,
-    /// Segments that go, oldest first.
+    /// Segment files to remove, oldest first.
     stale_segments: Vec<String>,
     /// Files were removed since the directory was synced.
     has_removed: bool,
@@ -134,11 +135,11 @@ pub struct LogRecovery {
     opened: bool,
     /// The last segment, while its last block is read.
     file: Option<FileHandle>,
-    /// What compaction left unfinished.
+    /// Cleanup of an interrupted compaction.
     swap: Option<Swap>,
-    /// How long the last segment's file is.
+    /// Length of the last segment's file.
     file_bytes: u64,
-    /// How long the index files are.
+    /// Lengths of the offset index and time index files.
     index_bytes: (usize, usize),
     /// The segments that have a transaction index.
     transaction_indexes: BTreeSet<Offset>,
@@ -146,8 +147,8 @@ pub struct LogRecovery {
 }
 
 impl LogRecovery {
-    /// The recovery of `log`, which is new and empty. `entries` are in the order of the
-    /// partition's sequence.
+    /// Prepares the recovery of `log`, which must be new and empty. `entries` are in sequence
+    /// order.
     pub fn new(
         log: Log,
         checkpoint: Option<LogCheckpoint>,
@@ -173,7 +174,7 @@ impl LogRecovery {
         }
     }
 
-    /// Asks for the first thing.
+    /// Queues the first disk request.
     pub fn start(&mut self, queue: &mut DiskQueue<'_>) {
         queue.push(TOKEN_LIST, DiskOp::List { path: self.log.directory.clone() });
     }
@@ -187,9 +188,10 @@ impl LogRecovery {
         )
     }
 
-    /// Takes an answer and asks for the next thing. The log, once it is complete.
+    /// Handles a disk result and queues the next request. Returns the log once it is recovered.
     ///
     /// # Errors
+    ///
     /// Acknowledged bytes are lost or damaged; the log must not be served.
     pub fn completed(
         &mut self,
@@ -203,7 +205,7 @@ impl LogRecovery {
             (TOKEN_LIST, Ok(DiskDone::Listed(entries))) => self.listed(&entries, queue)?,
             (TOKEN_LIST, Err(DiskError::NotFound)) => self.without_directory()?,
             (TOKEN_REMOVE, Ok(_) | Err(DiskError::NotFound)) => self.removing -= 1,
-            // A file that has become shorter than it was to be is as good.
+            // A full device only leaves the index shorter than intended, which is harmless.
             (TOKEN_SHORTEN, Ok(_) | Err(DiskError::Full)) => self.removing -= 1,
             (TOKEN_OFFSETS | TOKEN_TIMES, Err(DiskError::NotFound)) => {
                 self.take_index(token, &[]);
@@ -229,8 +231,8 @@ impl LogRecovery {
         self.ask(chunks, queue)
     }
 
-    /// A file that a truncation has not shortened yet is shortened first. Otherwise a stop would write its
-    /// last block again, which the write-ahead log does not have.
+    /// Reads the partial last block, after completing any unfinished truncation of the file.
+    /// Otherwise a stop would rewrite that block, which the write-ahead log does not have.
     fn read_last_block(&mut self, token: u32, done: DiskDone, queue: &mut DiskQueue<'_>) {
         if let DiskDone::Opened { file, .. } = done {
             self.file = Some(file);
@@ -266,7 +268,7 @@ impl LogRecovery {
             return Ok(());
         }
         self.log.directory_state = Directory::Present;
-        // The directory is older than this process; its name may still not be durable.
+        // The directory predates this process, but its name may not be durable yet.
         self.log.names.created = 1;
         let synced = self.synced();
         let active = synced.segment_base_offset;
@@ -317,7 +319,7 @@ impl LogRecovery {
         self.has_removed = true;
     }
 
-    /// Bytes behind the checkpoint are not believed, whatever the file has there.
+    /// Does nothing unless the planted bug is active, which trusts bytes after the checkpoint.
     fn believe(&mut self, len: u64) {
         if !planted(Bug::BelieveSegment) {
             return;
@@ -351,8 +353,8 @@ impl LogRecovery {
         }
     }
 
-    /// Batches that begin before [`Self::synced`] end before this offset. An index file that says
-    /// otherwise is of other content.
+    /// Batches that begin before [`Self::synced`] end before this offset. Index entries beyond it
+    /// are stale.
     fn synced_end_offset(&self) -> Offset {
         let synced = self.synced();
         let behind = self.entries.iter().find(|it| it.is_batch && it.place >= synced);
@@ -361,14 +363,14 @@ impl LogRecovery {
         next.map_or(end, |next| next.min(end))
     }
 
-    /// Takes out of the index files what is not believed: it speaks of batches that a power cut
-    /// took. Once others stand in their place, the next restart could no longer tell.
+    /// Removes untrusted entries from the index files. They refer to batches lost in a power cut,
+    /// and once other batches take their positions, a later restart could not detect that.
     fn shorten_indexes(&mut self, queue: &mut DiskQueue<'_>) {
         let base = self.synced().segment_base_offset;
         let (Some(offsets), Some(times)) = (&self.offsets, &mut self.times) else { return };
         // Both indexes grow together.
         times.keep_to(offsets.entries().last().map(|entry| entry.0));
-        // The checkpoint is younger than each entry that is left.
+        // The checkpoint is newer than all remaining entries, so a larger timestamp is stale.
         let largest = self.checkpoint.and_then(|checkpoint| checkpoint.largest);
         if times.last(base).map(|it| it.0) > largest.map(|it| it.0) {
             *times = TimeIndex::default();
@@ -394,7 +396,7 @@ impl LogRecovery {
     ) -> Result<Option<Log>, RecoveryError> {
         if let Some(swap) = &mut self.swap {
             let Some(op) = swap.ask() else {
-                // The directory is as it should be, and looked at again.
+                // The cleanup is done: list the directory again.
                 self.swap = None;
                 self.start(queue);
                 return Ok(None);
@@ -403,11 +405,11 @@ impl LogRecovery {
             return Ok(None);
         }
         if self.removing == 0 && std::mem::take(&mut self.has_removed) {
-            // A truncated segment must not come back among those that are written from now on.
+            // A removed segment must not reappear among the segments written from now on.
             self.removing += 1;
             queue.push(TOKEN_NAMES, DiskOp::SyncDirectory { path: self.log.directory.clone() });
         }
-        // Newest first, and each durably: the next survey would take a segment after a gap for a stray.
+        // Remove newest first, each durably: a survey treats a segment after a gap as a stray.
         if self.removing == 0
             && let Some(name) = self.stale_segments.pop()
         {
@@ -421,7 +423,7 @@ impl LogRecovery {
         if synced.get().is_multiple_of(BLOCK_BYTES as u64) {
             return self.rebuild(&[], chunks).map(Some);
         }
-        // After a clean stop the last block was not full: its bytes begin the tail.
+        // A clean stop left a partial last block, whose bytes begin the tail.
         if let Some(block) = self.carried_block() {
             return self.rebuild(&block, chunks).map(Some);
         }
@@ -431,8 +433,8 @@ impl LogRecovery {
         Ok(None)
     }
 
-    /// The bytes of the last block up to what is synced, where a later life has logged them again: it
-    /// wrote the block once more then, and a power cut may have torn that.
+    /// The synced part of the last block, if a later run carried it in the write-ahead log. That
+    /// run rewrote the block, and a power cut may have torn the write.
     fn carried_block(&self) -> Option<MemoryRange> {
         let synced = self.synced();
         let start = Position::new(round_down_to_block(synced.position.get()));
@@ -443,7 +445,7 @@ impl LogRecovery {
         Some(carried.bytes.slice(0..(synced.position.get() - start.get()) as usize))
     }
 
-    /// Builds the log from what was read and what the write-ahead log has.
+    /// Builds the log from the files read and the replayed entries.
     fn rebuild(&mut self, block: &[u8], chunks: &mut Chunks) -> Result<Log, RecoveryError> {
         let fresh = Log::new(&self.log.parent, "", Vec::new());
         let mut log = std::mem::replace(&mut self.log, fresh);
@@ -453,7 +455,7 @@ impl LogRecovery {
         log.awaits_first_commit &= self.entries.is_empty()
             && self.checkpoint.is_none_or(|it| it.end_offset == Offset::ZERO);
         log.checkpointed = self.checkpoint.map_or(Offset::ZERO, |_| base);
-        // Entries of earlier segments begin no new one: the next append does, at the same offset.
+        // Entries of earlier segments do not begin a new one; the next append does.
         let begun = self.entries.iter().any(|it| it.place.segment_base_offset >= base);
         if begun || (position > Position::ZERO && self.checkpoint.is_some()) {
             let offsets = self.offsets.take().expect("read");
@@ -463,7 +465,7 @@ impl LogRecovery {
             active.writer.found(self.file_bytes);
             active.has_transaction_index = self.transaction_indexes.contains(&base);
             if position > Position::ZERO {
-                // A checkpoint counts on bytes only when the file's name is durable.
+                // A checkpoint relies on bytes only once the file's name is durable.
                 log.names.own_durable = true;
                 active.writer.set_named_at(0);
             }
@@ -477,19 +479,19 @@ impl LogRecovery {
         if log.active.is_none() && self.checkpoint.is_some() {
             log.stopped = Some(self.synced());
         }
-        // Appends whose files before them are recycled: a carried block has their bytes again.
+        // Appends whose predecessors are in recycled files. A carried block must cover them.
         let mut uncovered: Vec<Place> = Vec::new();
         for entry in std::mem::take(&mut self.entries) {
             log.replay(&entry, &self.settings, chunks, &mut uncovered)?;
         }
-        // Replay takes a rotten last commit for a torn one, but the checkpoint has counted its offsets.
+        // Replay treats a corrupt last commit as torn, but the checkpoint has counted its offsets.
         uncovered.extend(self.checkpoint.map(|checkpoint| checkpoint.logged));
         covered(&log, &uncovered)?;
         Ok(log)
     }
 }
 
-/// Whether the log's last segment reaches all of these ends.
+/// Fails with [`RecoveryError::Gap`] unless the log reaches all of `ends`.
 fn covered(log: &Log, ends: &[Place]) -> Result<(), RecoveryError> {
     let end = log.end();
     let reaches = ends.iter().all(|place| *place <= end);
@@ -497,8 +499,7 @@ fn covered(log: &Log, ends: &[Place]) -> Result<(), RecoveryError> {
 }
 
 impl Log {
-    /// Puts bytes of the write-ahead log behind what is there already. What does not follow is
-    /// noted in `uncovered`, with its end.
+    /// Appends a replayed entry. If a gap precedes it, its end is added to `uncovered` instead.
     fn replay(
         &mut self,
         entry: &ReplayedBytes,
@@ -547,13 +548,13 @@ impl Log {
         self.tail.append_raw(bytes, chunks);
     }
 
-    /// The log start offset, once recovery knows it.
+    /// Sets the log start offset found by recovery.
     pub fn set_start_offset(&mut self, start_offset: Offset) {
         self.start_offset = start_offset;
         self.removals.committed(start_offset);
     }
 
-    /// The offset behind the last record, once recovery knows it.
+    /// Sets the log end offset found by recovery.
     pub fn set_end_offset(&mut self, end_offset: Offset) {
         assert!(self.end_offset <= end_offset);
         self.end_offset = end_offset;
@@ -570,7 +571,7 @@ mod tests {
 
     const LOG: &str = "d/t-0/00000000000000000000.log";
 
-    /// What a checkpoint says that ends at offset 10 and is synced up to there.
+    /// A checkpoint that ends at offset 10 and is synced up to `synced`.
     fn synced_to(synced: Place) -> LogCheckpoint {
         let largest = Some((Timestamp::new(500), Offset::new(9)));
         LogCheckpoint {
@@ -586,7 +587,7 @@ mod tests {
     const TWO_BLOCKS: Place =
         Place { segment_base_offset: Offset::ZERO, position: Position::new(8192) };
 
-    /// Brings back a log whose first segment is a file of 64 KiB, with these index files beside it.
+    /// Recovers a log whose first segment is a file of 64 KiB, with the given indexes.
     fn recovered(
         disk: &mut AnsweringDisk,
         (checkpoint, entries): (LogCheckpoint, Vec<ReplayedBytes>),
@@ -627,8 +628,8 @@ mod tests {
         index_bytes_max: 1 << 20,
     };
 
-    /// A killed broker leaves room behind its last block. Where the records end with a block there is
-    /// nothing to write when the next one stops.
+    /// A killed broker leaves reserved space after its last block. If the records end at a block
+    /// boundary, the next stop has nothing to write but must still release that space.
     #[test]
     fn room_that_an_earlier_life_reserved_goes_when_the_broker_stops() {
         let (mut disk, mut requests) = (AnsweringDisk::new(1 << 30), Vec::new());
@@ -652,7 +653,7 @@ mod tests {
         recovered(&mut AnsweringDisk::new(1 << 30), (checkpoint, Vec::new()), indexes);
     }
 
-    /// `segment.ms` counts from the first batch, however often the broker was started since.
+    /// `segment.ms` counts from the first batch, across restarts.
     #[test]
     fn a_segment_stays_as_old_as_it_is() {
         let (mut builder, mut bytes) = (BatchBuilder::new(BatchOptions::default()), Vec::new());
@@ -679,7 +680,7 @@ mod tests {
         }
     }
 
-    /// The life after a clean stop logs the last block again before it writes more into it.
+    /// The run after a clean stop logs the partial last block before it rewrites that block.
     #[test]
     fn the_last_block_of_a_clean_stop_is_taken_from_the_log_where_that_has_it_again() {
         let (mut disk, block) = (AnsweringDisk::new(1 << 30), [7; 100]);
@@ -692,7 +693,7 @@ mod tests {
         assert_eq!(log.partial_block(), Some((TWO_BLOCKS, block.to_vec())));
     }
 
-    /// A crash, a copy or an operator may leave index files of other content beside the segment.
+    /// A crash, a copy or an operator may leave index files that do not match the segment.
     #[test]
     fn index_entries_behind_the_end_of_the_log_are_not_believed() {
         for (offsets_to, timestamps_to) in [(9, 500), (1000, 500), (9, 9000)] {
@@ -714,7 +715,7 @@ mod tests {
                 _ => (1, 1),
             };
             assert_eq!(lengths, expected, "{offsets_to} {timestamps_to}");
-            // What is appended next has its place behind them.
+            // The next entry can be added after the remaining ones.
             active.offsets.push(Offset::ZERO, Offset::new(10), Position::new(8192));
         }
     }

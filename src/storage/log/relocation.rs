@@ -1,5 +1,5 @@
-//! Copies a log into another log directory, sealed segment by sealed segment. Until all of it is durable
-//! the copy has a name that no partition has, and a start removes what is called so.
+//! Copies a log to another log directory, one sealed segment at a time. Until the copy is complete
+//! and durable it has a temporary name, and startup removes directories with such names.
 
 use std::collections::VecDeque;
 
@@ -13,17 +13,17 @@ use crate::io::{
 use crate::planted::{Bug, planted};
 use crate::types::{Offset, Position};
 
-/// Bytes that are read and written at once.
+/// Bytes per read and write.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// Why a copy ends before its end.
+/// Why a copy failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RelocationError {
     /// A segment cannot be read.
     Source(ReadError),
     /// The device is full, or too many files are open.
     Later(DiskError),
-    /// The disk of the copy failed.
+    /// The target disk failed.
     Target(DiskError),
 }
 
@@ -40,7 +40,8 @@ impl core::fmt::Display for RelocationError {
 #[derive(Debug)]
 struct Wanted {
     name: String,
-    /// Of a log file, the end of its segment, and how long it is. Other files may be missing.
+    /// For a log file, the end offset and size of its segment. `None` for other files, which may be
+    /// missing.
     log: Option<(Offset, Position)>,
 }
 
@@ -50,14 +51,14 @@ struct Open {
     wanted: Wanted,
     source: FileHandle,
     target: Option<FileHandle>,
-    /// How far it is written.
+    /// Bytes written so far.
     position: u64,
     synced: u64,
     unwritten: Option<MemoryRange>,
     is_read: bool,
 }
 
-/// What the disk was asked for last.
+/// The kind of the last disk request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Asked {
     Step,
@@ -68,26 +69,26 @@ enum Asked {
     Sync,
 }
 
-/// A copy under way. It wants one thing at a time.
+/// A copy in progress. It makes one disk request at a time.
 #[derive(Debug)]
 pub struct Relocation {
     source: FileName,
     parent: FileName,
-    /// What the copy is called now.
+    /// Current name of the copy's directory.
     name: String,
     steps: VecDeque<DiskOp>,
     files: VecDeque<Wanted>,
     open: Option<Open>,
     asked: Asked,
-    /// The end of the last segment that was taken in.
+    /// End offset of the last segment queued for copying.
     taken: Offset,
-    /// The end of the last segment that is copied.
+    /// End offset of the last segment copied.
     copied: Offset,
     bytes: u64,
 }
 
 impl Relocation {
-    /// A copy of `log` in the log directory `parent`, called `name` for now.
+    /// Starts a copy of `log` in the log directory `parent`, under the temporary `name`.
     pub fn new(log: &Log, parent: &LogDirectory, name: String) -> Self {
         let directory = parent.path.join(&name);
         let (path, bytes) = (directory.join(METADATA_FILE), log.metadata.clone());
@@ -117,12 +118,12 @@ impl Relocation {
         self.copied
     }
 
-    /// The log directory of the copy, and what it is called there.
+    /// The log directory of the copy, and its current name there.
     pub fn place(&self) -> (&FileName, &str) {
         (&self.parent, &self.name)
     }
 
-    /// Takes in what was sealed since the last time; `false` when that is nothing.
+    /// Queues the segments sealed since the last call. Returns `false` if there are none.
     pub fn take_sealed(&mut self, log: &Log) -> bool {
         let new = log.sealed.iter().filter(|segment| segment.end_offset > self.taken);
         self.files.extend(new.flat_map(files_of));
@@ -130,7 +131,7 @@ impl Relocation {
         core::mem::replace(&mut self.taken, end) < end
     }
 
-    /// Nothing more will be taken in: the copy becomes durable, and gets the name of the log.
+    /// Queues the final steps, which make the copy durable and give it the log's name.
     pub fn finish(&mut self, log: &Log) {
         let (from, to) = (self.parent.join(&self.name), self.parent.join(log.name()));
         self.steps.extend([
@@ -140,7 +141,7 @@ impl Relocation {
         ]);
     }
 
-    /// What it wants next; `None` when everything taken in is copied.
+    /// The next disk request; `None` when everything queued has been copied.
     pub fn ask(&mut self) -> Option<DiskOp> {
         let (asked, op) = if let Some(op) = self.steps.pop_front() {
             if let DiskOp::Rename { to, .. } = &op {
@@ -172,10 +173,11 @@ impl Relocation {
         (Asked::Read, DiskOp::Read { file: open.source.clone(), position, len: PIECE_BYTES })
     }
 
-    /// Takes the disk's answer.
+    /// Handles the result of a disk request.
     ///
     /// # Errors
-    /// It cannot go on.
+    ///
+    /// The copy cannot continue.
     pub fn completed(&mut self, result: DiskResult) -> Result<(), RelocationError> {
         let done = match result {
             Ok(done) => done,
@@ -247,11 +249,11 @@ impl Open {
     }
 }
 
-/// The log file comes last: with it the segment counts as copied.
+/// The files of a segment. The log file comes last, because copying it marks the segment as copied.
 fn files_of(segment: &SealedSegment) -> impl Iterator<Item = Wanted> + use<> {
     let SealedSegment { base_offset: base, end_offset: end, size, .. } = *segment;
     let other = |(base, kind)| Wanted { name: file_name(base, kind), log: None };
-    // The producers' state is named after the segment that begins with it.
+    // A producer snapshot is named after the base offset of the next segment.
     let others = [
         (base, INDEXES[0]),
         (base, INDEXES[1]),
@@ -263,32 +265,33 @@ fn files_of(segment: &SealedSegment) -> impl Iterator<Item = Wanted> + use<> {
 }
 
 impl Log {
-    /// The name of its directory.
+    /// The name of the log's directory.
     pub fn name(&self) -> &str {
         self.directory.rsplit('/').next().unwrap_or_default()
     }
 
-    /// Bytes that are in no sealed segment.
+    /// Bytes in segments that are not yet sealed.
     pub fn unsealed_bytes(&self) -> u64 {
         let sealing: u64 = self.sealing.iter().map(|sealing| sealing.size.get()).sum();
         sealing + self.active.as_ref().map_or(0, |active| active.size.get())
     }
 
-    /// Whether a segment is on its way to being sealed.
+    /// Whether a segment is being sealed.
     pub fn is_sealing(&self) -> bool {
         !self.sealing.is_empty()
     }
 
-    /// Whether everything is in sealed segments, and no file is written to.
+    /// Whether all data is in sealed segments and no file is being written.
     pub fn is_sealed_whole(&self) -> bool {
         let is_unused = |active: &Active| active.size == Position::ZERO && active.writer.is_quiet();
         self.sealing.is_empty() && self.active.as_ref().is_none_or(is_unused)
     }
 
-    /// Goes on in the log directory `parent`, which has a durable copy of everything.
+    /// Switches to the log directory `parent`, which has a complete, durable copy.
     ///
     /// # Panics
-    /// When not all of it is sealed.
+    ///
+    /// If any data is not sealed.
     pub fn relocate(&mut self, parent: &LogDirectory) {
         assert!(self.is_sealed_whole(), "only what is sealed was copied");
         self.directory = parent.path.join(self.name());
@@ -299,7 +302,7 @@ impl Log {
             let serial = self.take_serial();
             self.active = Some(Active::new(base, serial));
         }
-        // What was still to be removed goes with the old directory.
+        // Files awaiting removal are deleted with the old directory.
         self.removals.forget();
         self.sealed.iter_mut().for_each(SealedSegment::let_go);
         self.layout += 1;

@@ -1,10 +1,10 @@
-//! What a log no longer has to keep, and how it goes: the log start offset moves, and when that is
-//! durable the files of the segments before it are removed, one after the other.
+//! Retention of a log. The log start offset advances, and once that is durable, the files of
+//! earlier segments are removed one at a time.
 //!
-//! Age is that of a segment's largest timestamp. A segment without timestamps goes with the one that
-//! follows it, which is younger; Kafka takes the time at which the file was last written, which a
-//! copy or a restore changes. There is no `file.delete.delay.ms`: readers hold open files, whose
-//! bytes stay until they are let go.
+//! A segment's age is that of its largest timestamp. A segment without timestamps expires with the
+//! next, younger one. Kafka uses the file's modification time instead, which a copy or restore
+//! changes. There is no `file.delete.delay.ms`: readers hold open files, which stay readable until
+//! closed.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -20,13 +20,13 @@ use crate::types::{Offset, Position, Timestamp};
 /// How much of a log is kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RetentionLimits {
-    /// A segment whose records are all older goes; none is never too old.
+    /// A segment expires once all its records are older than this. `None` means no limit.
     pub age_max: Option<Duration>,
-    /// As long as a log has more bytes without its first segment, that goes.
+    /// The first segment expires as long as the log has at least this many bytes without it.
     pub bytes_max: Option<u64>,
 }
 
-/// What has to be known of a segment before it can be judged.
+/// Information about a segment that must be loaded before the segment can be evaluated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Lack {
     /// Its time index.
@@ -37,24 +37,24 @@ pub enum Lack {
     First(Offset),
 }
 
-/// What can go.
+/// The result of a retention check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Expired {
-    /// The log start offset may move here; it never goes back.
+    /// The new log start offset. Never below the current one.
     pub start_offset: Offset,
-    /// The active segment has to be ended, because all of it can go.
+    /// Set if the whole active segment has expired, so it must be sealed.
     pub with_active: bool,
-    /// More might go, if this was known.
+    /// Missing information that might let more segments expire.
     pub lack: Option<Lack>,
 }
 
-/// What a log has lost since the start, as it should.
+/// Totals removed by retention and compaction since startup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Removed {
-    /// Segments before the log start.
+    /// Segments removed before the log start offset.
     pub segments: u64,
     pub bytes: u64,
-    /// Bytes that compaction has left out of the segments that stayed.
+    /// Bytes removed by compaction.
     pub compacted_bytes: u64,
 }
 
@@ -73,7 +73,7 @@ impl Removals {
         self.durable_start = self.durable_start.max(start);
     }
 
-    /// A log that begins anew may begin below its earlier start.
+    /// A log that is reset may restart below its earlier start offset.
     pub(super) fn lower_start(&mut self, start: Offset) {
         self.durable_start = self.durable_start.min(start);
     }
@@ -82,14 +82,14 @@ impl Removals {
         self.under_way = false;
     }
 
-    /// Nothing that waits has to be removed any more.
+    /// Cancels all pending removals.
     pub(super) fn forget(&mut self) {
         self.waiting.clear();
         self.under_way = false;
     }
 }
 
-/// A segment as retention sees it; `largest` is unknown, none, or a timestamp.
+/// A segment as input to retention. `largest` is an error while the timestamp is not loaded.
 struct Candidate {
     end_offset: Offset,
     bytes: u64,
@@ -104,21 +104,23 @@ impl Candidate {
 }
 
 impl SealedSegment {
-    /// Its largest timestamp, if it has one. Before `horizon` it is that of the batches themselves.
+    /// The segment's largest timestamp, if any. A timestamp before `horizon` is returned only once
+    /// it is verified against the batches.
     ///
     /// # Errors
-    /// What has to be known first.
+    ///
+    /// Names the information that must be loaded first.
     pub fn largest_timestamp(&self, horizon: Option<Timestamp>) -> Result<Option<Timestamp>, Lack> {
         let largest = self.largest.ok_or(Lack::Times(self.base_offset))?;
         let timestamp = largest.map(|(timestamp, _)| timestamp);
-        // That it is young enough, an index can tell, even if it lost entries.
+        // Even an index that lost entries can prove that the segment is young enough.
         let young = timestamp.is_some_and(|timestamp| Some(timestamp) >= horizon);
         if young || self.is_verified { Ok(timestamp) } else { Err(Lack::Batches(self.base_offset)) }
     }
 }
 
 impl Log {
-    /// The first batch of a sealed segment has been read.
+    /// Records the timestamp read from the first batch of a sealed segment.
     pub fn set_first_timestamp(&mut self, base: Offset, first: Option<Timestamp>) {
         let at = self.sealed.binary_search_by_key(&base, |segment| segment.base_offset);
         if let Some(segment) = at.ok().and_then(|at| self.sealed.get_mut(at)) {
@@ -126,7 +128,8 @@ impl Log {
         }
     }
 
-    /// What can go by these limits at the time `now`, below `visible`, the high watermark.
+    /// Finds the segments that have expired at `now`. Only segments below `visible`, the high
+    /// watermark, can expire.
     pub fn expired(&self, limits: &RetentionLimits, now: Timestamp, visible: Offset) -> Expired {
         let age_max = limits.age_max.and_then(|age| i64::try_from(age.as_millis()).ok());
         let horizon = age_max.map(|age| Timestamp::new(now.get().saturating_sub(age)));
@@ -164,15 +167,15 @@ impl Log {
         Expired { start_offset: start, with_active, lack }
     }
 
-    /// Where a scan of a sealed segment begins.
+    /// Starts a scan of the sealed segment at `base`.
     pub fn scan(&self, base: Offset) -> Option<super::SegmentScan> {
         let segment = self.sealed_segment(base)?;
         let path = segment.path(self.directory(), FileKind::Log);
         Some(super::SegmentScan::new(path, base, segment.size))
     }
 
-    /// A scan has seen all batches of a segment: their largest timestamp, and its batch's last
-    /// offset.
+    /// Records the result of a full scan: the segment's largest timestamp and the last offset of
+    /// its batch.
     pub fn verified(&mut self, base: Offset, largest: Option<(Timestamp, Offset)>) {
         let at = self.sealed.binary_search_by_key(&base, |segment| segment.base_offset);
         if let Some(segment) = at.ok().and_then(|at| self.sealed.get_mut(at)) {
@@ -181,17 +184,18 @@ impl Log {
         }
     }
 
-    /// Moves the log start offset. Files go when it is durable: [`Log::start_committed`].
+    /// Advances the log start offset. Files are removed after [`Log::start_committed`].
     ///
     /// # Panics
-    /// When it would go back, or behind the end.
+    ///
+    /// If `start` is below the log start offset or above the log end offset.
     pub fn advance_start(&mut self, start: Offset) {
         assert!((self.start_offset..=self.end_offset).contains(&start));
         self.start_offset = start;
     }
 
-    /// Ends the active segment: the next append starts another. One without a batch stays, as the next
-    /// would have the same base offset.
+    /// Seals the active segment; the next append starts a new one. An empty segment is kept,
+    /// because its successor would have the same base offset.
     pub fn end_active(&mut self, snapshot: Option<Vec<u8>>, queue: &mut DiskQueue<'_>) {
         let has_batches = |active: &mut Active| active.size > Position::ZERO;
         let Some(active) = self.active.take_if(has_batches) else { return };
@@ -201,18 +205,19 @@ impl Log {
         self.pump(queue);
     }
 
-    /// The log start offset is durable: what lies before it can be removed.
+    /// Notes that the log start offset is durable, so earlier segments can be removed.
     pub fn start_committed(&mut self, start: Offset, queue: &mut DiskQueue<'_>) {
         self.removals.committed(start);
         self.remove_old(queue);
     }
 
-    /// What was removed since the start.
+    /// Totals removed since startup.
     pub fn removed(&self) -> Removed {
         self.removals.count
     }
 
-    /// Removes the next file of what lies before the durable log start offset.
+    /// Drops the segments before the durable log start offset, and queues the removal of the next
+    /// file.
     pub fn remove_old(&mut self, queue: &mut DiskQueue<'_>) {
         let durable = if planted(Bug::RemoveBeforeLogStart) {
             self.start_offset
@@ -311,7 +316,7 @@ mod tests {
         assert_eq!(visible.start_offset.get(), 20);
     }
 
-    /// An index that lost its last entries says that a segment is older than it is.
+    /// An index that lost its last entries makes a segment look older than it is.
     #[test]
     fn an_index_alone_decides_only_what_stays() {
         let mut one = segment(0, 10, Some(DAY));

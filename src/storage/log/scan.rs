@@ -1,15 +1,15 @@
-//! Reads a sealed segment from its start to its end, some whole batches at a time: for those who
-//! must see every batch and cannot rely on an index.
+//! Reads a sealed segment from start to end in runs of whole batches, for callers that must see
+//! every batch and cannot rely on an index.
 
 use super::{Place, ReadError};
 use crate::io::{DiskDone, DiskOp, DiskResult, FileHandle, FileName, MemoryRange, OpenMode};
 use crate::record::{Batches, BatchesEnd};
 use crate::types::{Offset, Position};
 
-/// Read at once, unless a batch is larger.
+/// Bytes per read, unless a batch is larger.
 const WINDOW_BYTES: usize = 256 << 10;
 
-/// A scan that has begun. It asks for one thing at a time.
+/// A scan in progress. It makes one disk request at a time.
 #[derive(Debug)]
 pub struct SegmentScan {
     path: FileName,
@@ -26,14 +26,14 @@ impl SegmentScan {
         Self { path, size, file: None, place, window_bytes: WINDOW_BYTES }
     }
 
-    /// Leaves out the batches before `position`.
+    /// Skips the batches before `position`.
     #[must_use]
     pub fn starting_at(mut self, position: Position) -> Self {
         self.place.position = position;
         self
     }
 
-    /// What to ask the disk for; `None` when every batch has been seen.
+    /// The next disk request; `None` once all batches have been read.
     pub fn ask(&self) -> Option<DiskOp> {
         let position = self.place.position.get();
         let left = usize::try_from(self.size.get() - position).unwrap_or(usize::MAX);
@@ -51,10 +51,12 @@ impl SegmentScan {
         })
     }
 
-    /// Takes the answer: the batches that follow those seen before, or none yet.
+    /// Handles a disk result. Returns the next batches, or `None` if another request is needed
+    /// first.
     ///
     /// # Errors
-    /// The segment cannot be read, or its bytes are no batches.
+    ///
+    /// The segment is unreadable or corrupt.
     pub fn completed(&mut self, result: DiskResult) -> Result<Option<MemoryRange>, ReadError> {
         let bytes = match result.map_err(ReadError::Disk)? {
             DiskDone::Opened { file, .. } => {
@@ -75,7 +77,7 @@ impl SegmentScan {
         }
         let Some(BatchesEnd::Partial { bytes_needed }) = end else { return corrupt };
         let fits = bytes_needed as u64 <= self.size.get() - self.place.position.get();
-        // A file that is shorter than it was would be asked for the same for ever.
+        // A file that is shorter than expected would otherwise be read again forever.
         if !fits || bytes_needed <= self.window_bytes && self.window_bytes > WINDOW_BYTES {
             return corrupt;
         }
@@ -113,7 +115,7 @@ mod tests {
         }
     }
 
-    /// All batches of a file that reads as `bytes`, whatever its length should be.
+    /// Counts the batches of a file with the content `bytes` and the expected length `size`.
     fn scan(bytes: &[u8], size: u64) -> Result<usize, ReadError> {
         let path = FileName::new("/data/a-0/0.log");
         let mut scan = SegmentScan::new(path, Offset::ZERO, Position::new(size));

@@ -1,5 +1,5 @@
-//! Checks the batches of a log as the device has them, and overwrites damaged ones with another replica's
-//! copy. A repair moves no batch, so indexes and readers are not affected.
+//! Checks a log's batches as stored on the device, and overwrites damaged ones with another
+//! replica's copy. A repair moves no batch, so indexes and readers are not affected.
 
 use super::patch::{self, SegmentRest};
 use super::segment::{FileKind, file_name};
@@ -12,7 +12,7 @@ use crate::planted::{Bug, planted};
 use crate::record::{Batch, Batches, BatchesEnd};
 use crate::types::{Offset, Position};
 
-/// Read at once, unless a batch is larger.
+/// Bytes per read, unless a batch is larger.
 const WINDOW_BYTES: u64 = 256 << 10;
 
 /// The replica that is checked.
@@ -24,18 +24,19 @@ pub struct ScrubTarget<'a> {
     pub end: Offset,
     /// Compaction may have removed records below this offset.
     pub compacted_end: Offset,
-    /// A longer batch has a damaged length.
+    /// A batch length above this is treated as damage.
     pub batch_bytes_max: u64,
 }
 
-/// What a scrub needs next.
+/// The next action that a scrub needs from its driver.
 #[derive(Debug)]
 pub enum ScrubWant {
-    /// The result goes to [`LogScrub::completed`].
+    /// Run this request and pass the result to [`LogScrub::completed`].
     Disk(DiskOp),
-    /// Another replica's batches from [`LogScrub::offset`] on go to [`LogScrub::copied`].
+    /// Fetch another replica's batches from [`LogScrub::offset`] on and pass them to
+    /// [`LogScrub::copied`].
     Copy,
-    /// The damage stays. The next segment, if there is one, begins at this offset.
+    /// The damage cannot be repaired. Carries the base offset of the next segment, if any.
     GiveUp(Option<Offset>),
     Done,
 }
@@ -53,23 +54,26 @@ enum ScrubStage {
     Unrepaired,
 }
 
-/// A scrub of one log. It asks for one thing at a time, and nothing while the log is claimed.
+/// A scrub of one log. It makes one request at a time, and none while the log is claimed.
 #[derive(Debug, Default)]
 pub struct LogScrub {
     stage: ScrubStage,
     layout: u64,
     file: Option<FileHandle>,
-    /// The next batch, and the offset after the one before it.
+    /// Place of the next batch. `offset` is the offset after the previous batch.
     place: Place,
     offset: Offset,
-    /// Set until the batch that an index entry points to has confirmed it. `offset` is then its last one.
+    /// Set until the batch at an index entry has been verified. Meanwhile `offset` is its expected
+    /// last offset.
     is_from_index: bool,
-    /// The same two for the previous batch, if a gap precedes it. No checksum covers its offset.
+    /// Position and `offset` of the previous batch, if a gap precedes it. That batch may be the
+    /// damaged one, since no checksum covers its base offset.
     before_gap: Option<(Position, Offset)>,
     window_bytes: u64,
     /// The end of the bytes that the read in flight takes from the file.
     read_end: Position,
-    /// After a read error the window is read block by block: the blocks so far, unreadable ones as zeros.
+    /// The blocks read so far while a read error is retried block by block. Unreadable blocks are
+    /// zeros.
     salvaged: Option<Vec<u8>>,
 }
 
@@ -87,7 +91,7 @@ impl LogScrub {
         self.place
     }
 
-    /// Whether it can be dropped, and begun again at its offset, without a loss of work.
+    /// Whether the scrub can be dropped and restarted at its offset without losing work.
     pub fn is_between_windows(&self) -> bool {
         matches!(self.stage, ScrubStage::Checking)
             && self.salvaged.is_none()
@@ -95,7 +99,8 @@ impl LogScrub {
             && !self.is_from_index
     }
 
-    /// Positions and open files mean nothing once the log's files have changed.
+    /// Restarts at the current offset if the log's files have changed, which invalidates positions
+    /// and open files.
     fn follow_layout(&mut self, log: &Log) {
         let is_stale = self.layout != log.layout || log.is_claimed;
         if is_stale && !matches!(self.stage, ScrubStage::Syncing) {
@@ -126,7 +131,7 @@ impl LogScrub {
                 DiskOp::Write { file, position: at.get(), bytes: bytes.clone() }
             }
             (ScrubStage::Syncing, Some(file)) => DiskOp::Sync { file },
-            // The page cache would hide what the device has.
+            // Direct I/O, because the page cache would hide damage on the device.
             (_, None) => open(OpenMode::Direct),
             (_, Some(file)) => self.read(log, file),
         })
@@ -146,7 +151,8 @@ impl LogScrub {
         DiskOp::Read { file, position, len }
     }
 
-    /// Moves to the next batch that a file has. Returns what it needs instead of a read.
+    /// Moves to the next batch that is stored in a file. Returns an action if the next step is not
+    /// a read of that batch.
     fn seek(&mut self, target: &ScrubTarget<'_>) -> Option<ScrubWant> {
         let log = &*target.log;
         if matches!(self.stage, ScrubStage::Locating) {
@@ -188,9 +194,10 @@ impl LogScrub {
         self.place.position.plus(self.window_bytes.max(WINDOW_BYTES)).min(size)
     }
 
-    /// Takes the disk's answer. Returns whether a repair has become durable.
+    /// Handles a disk result. Returns whether a repair has become durable.
     ///
     /// # Errors
+    ///
     /// A repair could not be written or synced.
     pub fn completed(
         &mut self,
@@ -248,7 +255,7 @@ impl LogScrub {
             salvaged.as_deref().unwrap_or(read).get(stored).unwrap_or_default().to_vec();
         let rest = (self.window_end(log).get() - self.read_end.get()) as usize;
         if rest > 0 && !bytes.is_empty() {
-            // The file has grown meanwhile if the tail lacks the rest: the window is read again.
+            // If the tail lacks the rest, the file has grown meanwhile: read the window again.
             let place = Place { position: self.read_end, ..self.place };
             let Some(rest) = log.in_memory(place, rest) else { return };
             bytes.extend(rest);
@@ -329,7 +336,7 @@ impl LogScrub {
         }
     }
 
-    /// Takes another replica's batches; none if no replica has answered.
+    /// Supplies another replica's batches. `batches` is empty if no replica responded.
     pub fn copied(&mut self, batches: &[u8]) {
         self.window_bytes = batches.len() as u64;
         self.stage = match batches {
@@ -338,7 +345,8 @@ impl LogScrub {
         };
     }
 
-    /// A write of a part of an unreadable block would fail, since the kernel reads the rest first.
+    /// Plans the repair of `own` from `copy`. After a read error only whole blocks are written: a
+    /// partial write would fail, since the kernel reads the rest of the block first.
     fn compare(
         &mut self,
         target: &ScrubTarget<'_>,

@@ -1,4 +1,4 @@
-//! The names of a segment's files, and what is known of a segment that is complete.
+//! Segment file names, and the state of a sealed segment.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ pub enum FileKind {
     TimeIndex,
     /// The aborted transactions.
     TransactionIndex,
-    /// The producers at the segment's start.
+    /// The producer state at the segment's start.
     ProducerSnapshot,
 }
 
@@ -41,11 +41,11 @@ impl FileKind {
     }
 }
 
-/// Files that go with a log file, and that compaction writes again with it.
+/// The indexes that compaction rewrites along with a log file.
 pub(super) const INDEXES: [FileKind; 2] = [FileKind::OffsetIndex, FileKind::TimeIndex];
 
-/// Indexes that go when compaction replaces their log file. It removes all aborted records, so the new
-/// segment has no transaction index.
+/// The indexes removed when compaction replaces their log file. Compaction drops all aborted
+/// records, so the new segment has no transaction index.
 pub(super) const REPLACED_INDEXES: [FileKind; 3] =
     [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex];
 
@@ -54,7 +54,7 @@ pub(super) const INDEX_BYTES_MAX: u64 = i32::MAX as u64;
 
 /// Kafka's suffix of files that compaction writes.
 pub(super) const CLEANED_SUFFIX: &str = ".cleaned";
-/// Kafka's suffix of files that are about to take the place of others.
+/// Kafka's suffix of complete files that are about to replace others.
 pub(super) const SWAP_SUFFIX: &str = ".swap";
 /// Kafka's suffix of files that it deletes later.
 pub(super) const DELETED_SUFFIX: &str = ".deleted";
@@ -64,17 +64,17 @@ pub fn file_name(base: Offset, kind: FileKind) -> String {
     format!("{:020}.{}", base.get(), kind.suffix())
 }
 
-/// What a file is called while compaction writes it.
+/// The name of a file while compaction writes it.
 pub(super) fn cleaned_name(base: Offset, kind: FileKind) -> String {
     file_name(base, kind) + CLEANED_SUFFIX
 }
 
-/// What a file is called that compaction has written, and that has yet to take its place.
+/// The name of a complete compacted file before it is swapped in.
 pub(super) fn swap_name(base: Offset, kind: FileKind) -> String {
     file_name(base, kind) + SWAP_SUFFIX
 }
 
-/// The segment and kind that a file name stands for, if it is one of a segment.
+/// Parses a segment file name into base offset and kind.
 pub fn parse_file_name(name: &str) -> Option<(Offset, FileKind)> {
     let (digits, suffix) = name.split_once('.')?;
     let kind = FileKind::ALL.into_iter().find(|kind| kind.suffix() == suffix)?;
@@ -82,31 +82,30 @@ pub fn parse_file_name(name: &str) -> Option<(Offset, FileKind)> {
     plain.then(|| digits.parse().ok().map(|base| (Offset::new(base), kind)))?
 }
 
-/// A segment that will not be appended to, wholly on disk under all its names.
+/// A segment that takes no more appends, and whose files and names are durable.
 #[derive(Clone, Debug)]
 pub struct SealedSegment {
-    /// The offset it starts at.
     pub base_offset: Offset,
-    /// The offset behind its last record: where the next segment starts.
+    /// The offset at which the next segment starts.
     pub end_offset: Offset,
     /// The length of its log file.
     pub size: Position,
-    /// The file, opened for reading through the page cache, once somebody reads.
+    /// The log file, opened for buffered reads on first use.
     pub file: Option<FileHandle>,
-    /// The offset index, once somebody searches.
+    /// The offset index, loaded on first use.
     pub offsets: Option<Arc<OffsetIndex>>,
-    /// The time index, once somebody searches by time.
+    /// The time index, loaded on first use.
     pub times: Option<Arc<TimeIndex>>,
-    /// The transaction index; `None` while a file has it that has not been read.
+    /// The transaction index; `None` if its file exists but is not loaded.
     pub aborted: Option<Vec<AbortedTransaction>>,
-    /// What the time index says last; `None` until it has been read.
+    /// The last entry of the time index; `None` until loaded.
     pub largest: Option<Option<(Timestamp, Offset)>>,
     /// The first batch's largest timestamp; `None` until that has been read.
     pub first_timestamp: Option<Option<Timestamp>>,
-    /// The largest timestamp is that of the batches themselves: an index that lost entries does not
-    /// decide what is deleted.
+    /// Set if `largest` comes from the batches themselves. Retention requires that, since an index
+    /// may have lost entries.
     pub is_verified: bool,
-    /// Its files do not have their names yet: the open file has to be kept.
+    /// Set while the files lack their final names, so the open file must be kept.
     pub is_pinned: bool,
 }
 
@@ -128,7 +127,7 @@ impl SealedSegment {
         }
     }
 
-    /// Gives up its file and indexes; the next read brings them back, by the names on the disk.
+    /// Drops the open file and the indexes. The next read reloads them by name.
     pub(super) fn let_go(&mut self) {
         self.is_pinned = false;
         self.file = None;

@@ -1,9 +1,9 @@
-//! Compares a partition's files with its checkpoint and the write-ahead log, and changes nothing. Recovery
-//! cuts off whatever those two do not account for, so a start first has to know that this is only the torn
-//! tail of its own previous run.
+//! Read-only comparison of a partition's files with its checkpoint and the write-ahead log.
+//! Recovery truncates all data that those two do not account for, so startup must first verify that
+//! such data is only the torn tail of the previous run.
 //!
-//! Only a whole batch with a valid checksum counts as evidence. A crash leaves such batches after the log
-//! end too, but they continue the log without a gap: see [`Log::pump`](super::Log::pump).
+//! Only a whole batch with a valid checksum counts as evidence. A crash also leaves such batches
+//! after the log end, but they continue the log without a gap: see [`Log::pump`](super::Log::pump).
 
 use core::fmt;
 use std::collections::{BTreeMap, VecDeque};
@@ -19,10 +19,10 @@ use crate::types::{Offset, Position, Timestamp, Uuid};
 
 /// The operator creates this file in a partition's directory to give the partition up.
 pub const SET_ASIDE_MARKER: &str = "set-aside";
-/// `partition.metadata` has two short lines.
+/// Size limit for `partition.metadata`, which has two short lines.
 pub const METADATA_BYTES_MAX: u64 = 1 << 10;
 const WINDOW_BYTES: usize = 256 << 10;
-/// A greater length in a header is taken for damage.
+/// A batch length above this is treated as damage.
 const BATCH_BYTES_MAX: usize = 128 << 20;
 
 /// The topic id in the content of a `partition.metadata`.
@@ -31,7 +31,7 @@ pub fn topic_id_in(bytes: &[u8]) -> Option<Uuid> {
     text.lines().find_map(|line| line.strip_prefix("topic_id: "))?.trim().parse().ok()
 }
 
-/// What the broker itself may have left after the log end.
+/// The data that this broker's previous run may have left after the log end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Leftovers {
     Nothing,
@@ -46,7 +46,7 @@ pub enum Leftovers {
 pub enum Misfit {
     /// The checkpoint relies on bytes up to this place.
     Lost(Place),
-    /// The segment at this offset has other batches than were written to it.
+    /// The segment at this offset has different batches than the broker wrote.
     Replaced(Offset),
     /// The log ends at this place, and the segment has batches after it.
     Extended(Place),
@@ -105,7 +105,7 @@ struct Walk {
     window_bytes: usize,
 }
 
-/// The machine. It asks for one thing at a time, and only reads.
+/// State machine of a survey. It only reads, one request at a time.
 #[derive(Debug)]
 pub struct LogSurvey {
     directory: FileName,
@@ -134,7 +134,7 @@ pub struct LogSurvey {
 }
 
 impl LogSurvey {
-    /// `entries` are what the write-ahead logs have of the partition, in any order.
+    /// `entries` are the partition's replayed write-ahead log entries, in any order.
     pub fn new(
         (directory, topic): (FileName, Uuid),
         checkpoint: LogCheckpoint,
@@ -199,7 +199,8 @@ impl LogSurvey {
         })
     }
 
-    /// Takes the answer. A file that cannot be read is no evidence: recovery reports the failing disk.
+    /// Handles a disk result. An unreadable file is not evidence; recovery reports the failing
+    /// disk.
     pub fn completed(&mut self, result: DiskResult) {
         match (self.stage, result) {
             (SurveyStage::Listing, Ok(DiskDone::Listed(entries))) => self.listed(entries),
@@ -228,7 +229,7 @@ impl LogSurvey {
             }
             (SurveyStage::Walking, result) => {
                 let Some(Walk { place, .. }) = self.walks.pop_front() else { return };
-                // Another user has put the file there. Recovery could remove it all the same.
+                // Another user owns the file. Mark it as a stray, or recovery could remove it.
                 if matches!(result, Err(DiskError::Permission)) && place >= self.checkpoint.synced {
                     self.strays.push(place.segment_base_offset);
                 }
@@ -237,7 +238,7 @@ impl LogSurvey {
     }
 
     pub fn finding(self) -> Finding {
-        // Earlier releases kept the file of a deleted topic if a crash came before its directory's rename.
+        // Earlier releases kept a deleted topic's file after a crash before the directory's rename.
         let other = self.found_topic.filter(|_| !self.is_recognized);
         let is_stray = |name: &String| {
             parse_file_name(name).is_some_and(|(base, kind)| {
@@ -287,11 +288,12 @@ impl LogSurvey {
         }
     }
 
-    /// Takes the bytes at the current position; false when the segment needs no further look.
+    /// Checks the bytes at the current position. Returns false when the segment needs no more
+    /// reads.
     fn walk(&mut self, bytes: &[u8]) -> bool {
         let Walk { place, file_bytes, window_bytes, .. } = self.walks[0];
         let is_first = place.position == Position::ZERO;
-        // Most starts read no more than the first header.
+        // Most startups read only the first header.
         if let Some(header) = BatchHeader::decode(bytes).ok().filter(|_| is_first)
             && place < self.checkpoint.synced
             && self.is_named_timestamp(header.max_timestamp)
@@ -321,7 +323,7 @@ impl LogSurvey {
             && place.position.get() + bytes_needed as u64 <= file_bytes
     }
 
-    /// Judges a valid batch; false if it shows that the segment is not the broker's.
+    /// Checks a valid batch. Returns false if it proves that this broker did not write the segment.
     fn take(&mut self, batch: &Batch<'_>, at: Place, after: Place) -> bool {
         let (header, base, synced) =
             (batch.header(), at.segment_base_offset, self.checkpoint.synced);
@@ -353,7 +355,8 @@ impl LogSurvey {
         !is_replaced && !is_extended
     }
 
-    /// Chooses the next batch to look at, given that one ends at `after`; false if there is none.
+    /// Chooses the next batch to check after the one that ends at `after`. Returns false if there
+    /// is none.
     fn go_on(&mut self, after: Place) -> bool {
         let synced = self.checkpoint.synced;
         let searches =
@@ -382,7 +385,7 @@ impl LogSurvey {
         self.has_timestamps && self.checkpoint.first_timestamp.is_some() && !self.is_recognized
     }
 
-    /// Whether the write-ahead log has other bytes for this place.
+    /// Whether the write-ahead log has different bytes for this place.
     fn contradicts(&self, at: Place, bytes: &[u8]) -> bool {
         let end = Place { position: at.position.plus(bytes.len() as u64), ..at };
         self.logged.range(at..end).any(|(place, logged)| {

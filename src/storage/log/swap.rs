@@ -1,5 +1,5 @@
-//! What a compaction that did not end has left in a partition's directory, and how a start puts it
-//! right: what was being written is removed, and what was whole takes its place.
+//! Cleans up after an interrupted compaction at startup: removes incomplete files and swaps in
+//! complete ones.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -14,17 +14,17 @@ use crate::planted::{Bug, planted};
 use crate::record::Batches;
 use crate::types::{CollectTree as _, Offset, Position};
 
-/// A segment whose files have yet to take their names.
+/// A complete compacted segment whose files still have `.swap` names.
 #[derive(Debug)]
 struct Whole {
     base: Offset,
     scan: SegmentScan,
-    /// The offset behind its last batch: segments that begin before it are among those that it
-    /// replaces. Those behind hold nothing but what is out of date, and go with the next compaction.
+    /// The offset after its last batch. It replaces the segments that begin before this offset.
+    /// Later segments of its group hold only superseded records, which the next compaction removes.
     end: Offset,
 }
 
-/// The machine. It asks for one thing at a time.
+/// State machine of the cleanup. It makes one disk request at a time.
 #[derive(Debug)]
 pub(super) struct Swap {
     directory: FileName,
@@ -35,7 +35,7 @@ pub(super) struct Swap {
 }
 
 impl Swap {
-    /// The machine for a directory with these entries, if there is anything to do.
+    /// Plans the cleanup of a directory with these entries; `None` if there is nothing to do.
     pub(super) fn of(directory: &FileName, entries: &[DirectoryEntry]) -> Option<Self> {
         let names: BTreeSet<String> = entries.iter().map(|entry| entry.name.clone()).collect_tree();
         let mut swap = Self {
@@ -55,7 +55,7 @@ impl Swap {
                     swap.whole.push_back(Whole { base, scan, end: base });
                 }
                 Some((base, _)) if swap.has(&swap_name(base, FileKind::Log)) => {}
-                // An index whose log file has its name already, or never got as far.
+                // An index whose log file already has its final name, or never got a `.swap` name.
                 Some(_) => unfinished.push(&entry.name),
                 None => {
                     let suffixes = [CLEANED_SUFFIX, DELETED_SUFFIX];
@@ -79,7 +79,7 @@ impl Swap {
         self.names.contains(name)
     }
 
-    /// What to ask the disk for; `None` when everything is done.
+    /// The next disk request; `None` when the cleanup is done.
     pub(super) fn ask(&mut self) -> Option<DiskOp> {
         if let Some(op) = self.steps.pop_front() {
             return Some(op);
@@ -94,8 +94,8 @@ impl Swap {
         self.steps.pop_front()
     }
 
-    /// The same order as when compaction does it: the old files go, for good, before the new log
-    /// file takes its name.
+    /// Uses the same order as compaction: the old files are durably removed before the new log file
+    /// gets its final name.
     fn steps_for(&self, base: Offset, end: Offset) -> VecDeque<DiskOp> {
         let path = |name: &str| self.directory.join(name);
         let sync = || DiskOp::SyncDirectory { path: self.directory.clone() };
@@ -118,10 +118,11 @@ impl Swap {
         steps
     }
 
-    /// Takes the answer.
+    /// Handles a disk result.
     ///
     /// # Errors
-    /// The segment that should take its place cannot be read, or the disk failed.
+    ///
+    /// The compacted segment cannot be read, or the disk failed.
     pub(super) fn completed(&mut self, result: DiskResult) -> Result<(), RecoveryError> {
         if !std::mem::take(&mut self.is_scanning) {
             return match result {
@@ -138,15 +139,16 @@ impl Swap {
 }
 
 impl Log {
-    /// The segments that compaction may look at: complete and below the durable checkpoint.
+    /// The segments that may be compacted: sealed, and before the durable checkpoint.
     pub fn compactable(&self) -> impl Iterator<Item = &SealedSegment> {
         self.sealed.iter().filter(|segment| segment.base_offset < self.checkpointed)
     }
 
-    /// Puts one segment in place of some that follow each other.
+    /// Replaces the consecutive segments `old` with `new`.
     ///
     /// # Panics
-    /// When they are not there.
+    ///
+    /// If the log does not have those segments.
     pub fn replace(&mut self, old: &[Offset], new: SealedSegment, chunks: &mut super::Chunks) {
         let at = self.sealed.iter().position(|segment| segment.base_offset == old[0]);
         let at = at.expect("nothing else changes a log that is compacted");
@@ -154,24 +156,23 @@ impl Log {
         assert!(replaced.iter().map(|segment| &segment.base_offset).eq(old));
         let bytes: u64 = replaced.iter().map(|segment| segment.size.get()).sum();
         self.removals.count.compacted_bytes += bytes.saturating_sub(new.size.get());
-        // The one that was put in place before it has its names by now.
+        // The previous replacement has its final names by now, so it can be unpinned.
         at.checked_sub(1).into_iter().for_each(|before| self.sealed[before].let_go());
         self.sealed.insert(at, new);
         self.layout += 1;
-        // What memory still has of the old files stands at other places than in the new one. Memory is
-        // given up from its oldest end on.
+        // Positions in the tail refer to the old files, so evict their chunks, oldest first.
         while self.tail.first_segment().is_some_and(|base| old.last() >= Some(&base)) {
             assert!(self.evict(chunks), "what is sealed is durable");
         }
     }
 
-    /// Whether somebody compacts or copies the sealed segments.
+    /// Whether a compaction, move or truncation has exclusive use of the sealed segments.
     pub fn is_claimed(&self) -> bool {
         self.is_claimed
     }
 
-    /// A compaction or a copy begins: it alone changes the sealed segments. Or it has ended, and the
-    /// files of its segments have their names.
+    /// Claims or releases exclusive use of the sealed segments. On release, all segment files must
+    /// have their final names.
     pub fn claim(&mut self, is_claimed: bool) {
         self.is_claimed = is_claimed;
         if !is_claimed {
@@ -198,7 +199,7 @@ mod tests {
         names.iter().map(entry).collect()
     }
 
-    /// Everything that is asked for, with the directory left out.
+    /// All disk requests of the cleanup, with the directory stripped from the paths.
     fn asked(names: &[&str]) -> Vec<String> {
         let mut swap = Swap::of(&FileName::new("/d"), &entries(names));
         let mut asked = Vec::new();
@@ -248,7 +249,7 @@ mod tests {
             "sync".to_owned(),
         ];
         assert_eq!(asked(&[INDEX, &index, LOG, &swap]), steps);
-        // Without its index, it is walked.
+        // The swap also completes without the new index.
         let steps = [&steps[..3], &steps[4..]].concat();
         assert_eq!(asked(&[INDEX, LOG, &swap]), steps);
     }

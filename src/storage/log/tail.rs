@@ -1,5 +1,5 @@
-//! The newest bytes of a partition in memory: what is not in the segment yet, and as much of the
-//! rest as memory allows.
+//! The newest bytes of a partition in memory: all bytes not yet in a segment, and as many earlier
+//! ones as memory allows.
 
 use std::collections::VecDeque;
 
@@ -11,8 +11,7 @@ use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, HEADER_BYTES};
 use crate::types::{Offset, Position};
 
-/// The start of a batch is remembered when the last one remembered is this far behind: between
-/// two marks, headers are read.
+/// Minimum distance between marks of batch starts. Lookups scan the headers between two marks.
 const MARK_DISTANCE_BYTES: u64 = 512;
 
 /// A few ranges of memory, in order.
@@ -22,7 +21,7 @@ pub type Ranges = SmallVec<[MemoryRange; 4]>;
 #[derive(Debug)]
 struct Chunk {
     segment_base_offset: Offset,
-    /// The first byte's place in the segment: a whole block.
+    /// Position of the first byte in the segment. Block-aligned.
     position: Position,
     buffer: Buffer,
 }
@@ -44,9 +43,8 @@ struct Mark {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Found {
     pub(super) segment_base_offset: Offset,
-    /// Its place in that segment.
     pub(super) position: Position,
-    /// Its length in bytes.
+    /// Length of the batch.
     pub(super) bytes: usize,
 }
 
@@ -59,12 +57,12 @@ pub(super) struct Tail {
 }
 
 impl Tail {
-    /// The segment that the oldest memory is of.
+    /// Base offset of the segment of the oldest chunk.
     pub(super) fn first_segment(&self) -> Option<Offset> {
         self.chunks.front().map(|chunk| chunk.segment_base_offset)
     }
 
-    /// Where memory of a segment begins behind `position`.
+    /// Position of the segment's first chunk that begins after `position`.
     pub(super) fn start_behind(&self, segment: Offset, position: Position) -> Option<Position> {
         let key = (segment, position);
         let behind =
@@ -84,25 +82,25 @@ impl Tail {
         if bytes <= left { 0 } else { (bytes - left).next_multiple_of(self.size.bytes()) }
     }
 
-    /// Starts a segment: the next append goes to its position 0. The last chunk of the segment
-    /// before is filled up with zeros to a whole block, so that it can be written.
+    /// Starts a segment, so the next append goes to its position 0. The previous segment's last
+    /// block is padded with zeros so that it can be written.
     pub(super) fn start_segment(&mut self, base_offset: Offset, chunks: &mut Chunks) {
         self.end_segment();
         self.open_chunk(base_offset, Position::ZERO, chunks);
     }
 
-    /// Fills the last chunk up with zeros to a whole block: nothing follows it in its segment.
+    /// Pads the segment's last block with zeros. No more appends may follow in that segment.
     pub(super) fn end_segment(&mut self) {
         if let Some(last) = self.chunks.back_mut() {
             last.buffer.pad_to_block();
         }
     }
 
-    /// Starts in the middle of a segment, at a whole block, with the bytes that the block already
-    /// has; for recovery.
+    /// For recovery: starts at a block boundary within a segment, with the block's existing bytes.
     ///
     /// # Panics
-    /// When the tail is not empty.
+    ///
+    /// If the tail is not empty.
     pub(super) fn resume(
         &mut self,
         segment_base_offset: Offset,
@@ -142,7 +140,7 @@ impl Tail {
         self.copy(segment_base_offset, body, chunks) || filled_by_head
     }
 
-    /// Appends bytes that continue what is there and start no batch, for recovery.
+    /// For recovery: appends bytes that do not start a batch.
     pub(super) fn append_raw(&mut self, bytes: &[u8], chunks: &mut Chunks) {
         let base = self.chunks.back().expect("resumed before").segment_base_offset;
         self.copy(base, bytes, chunks);
@@ -158,7 +156,7 @@ impl Tail {
             if last.buffer.remaining() == 0 {
                 filled = true;
                 let position = last.end();
-                // What is filled at once takes no more memory in one chunk than in many, but one
+                // One large chunk takes no more memory than many small ones, and needs only one
                 // write.
                 let size = self.size.max(ChunkSize::filled_by(bytes.len()));
                 let buffer = chunks.take(size);
@@ -168,7 +166,7 @@ impl Tail {
         filled
     }
 
-    /// The end of the last full chunk of a segment: what can be written without waiting for more.
+    /// The end of a segment's last full chunk. Bytes before it are ready to be written.
     pub(super) fn full_chunks_end(&self, segment_base_offset: Offset) -> Option<Position> {
         let behind =
             self.chunks.partition_point(|chunk| chunk.segment_base_offset <= segment_base_offset);
@@ -176,18 +174,18 @@ impl Tail {
         (last.segment_base_offset == segment_base_offset).then_some(last.position)
     }
 
-    /// Sets the size of the chunks to come.
+    /// Sets the size of new chunks.
     pub(super) fn set_size(&mut self, size: ChunkSize) {
         self.size = size;
     }
 
-    /// The size of the chunks to come.
+    /// The size of new chunks.
     pub(super) fn size(&self) -> ChunkSize {
         self.size
     }
 
-    /// Drops the oldest chunk if all of it is in the segment and none of it will be appended to:
-    /// `synced(segment, position)` says whether everything before that place is durable there.
+    /// Drops the oldest chunk if it is durable in its segment and no longer appended to.
+    /// `synced(segment, position)` returns whether everything before that place is durable.
     pub(super) fn evict(
         &mut self,
         synced: impl Fn(Offset, Position) -> bool,
@@ -215,13 +213,13 @@ impl Tail {
         true
     }
 
-    /// Chunks that nothing is appended to any more.
+    /// Number of chunks that are no longer appended to.
     pub(super) fn full_chunks(&self) -> usize {
         self.chunks.len().saturating_sub(1)
     }
 
-    /// Moves what is not yet in the segment to a chunk of one block and gives the larger one up:
-    /// for a partition that has gone idle.
+    /// For an idle partition: evicts all durable chunks and moves the partial last block to a chunk
+    /// of the smallest size.
     pub(super) fn shrink(
         &mut self,
         synced: impl Fn(Offset, Position) -> bool,
@@ -247,7 +245,7 @@ impl Tail {
         chunks.give(only.buffer);
     }
 
-    /// Gives everything up.
+    /// Returns all chunks to the pool.
     pub(super) fn clear(&mut self, chunks: &mut Chunks) {
         self.marks.clear();
         for chunk in self.chunks.drain(..) {
@@ -272,13 +270,13 @@ impl Tail {
         }
     }
 
-    /// The place of the first batch that is known to begin at or behind `position` of a segment.
+    /// Position of the first marked batch at or after `position` in a segment.
     pub(super) fn first_batch(&self, segment: Offset, position: Position) -> Option<Position> {
         let mut marks = self.marks.iter().filter(|mark| mark.segment_base_offset == segment);
         marks.find(|mark| mark.position >= position).map(|mark| mark.position)
     }
 
-    /// The place of the last batch that is known to begin at or before `position` of a segment.
+    /// Position of the last marked batch at or before `position` in a segment.
     pub(super) fn last_batch(&self, segment: Offset, position: Position) -> Option<Position> {
         let key = (segment, position);
         let after = self.marks.partition_point(|it| (it.segment_base_offset, it.position) <= key);
@@ -286,7 +284,7 @@ impl Tail {
         (mark.segment_base_offset == segment).then_some(mark.position)
     }
 
-    /// The header of the batch that begins there.
+    /// The header of the batch that begins at `position`.
     pub(super) fn header(
         &self,
         segment_base_offset: Offset,
@@ -310,7 +308,8 @@ impl Tail {
         decode(bytes.first_chunk()?)
     }
 
-    /// The index of the last chunk that begins at or before a place; the number of chunks without one.
+    /// Index of the last chunk that begins at or before a place, or the number of chunks if there
+    /// is none.
     fn chunk_at(&self, segment_base_offset: Offset, position: Position) -> usize {
         let key = (segment_base_offset, position);
         let after =
@@ -318,7 +317,7 @@ impl Tail {
         after.checked_sub(1).unwrap_or(self.chunks.len())
     }
 
-    /// Up to `bytes` from `position` of a segment: fewer at the end of what was appended, none when
+    /// Up to `bytes` from `position` of a segment. Returns fewer at the log end, and none if
     /// `position` is not in memory.
     pub(super) fn ranges(
         &self,
@@ -329,7 +328,7 @@ impl Tail {
         self.ranges_from(segment_base_offset, position, bytes).collect()
     }
 
-    /// As [`Tail::ranges`], one by one.
+    /// Like [`Tail::ranges`], as an iterator.
     pub(super) fn ranges_from(
         &self,
         segment_base_offset: Offset,

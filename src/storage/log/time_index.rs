@@ -1,5 +1,5 @@
-//! The time index of a segment, in Kafka's format: the largest timestamp so far and the offset of
-//! the batch that has it. 12 bytes each, big-endian.
+//! The time index of a segment, in Kafka's format. An entry has the largest timestamp so far and
+//! the relative offset of its batch: 12 bytes, big-endian.
 
 use core::ops::Range;
 
@@ -14,8 +14,8 @@ pub struct TimeIndex {
 }
 
 impl TimeIndex {
-    /// Reads a file's content: the entries up to the first that cannot be one of this segment,
-    /// whose offsets end before `end_offset`.
+    /// Parses an index file up to the first entry that does not ascend or is not before
+    /// `end_offset`.
     pub fn parse(bytes: &[u8], base: Offset, end_offset: Offset) -> Self {
         let mut entries: Vec<(i64, u32)> = Vec::with_capacity(bytes.len() / ENTRY_BYTES);
         for entry in bytes.chunks_exact(ENTRY_BYTES) {
@@ -33,10 +33,11 @@ impl TimeIndex {
         Self { entries }
     }
 
-    /// Adds the largest timestamp so far, unless it is not above the last entry's.
+    /// Adds an entry for the largest timestamp so far, if it is above the last entry's.
     ///
     /// # Panics
-    /// When the offset is too far from the base.
+    ///
+    /// If the offset is too far from the base.
     pub fn push(&mut self, base: Offset, timestamp: Timestamp, offset: Offset) {
         let relative = u32::try_from(offset.get() - base.get()).expect("rolled before");
         let ascends = self
@@ -48,27 +49,25 @@ impl TimeIndex {
         }
     }
 
-    /// The number of entries.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// The bytes that the file has.
+    /// Size of the index file.
     pub fn bytes(&self) -> usize {
         self.entries.len() * ENTRY_BYTES
     }
 
-    /// How many entries are of offsets up to `relative`.
+    /// Number of entries with a relative offset up to `relative`, inclusive.
     pub fn count_to(&self, relative: u32) -> usize {
         self.entries.partition_point(|entry| entry.1 <= relative)
     }
 
-    /// Forgets the entries of offsets behind `relative`, or all.
+    /// Drops the entries after the offset `relative`, or all entries for `None`.
     pub fn keep_to(&mut self, relative: Option<u32>) {
         let kept = relative.map_or(0, |relative| self.count_to(relative));
         self.entries.truncate(kept);
@@ -78,7 +77,7 @@ impl TimeIndex {
         Self { entries: self.entries[..entries].to_vec() }
     }
 
-    /// A part of the file's content.
+    /// Encodes a range of entries in the file format.
     pub fn encode(&self, entries: Range<usize>) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(entries.len() * ENTRY_BYTES);
         for (timestamp, relative) in &self.entries[entries] {

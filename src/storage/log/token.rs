@@ -1,4 +1,4 @@
-//! What a log asked for, packed into the token of a disk request.
+//! The token that identifies a log's disk request.
 
 /// The step that a request belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -8,7 +8,7 @@ pub(super) enum Step {
     CreateDirectory,
     /// Open a segment for writing.
     Open,
-    /// Cut what may not be believed.
+    /// Truncate untrusted bytes.
     Cut,
     /// Reserve space.
     Reserve,
@@ -16,17 +16,17 @@ pub(super) enum Step {
     Write,
     /// Make blocks durable.
     Sync,
-    /// Cut a complete segment to its exact length.
+    /// Seal a segment: set and sync its length, then write its companion files.
     Finish,
-    /// Write an index or a snapshot.
+    /// Write `partition.metadata`.
     WriteFile,
-    /// Make a partition's names durable.
+    /// Sync the partition's directory.
     SyncNames,
-    /// Make the partition's own name durable.
+    /// Sync the parent of the partition's directory.
     SyncParent,
     /// Save a part of the active segment's indexes.
     SaveIndex,
-    /// Load something for a reader.
+    /// Load data for a read.
     Load,
     /// Remove a file of a segment before the log start.
     Remove,
@@ -51,13 +51,13 @@ const STEPS: [Step; 14] = [
     Step::SetAside,
 ];
 
-/// A step, the segment writer it concerns, and a number of its own.
+/// Identifies a request by step, segment writer and request number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Token {
     pub(super) step: Step,
-    /// Counts the segments of one log; 12 bits are far more than exist at one time.
+    /// Serial number of the segment writer. 12 bits suffice, since few writers exist at once.
     pub(super) serial: u16,
-    /// Tells requests of one step apart.
+    /// Distinguishes requests of the same step.
     pub(super) number: u16,
 }
 

@@ -6,9 +6,9 @@ use super::read::{Load, Step};
 use crate::planted::{Bug, planted};
 use crate::types::{Offset, ProducerId};
 
-/// A version, which is 0, and four numbers, big-endian.
+/// Size of an entry: a 16-bit version, which is 0, and four 64-bit numbers, big-endian.
 const ENTRY_BYTES: usize = 34;
-/// A segment ends with this many entries, which bounds the size of a checkpoint.
+/// A segment rolls at this number of entries, which bounds the size of a checkpoint.
 const SEGMENT_ENTRIES_MAX: usize = 4096;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,8 +21,8 @@ pub struct AbortedTransaction {
 }
 
 impl AbortedTransaction {
-    /// Reads an index file; `None` if it is damaged. Unlike the other indexes it is not a cache: without
-    /// an entry, consumers would take aborted records for committed ones.
+    /// Parses an index file; `None` if it is damaged. Unlike the other indexes it is not a cache:
+    /// without an entry, consumers would treat aborted records as committed.
     pub fn parse_index(bytes: &[u8]) -> Option<Vec<Self>> {
         let (entries, []) = bytes.as_chunks::<ENTRY_BYTES>() else { return None };
         let entries: Vec<Self> = entries.iter().map(Self::parse).collect::<Option<_>>()?;
@@ -67,7 +67,7 @@ pub(super) fn from(entries: &[AbortedTransaction], offset: Offset) -> &[AbortedT
 /// Collects the aborted transactions that overlap a range of offsets, one index at a time.
 #[derive(Debug, Default)]
 pub(super) struct AbortedSearch {
-    /// Markers before this offset have been looked at.
+    /// Markers before this offset have been searched.
     searched: Offset,
     pub(super) found: Vec<AbortedTransaction>,
 }
@@ -112,18 +112,20 @@ impl Log {
         self.aborted.push(aborted);
     }
 
-    /// The transactions aborted from `base` on, as far as no sealed segment's file has them.
+    /// The aborted transactions with markers from `base` on that are not yet in a sealed segment's
+    /// index.
     pub fn recently_aborted(&self, base: Offset) -> &[AbortedTransaction] {
         from(&self.aborted, base)
     }
 
-    /// The segments whose index files have all other aborted transactions.
+    /// Base offsets of the sealed segments that have a transaction index.
     pub fn transaction_indexes(&self) -> Vec<Offset> {
         let indexed = self.sealed.iter().filter(|segment| segment.has_aborted());
         indexed.map(|segment| segment.base_offset).collect()
     }
 
-    /// Takes over what a checkpoint and the write-ahead log know, before the recovered log writes anything.
+    /// Restores the aborted transactions from the checkpoint and the write-ahead log. Call it
+    /// before the recovered log writes anything.
     pub fn restore_aborted(&mut self, aborted: Vec<AbortedTransaction>) {
         self.aborted = aborted;
         for sealing in &mut self.sealing {

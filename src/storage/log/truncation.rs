@@ -1,5 +1,6 @@
-//! Cutting the end off a log whose segments are all sealed. The segment with the cut is never written again
-//! in this run, because its pages may be on their way to a socket: the next append begins a new one.
+//! Truncates a log whose segments are all sealed. The segment with the cut is never written again
+//! in this run, because its pages may be in flight to a socket. The next append begins a new
+//! segment.
 
 use std::collections::VecDeque;
 
@@ -77,10 +78,11 @@ impl Log {
         Some(KeptBatches { base, end_offset: mark.offset, size, indexer, aborted })
     }
 
-    /// Cuts the log in memory. Until [`Log::shortened`], checkpoints name the cut as the end of what is
-    /// synced, so that a restart ignores the rest of the files.
+    /// Truncates the log in memory. Until [`Log::shortened`], checkpoints record the cut as the
+    /// synced place, so that a restart ignores the rest of the files.
     ///
     /// # Panics
+    ///
     /// If a segment is not sealed.
     pub fn truncate(
         &mut self,
@@ -125,10 +127,11 @@ impl Log {
         Shortening { directory: self.directory.clone(), cut, steps, file: None, removes_all: false }
     }
 
-    /// Drops all segments in memory; the log goes on at `start`. A restart takes the files that are left
-    /// for segments before the log start offset, or for unsynced ones.
+    /// Drops all segments in memory and restarts the log at `start`. Recovery treats any remaining
+    /// files as segments before the log start offset, or as unsynced ones.
     ///
     /// # Panics
+    ///
     /// If a segment is not sealed.
     pub fn begin_anew(&mut self, start: Offset, chunks: &mut Chunks) -> Shortening {
         self.start_offset = start;
@@ -141,7 +144,7 @@ impl Log {
         shortening
     }
 
-    /// The files end at the cut, durably.
+    /// Notes that the files now durably end at the cut.
     pub fn shortened(&mut self) {
         self.stopped =
             Some(Place { segment_base_offset: self.end_offset, position: Position::ZERO });
@@ -192,7 +195,8 @@ impl Shortening {
         })
     }
 
-    /// Whether the request may be made again if it found no space or descriptor. A sync never is.
+    /// Whether the request may be retried after it ran out of space or file descriptors. A sync is
+    /// never retried.
     pub fn may_repeat(&self) -> bool {
         !matches!(self.steps.front(), Some(FileStep::Sync | FileStep::SyncNames))
     }

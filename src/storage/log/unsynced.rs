@@ -1,17 +1,17 @@
-//! What of a log is in memory and not in its segments for good: all that has to be kept elsewhere when
-//! its directory can be written no more.
+//! The bytes of a log that are not yet durable in its segments. They must be archived elsewhere
+//! when its directory goes offline.
 
 use super::tail::Ranges;
 use super::{Log, Place};
 use crate::types::{Offset, Position};
 
-/// Bytes that follow each other in a segment.
+/// A contiguous range of a segment.
 #[derive(Clone, Debug)]
 pub struct Unsynced {
-    /// Where they stand.
     pub place: Place,
     pub bytes: Ranges,
-    /// Whether they are one whole batch; else the end of one, or some of which only that is known.
+    /// True for one whole batch. False for the end of a batch, or for bytes whose batch boundaries
+    /// are unknown.
     pub is_batch: bool,
 }
 
@@ -43,7 +43,7 @@ impl Log {
             let place = Place { segment_base_offset: base, position: from };
             all.push(Unsynced { place, bytes, is_batch });
         };
-        // What is synced are whole blocks: the first batch behind them may begin later.
+        // Only whole blocks are synced, so the first batch may begin after `start`.
         let first = self.tail.first_batch(base, start).unwrap_or(end);
         if start < first {
             push(start, first, false);
@@ -100,7 +100,7 @@ mod tests {
             unsynced.iter().map(|it| (it.place, bytes(it))).collect();
         assert!(found == appended);
         assert!(log.segments() > 1);
-        // From the middle of a batch on.
+        // Start in the middle of a batch.
         let mut rest = Vec::new();
         let last = found.last().unwrap().0;
         let from = Position::new(last.position.get() - 10);

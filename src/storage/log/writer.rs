@@ -1,5 +1,5 @@
-//! Gets the bytes of one segment from the tail into its file: open, reserve, write whole blocks,
-//! sync. Several writes may be under way; what counts is the unbroken part from the front.
+//! Writes one segment from the tail to its file: open, reserve, write whole blocks, sync. Several
+//! writes may be in flight; only the contiguous completed prefix counts as written.
 
 use std::collections::VecDeque;
 
@@ -13,22 +13,21 @@ use crate::io::{
 use crate::planted::{Bug, planted};
 use crate::types::{Offset, Position};
 
-/// Writes of one segment at the same time.
+/// Maximum writes in flight for one segment.
 const WRITES_MAX: usize = 4;
-/// The first reservation of a segment's space; later ones double up to the largest.
+/// Size of a segment's first space reservation. Later ones double, up to the maximum.
 pub(crate) const RESERVATION_BYTES_MIN: u64 = 64 << 10;
 const RESERVATION_BYTES_MAX: u64 = 64 << 20;
-/// A segment that is written through the page cache is synced in steps of this size. One sync at its end
-/// would stall the device's commits for as long as the whole segment takes.
+/// Bytes between syncs of a segment that is written through the page cache. A single sync at the
+/// end would stall the device's commits until the whole segment is flushed.
 pub(super) const UNSYNCED_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Debug)]
 enum FileState {
-    /// Nothing is known of the file yet.
     Closed,
-    /// A file of this length has the name of the new segment, and the broker did not write it.
+    /// A foreign file of this length has the new segment's name.
     Occupied(u64),
-    /// A request is under way that everything else waits for.
+    /// An open, rename or truncation is in flight. All other requests wait for it.
     Preparing,
     Open(FileHandle),
 }
@@ -39,16 +38,16 @@ struct InFlight {
     start: u64,
     end: u64,
     done: bool,
-    /// The device had no space for it: it is asked for again when there may be.
+    /// Set if the write failed on a full device. It is retried when space may be available.
     is_refused: bool,
 }
 
-/// How far the file must get, asked for by a checkpoint or a roll.
+/// How much of the tail to write. A checkpoint or a roll raises the goal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Goal {
-    /// Full chunks only.
+    /// Write full chunks only.
     Chunks,
-    /// Everything before this whole block, and durable.
+    /// Write and sync everything before this block-aligned position.
     Durable(u64),
 }
 
@@ -57,14 +56,14 @@ pub(super) struct SegmentWriter {
     pub(super) base_offset: Offset,
     serial: u16,
     file: FileState,
-    /// The file, opened for reading what is no longer in memory, once somebody does.
+    /// A handle for reading bytes that have left the tail, opened on first use.
     pub(super) reader: Option<FileHandle>,
     pending: Option<FileHandle>,
     allocated: u64,
     reserving: Option<u64>,
-    /// The device was full at the last reservation.
+    /// Set if the last open, reservation or write found the device full.
     starved: bool,
-    /// A reservation takes no more: on a device that was full, others need the rest.
+    /// Maximum bytes per reservation. Lowered on a full device, where other segments need the rest.
     step_max: u64,
     submitted: u64,
     in_flight: VecDeque<InFlight>,
@@ -73,24 +72,25 @@ pub(super) struct SegmentWriter {
     syncing: Option<u64>,
     synced: u64,
     goal: Goal,
-    /// The exact length that the file has when it is opened; more is not believed.
+    /// The length to which the file is truncated when opened. Bytes after it are not trusted.
     kept: u64,
-    /// The file may reach further than what was written: room was reserved in it.
+    /// Set if reserved space may make the file longer than its data.
     is_longer: bool,
-    /// Nothing is written while this is set: see [`SegmentWriter::hold`].
+    /// No writes are issued while this is set; see [`SegmentWriter::hold`].
     held: bool,
-    /// The segment has no file of its own yet.
+    /// Set until the segment's file has been created.
     is_new: bool,
-    /// Where the file goes that occupied its name.
+    /// The new name of the foreign file that had this segment's name.
     stray: Option<FileName>,
-    /// Without this the file is opened and gets its space, but no bytes.
+    /// While unset, the file is opened and space is reserved, but nothing is written.
     may_write: bool,
-    /// The file's name is durable once the directory's names up to this count are.
+    /// The file's name is durable once this number of the directory's names is durable.
     named_at: Option<u32>,
 }
 
 impl SegmentWriter {
-    /// A writer for the segment at `base_offset`, of whose file the bytes before `synced` are kept.
+    /// Creates a writer for the segment at `base_offset` that keeps the first `synced` bytes of its
+    /// file.
     pub(super) fn new(base_offset: Offset, serial: u16, synced: u64) -> Self {
         let whole = round_down_to_block(synced);
         Self {
@@ -99,7 +99,7 @@ impl SegmentWriter {
             file: FileState::Closed,
             reader: None,
             pending: None,
-            // What is on disk needs no room.
+            // Bytes already on disk need no reservation.
             allocated: whole,
             reserving: None,
             starved: false,
@@ -121,14 +121,14 @@ impl SegmentWriter {
         }
     }
 
-    /// The block that a clean stop left half full is about to be written again. Its bytes are
-    /// durable only there until the write-ahead log has them too: [`SegmentWriter::release`].
+    /// Defers writes until [`SegmentWriter::release`]. The partial block left by a clean stop must
+    /// not be rewritten before the write-ahead log has its bytes.
     pub(super) fn hold(&mut self) {
         self.held = true;
         self.synced = round_down_to_block(self.synced);
     }
 
-    /// The write-ahead log has what [`SegmentWriter::hold`] waited for.
+    /// Resumes writes once the write-ahead log has the partial block.
     pub(super) fn release(&mut self) {
         self.held = false;
     }
@@ -137,37 +137,37 @@ impl SegmentWriter {
         self.may_write = may_write;
     }
 
-    /// Notes how long the file was found.
+    /// Records the file length found by recovery.
     pub(super) fn found(&mut self, file_bytes: u64) {
         self.is_longer = file_bytes > self.kept;
     }
 
-    /// Whether zeros may stand behind what was written.
+    /// Whether the file may have reserved space after its data.
     pub(super) fn is_longer(&self) -> bool {
         self.is_longer
     }
 
-    /// Notes the count of names under which the file came into being.
+    /// Records the directory's name count at the file's creation.
     pub(super) fn set_named_at(&mut self, count: u32) {
         self.named_at.get_or_insert(count);
     }
 
-    /// The count of names that must be durable before the file counts as there.
+    /// The number of the directory's names that must be durable for this file's name to be durable.
     pub(super) fn named_at(&self) -> Option<u32> {
         self.named_at
     }
 
-    /// Tells this writer's requests from others'.
+    /// Identifies this writer in request tokens.
     pub(super) fn serial(&self) -> u16 {
         self.serial
     }
 
-    /// The bytes that are durable in the file.
+    /// Number of bytes that are durable in the file.
     pub(super) fn synced(&self) -> u64 {
         if planted(Bug::CountUnsynced) { self.written } else { self.synced }
     }
 
-    /// The bytes for which the file system has promised room.
+    /// Number of bytes for which the file system has allocated space.
     pub(super) fn allocated(&self) -> u64 {
         self.allocated
     }
@@ -195,7 +195,7 @@ impl SegmentWriter {
         }
     }
 
-    /// Whether no request of this writer is under way.
+    /// Whether this writer has no request in flight.
     pub(super) fn is_quiet(&self) -> bool {
         self.in_flight.is_empty()
             && self.syncing.is_none()
@@ -207,7 +207,7 @@ impl SegmentWriter {
         Token { step, serial: self.serial, number: 0 }.encode()
     }
 
-    /// Asks for everything that can be done now. `end` is the segment's end in the tail.
+    /// Queues all requests that are possible now. `end` is the segment's end in the tail.
     pub(super) fn pump(
         &mut self,
         directory: &FileName,
@@ -243,7 +243,7 @@ impl SegmentWriter {
         }
     }
 
-    /// Reserves space behind `end`, whatever there is to write.
+    /// Reserves space after `end`, even if there is nothing to write.
     pub(super) fn reserve_ahead(
         &mut self,
         directory: &FileName,
@@ -296,8 +296,8 @@ impl SegmentWriter {
         }
     }
 
-    /// Asks again for what the device had no space for: a file system that copies on write needs some for
-    /// a block that is there already.
+    /// Retries the writes that found the device full. A copy-on-write file system needs space even
+    /// to overwrite an allocated block.
     fn write_refused(&mut self, file: &FileHandle, tail: &Tail, queue: &mut DiskQueue<'_>) {
         let (base, serial) = (self.base_offset, self.serial);
         for write in self.in_flight.iter_mut().filter(|write| write.is_refused) {
@@ -319,11 +319,12 @@ impl SegmentWriter {
         }
     }
 
-    /// Takes an answer.
+    /// Handles a disk result.
     ///
     /// # Errors
-    /// The disk failed in a way that nothing may be acknowledged after. A full device at a
-    /// reservation is no such failure: see [`SegmentWriter::retry`].
+    ///
+    /// The disk failed, and no further appends may be acknowledged. A full device is not an error
+    /// for an open, a reservation or a write: see [`SegmentWriter::retry`].
     pub(super) fn completed(
         &mut self,
         token: Token,
@@ -351,8 +352,7 @@ impl SegmentWriter {
             }
             (_, Err(error)) => return Err(error),
             (Step::Open, Ok(DiskDone::Opened { file, len })) => {
-                // Bytes behind what is known to be durable are never believed: they are cut off
-                // and written again.
+                // Bytes after the durable length are never trusted: truncate and rewrite them.
                 let kept = self.kept;
                 if len > kept {
                     let cut = DiskOp::SetLength { file: file.clone(), len: kept };
@@ -396,7 +396,7 @@ impl SegmentWriter {
         self.step_max = RESERVATION_BYTES_MIN;
     }
 
-    /// Tries to reserve again after the device was full.
+    /// Allows new attempts after the device was full.
     pub(super) fn retry(&mut self) {
         self.starved = false;
     }
@@ -419,12 +419,12 @@ impl SegmentWriter {
         self.file = FileState::Preparing;
     }
 
-    /// The new name of a file that was put into the partition's directory while the broker ran.
+    /// Takes the new name of a foreign file that appeared in the partition's directory at run time.
     pub(super) fn take_stray(&mut self) -> Option<FileName> {
         self.stray.take()
     }
 
-    /// Closes the file if nothing unsynced could be lost by that.
+    /// Closes the file if all of its writes are synced.
     pub(super) fn close_if_clean(&mut self) {
         if self.is_quiet() && !self.held && self.synced >= self.submitted {
             self.file = FileState::Closed;
@@ -438,7 +438,7 @@ mod tests {
     use super::*;
     use crate::io::{AnsweringDisk, DiskRequest};
 
-    /// Opens the segment's file and reserves behind `end`; the bytes reserved.
+    /// Opens the segment's file and makes one reservation. Returns the bytes requested.
     fn reserve(writer: &mut SegmentWriter, disk: &mut AnsweringDisk, full: bool) -> Option<u64> {
         let mut requests = Vec::new();
         let directory = FileName::new("t-0");

@@ -1,4 +1,4 @@
-//! What compaction keeps of a batch: Kafka's rules (KIP-58, KIP-354, KIP-534).
+//! Decides which records of a batch compaction keeps, by Kafka's rules (KIP-58, KIP-354, KIP-534).
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use crate::planted::{Bug, planted};
 use crate::record::{Batch, BatchBuilder, BatchHeader, BatchOptions, Record};
 use crate::types::{Map, Offset, ProducerId, Timestamp};
 
-/// By which rules records are kept.
+/// Inputs to the decision whether a record is kept.
 #[derive(Clone, Debug)]
 pub(super) struct KeepRules {
     /// When the compaction began.
@@ -17,7 +17,7 @@ pub(super) struct KeepRules {
     /// `delete.retention.ms`: how long tombstones are kept once a compaction has seen them.
     pub delete_retention: Duration,
     pub has_lagging_replica: bool,
-    /// The last batch of each producer that may still write: its header stays, for its sequence.
+    /// Last offset of each active producer. That batch keeps its header, to preserve the sequence.
     pub last_of_producers: Arc<Map<ProducerId, Offset>>,
 }
 
@@ -27,7 +27,8 @@ impl KeepRules {
             && self.last_of_producers.get(&header.producer_id) == Some(&header.last_offset())
     }
 
-    /// A replica that missed a tombstone or a marker would keep its key or its open transaction for good.
+    /// Nothing expires while a replica lags: if it missed a tombstone or marker, it would keep the
+    /// key or the open transaction forever.
     fn has_expired(&self, horizon: Timestamp) -> bool {
         self.now >= horizon && !self.has_lagging_replica
     }
@@ -43,7 +44,7 @@ impl KeepRules {
         latest: &LatestOffsets,
         horizon: Option<Timestamp>,
     ) -> bool {
-        // What the map has not seen may be the last of its key.
+        // A record beyond the key map may be the latest for its key.
         if record.offset >= latest.end() {
             return !planted(Bug::ExpireUnseen) || record.value.is_some();
         }
@@ -54,9 +55,11 @@ impl KeepRules {
     }
 }
 
-/// Appends to `out` what stays of a batch. Offsets, and the base offset and last offset of the
-/// batch, stay as they are. Aborted records go. A batch that is whole and cannot be decoded stays, as a
-/// client wrote it; tombstones after it stay too, since they may delete its records.
+/// Appends the retained part of a batch to `out`. Record offsets and the batch's offset range are
+/// preserved, and aborted records are dropped.
+///
+/// A batch with a valid checksum that cannot be decoded is kept as the client wrote it. Later
+/// tombstones are then kept too, since they may delete its records.
 pub(super) fn keep(
     batch: &Batch<'_>,
     latest: &mut LatestOffsets,
@@ -102,8 +105,8 @@ pub(super) fn keep(
     rebuild(header, options, &kept, out).map_err(|_| damaged)
 }
 
-/// A marker stays while its transaction has a batch, and then for `delete.retention.ms`: a consumer or a
-/// follower that has read the batch still needs it.
+/// Keeps a marker while its transaction has a batch, and then for `delete.retention.ms`: a consumer
+/// or follower that has read the batch still needs the marker.
 fn keep_marker(
     batch: &Batch<'_>,
     has_data: bool,
@@ -270,7 +273,7 @@ mod tests {
         assert!(header.attributes.has_delete_horizon());
         assert_eq!(header.base_timestamp.get(), 5 + DAY);
         assert_eq!(header.max_timestamp.get(), 102);
-        // Later ones leave the horizon as it is.
+        // Later passes leave the horizon unchanged.
         let twice = compacted(&once, &latest, &rules(4 + DAY, &[]));
         assert_eq!(twice, once);
         let late = compacted(&once, &latest, &rules(5 + DAY, &[]));
@@ -291,7 +294,7 @@ mod tests {
         let header = *Batches::new(&kept).next().unwrap().header();
         assert_eq!((header.record_count, header.base_sequence, header.last_sequence()), (0, 1, 2));
         assert_eq!(header.max_timestamp.get(), 102);
-        // And an empty batch stays one, as long as its producer lives.
+        // The empty batch is kept as long as its producer is active.
         let again = compacted(&kept, &latest(&log), &rules(0, &[(7, 2)]));
         assert_eq!(again, kept);
         let dead = compacted(&kept, &latest(&log), &rules(0, &[]));
@@ -375,11 +378,12 @@ mod tests {
         assert_eq!(damaged, Err(CompactionError::Damaged(Offset::ZERO)));
     }
 
-    /// A client can write what is whole and cannot be looked into, or only in too much memory.
+    /// A client can write a batch with a valid checksum that is undecodable or too large to
+    /// decompress.
     #[test]
     fn a_batch_that_cannot_be_looked_into_stays_and_what_it_may_hold_is_not_deleted_for_good() {
         let mut unread = batch(1, -1, &[(Some("a"), Some("2"))]);
-        // Its records are said to be compressed by a codec that does not exist.
+        // The attributes name a compression codec that does not exist.
         unread[22] |= 7;
         let checksum = crate::record::crc32c(&unread[21..]);
         unread[17..21].copy_from_slice(&checksum.to_be_bytes());

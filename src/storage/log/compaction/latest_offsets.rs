@@ -1,31 +1,32 @@
-//! The offset of the last record of each key, in the part of a log that compaction has not seen.
+//! The key map: the latest offset of each key in the dirty part of a log.
 
 use super::transactions::CompactedTransactions;
 use crate::planted::{Bug, planted};
 use crate::record::Batch;
 use crate::types::{Map, Offset};
 
-/// Memory of an entry beside its key, about.
+/// Approximate memory of an entry, excluding its key.
 const ENTRY_BYTES: usize = 64;
-/// A batch may have this much without its compression.
+/// Maximum decompressed size of a batch's records.
 pub(super) const SECTION_BYTES_MAX: usize = 64 << 20;
 
-/// The last offsets. Whole keys are kept, where Kafka keeps their hashes: no key is taken for
-/// another, and one entry more or less only moves the end of the pass.
+/// Maps each key to its latest offset. Unlike Kafka, it stores whole keys instead of hashes, so
+/// keys never collide. A full map only ends the pass earlier.
 #[derive(Clone, Debug)]
 pub(super) struct LatestOffsets {
     offsets: Map<Box<[u8]>, Offset>,
     bytes: usize,
     bytes_max: usize,
-    /// All records before it are in, from where the log is dirty.
+    /// The map covers all records from the first dirty offset up to this one, exclusive.
     end: Offset,
-    /// A batch that was kept could not be looked into: it may hold older records of any key.
+    /// Set if a retained batch could not be decoded. It may hold older records of any key.
     unread: bool,
     pub(super) transactions: CompactedTransactions,
 }
 
 impl LatestOffsets {
-    /// Empty, for the records from `first` on, in about `bytes_max` of memory.
+    /// Creates an empty map for the records from `first` on, limited to about `bytes_max` of
+    /// memory.
     pub(super) fn new(first: Offset, bytes_max: usize) -> Self {
         Self {
             offsets: Map::default(),
@@ -37,28 +38,28 @@ impl LatestOffsets {
         }
     }
 
-    /// Everything before this has been seen.
+    /// The offset before which all records have been scanned.
     pub(super) fn end(&self) -> Offset {
         self.end
     }
 
-    /// Nothing more lies before `end`.
+    /// Marks all offsets before `end` as scanned.
     pub(super) fn reach(&mut self, end: Offset) {
         self.end = self.end.max(end);
     }
 
-    /// Notes a batch that stays because it cannot be looked into.
+    /// Notes that a batch was kept because it could not be decoded.
     pub(super) fn kept_unread(&mut self) {
         self.unread = true;
     }
 
-    /// Whether a batch seen so far may hold older records of any key.
+    /// Whether an undecodable batch was kept, which may hold older records of any key.
     pub(super) fn has_unread(&self) -> bool {
         self.unread
     }
 
-    /// Sees a batch that follows those seen before. `false` when there is no memory for its keys;
-    /// the first batch is always seen. What cannot be looked into replaces nothing.
+    /// Adds the keys of the next batch. Returns `false` if the map is full; the first batch is
+    /// always accepted. Undecodable records supersede nothing.
     pub(super) fn see(&mut self, batch: &Batch<'_>, scratch: &mut Vec<u8>) -> bool {
         let header = batch.header();
         let is_aborted = self.transactions.is_aborted(header) && !planted(Bug::AbortedKeysInMap);
@@ -83,7 +84,7 @@ impl LatestOffsets {
         true
     }
 
-    /// Whether a record of this key at `offset` may be the last one.
+    /// Whether the record at `offset` may be the latest for `key`.
     pub(super) fn is_latest(&self, key: &[u8], offset: Offset) -> bool {
         let drops = planted(Bug::DropLatest);
         self.offsets.get(key).is_none_or(|latest| offset > *latest || (offset == *latest && !drops))

@@ -1,11 +1,10 @@
-//! Compaction of one log: sees the last offset of each key in the part that is dirty, writes the
-//! segments again without what is out of date, several as one where they fit, and puts the new ones
-//! in place of the old.
+//! Compaction of one log. It maps each key in the dirty part to its latest offset, rewrites the
+//! segments without superseded records, merging them where they fit, and swaps in the new segments.
 //!
-//! A machine that wants one thing at a time. Batches are looked into by steps that its driver runs
-//! off the core. New segments go through Kafka's names: `.cleaned` while they are written, `.swap`
-//! once they are whole and durable. A start removes the first and finishes the second; the old
-//! files go in between, so that no moment leaves a record in none or in two.
+//! The state machine makes one request at a time. Its driver runs the steps that decode batches off
+//! the core. New segments use Kafka's suffixes: `.cleaned` while being written, `.swap` once
+//! complete and durable. Startup removes `.cleaned` files and completes the swap of `.swap` files.
+//! The old files are removed during the swap, so a crash never loses or duplicates a record.
 
 mod filter;
 mod latest_offsets;
@@ -38,31 +37,32 @@ use crate::types::{Map, Offset, Position, ProducerId, Timestamp};
 
 pub use self::step::{CompactionStep, CompactionWork};
 
-/// What is to be compacted, and how.
+/// The segments to compact and the settings for the pass.
 #[derive(Clone, Debug)]
 pub struct CompactionPlan {
     /// The partition's directory.
     pub directory: FileName,
-    /// The segments, from the first of the log to the last that may be compacted: base offset, end
-    /// offset, bytes.
+    /// Base offset, end offset and size of each segment, from the log's first to the last that may
+    /// be compacted.
     pub segments: Vec<(Offset, Offset, Position)>,
-    /// What was not seen by a compaction begins here.
+    /// The first offset that no earlier compaction has scanned.
     pub first_dirty_offset: Offset,
-    /// Memory for the keys, in bytes.
+    /// Memory limit of the key map.
     pub map_bytes_max: usize,
-    /// How segments are indexed, and how large they may be.
+    /// Index interval and size limits for the new segments.
     pub settings: LogSettings,
-    /// When it begins.
+    /// Start time of the pass.
     pub now: Timestamp,
     /// `delete.retention.ms`.
     pub delete_retention: Duration,
-    /// Tombstones and markers stay, however old they are.
+    /// If set, tombstones and markers are kept regardless of age.
     pub has_lagging_replica: bool,
     /// The last offset of each producer that may still write.
     pub last_of_producers: Map<ProducerId, Offset>,
-    /// The segments that have a transaction index, also those after the last one that is compacted.
+    /// Base offsets of all segments with a transaction index, including those after the compacted
+    /// range.
     pub transaction_indexes: Vec<Offset>,
-    /// The aborted transactions that no such file has yet.
+    /// Aborted transactions that are not yet in a transaction index file.
     pub recently_aborted: Vec<AbortedTransaction>,
 }
 
@@ -71,7 +71,7 @@ impl CompactionPlan {
         self.segments.last().map_or(Offset::ZERO, |segment| segment.1)
     }
 
-    /// Bytes that the device has to have room for: a group's new segment stands beside the old ones.
+    /// Free disk space needed, in bytes: a group's new segment coexists with the old ones.
     pub fn room_needed(&self) -> u64 {
         let sizes = || self.segments.iter().map(|segment| segment.2.get());
         let group = sizes().max().unwrap_or(0).max(self.settings.segment_bytes);
@@ -86,7 +86,7 @@ pub enum CompactionError {
     Read(ReadError),
     /// The batch at this offset is damaged.
     Damaged(Offset),
-    /// The device is full, or too many files are open: nothing has changed.
+    /// The device is full, or too many files are open. Nothing has changed, so a retry is safe.
     Later(DiskError),
     /// The disk failed while segments were written or put in place.
     Disk(DiskError),
@@ -111,36 +111,36 @@ impl core::fmt::Display for CompactionError {
     }
 }
 
-/// What a compaction wants next.
+/// The next action that a compaction needs from its driver.
 #[derive(Debug)]
 pub enum CompactionWant {
-    /// An answer from the disk: [`Compaction::completed`].
+    /// Run this disk request and pass the result to [`Compaction::completed`].
     Disk(DiskOp),
-    /// A step of computation: [`Compaction::computed`].
+    /// Run this step and pass the result to [`Compaction::computed`].
     Step(CompactionStep),
-    /// The segments with these base offsets are to be replaced by this one in the log, at once: from
-    /// here on the old files go. Call [`Compaction::ask`] again.
+    /// Replace the segments with these base offsets by the new one now, because their files are
+    /// removed next. Then call [`Compaction::ask`] again.
     Replace(Vec<Offset>, Box<SealedSegment>),
-    /// It is done: all records before this offset have been seen.
+    /// The pass has finished and scanned all records before this offset.
     Done(Offset),
 }
 
 #[derive(Debug)]
 enum Phase {
-    /// The transaction indexes are read.
+    /// Reading the transaction indexes.
     ReadAborted,
-    /// The dirty segments are read for their keys.
+    /// Scanning the dirty segments to build the key map.
     See,
-    /// A group of segments is written again.
+    /// Rewriting a group of segments.
     Keep(Keep),
-    /// A group's new segment takes its place.
+    /// Swapping in a group's new segment.
     Place(Placing),
 }
 
 #[derive(Debug)]
 struct Keep {
     group: Group,
-    /// Which of the group's segments is read.
+    /// Index in `group` of the segment being read.
     at: usize,
     file: Option<FileHandle>,
     opened: bool,
@@ -164,19 +164,19 @@ struct Placing {
     replaced: bool,
 }
 
-/// A compaction under way.
+/// A compaction in progress.
 #[derive(Debug)]
 pub struct Compaction {
     plan: CompactionPlan,
     rules: KeepRules,
     phase: Phase,
     scan: Option<SegmentScan>,
-    /// The dirty segment that is read for its keys.
+    /// Index in the plan of the dirty segment being scanned for keys.
     seeing: usize,
-    /// Batches read that no step has looked into.
+    /// Batches that have been read but not yet passed to a step.
     batches: Option<MemoryRange>,
     latest: Option<Box<LatestOffsets>>,
-    /// There is no memory for more keys.
+    /// Set once the key map has reached its memory limit.
     is_full: bool,
     groups: VecDeque<Group>,
     /// Bytes read and written so far.
@@ -219,7 +219,7 @@ impl Compaction {
         SegmentScan::new(path, base, size)
     }
 
-    /// What it wants next, when nothing it wanted is under way.
+    /// Returns the next action. Call it only after the previous action has completed.
     pub fn ask(&mut self) -> CompactionWant {
         loop {
             let want = match self.phase {
@@ -278,7 +278,7 @@ impl Compaction {
         if op.is_none() {
             self.scan = None;
             self.seeing += 1;
-            // Behind its last batch an earlier compaction may have left nothing.
+            // An earlier compaction may have left a gap after the segment's last batch.
             self.latest.as_mut().expect("no step is under way").reach(segment.1);
         }
         op.map(CompactionWant::Disk)
@@ -286,7 +286,7 @@ impl Compaction {
 
     fn next_group(&mut self) {
         self.scan = None;
-        // With no group left, the empty one says that it is done.
+        // An empty group signals that the pass is done.
         let group = self.groups.pop_front().unwrap_or_default();
         self.phase = Phase::Keep(Keep {
             group,
@@ -313,7 +313,7 @@ impl Compaction {
             return Some(CompactionWant::Disk(open));
         };
         if !keep.opened {
-            // An attempt before this one may have left something.
+            // An earlier attempt may have left data in the file.
             return Some(CompactionWant::Disk(DiskOp::SetLength { file, len: 0 }));
         }
         if let Some(bytes) = keep.unwritten.clone() {
@@ -345,7 +345,7 @@ impl Compaction {
         op.map(CompactionWant::Disk)
     }
 
-    /// All of a group is written: what follows makes it durable and gives it its names.
+    /// Queues the steps that make a fully written group durable and rename its files to `.swap`.
     fn begin_placing(&mut self) {
         let placeholder = Phase::See;
         let Phase::Keep(keep) = std::mem::replace(&mut self.phase, placeholder) else {
@@ -366,10 +366,10 @@ impl Compaction {
             let path = directory.join(&cleaned_name(base, kind));
             steps.push_back(DiskOp::WriteFile { path, bytes });
         }
-        // Under its new name a start would finish it: whatever may be refused comes before.
+        // Startup completes the swap of a `.swap` log, so steps that may be refused run first.
         let path = directory.join(&cleaned_name(base, FileKind::Log));
         steps.push_back(DiskOp::Open { path, mode: OpenMode::ReadOnly, create: false });
-        // The log file last: its new name says that everything is there.
+        // The log file is renamed last: its `.swap` name means that all files are complete.
         for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::Log] {
             let from = directory.join(&cleaned_name(base, kind));
             steps.push_back(DiskOp::Rename { from, to: directory.join(&swap_name(base, kind)) });
@@ -380,7 +380,8 @@ impl Compaction {
             Phase::Place(Placing { group: keep.group, steps, replacement, replaced: false });
     }
 
-    /// The new segment stands in the log: the old files go, and it takes their name.
+    /// The steps after the log has switched to the new segment: remove the old files, then give the
+    /// new ones their final names.
     fn steps_after(directory: &FileName, group: &Group) -> VecDeque<DiskOp> {
         let (base, ..) = group[0];
         let mut steps = VecDeque::new();
@@ -388,7 +389,7 @@ impl Compaction {
             let path = directory.join(&name);
             steps.push_back(DiskOp::Remove { path });
         };
-        // The first log file is replaced by the new one's rename.
+        // The rename of the new log file overwrites the first old one.
         REPLACED_INDEXES.into_iter().for_each(|kind| remove(file_name(base, kind)));
         for (other, ..) in &group[1..] {
             FileKind::ALL.into_iter().for_each(|kind| remove(file_name(*other, kind)));
@@ -419,10 +420,12 @@ impl Compaction {
         Some(CompactionWant::Replace(old, Box::new(new)))
     }
 
-    /// Takes the disk's answer.
+    /// Handles the result of a disk request.
     ///
     /// # Errors
-    /// It cannot go on. With [`CompactionError::Disk`] nobody knows what stands on the disk.
+    ///
+    /// The compaction cannot continue. After [`CompactionError::Disk`] the state on disk is
+    /// unknown.
     pub fn completed(&mut self, result: DiskResult) -> Result<(), CompactionError> {
         match &mut self.phase {
             Phase::ReadAborted => self.aborted_read(result),
@@ -456,8 +459,8 @@ impl Compaction {
                 }
                 Ok(_) => Ok(()),
                 Err(DiskError::NotFound) if placing.replaced => Ok(()),
-                // The last step before that makes the log file's new name durable: without an
-                // answer nobody knows whether a start would find it.
+                // The last step before the replacement syncs the `.swap` name. If it fails, startup
+                // may or may not find that name.
                 Err(error) if placing.replaced || placing.steps.is_empty() => {
                     Err(CompactionError::Disk(error))
                 }
@@ -473,9 +476,10 @@ impl Compaction {
         Ok(())
     }
 
-    /// Takes the result of a step.
+    /// Handles the result of a step.
     ///
     /// # Errors
+    ///
     /// A batch is damaged.
     pub fn computed(&mut self, work: CompactionWork) -> Result<(), CompactionError> {
         let CompactionWork { latest, result } = work;
@@ -491,12 +495,12 @@ impl Compaction {
         Ok(())
     }
 
-    /// Whether it can end here if its [`Compaction::leftovers`] are removed.
+    /// Whether the compaction can be abandoned now by removing its [`Compaction::leftovers`].
     pub fn can_be_given_up(&self) -> bool {
         !matches!(self.phase, Phase::Place(_))
     }
 
-    /// The files that an attempt which cannot go on leaves.
+    /// The temporary files to remove if the compaction is abandoned.
     pub fn leftovers(&self) -> Vec<FileName> {
         let group = match &self.phase {
             Phase::ReadAborted | Phase::See => return Vec::new(),
@@ -511,7 +515,7 @@ impl Compaction {
     }
 }
 
-/// What a disk's refusal means while nothing has changed yet.
+/// Classifies a disk error that occurred before the log was changed.
 fn failed(error: DiskError) -> CompactionError {
     match error {
         DiskError::Full | DiskError::TooManyOpenFiles => CompactionError::Later(error),

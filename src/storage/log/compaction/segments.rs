@@ -1,18 +1,18 @@
-//! Which segments become one.
+//! Groups the segments that compaction merges into one.
 
 use std::collections::VecDeque;
 
 use crate::log::LogSettings;
 use crate::types::{Offset, Position};
 
-/// Bytes of the two index entries that a batch may get.
+/// Size of the larger of the two index entries that a batch may get.
 const INDEXED_BATCH_BYTES: u64 = 12;
 
-/// Segments that follow each other and are written again as one: base offset, end offset, bytes.
+/// Consecutive segments that are rewritten as one: base offset, end offset and size of each.
 pub(super) type Group = Vec<(Offset, Offset, Position)>;
 
-/// The segments that begin before `end`, in groups that make no segment larger than the settings
-/// allow, whatever stays of them.
+/// Groups the segments that begin before `end`. Each group fits the segment limits even if all of
+/// its records are kept.
 pub(super) fn groups(segments: &Group, end: Offset, settings: &LogSettings) -> VecDeque<Group> {
     let mut groups = VecDeque::<Group>::new();
     for segment in segments.iter().filter(|segment| segment.0 < end) {

@@ -9,7 +9,7 @@ use crate::log::indexer::SegmentIndexer;
 use crate::record::Batches;
 use crate::types::Offset;
 
-/// Some batches, and what is to be done with them.
+/// A run of batches and the task to perform on them.
 #[derive(Debug)]
 pub struct CompactionStep {
     pub(super) bytes: MemoryRange,
@@ -23,7 +23,7 @@ pub(super) enum Task {
     Keep { rules: KeepRules, base: Offset, settings: LogSettings, output: SegmentIndexer },
 }
 
-/// A step that is done.
+/// The result of a step.
 #[derive(Debug)]
 pub struct CompactionWork {
     pub(super) latest: Box<LatestOffsets>,
@@ -32,9 +32,9 @@ pub struct CompactionWork {
 
 #[derive(Debug)]
 pub(super) enum Brought {
-    /// Whether all batches were seen, or the memory is full.
+    /// `all` is false if the key map filled up before the last batch.
     Seen { all: bool },
-    /// What is to be written next.
+    /// The retained bytes, to be written next.
     Kept { bytes: MemoryRange, output: SegmentIndexer },
 }
 

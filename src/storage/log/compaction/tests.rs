@@ -1,4 +1,4 @@
-//! Whole compactions against a directory in memory, whose disk refuses one thing.
+//! Complete compactions on an in-memory directory that fails one chosen request.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ impl crate::io::OpenFile for Opened {
     }
 }
 
-/// Names, and the files that they stand for.
+/// An in-memory directory: maps names to file contents.
 #[derive(Clone, Default)]
 struct Directory {
     names: BTreeMap<String, usize>,
@@ -82,7 +82,7 @@ impl Directory {
     }
 }
 
-/// Three segments of ten records each, of which the last three stay, and what compacts them.
+/// Three segments of ten records each, and a plan whose compaction keeps the last three records.
 fn log() -> (Directory, CompactionPlan) {
     log_of(3, b"value")
 }
@@ -129,7 +129,7 @@ fn log_of(keys: i64, value: &[u8]) -> (Directory, CompactionPlan) {
     (directory, plan)
 }
 
-/// Runs it; the disk answers request number `refused` by `error` and does nothing.
+/// Runs a compaction. Disk request number `refused` has no effect and fails with `error`.
 fn run(
     directory: &mut Directory,
     plan: CompactionPlan,
@@ -184,8 +184,7 @@ fn several_segments_become_one_and_no_file_of_the_others_is_left() {
     assert_eq!(kept.collect::<Vec<_>>(), [27, 28, 29]);
 }
 
-/// What stayed under a `.swap` name would be put in place by a start, however much later, over
-/// segments that have changed since.
+/// A later startup would swap in a leftover `.swap` file, over segments that have changed since.
 #[test]
 fn what_ends_it_for_now_leaves_the_directory_as_it_was() {
     let (mut later, mut fatal) = (0, 0);

@@ -1,5 +1,5 @@
-//! What one pass of compaction knows about transactions. It stops before the last stable offset, so each
-//! transaction that it meets is either aborted or committed.
+//! Transaction state of one compaction pass. The pass stops before the last stable offset, so every
+//! transaction in it is either aborted or committed.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,9 @@ use crate::types::{Offset, ProducerId, Set};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct CompactedTransactions {
-    /// First offsets, by producer and marker offset.
+    /// First offset of each aborted transaction, by producer and marker offset.
     aborted: BTreeMap<(ProducerId, Offset), Offset>,
-    /// Producers of which this pass has met a batch since their last marker.
+    /// Producers with a transactional batch since their last marker in this pass.
     with_data: Set<ProducerId>,
 }
 

@@ -46,7 +46,7 @@ fn checkpoint(synced: i64) -> LogCheckpoint {
     }
 }
 
-/// Surveys a log of three batches. The write-ahead log has those that the checkpoint lacks.
+/// Surveys a log of three batches. Batches after the checkpoint are in the write-ahead log.
 fn survey(checkpoint: LogCheckpoint, leftovers: Leftovers, files: &[(String, Vec<u8>)]) -> Finding {
     let entries = (checkpoint.end_offset.get()..3).map(|offset| ReplayedBytes {
         place: place(offset),
