@@ -1,7 +1,7 @@
-//! A write-ahead log that is written once and whole, by a broker that has another for what goes on: it
-//! keeps what partitions will need that cannot be served now. A start reads it like all others.
+//! An archive: a separate write-ahead log, written once, that keeps the data of offline partitions.
+//! Startup replays it like any other log.
 //!
-//! It gets its name when all of it is durable: a start that finds less removes it.
+//! It gets its final name once all of it is durable. Startup removes an unfinished archive.
 
 use std::collections::VecDeque;
 
@@ -17,17 +17,16 @@ use crate::io::{
 };
 use crate::types::Lsn;
 
-/// Entries are written together up to this size, and larger ones alone.
+/// Maximum size of a commit. A larger entry gets a commit of its own.
 const COMMIT_BYTES: usize = 1 << 20;
-/// There is one file, and it has one life.
+/// An archive has one file, which is never recycled.
 const GENERATION: u64 = 1;
 const FILE_NAME: &str = "00.wal";
 
-/// An entry to be kept.
 #[derive(Clone, Debug)]
 pub struct ArchivedEntry {
     pub meta: EntryMeta,
-    /// Its bytes, in order.
+    /// The payload's ranges, in order.
     pub payload: Vec<MemoryRange>,
 }
 
@@ -36,7 +35,7 @@ enum Step {
     MakeDirectory,
     Open,
     Commits,
-    /// The first block, without which the file is none.
+    /// Writing the first block, without which the file is invalid.
     Header,
     Sync,
     Slot,
@@ -46,7 +45,7 @@ enum Step {
     Done,
 }
 
-/// The machine. It asks for one thing at a time.
+/// State machine that writes an archive, one disk request at a time.
 #[derive(Debug)]
 pub struct Archive {
     identity: FileIdentity,
@@ -60,7 +59,8 @@ pub struct Archive {
 }
 
 impl Archive {
-    /// An archive in `parent` of records as checkpoints have them, and of the entries behind them.
+    /// Prepares an archive in `parent` with these checkpoint records and the entries that follow
+    /// them.
     pub fn new(
         wal_id: u64,
         parent: &FileName,
@@ -79,12 +79,12 @@ impl Archive {
         }
     }
 
-    /// Its path, until it is whole.
+    /// The archive's temporary path.
     pub fn unfinished(&self) -> FileName {
         self.parent.join(&(directory_name(self.identity.wal_id) + UNFINISHED_SUFFIX))
     }
 
-    /// What to ask the disk for; `None` when all of it is durable.
+    /// The next disk request; `None` once the archive is durable.
     pub fn ask(&mut self) -> Option<DiskOp> {
         let unfinished = self.unfinished();
         let file = || self.file.clone().expect("opened before");
@@ -125,7 +125,7 @@ impl Archive {
         })
     }
 
-    /// The bytes of the next entries, as a commit.
+    /// Encodes the next entries as one commit.
     fn next_commit(&mut self) -> MemoryRange {
         let size = |entry: &ArchivedEntry| {
             entry_bytes(entry.payload.iter().map(|range| range.len()).sum())
@@ -162,16 +162,17 @@ impl Archive {
         buffer.range(0..buffer.len())
     }
 
-    /// Takes the answer.
+    /// Handles a disk result.
     ///
     /// # Errors
-    /// The disk failed, or is full: what there is so far is of no use.
+    ///
+    /// The disk failed or is full. The partial archive is unusable.
     pub fn completed(&mut self, result: DiskResult) -> Result<(), DiskError> {
         if let DiskDone::Opened { file, .. } = result? {
             self.file = Some(file);
         }
         self.step = match self.step {
-            // A file without entries would be none.
+            // Without entries, no WAL file is written.
             Step::MakeDirectory if self.entries.is_empty() => Step::Slot,
             Step::MakeDirectory => Step::Open,
             Step::Open => Step::Commits,
@@ -252,7 +253,7 @@ mod tests {
             Ok(DiskDone::Done)
         }
 
-        /// What a start finds.
+        /// Replays the archive as startup would.
         fn replay(&mut self) -> Replayed {
             let directory = FileName::new("/wal").join(&directory_name(7));
             let (mut replay, mut requests) = (Replay::read_only(directory), Vec::new());

@@ -1,5 +1,5 @@
-//! A checkpoint slot: what replay starts from. Two files are written in turn, so that one is whole
-//! whenever the power goes (`schema/internal/checkpoint.fbs`).
+//! A checkpoint slot, from which replay starts (`schema/internal/checkpoint.fbs`). Two slot files
+//! are written alternately, so that a power cut always leaves one intact.
 
 use crate::formats::checkpoint::SlotHeader;
 use crate::formats::{UnknownVersion, VERSION, is_readable};
@@ -7,7 +7,7 @@ use crate::record::crc32c;
 
 /// The names of the two slots within a WAL's directory.
 pub const SLOT_NAMES: [&str; 2] = ["checkpoint-0", "checkpoint-1"];
-/// A larger slot is refused: a hundred times what a hundred thousand partitions take.
+/// Maximum size of a slot: a hundred times the size for 100,000 partitions.
 pub(super) const SLOT_BYTES_MAX: u64 = 1 << 30;
 
 const MAGIC: u64 = u64::from_le_bytes(*b"msCKPslt");
@@ -16,10 +16,10 @@ const HEADER_BYTES: usize = size_of::<SlotHeader>();
 /// Each record is preceded by its length.
 const PREFIX_BYTES: usize = 4;
 
-/// A slot that was read back whole.
+/// A slot that was read back intact.
 #[derive(Clone, Debug)]
 pub struct Slot {
-    /// The higher of two counts.
+    /// The checkpoint's number. The slot with the higher number is used.
     pub number: u64,
     /// Replay starts with this generation of the WAL's files.
     pub replay_generation: u64,
@@ -38,7 +38,7 @@ impl Slot {
         })
     }
 
-    /// Whether the records are as many as the header says and reach to the last byte.
+    /// Whether the slot has exactly `partitions` records, which end at its last byte.
     fn is_framed(&self, partitions: u64) -> bool {
         let (mut count, mut bytes) = (0, HEADER_BYTES);
         for record in self.records() {
@@ -94,10 +94,11 @@ impl SlotWriter {
     }
 }
 
-/// The slot in a file, if it is whole.
+/// Parses a slot file; `None` if it is torn or damaged.
 ///
 /// # Errors
-/// It is whole, and of a version that this release does not read.
+///
+/// The slot is intact, but this release does not read its version.
 pub(super) fn parse_slot(bytes: &[u8]) -> Result<Option<Slot>, UnknownVersion> {
     let Some(header) = bytes.first_chunk().copied().map(SlotHeader) else { return Ok(None) };
     if header.magic() != MAGIC || header.crc() != crc32c(&bytes[CRC_BYTES..]) {
@@ -151,7 +152,7 @@ mod tests {
         assert!(whole(&[]).is_none());
     }
 
-    /// A slot whose CRC is right and whose lengths are not.
+    /// The slot has a valid CRC but invalid lengths.
     #[test]
     fn records_that_reach_beyond_the_slot_make_it_no_slot() {
         let bytes = |lengths: &[u32], partitions| {

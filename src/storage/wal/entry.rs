@@ -1,4 +1,4 @@
-//! The bytes of a WAL file: file header, commits, entries (`schema/internal/wal.fbs`).
+//! The format of a WAL file: file header, commits, entries (`schema/internal/wal.fbs`).
 
 use crate::formats::wal::{CommitHeader, EntryHeader, FileHeader};
 use crate::formats::{UnknownVersion, VERSION, is_readable};
@@ -11,46 +11,46 @@ use crate::types::{
 const FILE_MAGIC: u64 = u64::from_le_bytes(*b"msWALfil");
 const COMMIT_MAGIC: u64 = u64::from_le_bytes(*b"msWALcmt");
 
-/// Bytes in front of a commit's entries.
 pub(crate) const COMMIT_HEADER_BYTES: usize = size_of::<CommitHeader>();
-/// Bytes in front of an entry's payload.
 pub(crate) const ENTRY_HEADER_BYTES: usize = size_of::<EntryHeader>();
 /// Entries start at multiples of this.
 const ENTRY_ALIGNMENT: usize = 8;
-/// A record batch's header: the part of it that the entry's CRC covers, its own CRC field in it.
+/// Size of a record batch's header. The entry's CRC covers only this part of a batch, which
+/// includes the batch's own CRC.
 const BATCH_HEADER_BYTES: usize = 61;
 
-/// Numbers that are read back stay below this by far: what is counted on from there cannot overflow,
-/// even if someone made them up under a right CRC.
+/// Exclusive limit for decoded numbers, so that counting on from them cannot overflow, even for
+/// forged values with a valid CRC.
 const NUMBERS_BELOW: u64 = 1 << 62;
-/// No commit is longer: its bytes are one range of memory.
+/// Maximum size of a commit, which must fit in one memory range.
 const COMMIT_BYTES_MAX: usize = 1 << 31;
 
-/// Where the CRC ends in each header, and what it covers begins.
+/// Size of the CRC at the start of each header. It covers the bytes after it.
 const CRC_BYTES: usize = 4;
 
-/// What an entry says about its partition, or about the metadata.
+/// The kind of change that an entry records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub enum EntryKind {
     /// A record batch was appended at `position`.
     Append = 1,
-    /// The bytes from `position` to the end of a block that is not full, logged again because the
-    /// file that holds their first entry is about to be recycled or they were only in the segment.
+    /// A partial last block, from `position` on. It is logged again if the file with its original
+    /// entries is about to be recycled, or if only the segment had it.
     Carry = 2,
-    /// The log was cut back to `position`; its files may still be longer. The payload is as for `State`.
+    /// The log was truncated to `position`; its files may still be longer. The payload is as for
+    /// `State`.
     Truncate = 3,
     /// The log start offset moved; the payload is the offset.
     LogStart = 4,
-    /// The partition was handed to another core; nothing of it follows in this WAL.
+    /// Reserved; never written.
     Moved = 5,
     /// An entry of the metadata log; it belongs to no partition.
     Metadata = 6,
-    /// How far an earlier life's WAL was believed; the payload is its id and the last number.
-    /// Whatever turns up behind that later, from a write that was under way at a crash, is ignored.
+    /// How far a previous run's WAL was accepted; the payload is its id and the last accepted LSN.
+    /// Later entries, from a write that was in flight at a crash, are ignored.
     Fence = 7,
-    /// Appends that have no entries of their own are in the segment, up to `position`. The payload is
-    /// the partition's state behind them, as a checkpoint has it.
+    /// Appends that bypassed the WAL are synced in the segment up to `position`. The payload is the
+    /// partition's state after them, in checkpoint format.
     State = 8,
 }
 
@@ -73,31 +73,30 @@ impl EntryKind {
 /// An entry without its payload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EntryMeta {
-    /// What happened.
     pub kind: EntryKind,
-    /// To which partition; all zero for metadata.
+    /// All zero for entries that belong to no partition.
     pub partition: TopicPartition,
     /// The partition's sequence after the change.
     pub sequence: PartitionSequence,
     /// The segment that the change touches.
     pub segment_base_offset: Offset,
-    /// The place in that segment.
+    /// The position in that segment.
     pub position: Position,
 }
 
-/// Which life of which file an entry stands in.
+/// Identifies one use of a WAL file. A recycled file gets a new generation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct FileIdentity {
     pub(crate) wal_id: u64,
     pub(crate) generation: u64,
 }
 
-/// The bytes that an entry takes, with its header and up to the next entry.
+/// Size of an entry, including its header and padding.
 pub(crate) const fn entry_bytes(payload_bytes: usize) -> usize {
     (ENTRY_HEADER_BYTES + payload_bytes).next_multiple_of(ENTRY_ALIGNMENT)
 }
 
-/// The first block of a file.
+/// Encodes the header in a file's first block.
 pub(crate) fn file_header(identity: FileIdentity, first_lsn: Lsn, file_bytes: u64) -> [u8; 48] {
     let FileIdentity { wal_id, generation } = identity;
     let lsn = first_lsn.get();
@@ -106,10 +105,11 @@ pub(crate) fn file_header(identity: FileIdentity, first_lsn: Lsn, file_bytes: u6
     make(crc32c(&unsigned.0[CRC_BYTES..])).0
 }
 
-/// What a file's first block says, if it is whole and of our making.
+/// Parses a file's first block; `None` if it is damaged or not a WAL header.
 ///
 /// # Errors
-/// The file is of a version that this release does not read.
+///
+/// This release does not read the file's version.
 pub(crate) fn parse_file_header(
     block: &[u8],
 ) -> Result<Option<(FileIdentity, Lsn)>, UnknownVersion> {
@@ -118,7 +118,7 @@ pub(crate) fn parse_file_header(
         return Ok(None);
     }
     if !is_readable(header.version()) {
-        // Later versions may cover more by their CRC.
+        // Checked before the CRC, which may cover more in later versions.
         return Err(UnknownVersion(header.version()));
     }
     let valid =
@@ -134,7 +134,7 @@ pub(crate) struct Commit {
     pub(crate) entries: u32,
     pub(crate) first_lsn: Lsn,
     pub(crate) durable_lsn: Lsn,
-    /// Header and entries.
+    /// Size of the header and the entries.
     pub(crate) bytes: usize,
 }
 
@@ -156,12 +156,12 @@ impl Commit {
         make(crc32c(&unsigned.0[CRC_BYTES..])).0
     }
 
-    /// The commit that starts at `block`, if one of this file's life does.
+    /// Parses the commit at the start of `block`, if it belongs to `identity`.
     pub(crate) fn parse(block: &[u8], identity: FileIdentity) -> Option<Self> {
         Self::parse_any(block).and_then(|(of, commit)| (of == identity).then_some(commit))
     }
 
-    /// The commit that starts at `block`, and whose it is.
+    /// Parses the commit at the start of `block`, and returns it with its file identity.
     pub(crate) fn parse_any(block: &[u8]) -> Option<(FileIdentity, Self)> {
         let header = CommitHeader(*block.first_chunk()?);
         let valid =
@@ -183,7 +183,7 @@ impl Commit {
         Some((identity, commit))
     }
 
-    /// The blocks that the commit takes, in bytes.
+    /// The commit's size, rounded up to whole blocks.
     pub(crate) fn padded_bytes(&self) -> usize {
         self.bytes.next_multiple_of(BLOCK_BYTES)
     }
@@ -230,8 +230,8 @@ fn covered_bytes(kind: EntryKind, payload_bytes: usize) -> usize {
     if kind == EntryKind::Append { payload_bytes.min(BATCH_HEADER_BYTES) } else { payload_bytes }
 }
 
-/// The header of the entry at the start of `bytes`, and its payload. `None` when it is not whole, not
-/// of this file's life, or its CRC is wrong.
+/// The header and payload of the entry at the start of `bytes`. `None` if it is incomplete, belongs
+/// to another file identity, or fails its CRC.
 fn whole_entry(bytes: &[u8], identity: FileIdentity) -> Option<(EntryHeader, &[u8])> {
     let header = EntryHeader(*bytes.first_chunk()?);
     let length = usize::try_from(header.length()).ok()?;
@@ -245,17 +245,17 @@ fn whole_entry(bytes: &[u8], identity: FileIdentity) -> Option<(EntryHeader, &[u
     (!is_foreign && crc.value() == header.crc()).then_some((header, payload))
 }
 
-/// Why there is no entry to read.
+/// Why an entry cannot be parsed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum NoEntry {
-    /// None was written, or not all of it.
+    /// The entry is missing or was only partly written.
     Torn,
-    /// It is whole, and of a kind that this release does not know.
+    /// The entry is intact, but this release does not know its kind.
     Unknown(u8),
 }
 
-/// The entry at the start of `bytes`: what it says, its number, and its payload's length. The CRC of a
-/// record batch's records is the caller's to check.
+/// Parses the entry at the start of `bytes` into its metadata, LSN and payload length. The caller
+/// must check a record batch's own CRC.
 pub(crate) fn parse_entry(
     bytes: &[u8],
     identity: FileIdentity,
@@ -288,7 +288,7 @@ mod tests {
 
     const IDENTITY: FileIdentity = FileIdentity { wal_id: 7, generation: 1 };
 
-    /// Under a CRC that is right.
+    /// The numbers are invalid although the CRC is valid.
     #[test]
     fn numbers_that_nobody_wrote_make_no_commit_and_no_entry() {
         let commit = |bytes| {

@@ -1,4 +1,4 @@
-//! The files of one WAL: prepared with zeros, used front to back, recycled as a whole.
+//! The files of one WAL. Each is zeroed in advance, filled sequentially, and recycled as a whole.
 
 use std::collections::VecDeque;
 
@@ -11,14 +11,15 @@ use crate::io::{
 use crate::planted::{Bug, planted};
 use crate::types::Lsn;
 
-/// How much is zeroed by one write at most.
+/// Maximum bytes zeroed by one write.
 const ZEROS_BYTES_MAX: u64 = 1 << 20;
-/// A file takes this part of what the device can spare at most, so that the log never fills it.
+/// A new file takes at most 1/4 of the device's spare space, so that the log never fills the
+/// device.
 const SPARE_SHARE: u64 = 4;
-/// Free files to have at hand at least: one for the next appends, one that only carried blocks and
-/// metadata may take, because they are what makes room again.
+/// Minimum number of free files: one for the next appends, and one reserved for carried blocks and
+/// metadata, which are needed to free other files.
 const FREE_FILES_WANTED: usize = 2;
-/// The number of no file.
+/// A slot number that refers to no file.
 const NO_SLOT: u32 = u32::MAX;
 
 /// A file on disk, zeroed to its full length.
@@ -35,11 +36,11 @@ struct Live {
     slot: u32,
     /// Where the next sealed commit goes.
     end: u64,
-    /// Bytes that commits still being filled may take behind `end`.
+    /// Bytes after `end` that are reserved for staged commits.
     reserved: u64,
 }
 
-/// A file being made.
+/// A file that is being created and zeroed.
 #[derive(Debug)]
 struct Preparing {
     slot: u32,
@@ -48,21 +49,21 @@ struct Preparing {
     file: Option<FileHandle>,
 }
 
-/// A place for one commit.
+/// The room reserved for one commit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Place {
     pub(super) generation: u64,
-    /// The commit is the file's first: block 0 goes with it.
+    /// Set if the commit is the file's first, and so includes the header block.
     pub(super) starts_file: bool,
     reserved: u64,
 }
 
-/// Who may take the free files that are kept for making room.
+/// Whether an entry may use the reserve of free files.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Urgency {
-    /// Appends of clients: they wait.
+    /// Clients' appends, which wait instead.
     Ordinary,
-    /// What makes room again or must not wait for it: carried blocks, metadata, log starts.
+    /// Entries that free room or must not wait: carried blocks, metadata, log starts.
     MakesRoom,
 }
 
@@ -72,21 +73,21 @@ pub(super) struct Files {
     limits: WalLimits,
     slots: Vec<Option<Slot>>,
     free: VecDeque<u32>,
-    /// What carried blocks may take of them.
+    /// Bytes of the free files that carried blocks can use.
     free_carries: u64,
     live: VecDeque<Live>,
     preparing: Option<Preparing>,
-    /// The device had too little for another file; a new attempt waits for [`Files::prepare`].
+    /// Set if the device had no space for another file. [`Files::prepare`] tries again.
     starved: bool,
-    /// Bytes of the device that files to come may take together.
+    /// Disk bytes available for new files.
     spare: u64,
-    /// Bytes of earlier lives' logs that a start would have to replay beside this one.
+    /// Bytes of previous runs' logs that startup would replay in addition to this one.
     earlier_bytes: u64,
-    /// What had to be carried at the last checkpoint before old files were free again, at most.
+    /// Upper bound, as of the last checkpoint, of the bytes to carry before old files can be freed.
     carried_bytes: u64,
-    /// What has come to that since.
+    /// Bytes to carry that were added since the last checkpoint.
     carried_since: u64,
-    /// A half-made file is being removed; its name is taken until then.
+    /// Set while an unfinished file is being removed, during which its name cannot be reused.
     removing: bool,
     next_generation: u64,
     zeros: MemoryRange,
@@ -97,7 +98,7 @@ impl Files {
         let zeros_bytes = ZEROS_BYTES_MAX.min(limits.first_file_bytes) as usize;
         let mut zeros = Buffer::with_capacity(zeros_bytes);
         zeros.extend_zeros(zeros_bytes);
-        // Files are as long as so many writes of zeros.
+        // File sizes are multiples of one write of zeros.
         let whole = |bytes: u64| bytes.next_multiple_of(zeros_bytes as u64);
         let first_file_bytes = whole(limits.first_file_bytes);
         let file_bytes_max = whole(limits.file_bytes_max);
@@ -110,7 +111,7 @@ impl Files {
             live: VecDeque::new(),
             preparing: None,
             starved: false,
-            // Until somebody has looked at the device, the attempt shows it.
+            // Unlimited until the first free space check; an attempt reveals a full device.
             spare: u64::MAX,
             earlier_bytes: 0,
             carried_bytes: 0,
@@ -121,7 +122,7 @@ impl Files {
         }
     }
 
-    /// Bytes on disk, whatever they are used for.
+    /// Total size of all files, live or free.
     pub(super) fn total_bytes(&self) -> u64 {
         self.slots.iter().flatten().map(|slot| slot.bytes).sum()
     }
@@ -131,7 +132,8 @@ impl Files {
         self.live.iter().map(|live| live.end).sum()
     }
 
-    /// Bytes that can still be written before something must be recycled, a part of them only to carry blocks.
+    /// Bytes that can be written before a file must be recycled, including the reserve for carried
+    /// blocks.
     pub(super) fn free_bytes(&self) -> u64 {
         let current = self.live.back().map_or(0, |live| self.bytes_left(live));
         current + self.free.iter().map(|slot| self.slot(*slot).bytes).sum::<u64>()
@@ -145,7 +147,8 @@ impl Files {
         self.live.back().map_or(self.next_generation, |live| live.generation)
     }
 
-    /// Whether old files should become free: few are, or none that holds a commit of `wanted` bytes.
+    /// Whether old files should be recycled: few files are free, or none can hold a commit of
+    /// `wanted` bytes.
     pub(super) fn wants_files(&self, wanted: u64) -> bool {
         self.free.len() < FREE_FILES_WANTED || self.free_slot(wanted, Urgency::Ordinary).is_none()
     }
@@ -175,15 +178,15 @@ impl Files {
         })
     }
 
-    /// Whether all that has to be carried has room in the free files but for `taken`. Where the device has no
-    /// room for others, the `left` bytes of the last one count too.
+    /// Whether all carried blocks fit in the free files other than `taken`. If the device has no
+    /// space for more files, the `left` bytes of the newest file count too.
     fn has_reserve(&self, taken: u32, left: u64) -> bool {
         let (mut others, mut room) = (self.free.len(), self.free_carries);
         if taken != NO_SLOT {
             (others, room) = (others - 1, room - self.carries(self.slot(taken).bytes));
         }
         if self.starved {
-            // Metadata are not counted, and have to go somewhere until a snapshot has them.
+            // Metadata entries are not counted, but need room until a snapshot has them.
             let least = self.carries(self.limits.first_file_bytes) / 2;
             let carried = self.carried_bytes + self.carried_since;
             return room + self.carries(left) >= carried.max(least);
@@ -191,28 +194,29 @@ impl Files {
         others > 0 && room >= self.carried_bytes
     }
 
-    /// What carried blocks may take of `bytes`: the end of a file stays empty where no whole commit fits.
+    /// The part of `bytes` that carried blocks can use. The end of a file stays empty if no whole
+    /// commit fits.
     fn carries(&self, bytes: u64) -> u64 {
         bytes.saturating_sub((self.limits.commit_bytes_max + 2 * BLOCK_BYTES) as u64)
     }
 
-    /// Notes how much has to be carried before old files are free again.
+    /// Sets the bytes that must be carried before old files can be freed.
     pub(super) fn set_carried_bytes(&mut self, bytes: u64) {
         (self.carried_bytes, self.carried_since) = (bytes, 0);
     }
 
-    /// Notes that more has to be carried from now on.
+    /// Adds to the bytes that must be carried.
     pub(super) fn add_carried_bytes(&mut self, bytes: u64) {
         self.carried_since += bytes;
     }
 
-    /// All files together. Appends have as much of them however many partitions are written to: what was
-    /// carried last is in some, there is room to carry it again, and the ends of files stay empty.
+    /// The size limit of all files together. Carried bytes are added three times, so that they take
+    /// no room from appends: for the last copy, for the next copy, and for unused file ends.
     fn bytes_max(&self) -> u64 {
         self.limits.bytes_max + 3 * self.carried_bytes
     }
 
-    /// Whether a commit of at most `bytes` (whole blocks) has a place.
+    /// Whether there is room for a commit of at most `bytes`, a multiple of the block size.
     pub(super) fn has_place(&self, bytes: u64, urgency: Urgency) -> bool {
         let waits = self.is_reserve_in_use(bytes) || self.waits_for_earlier(bytes);
         if urgency == Urgency::Ordinary && waits {
@@ -222,14 +226,15 @@ impl Files {
             || self.free_slot(bytes, urgency).is_some()
     }
 
-    /// Whether what makes room has taken of what is kept for it, or needs `bytes` of the last file: more of
-    /// that may follow.
+    /// Whether the reserve for carried blocks is short, or would be after `bytes` more in the
+    /// newest file. Ordinary appends then wait, since more blocks may have to be carried.
     pub(super) fn is_reserve_in_use(&self, bytes: u64) -> bool {
         let left = self.live.back().map_or(0, |live| self.bytes_left(live));
         self.live.len() > 1 && !self.has_reserve(NO_SLOT, left.saturating_sub(bytes))
     }
 
-    /// Whether all blocks can still be carried after a commit of `bytes`, in these files or in further ones.
+    /// Whether all blocks can still be carried after a commit of `bytes`, in existing or future
+    /// files.
     pub(super) fn can_carry_after(&self, bytes: u64) -> bool {
         let left = self.live.back().map_or(0, |live| self.bytes_left(live));
         let file_bytes = self.limits.file_bytes_max;
@@ -241,8 +246,8 @@ impl Files {
         carried == 0 || room >= carried + bytes || self.has_place(bytes, Urgency::Ordinary)
     }
 
-    /// Whether `bytes` more, together with what earlier lives left, are above the cap: lives that end
-    /// one soon after the other would leave a start more and more to replay.
+    /// Whether `bytes` more, plus the logs of previous runs, would exceed the size limit. Without
+    /// this check, frequent restarts would leave ever more to replay.
     fn waits_for_earlier(&self, bytes: u64) -> bool {
         let reserved: u64 = self.live.iter().map(|live| live.reserved).sum();
         let taken = self.earlier_bytes + self.live_bytes() + reserved;
@@ -253,7 +258,7 @@ impl Files {
         self.earlier_bytes = bytes;
     }
 
-    /// Reserves a place for a commit of at most `bytes`, behind all reserved before.
+    /// Reserves room for a commit of at most `bytes`, after all earlier reservations.
     pub(super) fn reserve(&mut self, bytes: u64, urgency: Urgency) -> Option<Place> {
         assert!(bytes.is_multiple_of(BLOCK_BYTES as u64));
         let fits = self.live.back().is_some_and(|live| self.bytes_left(live) >= bytes);
@@ -273,7 +278,7 @@ impl Files {
         Some(Place { generation: live.generation, starts_file, reserved })
     }
 
-    /// Turns a reservation into `bytes` at a position of a file.
+    /// Converts a reservation into a commit of `bytes`. Returns its file and position.
     pub(super) fn seal(&mut self, place: Place, bytes: u64) -> (FileHandle, u64) {
         assert!(bytes <= place.reserved);
         let oldest = self.oldest_generation();
@@ -294,8 +299,8 @@ impl Files {
         self.slot(self.live[index].slot).bytes
     }
 
-    /// Frees every file whose generation is below `generation`. The newest stays. Returns whether
-    /// there was any.
+    /// Frees all files with a generation below `generation`, except the newest. Returns whether any
+    /// was freed.
     pub(super) fn recycle(&mut self, generation: u64) -> bool {
         let free = self.free.len();
         while self.live.len() > 1 {
@@ -316,16 +321,16 @@ impl Files {
         self.free_carries += self.carries(self.slot(slot).bytes);
     }
 
-    /// Notes what the device can spare: what the file being made has yet to take is taken.
+    /// Sets the device's spare bytes, less the unwritten part of the file being prepared.
     pub(super) fn set_spare(&mut self, bytes: u64) {
         let left =
             self.preparing.as_ref().map_or(0, |made| made.bytes.saturating_sub(made.written));
         self.spare = bytes.saturating_sub(left);
     }
 
-    /// Begins another file when appends find none and the cap allows it, or when fewer than two could
-    /// hold a commit of `wanted` bytes: the newest file is recycled only when another follows it, so
-    /// such commits need two to follow each other.
+    /// Starts preparing another file if appends have none and the size limit allows it, or if fewer
+    /// than two files can hold a commit of `wanted` bytes. Consecutive commits of that size need
+    /// two, because the newest file is never recycled.
     pub(super) fn prepare(&mut self, wanted: u64, queue: &mut DiskQueue<'_>) {
         self.starved = false;
         self.prepare_more(wanted, queue);
@@ -343,22 +348,22 @@ impl Files {
             return;
         }
         let made = u32::try_from(self.slots.len()).expect("few files");
-        // Each is larger than the one before by the first: zeros that a quiet broker would never use keep
-        // its disk busy, and a busy one should have few files.
+        // File sizes grow linearly: zeroing large files would load a quiet broker's disk for
+        // nothing, while a busy broker should have few files.
         let grown = self.limits.first_file_bytes.saturating_mul(u64::from(made) + 1);
         let mut bytes = grown.min(self.limits.file_bytes_max);
         let full = self.total_bytes() + bytes > self.bytes_max();
         if too_small && !self.slots.is_empty() {
-            // Above the cap in large steps, so that commits that grow slowly do not need others each time.
+            // Above the limit, use large steps, or growing commits would each need a new file.
             let step = if full { self.limits.file_bytes_max } else { self.zeros.len() as u64 };
             bytes = needed.next_multiple_of(step).max(bytes);
         }
-        // With one file in use, no checkpoint brings another: then the cap is no reason to wait.
+        // With only one live file a checkpoint frees nothing, so the limit may be exceeded.
         let may_wait = self.live.len() > 1 || self.total_bytes() > 2 * self.bytes_max();
         if full && self.slots.len() > FREE_FILES_WANTED && !too_small && may_wait {
             return;
         }
-        // Without a first file nothing goes at all: it may take whatever there is.
+        // The first file is essential, so it is exempt from the spare space check.
         if !self.slots.is_empty() {
             let zeros = self.zeros.len() as u64;
             let affordable = self.spare / SPARE_SHARE / zeros * zeros;
@@ -381,7 +386,7 @@ impl Files {
         self.directory.join(&format!("{slot:02}.wal"))
     }
 
-    /// Goes on with the file being made. Returns whether a file became free.
+    /// Handles a disk result for the file being prepared. Returns whether the file is now ready.
     pub(super) fn prepared(
         &mut self,
         kind: TokenKind,
@@ -442,7 +447,7 @@ impl Files {
         queue.push(Token::new(TokenKind::Zero, slot).get(), write);
     }
 
-    /// Gives the space of a half-made file back.
+    /// Removes an unfinished file to release its space.
     fn abandon(&mut self, queue: &mut DiskQueue<'_>) {
         let Preparing { slot, .. } = self.preparing.take().expect("being made");
         assert_eq!(slot as usize + 1, self.slots.len());
@@ -453,13 +458,13 @@ impl Files {
         queue.push(Token::new(TokenKind::Abandoned, slot).get(), remove);
     }
 
-    /// The half-made file is gone.
+    /// Resumes preparing files once the unfinished file has been removed.
     pub(super) fn abandoned(&mut self, wanted: u64, queue: &mut DiskQueue<'_>) {
         self.removing = false;
         self.prepare_more(wanted, queue);
     }
 
-    /// The number that the first entry of a new file carries is not known here; its place is.
+    /// Pads a file header with zeros to a whole block.
     pub(super) fn first_block(header: [u8; 48]) -> [u8; BLOCK_BYTES] {
         let mut block = [0; BLOCK_BYTES];
         block[..header.len()].copy_from_slice(&header);
@@ -467,12 +472,11 @@ impl Files {
     }
 }
 
-/// An append's place: which generation its bytes will be found in.
+/// Identifies a logged entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Logged {
-    /// The entry's number.
     pub lsn: Lsn,
-    /// The life of the file that it goes to.
+    /// The generation of the file that the entry goes to.
     pub generation: u64,
 }
 
@@ -503,7 +507,7 @@ mod tests {
             Self { files, disk: AnsweringDisk::new(1 << 40), wanted: COMMIT }
         }
 
-        /// Makes all files that are wanted; the sizes of those on the disk.
+        /// Prepares all wanted files. Returns the sizes of the files on disk.
         fn prepare(&mut self) -> Vec<u64> {
             let mut requests = Vec::new();
             self.files.prepare(self.wanted, &mut DiskQueue::new(0, &mut requests));
@@ -517,7 +521,7 @@ mod tests {
             self.disk.lengths.values().copied().collect()
         }
 
-        /// Commits as long as there is room; the bytes that took.
+        /// Commits until there is no more room. Returns the bytes used.
         fn fill(&mut self) -> u64 {
             let mut bytes = 0;
             while self.files.has_place(COMMIT, Urgency::Ordinary) {

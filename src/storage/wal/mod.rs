@@ -1,9 +1,9 @@
-//! The write-ahead log of one shard: everything that arrived in a moment is made durable by one
-//! write. What it guarantees stands in the design as the rules of the WAL.
+//! The write-ahead log (WAL) of one shard. One write makes all entries of a turn durable. Its
+//! invariants are listed in `docs/storage.md`.
 //!
-//! Appends fill the open stage. One commit is in flight at a time; when it has completed, the next
-//! stage is sealed and written. So whatever a commit's header calls durable was durable before that
-//! commit began, which is how replay tells a torn tail from a rotten block.
+//! Appends fill the open stage. One commit is in flight at a time; when it completes, the next
+//! stage is sealed and written. The durable LSN in a commit's header was therefore durable before
+//! that commit began, which lets replay tell a torn tail from a corrupt block.
 
 mod archive;
 mod checkpoint;
@@ -29,24 +29,27 @@ pub use self::entry::{EntryKind, EntryMeta};
 pub use self::files::{Logged, Urgency};
 pub use self::replay::{Replay, ReplayError, Replayed, ReplayedEntry};
 
-/// Behind the name of a write-ahead log that is not whole yet.
+/// Suffix of the directory of an unfinished write-ahead log.
 pub const UNFINISHED_SUFFIX: &str = ".tmp";
-/// Commits waiting behind the one in flight, the open one included. More would only add latency.
+/// Maximum commits staged after the one in flight, including the open one. More would only add
+/// latency.
 const STAGES_MAX: usize = 2;
-/// What a carried block takes that is alone in its commit, with the headers.
+/// Size of a commit that holds a single carried block, including headers.
 const CARRIED_BYTES: u64 = 2 * BLOCK_BYTES as u64;
 
-/// Sizes of a WAL, in bytes.
+/// Size limits of a WAL, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WalLimits {
-    /// All files together, and, until the shard has drained it, its share of what earlier lives left. On
-    /// top come 24 KiB for each partition that is written to, and the files that a commit needs at least.
+    /// Limit for all files together, including the shard's share of previous runs' logs until those
+    /// are drained. It is raised by 24 KiB for each partition that is written to, and exceeded if a
+    /// commit needs larger files.
     pub bytes_max: u64,
-    /// The first file; later ones are larger, so that a start is fast and a busy broker has few.
+    /// Size of the first file. Later files are larger, so that startup is fast and a busy broker
+    /// has few files.
     pub first_file_bytes: u64,
-    /// One file; above the largest entry that can be appended.
+    /// Maximum size of a file. Must exceed the largest entry that can be appended.
     pub file_bytes_max: u64,
-    /// One commit, unless a single entry is larger. Large commits make long tails.
+    /// Maximum size of a commit, unless a single entry is larger. Large commits raise tail latency.
     pub commit_bytes_max: usize,
 }
 
@@ -57,7 +60,7 @@ struct Stage {
     place: Place,
     first_lsn: Lsn,
     entries: u32,
-    /// Bytes that the entries may reach, with both headers.
+    /// Maximum length of `buffer`, including the file and commit headers.
     len_max: usize,
 }
 
@@ -68,7 +71,7 @@ struct InFlight {
     position: u64,
     bytes: MemoryRange,
     last_lsn: Lsn,
-    /// The device had no space for it: it waits for [`Wal::retry_commit`].
+    /// Set if the device was full. The commit waits for [`Wal::retry_commit`].
     is_refused: bool,
 }
 
@@ -88,13 +91,14 @@ pub struct Wal {
     parent: FileName,
     limits: WalLimits,
     files: Files,
-    /// In order: the last is open, the others wait to be written.
+    /// Staged commits, in order. The last is open; the others wait to be written.
     stages: VecDeque<Stage>,
     in_flight: Option<InFlight>,
     spare: Vec<Buffer>,
     next_lsn: Lsn,
     durable_lsn: Lsn,
-    /// The largest commit that was ever refused for lack of a file that could hold it.
+    /// The commit size that files must be able to hold: the usual maximum, or the largest commit
+    /// that found no room.
     wanted_bytes: u64,
     /// Set while the device has no block for the directory.
     lacks_directory: bool,
@@ -103,8 +107,7 @@ pub struct Wal {
 }
 
 impl Wal {
-    /// A new, empty WAL in `parent`, named after its random id. It begins to exist with
-    /// [`Wal::create`].
+    /// A new, empty WAL in `parent`, named after its random id. [`Wal::create`] creates it on disk.
     pub fn new(wal_id: u64, parent: &FileName, limits: WalLimits) -> Self {
         let directory = parent.join(&directory_name(wal_id));
         assert!(limits.commit_bytes_max.is_multiple_of(BLOCK_BYTES));
@@ -128,7 +131,7 @@ impl Wal {
         }
     }
 
-    /// Its random id, which also names its directory.
+    /// The WAL's random id, which also names its directory.
     pub fn id(&self) -> u64 {
         self.wal_id
     }
@@ -137,19 +140,19 @@ impl Wal {
         &self.directory
     }
 
-    /// Makes the directory and the first files.
+    /// Creates the directory and the first files.
     pub fn create(&mut self, queue: &mut DiskQueue<'_>) {
         let path = self.directory.clone();
         let token = Token::new(TokenKind::CreateDirectory, 0);
         queue.push(token.get(), DiskOp::CreateDirectory { path });
     }
 
-    /// Whether appends can begin: the directory and a first file are there.
+    /// Whether appends can begin: the directory and a first file exist.
     pub fn is_ready(&self) -> bool {
         self.files.has_files()
     }
 
-    /// Whether the device has too little for another file that is wanted.
+    /// Whether another file is needed but the device has no space for it.
     pub fn is_starved(&self) -> bool {
         self.files.is_starved()
     }
@@ -159,12 +162,12 @@ impl Wal {
         self.lacks_directory || (self.files.is_starved() && !self.files.has_files())
     }
 
-    /// The last number that is known to be on disk.
+    /// The highest LSN known to be on disk.
     pub fn durable_lsn(&self) -> Lsn {
         self.durable_lsn
     }
 
-    /// The last number given out.
+    /// The highest LSN assigned so far.
     pub fn last_lsn(&self) -> Lsn {
         Lsn::new(self.next_lsn.get() - 1)
     }
@@ -179,12 +182,12 @@ impl Wal {
         self.files.free_bytes()
     }
 
-    /// Whether few files are free, or none that is large enough, so that old ones should be.
+    /// Whether old files should be recycled: few files are free, or none is large enough.
     pub fn wants_files(&self) -> bool {
         self.files.wants_files(self.wanted_bytes)
     }
 
-    /// The bytes of all files.
+    /// Total size of all files.
     pub fn total_bytes(&self) -> u64 {
         self.files.total_bytes()
     }
@@ -199,7 +202,7 @@ impl Wal {
         self.files.newest_generation()
     }
 
-    /// Commits written, and the bytes they took on the device.
+    /// The number of commits started, and their total size on disk.
     pub fn written(&self) -> (u64, u64) {
         (self.commits, self.device_bytes)
     }
@@ -219,7 +222,7 @@ impl Wal {
         Token::from_number(token).kind() == TokenKind::Zero
     }
 
-    /// Entries that no commit has taken yet, and the bytes of those that wait for one.
+    /// The number and total bytes of the entries that wait for a commit.
     pub fn staged(&self) -> (u32, usize) {
         let staged = self.stages.iter().map(|stage| (stage.entries, stage.buffer.len()));
         staged.fold((0, 0), |all, one| (all.0 + one.0, all.1 + one.1))
@@ -230,25 +233,25 @@ impl Wal {
         self.in_flight.is_none() && self.stages.is_empty()
     }
 
-    /// Notes how much of earlier lives' logs a start would have to replay besides this one: ordinary
-    /// appends get the rest of the cap.
+    /// Sets the bytes of previous runs' logs that startup would replay in addition to this one.
+    /// Ordinary appends get the rest of the size limit.
     pub fn set_earlier_bytes(&mut self, bytes: u64) {
         self.files.set_earlier_bytes(bytes);
     }
 
-    /// Notes how many partitions have something that is needed, a block that is not full at least: each is
-    /// carried along before the file that has it is free again.
+    /// Sets the number of blocks to keep room for. A partition that depends on the log has at least
+    /// a partial block, which must be carried before its file can be recycled.
     pub fn set_carried(&mut self, count: usize) {
         self.files.set_carried_bytes(count as u64 * CARRIED_BYTES);
     }
 
-    /// Another partition has something that is needed.
+    /// Keeps room for one more carried block.
     pub fn add_carried(&mut self) {
         self.files.add_carried_bytes(CARRIED_BYTES);
     }
 
-    /// Whether an entry with a payload of `bytes` can be appended now. When not, it can after a
-    /// commit completed or files were recycled.
+    /// Whether an entry with a payload of `bytes` can be appended now. If not, retry after a commit
+    /// completes or files are recycled.
     pub fn has_room(&mut self, bytes: usize, urgency: Urgency) -> bool {
         let needed = entry_bytes(bytes);
         let fits = |stage: &Stage| stage.buffer.len() + needed <= stage.len_max;
@@ -277,7 +280,8 @@ impl Wal {
         can_carry
     }
 
-    /// Whether ordinary appends that do not fit into the open commit wait for the one under way.
+    /// Whether ordinary appends that do not fit in the open stage must wait for the commit in
+    /// flight.
     pub fn awaits_commit(&self) -> bool {
         self.stages.len() >= STAGES_MAX
     }
@@ -288,10 +292,11 @@ impl Wal {
     }
 
     /// Logs an entry whose payload is `head` followed by `body`. It is durable once
-    /// [`Wal::durable_lsn`] reaches its number.
+    /// [`Wal::durable_lsn`] reaches its LSN.
     ///
     /// # Panics
-    /// When there is no room: see [`Wal::has_room`].
+    ///
+    /// If there is no room: see [`Wal::has_room`].
     pub fn append(
         &mut self,
         meta: &EntryMeta,
@@ -317,11 +322,12 @@ impl Wal {
         Logged { lsn, generation }
     }
 
-    /// Keeps what [`Wal::has_room`] promised for `bytes` together in one commit, for entries that
-    /// are appended one by one: each might begin a commit of its own otherwise, and need more.
+    /// Ensures that the next entries, totalling `bytes`, go into one commit. Otherwise each might
+    /// open its own commit, and need more room than [`Wal::has_room`] promised.
     ///
     /// # Panics
-    /// When there is no room.
+    ///
+    /// If there is no room.
     pub fn keep_together(&mut self, bytes: usize, urgency: Urgency) {
         self.make_place(entry_bytes(bytes), urgency);
     }
@@ -360,8 +366,8 @@ impl Wal {
         self.limits.commit_bytes_max + BLOCK_BYTES
     }
 
-    /// Writes the next commit, if one waits and none is in flight, and prepares files. To be called
-    /// at the end of each turn.
+    /// Writes the next staged commit if none is in flight, and prepares files. Call it at the end
+    /// of each turn.
     pub fn flush(&mut self, queue: &mut DiskQueue<'_>) {
         if self.files.has_files() {
             self.files.prepare_more(self.wanted_bytes, queue);
@@ -392,13 +398,14 @@ impl Wal {
         self.device_bytes += len as u64;
     }
 
-    /// Whether the device has no space for the commit under way. A file that was written before needs
-    /// some where the file system copies on write, or shares its blocks with a copy.
+    /// Whether the commit in flight found the device full. Overwriting a file needs space if the
+    /// file system copies on write, or if the file shares blocks with a copy.
     pub fn is_refused(&self) -> bool {
         self.in_flight.as_ref().is_some_and(|commit| commit.is_refused)
     }
 
-    /// Writes a commit that was refused, now that there may be space: nothing of it was taken.
+    /// Retries a refused commit now that there may be space. That is safe, since none of it was
+    /// written.
     pub fn retry_commit(&mut self, queue: &mut DiskQueue<'_>) {
         if let Some(commit) = self.in_flight.as_mut().filter(|commit| commit.is_refused) {
             commit.is_refused = false;
@@ -406,11 +413,12 @@ impl Wal {
         }
     }
 
-    /// Takes the answer to a request. `true` when [`Wal::durable_lsn`] moved.
+    /// Handles a disk result. Returns `true` if [`Wal::durable_lsn`] advanced.
     ///
     /// # Errors
-    /// The disk failed: nothing that is not yet durable may be acknowledged any more, and the
-    /// process has to stop.
+    ///
+    /// The disk failed. Entries that are not yet durable must not be acknowledged, and the process
+    /// must stop.
     pub fn completed(
         &mut self,
         token: u32,
@@ -463,14 +471,13 @@ impl Wal {
         }
     }
 
-    /// Frees the files of all generations below `generation`: nothing in them is needed any more.
-    /// Returns whether there was any.
+    /// Frees the files of all generations below `generation`, which must no longer be needed.
+    /// Returns whether any was freed.
     pub fn recycle(&mut self, generation: u64) -> bool {
         self.files.recycle(generation)
     }
 
-    /// Notes that further files may take `spare` bytes of the device, and tries again to make them
-    /// where it had too little.
+    /// Sets the disk bytes available for new files, and retries creating any that did not fit.
     pub fn retry_files(&mut self, spare: u64, queue: &mut DiskQueue<'_>) {
         self.files.set_spare(spare);
         if core::mem::take(&mut self.lacks_directory) {

@@ -1,10 +1,10 @@
-//! Reads a WAL back after a start: the newest checkpoint, then every commit behind it.
+//! Replays a WAL at startup: the newest checkpoint, then every commit after it.
 //!
-//! The machine says which range it wants and is given it. What it yields is exactly the entries of
-//! whole commits with consecutive numbers. Where they end, either the last commit was torn by a
-//! power cut, or acknowledged bytes have rotted: a later commit that calls the missing number
-//! durable tells the two apart, and only the first is survivable. What a later release has written
-//! ends the replay too: going back to an older one must not pass acknowledged entries over.
+//! The state machine requests file ranges and returns exactly the entries of intact commits with
+//! consecutive LSNs. Where those end, either a power cut tore the last commit, or acknowledged
+//! bytes are corrupt. A later commit that marks the missing LSN as durable proves corruption, which
+//! is fatal. Data from a newer release is fatal too, so that a downgrade never skips acknowledged
+//! entries.
 
 use core::fmt;
 
@@ -22,9 +22,8 @@ use crate::planted::{Bug, planted};
 use crate::record::crc32c;
 use crate::types::Lsn;
 
-/// How much is read at once; a larger commit is read whole.
+/// Bytes per read. A larger commit is read whole.
 const WINDOW_BYTES: usize = 4 << 20;
-/// The end of a WAL file's name.
 const FILE_SUFFIX: &str = ".wal";
 
 const TOKEN_LIST: u32 = 0;
@@ -39,30 +38,30 @@ const TOKEN_SYNC: u32 = 5;
 pub struct ReplayedEntry {
     pub meta: EntryMeta,
     pub lsn: Lsn,
-    /// Its bytes: for an append, the record batch.
+    /// For an append, the record batch.
     pub payload: MemoryRange,
 }
 
-/// Why a WAL cannot be believed.
+/// Why a WAL cannot be replayed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ReplayError {
-    /// The disk did not answer.
+    /// A disk request failed.
     Disk {
-        /// What was to be read.
+        /// The file or directory that could not be read.
         path: FileName,
         error: DiskError,
     },
-    /// A file is of a format that this release does not read.
+    /// A file has a format version that this release does not read.
     Version { path: FileName, version: UnknownVersion },
     /// A file has an entry of a kind that this release does not know.
     UnknownEntry { path: FileName, kind: u8 },
-    /// Bytes that had been acknowledged are not what was written.
+    /// Acknowledged bytes are damaged.
     Corrupt {
         /// The directory of the WAL.
         directory: FileName,
-        /// The first number that is missing.
+        /// The first missing LSN.
         lsn: Lsn,
-        /// What stands against it.
+        /// The reason why this is damage and not a torn write.
         evidence: &'static str,
     },
     /// Both checkpoint slots are damaged.
@@ -94,18 +93,18 @@ impl fmt::Display for ReplayError {
     }
 }
 
-/// What a WAL held.
+/// The contents of a replayed WAL.
 #[derive(Debug, Default)]
 pub struct Replayed {
-    /// The state at the last checkpoint, if one was reached.
+    /// The last checkpoint, if any.
     pub slot: Option<Slot>,
-    /// Everything from there on, and some before, in the order of its numbers.
+    /// All entries since the checkpoint, and possibly some earlier ones, in LSN order.
     pub entries: Vec<ReplayedEntry>,
-    /// Whether the last commit was cut off: nothing of it had been acknowledged.
+    /// Whether the last commit was torn. None of its entries had been acknowledged.
     pub torn: bool,
     /// Bytes read.
     pub bytes: u64,
-    /// Bytes of the commits that were believed, with what fills their last blocks.
+    /// Bytes of the accepted commits, including padding.
     pub commits_bytes: u64,
 }
 
@@ -121,38 +120,39 @@ struct File {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Reading {
     Commits,
-    /// The commit at hand is no commit: anything behind it that says it was durable?
+    /// No valid commit follows. Searching for a later one that marks the missing LSN as durable.
     SearchingBehind,
-    /// The last of the headless files: anything in it that says its first commit was durable? That is
-    /// `first`, once it is found.
+    /// Searching the last file in `headless` for a commit that marks the file's first commit as
+    /// durable. `first` is that commit's first LSN, once found.
     Headless {
         first: Option<Lsn>,
     },
 }
 
-/// The machine. Drive it with [`Replay::start`] and [`Replay::completed`].
+/// State machine that replays one WAL. Drive it with [`Replay::start`] and [`Replay::completed`].
 #[derive(Debug)]
 pub struct Replay {
     directory: FileName,
     slots_to_read: Vec<FileName>,
     slots_seen: usize,
-    /// A run that was killed may have left a slot in the page cache only. A start sets its fence by the slot
-    /// that it reads, so a power cut must not bring an older one back: the entries in between would be lost.
+    /// Whether to sync the slot that was read. A killed run may have left it only in the page
+    /// cache. Startup sets its fence by this slot, so a power cut must not bring back an older one:
+    /// the entries in between would be lost.
     syncs_slot: bool,
-    /// What is left to do for that, the next request last.
+    /// The remaining requests for syncing the slot, in reverse order.
     syncs: Vec<DiskOp>,
     to_open: Vec<FileName>,
     opening: Option<(FileHandle, u64)>,
-    /// What was asked for last.
+    /// Path of the last request, for error messages.
     path: FileName,
     files: Vec<File>,
-    /// Files whose first block was written and says nothing. A power cut leaves one where the first
-    /// commit was on its way.
+    /// Files whose first block is neither zero nor a valid header. A power cut during a file's
+    /// first commit leaves such a file.
     headless: Vec<(FileHandle, u64)>,
     current: usize,
     position: u64,
     window: usize,
-    /// The bytes of the window that was asked for.
+    /// Length of the requested window.
     asked: usize,
     reading: Reading,
     expected: Lsn,
@@ -183,20 +183,22 @@ impl Replay {
         }
     }
 
-    /// A replay that only reads, and on whose result nothing is built.
+    /// A replay that does not sync the slot. Its result must not be used for recovery.
     pub fn read_only(directory: FileName) -> Self {
         Self { syncs_slot: false, ..Self::new(directory) }
     }
 
-    /// Asks for the first thing.
+    /// Queues the first disk request.
     pub fn start(&mut self, queue: &mut DiskQueue<'_>) {
         queue.push(TOKEN_LIST, DiskOp::List { path: self.directory.clone() });
     }
 
-    /// Takes an answer and asks for the next thing; the result, once there is nothing more to ask.
+    /// Handles a disk result and queues the next request. Returns the result once the replay is
+    /// complete.
     ///
     /// # Errors
-    /// When the WAL cannot be read or believed.
+    ///
+    /// The WAL is unreadable, damaged, or from a newer release.
     pub fn completed(
         &mut self,
         token: u32,
@@ -271,7 +273,7 @@ impl Replay {
         Ok(())
     }
 
-    /// Asks for whatever comes next.
+    /// Queues the next request, or returns the result if there is nothing to read.
     fn ask(&mut self, queue: &mut DiskQueue<'_>) -> Result<Option<Replayed>, ReplayError> {
         if let Some(path) = self.slots_to_read.pop() {
             self.slots_seen += 1;
@@ -313,10 +315,10 @@ impl Replay {
         Ok(None)
     }
 
-    /// Sorts out which files count. `false` when there is nothing to read.
+    /// Selects and orders the files to replay. Returns `false` if there is nothing to read.
     fn begin_reading(&mut self) -> Result<bool, ReplayError> {
         if self.slots_seen == checkpoint::SLOT_NAMES.len() && self.result.slot.is_none() {
-            // One slot may be half written; two mean that a checkpoint had been reached.
+            // One slot may be half written, but a second one means that a checkpoint had completed.
             return Err(ReplayError::NoCheckpoint { directory: self.directory.clone() });
         }
         let first = self.first_generation();
@@ -333,7 +335,7 @@ impl Replay {
         Ok(true)
     }
 
-    /// The files of earlier generations are not needed.
+    /// The first generation to replay.
     fn first_generation(&self) -> u64 {
         self.result.slot.as_ref().map_or(1, |slot| slot.replay_generation)
     }
@@ -343,7 +345,7 @@ impl Replay {
         ReplayError::Corrupt { directory, lsn: self.expected, evidence }
     }
 
-    /// Takes every whole commit of the window. `true` when the WAL ends here.
+    /// Takes every intact commit in the window. Returns `true` if the WAL ends here.
     fn take_commits(&mut self, window: &MemoryRange) -> Result<bool, ReplayError> {
         let file = &self.files[self.current];
         let (identity, file_len) = (file.identity, file.len);
@@ -379,8 +381,8 @@ impl Replay {
         if self.position == file_len { self.commits_ended(0) } else { Ok(false) }
     }
 
-    /// No commit of this file's life begins `at` bytes into the window: on to the next file, or
-    /// look whether anything behind calls the missing number durable.
+    /// Handles the end of a file's commits, `at` bytes into the window: continues with the next
+    /// file, or searches for a later commit that marks the missing LSN as durable.
     fn commits_ended(&mut self, at: usize) -> Result<bool, ReplayError> {
         self.position += at as u64;
         if let Some(next) = self.files.get(self.current + 1) {
@@ -409,7 +411,7 @@ impl Replay {
         Ok(self.position >= file_len)
     }
 
-    /// Goes on with the next file that has lost its first block; `false` when there is none.
+    /// Moves to the next file that has lost its first block. Returns `false` if there is none.
     fn next_headless(&mut self) -> bool {
         if matches!(self.reading, Reading::Headless { .. }) {
             self.headless.pop();
@@ -438,7 +440,7 @@ impl Replay {
     }
 }
 
-/// The entries of a commit, if every one of them is whole.
+/// The entries of a commit, if all of them are intact.
 fn parse_commit(
     commit: &Commit,
     bytes: &MemoryRange,
@@ -462,8 +464,7 @@ fn parse_commit(
     if entries.len() == commit.entries as usize { Ok(entries) } else { Err(NoEntry::Torn) }
 }
 
-/// Whether a record batch's own CRC holds: its header is covered by the entry's CRC, and says what
-/// the CRC of all that follows must be.
+/// Checks a record batch's own CRC. The entry's CRC covers only the batch's header.
 fn batch_is_whole(batch: &[u8]) -> bool {
     const CRC_AT: usize = 17;
     const COVERED_FROM: usize = 21;
@@ -497,7 +498,8 @@ mod tests {
         commit_bytes_max: 4 << 10,
     };
 
-    /// Replays a directory with one file that was found with `bytes`, and has this content.
+    /// Replays a directory with one file, which is listed with a length of `bytes` and reads as
+    /// `content`.
     fn replay(bytes: u64, content: &[u8]) -> Result<Replayed, ReplayError> {
         let (mut replay, mut requests) = (Replay::new(FileName::new("/wal")), Vec::new());
         replay.start(&mut DiskQueue::new(0, &mut requests));
@@ -538,7 +540,7 @@ mod tests {
         }
     }
 
-    /// Commits of so many entries of 100 bytes, one after the other: the log's first file.
+    /// The first file of a log after commits with the given numbers of 100-byte entries.
     fn written(commits: &[usize]) -> Vec<u8> {
         let mut wal = Wal::new(7, &FileName::new("/"), LIMITS);
         let (mut disk, mut requests) = (AnsweringDisk::new(1 << 40), Vec::new());
@@ -571,7 +573,7 @@ mod tests {
         }
     }
 
-    /// A power cut leaves any part of what was on its way; the file is full of zeros behind it.
+    /// A power cut may leave any prefix of the write in flight, followed by zeros.
     #[test]
     fn a_last_commit_that_is_torn_at_any_byte_is_none_and_takes_no_other_with_it() {
         let whole = written(&[1, 2, 20]);
@@ -585,7 +587,7 @@ mod tests {
         }
     }
 
-    /// A later commit has called it durable: what is wrong there is damage, and no torn end.
+    /// A later commit marks this one as durable, so any change is damage, not a torn tail.
     #[test]
     fn a_byte_that_changed_in_a_durable_commit_is_noticed() {
         let whole = written(&[1, 2, 1]);
@@ -594,7 +596,7 @@ mod tests {
             damaged[2 * BLOCK_BYTES + at] ^= 1;
             match replay(LIMITS.first_file_bytes, &damaged) {
                 Err(ReplayError::Corrupt { .. }) => {}
-                // Between two entries nothing is read.
+                // Padding between entries is not checked.
                 Ok(replayed) => {
                     let payloads = replayed.entries.iter().map(|entry| &*entry.payload);
                     assert!(payloads.eq([&[7; 100][..]; 4]), "{at}");
@@ -604,7 +606,7 @@ mod tests {
         }
     }
 
-    /// Later commits in a file say that its first block was durable.
+    /// Later commits in a file prove that its first block was durable.
     #[test]
     fn a_bit_that_changed_in_a_file_s_header_is_noticed() {
         let whole = written(&[1, 2, 1]);
@@ -616,13 +618,13 @@ mod tests {
                 matches!(error, ReplayError::Corrupt { .. } | ReplayError::Version { .. });
             assert!(is_noticed, "{bit}: {error}");
         }
-        // One that nothing follows may have been on its way when the power went.
+        // A header without later commits may have been torn by a power cut.
         let mut torn = written(&[3]);
         torn[..BLOCK_BYTES].fill(0x5a);
         assert!(replay(LIMITS.first_file_bytes, &torn).unwrap().entries.is_empty());
     }
 
-    /// The first entry of the second commit is given a kind under a CRC that is right.
+    /// The second commit's first entry gets an unknown kind and a valid CRC.
     #[test]
     fn an_entry_of_a_later_release_is_no_torn_end() {
         let mut bytes = written(&[1, 2]);

@@ -1,4 +1,4 @@
-//! What the WAL asked for, packed into the token of a disk request.
+//! The token that identifies a WAL's disk request.
 
 /// The step that a request belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
