@@ -1,8 +1,8 @@
-//! Finds a partition's state at the offset where it is truncated: from the newest producer snapshot before
-//! that offset and the batches in between. One disk request at a time.
+//! Reconstructs a partition's state at a truncation offset, from the newest producer snapshot
+//! before it and the batches in between. Makes one disk request at a time.
 //!
-//! Producers wait while an in-sync follower truncates, and a segment takes seconds to read. So a replica in a
-//! cluster also keeps recent snapshots in memory, as bookmarks.
+//! Producers wait while an in-sync follower truncates, and reading a segment takes seconds. A
+//! replica in a cluster therefore also keeps recent snapshots in memory, called bookmarks.
 
 use super::{Partition, Producers};
 use crate::io::{DiskDone, DiskError, DiskOp, DiskResult};
@@ -13,10 +13,11 @@ use crate::planted::{Bug, planted};
 use crate::record::Batches;
 use crate::types::{Now, Offset, Position};
 
-/// More than the snapshot of the most producers that a partition remembers.
+/// Read limit for a snapshot file; above the size for the maximum number of producers.
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
 const BOOKMARKS_PER_SEGMENT: u64 = 1024;
-/// Bookmarks are so far apart that their snapshots cost little beside the batches.
+/// Minimum log bytes between bookmarks, per producer, so that snapshots cost little compared with
+/// the batches.
 const BOOKMARK_BYTES_PER_PRODUCER: u64 = 1 << 10;
 
 #[derive(Debug)]
@@ -35,11 +36,11 @@ pub struct CutShortcut {
 
 #[derive(Debug)]
 pub struct CutSearch {
-    /// Batches that reach this offset go.
+    /// Batches with records at or after this offset are removed.
     offset: Offset,
     /// The segment whose snapshot or batches are read.
     segment: Offset,
-    /// None while a snapshot is looked for.
+    /// `None` while searching for a snapshot.
     scan: Option<SegmentScan>,
     is_done: bool,
     producers: Producers,
@@ -47,7 +48,7 @@ pub struct CutSearch {
 }
 
 impl CutSearch {
-    /// The partition's segments have to be sealed, and to stay as they are.
+    /// The partition's segments must be sealed and must not change during the search.
     pub fn new(partition: &Partition, offset: Offset, shortcut: Option<CutShortcut>) -> Self {
         let log = &partition.log;
         let Some(CutShortcut { producers, kept, .. }) = shortcut.filter(|it| it.offset <= offset)
@@ -90,8 +91,9 @@ impl CutSearch {
         None
     }
 
-    /// A log has to end with a batch. If nothing stays of this segment, and compaction may have left a gap at
-    /// the end of the one before, the search goes on there.
+    /// A log must end with a batch. If nothing of this segment is kept, and compaction may have
+    /// left a gap at the end of the previous one, the search restarts there. Returns true if it
+    /// did.
     fn step_back(&mut self, partition: &Partition) -> bool {
         let (log, base) = (&partition.log, self.kept.segment());
         let may_follow_gap = self.kept.size() == Position::ZERO
@@ -147,14 +149,15 @@ impl CutSearch {
         Ok(())
     }
 
-    /// The numbers of producers and of aborted transactions that it has found.
+    /// The numbers of producers and aborted transactions found so far.
     pub fn counts(&self) -> (usize, usize) {
         (self.producers.len(), self.kept.aborted_count())
     }
 }
 
 impl Partition {
-    /// Sets a bookmark at the log end if the last one is far enough back, and final.
+    /// Sets a bookmark at the log end if the previous one is far enough back and not above the high
+    /// watermark.
     pub fn set_bookmark(&mut self) {
         let end = self.end.place;
         self.bookmarks.retain(|it| it.mark.place.segment_base_offset == end.segment_base_offset);
@@ -171,8 +174,8 @@ impl Partition {
         self.bookmarks.extend(self.log.mark().map(bookmark));
     }
 
-    /// Gives up all bookmarks, for the state at the last one up to `offset`. To be called before the active
-    /// segment is sealed.
+    /// Drops all bookmarks and returns the state of the last one at or before `offset`. Call it
+    /// before the active segment is sealed.
     pub fn take_shortcut(&mut self, offset: Offset, now: Now) -> Option<CutShortcut> {
         let Bookmark { mark, snapshot } =
             self.bookmarks.drain(..).rfind(|it| it.mark.offset <= offset)?;
@@ -184,7 +187,7 @@ impl Partition {
         })
     }
 
-    /// Cuts the partition in memory, by a search that is done.
+    /// Truncates the partition in memory, using a finished search.
     pub fn truncate(&mut self, found: CutSearch, chunks: &mut Chunks, now: Now) -> Shortening {
         assert!(found.is_done && self.durable_end.offset == self.end.offset);
         if !planted(Bug::KeepTruncatedProducers) {
@@ -200,7 +203,7 @@ impl Partition {
         shortening
     }
 
-    /// Drops all records, producers and epochs in memory. The log goes on at `start`.
+    /// Drops all records, producers and epochs in memory, and restarts the log at `start`.
     pub fn begin_anew(&mut self, start: Offset, chunks: &mut Chunks) -> Shortening {
         assert_eq!(self.durable_end.offset, self.end.offset);
         let shortening = self.log.begin_anew(start, chunks);

@@ -1,5 +1,5 @@
-//! One replica of one partition: its log, its producers, and what may be seen of it. Knows nothing
-//! of sockets or of other partitions.
+//! One replica of one partition: its log, its producers and its high watermark. Independent of
+//! sockets and of other partitions.
 
 mod cut;
 mod producers;
@@ -20,7 +20,7 @@ pub use self::producers::{
 pub use self::replica::{LeaderTerms, Replica, ReplicaRole};
 pub use self::waiting::{Waiter, Waiting};
 
-/// The sequences of one generation of a replica: ten years of 100,000 batches a second.
+/// Sequence bits per generation of a replica: enough for ten years of 100,000 batches a second.
 const GENERATION_BITS: u32 = 45;
 
 /// The sequence at which a generation of a replica begins. All earlier generations have lower ones.
@@ -31,25 +31,25 @@ pub fn first_sequence(generation: u32) -> PartitionSequence {
 /// When an append is acknowledged (`ack.durability`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Durability {
-    /// After it is on disk on every replica that counts.
+    /// Once it is on disk on all required replicas.
     Disk,
-    /// Before that: a killed process may lose the last milliseconds.
+    /// Before it is on disk. A killed process may lose the last milliseconds.
     Memory,
 }
 
-/// The parts of a topic's settings that a partition needs, resolved.
+/// The resolved topic settings that a partition needs.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct PartitionSettings {
     pub log: LogSettings,
     /// When an append is acknowledged.
     pub durability: Durability,
-    /// What is removed.
+    /// Retention and compaction settings.
     pub cleanup: CleanupSettings,
-    /// It holds a coordinator's records, which a full device still takes for a while.
+    /// Set for a coordinator's partition, whose appends may use the reserve of a full device.
     pub is_internal: bool,
 }
 
-/// An end of a log: the offset behind a batch, and the place behind it.
+/// The offset and place just after a batch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct LogEnd {
     pub offset: Offset,
@@ -58,12 +58,10 @@ pub struct LogEnd {
     pub bytes: u64,
 }
 
-/// A batch with its final header, and where it goes.
+/// A batch's final header and its place in the log.
 #[derive(Clone, Copy, Debug)]
 pub struct Prepared {
-    /// The header, with its offset, epoch and timestamps.
     pub header: BatchHeader,
-    /// Its place in the log.
     pub place: Place,
 }
 
@@ -72,29 +70,29 @@ pub struct Partition {
     pub id: TopicPartition,
     pub log: Log,
     pub producers: Producers,
-    /// Its leader epochs, with their start offsets.
     pub epochs: LeaderEpochs,
-    /// How often this node has given its replica up before.
+    /// The number of times this node has removed its replica of the partition.
     pub generation: u32,
     /// The current leader's epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The number of changes so far.
+    /// The sequence number of the latest change.
     pub sequence: PartitionSequence,
-    /// The change that last truncated it; 0 without one.
+    /// The sequence number of the last truncation, or the generation's first sequence if there was
+    /// none.
     pub truncation_sequence: PartitionSequence,
     pub settings: PartitionSettings,
-    /// The first offset that compaction has not seen.
+    /// The first offset that compaction has not scanned.
     pub first_dirty_offset: Offset,
     pub replica: Replica,
-    /// At most two; the first one is final if there is a second.
+    /// At most two. If there are two, the first is not above the high watermark.
     bookmarks: Vec<cut::Bookmark>,
     end: LogEnd,
     durable_end: LogEnd,
 }
 
 impl Partition {
-    /// A partition with the log that creation or recovery made. It shows nothing before
-    /// [`Partition::set_replicated`].
+    /// Creates a partition from a new or recovered log. No records are visible until
+    /// [`Partition::set_replicated`] is called.
     pub fn new(
         id: TopicPartition,
         log: Log,
@@ -122,7 +120,7 @@ impl Partition {
         }
     }
 
-    /// Separates a new or recovered partition from the replicas that this node has given up.
+    /// Sets the generation, which separates this replica from earlier, removed ones on this node.
     #[must_use]
     pub fn of_generation(mut self, generation: u32) -> Self {
         self.generation = generation;
@@ -137,22 +135,23 @@ impl Partition {
         !matches!(self.replica.role, ReplicaRole::Follower)
     }
 
-    /// The end of what was appended.
+    /// The log end, including appends that are not yet durable.
     pub fn end(&self) -> LogEnd {
         self.end
     }
 
-    /// The end of what is on disk here. A truncation may still remove it, down to the high watermark.
+    /// The end of the locally durable records. A truncation may still remove those above the high
+    /// watermark.
     pub fn durable_end(&self) -> LogEnd {
         self.durable_end
     }
 
-    /// The end of what is final: consumers see it, and cleanup may rely on it.
+    /// The end of the final records, which consumers see and cleanup may rely on.
     pub fn high_watermark(&self) -> ReadEnd {
         self.replica.high_watermark()
     }
 
-    /// The end of what `read_committed` consumers see.
+    /// The last stable offset, up to which `read_committed` consumers read.
     #[inline]
     pub fn last_stable(&self) -> ReadEnd {
         let high_watermark = self.high_watermark();
@@ -180,7 +179,7 @@ impl Partition {
         self.place(header.stamped(Stamp { base_offset, leader_epoch, log_append_time }))
     }
 
-    /// Gives a batch its place that has its offsets and its leader epoch.
+    /// Assigns a place to a batch that already has its offsets and leader epoch.
     #[inline]
     pub fn place(&self, header: BatchHeader) -> Prepared {
         Prepared { place: self.log.place_for(&header, &self.settings.log), header }
@@ -208,7 +207,8 @@ impl Partition {
         self.advance(end);
     }
 
-    /// Notes how far all other in-sync replicas have the log; `None` if there are no other replicas.
+    /// Sets the offset up to which all other in-sync replicas have the log; `None` if there are no
+    /// other replicas.
     pub fn set_replicated(&mut self, replicated: Option<Offset>) {
         self.replica.set_replicated(replicated);
         self.advance(match self.settings.durability {

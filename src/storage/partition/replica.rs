@@ -1,5 +1,6 @@
-//! What this replica may acknowledge and show. "Durable" is a fact about the local disk; a record is final
-//! only below the high watermark, which also waits for the other in-sync replicas.
+//! A replica's role, high watermark and waiting fetches. "Durable" refers to the local disk only. A
+//! record is final once it is below the high watermark, which also waits for the other in-sync
+//! replicas.
 
 use super::{LogEnd, Waiter, Waiting};
 use crate::log::ReadEnd;
@@ -11,36 +12,40 @@ pub enum ReplicaRole {
     #[default]
     Standalone,
     Leader(LeaderTerms),
-    /// Any other replica in a cluster, also while the partition has no leader.
+    /// Any replica in a cluster that is not the leader, including while the partition has no
+    /// leader.
     Follower,
 }
 
 /// The conditions under which a leader serves clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LeaderTerms {
-    /// The log end offset at the election. An earlier leader may have shown records up to here.
+    /// The log end offset at the election. An earlier leader may have exposed records up to here.
     pub epoch_start: Offset,
     pub elected_at: Instant,
-    /// Fewer replicas are in sync than `min.insync.replicas` demands.
+    /// Set if fewer replicas are in sync than `min.insync.replicas` requires.
     pub lacks_in_sync: bool,
-    /// No follower would notice that another leader was elected, so appends need a session.
+    /// Set if no follower would reveal that another leader was elected, so appends need a
+    /// controller session.
     pub needs_session: bool,
-    /// The broker has no session, and cannot commit: another leader has probably been elected.
+    /// Set if the broker has no session and cannot commit. Another leader has probably been
+    /// elected.
     pub is_stranded: bool,
 }
 
 #[derive(Debug, Default)]
 pub struct Replica {
     pub role: ReplicaRole,
-    /// The image of a serving broker has all replicas of the partition in sync.
+    /// Set if the broker is serving and its image lists all replicas of the partition as in sync.
     pub are_all_in_sync: bool,
-    /// The replica was empty or in sync in this run. Until then it may come from an old backup.
+    /// Set once the replica has been empty or in sync in this run. Until then it may come from an
+    /// old backup.
     pub is_current: bool,
-    /// Its log directory is full, so it gives way to other replicas.
+    /// Set if the log directory is full, so this replica yields to others.
     pub lacks_space: bool,
-    /// As the leader it has refused a batch of `acks=0` or `acks=1` for lack of space.
+    /// Set if, as leader, this replica refused an `acks=0` or `acks=1` batch for lack of space.
     pub has_refused_leader_only: bool,
-    /// Followers wait for the next change of the log.
+    /// Set while followers wait for the next change of the log.
     pub is_followed: bool,
     /// Followers wait for the high watermark to pass this offset.
     pub followed_high_watermark: Option<Offset>,
@@ -49,14 +54,15 @@ pub struct Replica {
     visible_bytes: u64,
     /// All other in-sync replicas have the records before this offset; `None` without other replicas.
     replicated: Option<Offset>,
-    /// Fetches, by the visible bytes that they wait for.
+    /// Waiting fetches, keyed by the visible bytes that they need.
     pub waiting: Waiting,
-    /// Fetches, by the last stable offset that they wait for.
+    /// Waiting `read_committed` fetches, keyed by the last stable offset that they need.
     pub waiting_stable: Waiting,
 }
 
 impl Replica {
-    /// A replica that knows no more of the others than a high watermark.
+    /// Creates a replica with its high watermark at `offset`, until the progress of other replicas
+    /// is known.
     pub(super) fn new(offset: Offset) -> Self {
         Self {
             high_watermark: ReadEnd { offset, place: None },
@@ -86,7 +92,8 @@ impl Replica {
         self.replicated = replicated;
     }
 
-    /// Raises the high watermark towards the end of what this replica has.
+    /// Raises the high watermark towards `local`, as far as the other in-sync replicas have the
+    /// log.
     #[inline]
     pub(super) fn advance(&mut self, local: LogEnd) {
         let before = self.high_watermark.offset;
@@ -107,13 +114,14 @@ impl Replica {
         }
     }
 
-    /// Nothing from `end` on is final any more. Only an unclean election lowers the high watermark.
+    /// Caps the replicated offset and the high watermark at `end`. Only an unclean election lowers
+    /// the high watermark.
     pub fn truncate(&mut self, end: Offset) {
         self.replicated = self.replicated.map(|replicated| replicated.min(end));
         self.high_watermark = ReadEnd { offset: self.high_watermark.offset.min(end), place: None };
     }
 
-    /// The log is empty and begins at `start`.
+    /// Resets the replica for an empty log that begins at `start`.
     pub(super) fn begin_anew(&mut self, start: Offset) {
         self.replicated = Some(start);
         self.high_watermark = ReadEnd { offset: start, place: None };
@@ -136,7 +144,7 @@ impl Replica {
             || self.followed_high_watermark.is_some()
     }
 
-    /// Takes out the fetches that can be answered now.
+    /// Moves the fetches that can complete now to `woken`.
     pub fn wake(&mut self, last_stable: Offset, woken: &mut Vec<Waiter>) {
         self.waiting.reached(self.visible_bytes, woken);
         self.waiting_stable.reached(last_stable.get().cast_unsigned(), woken);

@@ -1,35 +1,34 @@
-//! Long polls: who wants to be told when a partition has more to show.
+//! Long polls: the fetches that wait for more data in a partition.
 
 use std::collections::BTreeSet;
 
 use crate::types::{Map, ShardId};
 
-/// A fetch that waits, on the shard that owns its connection.
+/// A waiting fetch. It runs on the shard that owns its connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Waiter {
-    /// The shard that asked.
     pub shard: ShardId,
-    /// The fetch, in that shard's words.
+    /// The fetch's id on that shard.
     pub fetch: u64,
-    /// Tell it when the partition shows this many bytes, counted as the high watermark counts them.
+    /// Wake threshold: the partition's visible bytes or, for `read_committed`, its last stable
+    /// offset.
     pub bytes: u64,
 }
 
-/// The waiters of one partition. Any number may wait, and nobody pays for the others.
+/// The waiters of one partition. No operation scans all of them, so any number may wait.
 #[derive(Debug, Default)]
 pub struct Waiting {
-    /// By the bytes that are waited for.
+    /// Ordered by wake threshold.
     waiters: BTreeSet<(u64, ShardId, u64)>,
     bytes: Map<(ShardId, u64), u64>,
 }
 
 impl Waiting {
-    /// Whether nobody waits.
     pub fn is_empty(&self) -> bool {
         self.waiters.is_empty()
     }
 
-    /// Adds a waiter; it is told once. One that waits already waits for this now.
+    /// Adds a waiter, to be woken once. Replaces the threshold if the fetch is already waiting.
     pub fn add(&mut self, waiter: Waiter) {
         let Waiter { shard, fetch, bytes } = waiter;
         self.remove(shard, fetch);
@@ -37,21 +36,21 @@ impl Waiting {
         self.waiters.insert((bytes, shard, fetch));
     }
 
-    /// Forgets a fetch that has been answered.
+    /// Removes a fetch that has completed.
     pub fn remove(&mut self, shard: ShardId, fetch: u64) {
         if let Some(bytes) = self.bytes.remove(&(shard, fetch)) {
             self.waiters.remove(&(bytes, shard, fetch));
         }
     }
 
-    /// Takes out everyone who waits for no more than `bytes`.
+    /// Moves the waiters with a threshold up to `bytes` to `tell`.
     pub fn reached(&mut self, bytes: u64, tell: &mut Vec<Waiter>) {
         while self.waiters.first().is_some_and(|first| first.0 <= bytes) {
             tell.extend(self.take_first());
         }
     }
 
-    /// Takes out everyone: the partition is gone or has changed hands.
+    /// Moves all waiters to `tell`, as when the partition is removed or changes its leader.
     pub fn take_all(&mut self, tell: &mut Vec<Waiter>) {
         self.reached(u64::MAX, tell);
     }
@@ -93,7 +92,7 @@ mod tests {
         (0..1_000).for_each(|bytes| waiting.reached(bytes, &mut Vec::new()));
         (0..100_000).rev().for_each(|fetch| waiting.remove(ShardId::FIRST, fetch));
         assert!(waiting.is_empty());
-        // Looking through all for each takes ten billion steps.
+        // A linear scan for each operation would take ten billion steps.
         assert!(start.elapsed().as_secs() < 2, "{:?}", start.elapsed());
     }
 }

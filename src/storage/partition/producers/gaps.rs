@@ -1,8 +1,8 @@
-//! Tells a gap in a producer's sequence that a retry will close from one that stays.
+//! Distinguishes a gap in a producer's sequence that a retry will close from a permanent one.
 //!
-//! librdkafka answers OUT_OF_ORDER_SEQUENCE_NUMBER with a new epoch, in which it sends all unacknowledged
-//! batches of all partitions again. Those that were appended already are then in the log twice. So the error
-//! is kept for gaps that no retry can close.
+//! librdkafka responds to `OUT_OF_ORDER_SEQUENCE_NUMBER` by bumping its epoch and resending all
+//! unacknowledged batches of all partitions. Batches that were already appended are then
+//! duplicated. The error is therefore reserved for gaps that no retry can close.
 
 use core::time::Duration;
 
@@ -10,34 +10,36 @@ use super::is_after;
 use crate::record::BatchHeader;
 use crate::types::{Instant, Map, ProducerEpoch, ProducerId};
 
-/// Batches that were in flight behind a refused one arrive within a client's `request.timeout.ms`.
+/// How long a gap may stay open after a refusal. Batches in flight after the refused one arrive
+/// within the client's `request.timeout.ms`.
 const AWAITS_RETRY_FOR: Duration = Duration::from_secs(30);
 /// How long a new leader waits for a batch that its predecessor may have refused or lost.
 const AWAITS_REDIRECTED_FOR: Duration = Duration::from_secs(5);
-/// Producers remembered per partition.
+/// Maximum producers with a tracked gap, per partition.
 const GAPS_MAX: usize = 1024;
 
 /// The batches that one producer is expected to send again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Gap {
     epoch: ProducerEpoch,
-    /// The base sequences of the first and of the last of these batches.
+    /// Base sequence of the first of these batches; `last` is that of the last.
     first: i32,
     last: i32,
     until: Instant,
-    /// When a new leader first missed a batch that it had not refused itself.
+    /// When a new leader first found a batch missing that it had not refused itself.
     missed_at: Option<Instant>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Gaps {
     by_producer: Map<ProducerId, Gap>,
-    /// A refusal could not be remembered, so every gap may close before this instant.
+    /// Set after a refusal found the table full: until this instant, every gap is assumed to close.
     overflows_until: Instant,
 }
 
 impl Gaps {
-    /// The producer's gap, widened to include `sequence`. None for an outdated epoch, and without room.
+    /// Widens the producer's gap to include `sequence`. Returns `None` for an outdated epoch, or if
+    /// the table is full.
     fn include(
         &mut self,
         (id, epoch): (ProducerId, ProducerEpoch),
@@ -79,7 +81,7 @@ impl Gaps {
         }
     }
 
-    /// Whether the batches that are missing before this one may still come. `elected_at` is set if the
+    /// Whether the batches missing before this one may still arrive. `elected_at` is set if the
     /// producer may have sent them to an earlier leader.
     pub(super) fn may_close(
         &mut self,
@@ -122,7 +124,8 @@ impl Gaps {
         }
     }
 
-    /// A gap outlives its time, so that a producer that retries does not begin the wait anew.
+    /// Drops old gaps. A gap is kept past its deadline, so that a producer's retries do not restart
+    /// the wait.
     pub(super) fn expire(&mut self, now: Instant) {
         self.by_producer.retain(|_, gap| now < gap.until.after(AWAITS_RETRY_FOR));
     }

@@ -1,5 +1,5 @@
-//! Idempotent producers of one partition (KIP-98): the last five batches of each, so that a retry
-//! is answered with the offset it already has, and gaps and old epochs are refused.
+//! The idempotent producers of one partition (KIP-98). The last five batches of each are tracked,
+//! so that a retry gets its original offset, and sequence gaps and old epochs are rejected.
 
 mod gaps;
 mod snapshot;
@@ -20,14 +20,15 @@ use crate::types::{Instant, Map, Now, Offset, ProducerEpoch, ProducerId, Timesta
 
 pub use self::transactions::{EndedTransaction, Marker, MarkerFenced, VerificationGuard};
 
-/// Batches remembered per producer: clients have at most five requests under way per partition.
+/// Batches tracked per producer: clients have at most five requests in flight per partition.
 const BATCHES_MAX: usize = 5;
-/// Producers remembered per partition. Any client can make up producer ids, one with each batch,
-/// and Kafka remembers all of them until they expire.
+/// Maximum producers tracked per partition. A client can invent a producer id for each batch, and
+/// Kafka keeps all of them until they expire.
 const PRODUCERS_MAX: usize = 1 << 16;
-/// Producers remembered whose batch was refused.
+/// Maximum unknown producers tracked for a refused batch.
 const REFUSED_MAX: usize = 256;
-/// How long: by then clients have sent it again, or given it up (`delivery.timeout.ms` is 2 minutes).
+/// How long a refused batch is tracked. By then the client has resent or abandoned it
+/// (`delivery.timeout.ms` is 2 minutes).
 const REFUSED_AGE: Duration = Duration::from_secs(300);
 
 /// A batch that was appended.
@@ -44,7 +45,7 @@ pub struct ProducerBatch {
 }
 
 impl ProducerBatch {
-    /// What a batch with its final offsets leaves behind.
+    /// Summarizes a batch that has its final offsets.
     pub fn of(header: &BatchHeader) -> Self {
         Self {
             first_sequence: header.base_sequence,
@@ -56,7 +57,7 @@ impl ProducerBatch {
 
     fn offset_delta(&self) -> i32 {
         let delta = i64::from(self.last_sequence) - i64::from(self.first_sequence);
-        // Sequences go from the largest number on to 0.
+        // Sequences wrap around to 0.
         if delta >= 0 { delta as i32 } else { (delta + i64::from(i32::MAX) + 1) as i32 }
     }
 
@@ -66,23 +67,23 @@ impl ProducerBatch {
     }
 }
 
-/// What is known of one producer.
+/// The state of one producer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProducerEntry {
-    /// The newest epoch that wrote.
+    /// The producer's newest epoch in this partition.
     pub epoch: ProducerEpoch,
-    /// The timestamp of its last batch, which is its client's to choose.
+    /// The timestamp of the last batch, as chosen by the client.
     pub last_timestamp: Timestamp,
-    /// When it last wrote, by the broker's clock: a restart does not make it younger.
+    /// Time of the last write, by the broker's clock. Preserved across restarts.
     pub seen: Timestamp,
     /// The last batches, oldest first, at most five.
     pub batches: SmallVec<[ProducerBatch; BATCHES_MAX]>,
     /// The epoch of the coordinator that wrote its last marker; -1 without one.
     pub coordinator_epoch: i32,
-    /// Where its open transaction begins.
+    /// First offset of the open transaction, if any.
     pub transaction_first_offset: Option<Offset>,
     pub last_marker_offset: Option<Offset>,
-    /// The partition saw this epoch begin, so its first batch has to have sequence 0.
+    /// Set if the partition saw this epoch begin, so its first batch must have sequence 0.
     pub starts_at_zero: bool,
 }
 
@@ -92,30 +93,31 @@ impl ProducerEntry {
         self.batches.last().map(|batch| batch.last_offset).or(self.last_marker_offset)
     }
 
-    /// The last stable offset would pass the open transaction of a forgotten producer.
+    /// A producer with an open transaction must be kept, or the last stable offset would pass that
+    /// transaction.
     fn may_be_forgotten(&self) -> bool {
         self.transaction_first_offset.is_none() || planted(Bug::EvictOpenProducer)
     }
 }
 
-/// What to do with a batch of an idempotent producer.
+/// The result of checking a batch of an idempotent producer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SequenceCheck {
-    /// It continues what is there.
+    /// The batch continues the sequence.
     Append,
-    /// It is there already.
+    /// The batch is already in the log.
     Duplicate(ProducerBatch),
-    /// A sequence is missing in between, or a new epoch does not begin with 0.
+    /// The sequence has a gap, or a new epoch does not begin with 0.
     OutOfOrder,
-    /// A newer epoch has written.
+    /// The producer has already written with a newer epoch.
     OldEpoch,
-    /// It would open a transaction that the coordinator has not confirmed.
+    /// The batch would open a transaction that the coordinator has not confirmed.
     NotInTransaction,
-    /// It is not transactional, and its producer has an open transaction.
+    /// The batch is not transactional, but its producer has an open transaction.
     TransactionOpen,
 }
 
-/// More than is ever remembered of a partition's producers.
+/// A restored producer has more batches than are ever tracked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TooMany;
 
@@ -123,10 +125,10 @@ pub struct TooMany;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Producers {
     entries: Map<ProducerId, ProducerEntry>,
-    /// Unknown producers whose batch was refused, the last refused last.
+    /// Unknown producers with a refused batch, oldest refusal first.
     refused: VecDeque<Refused>,
     gaps: Gaps,
-    /// None until the partition meets its first transaction.
+    /// `None` until the partition's first transaction.
     transactions: Option<Box<PartitionTransactions>>,
 }
 
@@ -136,7 +138,7 @@ struct Refused {
     id: ProducerId,
     epoch: ProducerEpoch,
     base_sequence: i32,
-    /// When it was refused last.
+    /// Time of the latest refusal.
     at: Instant,
 }
 
@@ -145,7 +147,6 @@ impl Producers {
         self.entries.len()
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -156,7 +157,7 @@ impl Producers {
         entries
     }
 
-    /// Judges a batch by its header.
+    /// Checks a batch's epoch, sequence and transaction state.
     pub fn check(&self, header: &BatchHeader) -> SequenceCheck {
         let entry = self.entries.get(&header.producer_id);
         match self.check_sequence(header, entry) {
@@ -200,20 +201,20 @@ impl Producers {
             Some(newest) if follows(newest.last_sequence, first) => SequenceCheck::Append,
             Some(_) => SequenceCheck::OutOfOrder,
             None if entry.starts_at_zero && first != 0 => SequenceCheck::OutOfOrder,
-            // A marker may have brought an expired producer back, without its sequence.
+            // A marker may have recreated an expired producer without its sequence.
             None => self.check_first(header),
         }
     }
 
-    /// After expiry or retention any sequence is accepted, as in Kafka, but no batch may overtake one that
-    /// was refused.
+    /// Checks a producer whose sequence is unknown, as after expiry or retention. As in Kafka, any
+    /// sequence is accepted, except that no batch may overtake a refused one.
     fn check_first(&self, header: &BatchHeader) -> SequenceCheck {
         let refused = self.refused.iter().find(|refused| refused.is_of(header));
         let overtakes = refused.is_some_and(|it| is_after(header.base_sequence, it.base_sequence));
         if overtakes { SequenceCheck::OutOfOrder } else { SequenceCheck::Append }
     }
 
-    /// Whether a batch continues a sequence of which this partition has seen nothing.
+    /// Whether the batch has a sequence above 0 although its producer is unknown here.
     pub fn lacks_first_batch(&self, header: &BatchHeader) -> bool {
         header.has_producer()
             && header.base_sequence > 0
@@ -228,8 +229,8 @@ impl Producers {
         self.entries[&id].epoch
     }
 
-    /// Whether a batch that is out of order follows one that its producer will send again. `terms` are
-    /// those of a leader that had a predecessor.
+    /// Whether an out-of-order batch follows one that its producer will resend. `terms` is set if
+    /// this leader had a predecessor.
     pub fn awaits_earlier_batch(
         &mut self,
         header: &BatchHeader,
@@ -241,12 +242,12 @@ impl Producers {
         let goes_back = newest.is_some_and(|(epoch, batch)| {
             epoch == header.producer_epoch && !is_after(header.base_sequence, batch.last_sequence)
         });
-        // A producer that has written in this leader epoch does not send to an earlier leader any more.
+        // A producer that has written in this leader epoch no longer sends to an earlier leader.
         let terms = terms.filter(|it| newest.is_none_or(|(_, at)| at.last_offset < it.epoch_start));
         !goes_back && self.gaps.may_close(header, terms.map(|it| it.elected_at), now.instant)
     }
 
-    /// Notes a batch that was refused, though its client may send it again.
+    /// Notes a refused batch that the client may resend.
     pub fn refused(&mut self, header: &BatchHeader, now: Now) {
         if !header.has_producer() || !has_sequence(header) {
             return;
@@ -255,7 +256,7 @@ impl Producers {
         self.gaps.refused(producer, header.base_sequence, now.instant);
         let is_known =
             self.entries.get(&header.producer_id).is_some_and(|it| !it.batches.is_empty());
-        // The first of several refused batches is the one that has to come again.
+        // Only the first of several refused batches is tracked, since it must be resent first.
         if is_known || self.check_first(header) == SequenceCheck::OutOfOrder {
             return;
         }
@@ -267,7 +268,7 @@ impl Producers {
         });
     }
 
-    /// No later batch of an unknown producer may overtake this one.
+    /// Prevents later batches of an unknown producer from overtaking `first`.
     fn expect_first(&mut self, first: Refused) {
         self.refused.retain(|refused| refused.id != first.id);
         if self.refused.len() == REFUSED_MAX {
@@ -276,7 +277,7 @@ impl Producers {
         self.refused.push_back(first);
     }
 
-    /// Notes a batch that was appended. Returns the transaction that it aborts.
+    /// Notes an appended batch. Returns the transaction that it aborts, if any.
     pub fn appended(
         &mut self,
         header: &BatchHeader,
@@ -324,12 +325,14 @@ impl Producers {
         self.transactions.get_or_insert_default().appended(entry, header, body)
     }
 
-    /// Open transactions come on top: the coordinator bounds their number.
+    /// Producers with an open transaction do not count against the limit; the coordinator bounds
+    /// their number.
     fn entries_max(&self) -> usize {
         PRODUCERS_MAX + self.open_transaction_count()
     }
 
-    /// Forgets the eighth of all that has been silent for longest, so that it is seldom needed.
+    /// Evicts the least recently active eighth of the evictable producers, so that eviction is
+    /// rare.
     fn forget_some(&mut self) {
         let idle = self.entries.iter().filter(|(_, entry)| entry.may_be_forgotten());
         let mut seen: Vec<_> = idle.map(|(id, entry)| (entry.seen, *id)).collect();
@@ -340,15 +343,16 @@ impl Producers {
         }
     }
 
-    /// Puts back what a checkpoint has of a producer.
+    /// Restores a producer from a checkpoint or snapshot.
     ///
     /// # Errors
-    /// The producer has more batches than are ever remembered.
+    ///
+    /// The entry has more batches than are ever tracked.
     pub fn restore(&mut self, id: ProducerId, entry: ProducerEntry) -> Result<(), TooMany> {
         if entry.batches.len() > BATCHES_MAX {
             return Err(TooMany);
         }
-        // Transactions that end can leave more idle producers than an append would tolerate.
+        // Ended transactions can leave more idle producers than the limit allows.
         if self.entries.len() >= self.entries_max() && entry.may_be_forgotten() {
             self.forget_some();
         }
@@ -359,7 +363,8 @@ impl Producers {
         Ok(())
     }
 
-    /// Goes back to the state before `offset`, which the log's files give as `rebuilt`.
+    /// Rolls back to the state before `offset`. `rebuilt` is that state as read from the log's
+    /// files.
     pub fn truncate(&mut self, offset: Offset, mut rebuilt: Self, now: Now) {
         let entries = std::mem::take(&mut self.entries);
         if let Some(transactions) = &mut self.transactions {
@@ -367,7 +372,7 @@ impl Producers {
         }
         for (id, mut entry) in entries {
             if entry.transaction_first_offset >= Some(offset) {
-                // The coordinator confirmed this transaction, and later batches of it do not ask again.
+                // The coordinator confirmed this transaction; later batches do not verify again.
                 let guard = self.begin_verification(id, entry.epoch);
                 self.verified(guard, false);
             }
@@ -384,7 +389,7 @@ impl Producers {
                 self.expect_first(Refused { id, epoch, base_sequence, at: now.instant });
             }
             if let Some(mut earlier) = rebuilt.entries.remove(&id) {
-                // A snapshot has one batch of a producer, and a client may retry five.
+                // A snapshot has one batch per producer, but a client may retry five.
                 if !entry.batches.is_empty() {
                     earlier.batches = entry.batches;
                 }
@@ -399,15 +404,14 @@ impl Producers {
             }
             self.restore(id, entry).expect("at most five batches");
         }
-        // A producer may have expired after the marker that is cut off now.
+        // A producer may have expired after its marker, which is now truncated.
         for (id, entry) in rebuilt.entries.into_iter().filter(|(_, it)| !it.may_be_forgotten()) {
             self.restore(id, entry).expect("at most five batches");
         }
     }
 
-    /// Forgets producers that have not written for `age`. Kafka goes by the timestamp of the last
-    /// batch instead, so that the producer of a backfill, whose records are old, is forgotten while
-    /// it writes.
+    /// Expires producers that have not written for `age`. Kafka uses the last batch's timestamp
+    /// instead, and so expires a producer that is still backfilling old records.
     pub fn expire(&mut self, now: Now, age: Duration) {
         let age = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
         let is_young = |seen: Timestamp| now.trusted.get().saturating_sub(seen.get()) < age;
@@ -431,7 +435,7 @@ fn has_sequence(header: &BatchHeader) -> bool {
     header.base_sequence >= 0 || !header.attributes.is_transactional()
 }
 
-/// Compares two sequences, which wrap around after 2^31 records.
+/// Whether `sequence` is after `other`. Sequences wrap around after 2^31 records.
 fn is_after(sequence: i32, other: i32) -> bool {
     (1..1 << 30).contains(&(sequence.wrapping_sub(other) & i32::MAX))
 }
@@ -524,7 +528,7 @@ mod tests {
         assert!(producers.is_empty());
     }
 
-    /// As Java's producer sends five at a time: the second would take the place of the first.
+    /// The Java producer has five batches in flight; the second must not overtake the first.
     #[test]
     fn what_follows_a_refused_first_batch_waits_for_it() {
         let mut producers = Producers::default();
@@ -535,7 +539,7 @@ mod tests {
         producers.appended(&header(3, 0, 2, 0), &[], at(2));
         assert_eq!(producers.check(&header(3, 2, 1, 2)), SequenceCheck::Append);
         assert!(producers.refused.is_empty());
-        // One that was forgotten goes on in the middle of its sequence.
+        // An expired producer resumes in the middle of its sequence.
         let other =
             |first| BatchHeader { producer_id: ProducerId::new(5), ..header(0, first, 2, 0) };
         producers.refused(&other(10), at(1));
@@ -576,7 +580,7 @@ mod tests {
         };
         for id in 0..2 * PRODUCERS_MAX {
             producers.appended(&of(id), &[], at(id as u64));
-            // This one goes on writing.
+            // Producer 0 keeps writing.
             if id % 1000 == 0 {
                 producers.appended(&of(0), &[], at(id as u64));
             }

@@ -10,10 +10,10 @@ use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, EndTransactionMarker, HEADER_BYTES, Producer, Records};
 use crate::types::{Instant, Offset, ProducerEpoch, ProducerId, Timestamp};
 
-/// A verification that no batch has used is forgotten after this time at the earliest.
+/// Minimum time for which an unused verification is kept.
 const VERIFICATION_AGE: Duration = Duration::from_secs(300);
 
-/// A coordinator's order to end a transaction.
+/// A coordinator's request to end a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Marker {
     pub producer_id: ProducerId,
@@ -25,7 +25,7 @@ pub struct Marker {
 }
 
 impl Marker {
-    /// The header and the body of its batch.
+    /// Builds the header and body of the marker's control batch.
     pub fn batch(&self, timestamp: Timestamp) -> (BatchHeader, Vec<u8>) {
         let Self { producer_id: id, producer_epoch: epoch, committed, coordinator_epoch, .. } =
             *self;
@@ -37,7 +37,7 @@ impl Marker {
         (header.expect("one small record"), bytes)
     }
 
-    /// Whether a transaction of `epoch` began before this marker was ordered.
+    /// Whether this marker ends a transaction of `epoch`.
     fn ends(&self, epoch: ProducerEpoch) -> bool {
         // The highest epoch cannot be raised, as in Kafka's `ProducerAppendInfo`.
         let is_raised = self.transaction_version >= 2 && self.producer_epoch.get() < i16::MAX;
@@ -48,19 +48,21 @@ impl Marker {
 /// Why a marker is refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MarkerFenced {
-    /// By this epoch of the producer.
+    /// Fenced by this producer epoch.
     Producer(ProducerEpoch),
     Coordinator,
 }
 
-/// A transaction whose marker may still be lost, so that it holds the last stable offset back.
+/// A transaction whose marker is not yet final, and which therefore holds back the last stable
+/// offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EndedTransaction {
     pub first_offset: Offset,
     pub marker_offset: Offset,
 }
 
-/// Ties a coordinator's answer to its question: a marker in between makes the answer stale.
+/// Ties a coordinator's response to its verification request. A marker in between makes the
+/// response stale.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct VerificationGuard {
     producer: (ProducerId, ProducerEpoch),
@@ -70,26 +72,27 @@ pub struct VerificationGuard {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Verification {
     number: u64,
-    /// Questions that the coordinator has not answered.
+    /// Verification requests that await the coordinator's response.
     pending: u32,
     is_confirmed: bool,
     starts_at_zero: bool,
-    /// Set by the first expiry that finds it.
+    /// Set by the first expiry pass that sees this entry.
     expires: Option<Instant>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct PartitionTransactions {
-    /// By first offset.
+    /// The open transactions, by first offset.
     pub(super) open: BTreeMap<Offset, ProducerId>,
-    /// Ascending in both offsets: a transaction that lies within another one decides nothing.
+    /// Ascending in both offsets. A transaction nested in another is dropped, since it cannot
+    /// affect the last stable offset.
     ended: VecDeque<EndedTransaction>,
     verifications: BTreeMap<(ProducerId, ProducerEpoch), Verification>,
     guards: u64,
 }
 
 impl PartitionTransactions {
-    /// Notes a transactional batch or a marker. Returns the transaction that it aborts.
+    /// Notes a transactional batch or a marker. Returns the transaction that it aborts, if any.
     pub(super) fn appended(
         &mut self,
         entry: &mut ProducerEntry,
@@ -128,7 +131,8 @@ impl PartitionTransactions {
         }
     }
 
-    /// The producers bring their open transactions back.
+    /// Clears the open transactions, which restoring the producers adds again, and drops markers
+    /// from `offset` on.
     pub(super) fn truncate(&mut self, offset: Offset) {
         self.open.clear();
         self.ended.retain(|ended| ended.marker_offset < offset);
@@ -174,15 +178,17 @@ impl Producers {
         self.transactions.iter().flat_map(|transactions| transactions.ended.iter().copied())
     }
 
-    /// Puts back what a checkpoint has of [`Producers::ended_transactions`].
+    /// Restores one of the [`Producers::ended_transactions`] from a checkpoint.
     pub fn restore_ended(&mut self, ended: EndedTransaction) {
         self.transactions.get_or_insert_default().add_ended(ended);
     }
 
-    /// Judges a marker. One that is accepted voids the verifications of the transaction that it ends.
+    /// Checks a marker. If it is accepted, the verifications of the transaction that it ends are
+    /// voided.
     ///
     /// # Errors
-    /// A later epoch has written.
+    ///
+    /// The marker's producer epoch or coordinator epoch is outdated.
     pub fn accept_marker(&mut self, marker: &Marker) -> Result<(), MarkerFenced> {
         let id = marker.producer_id;
         if let Some(entry) = self.entries.get(&id) {
@@ -200,7 +206,7 @@ impl Producers {
         Ok(())
     }
 
-    /// A marker has ended the producer's transactions of some epochs.
+    /// Voids the producer's verifications for the epochs that a marker has ended.
     pub fn void_verifications(&mut self, id: ProducerId, is_ended: impl Fn(ProducerEpoch) -> bool) {
         let Some(transactions) = &mut self.transactions else { return };
         let epochs = (id, ProducerEpoch::new(i16::MIN))..=(id, ProducerEpoch::new(i16::MAX));
@@ -210,7 +216,7 @@ impl Producers {
             .for_each(drop);
     }
 
-    /// Judges a transactional batch whose sequence is right.
+    /// Checks the transaction state of a transactional batch whose sequence is valid.
     pub(super) fn check_transactional(
         &self,
         header: &BatchHeader,
@@ -238,7 +244,7 @@ impl Producers {
         }
     }
 
-    /// Whether the coordinator has to confirm the transaction before the batch can be judged.
+    /// Whether the coordinator must confirm the transaction before the batch can be checked.
     pub fn needs_verification(&self, header: &BatchHeader) -> bool {
         if !header.attributes.is_transactional() {
             return false;
@@ -250,7 +256,7 @@ impl Producers {
         ) && self.check_transactional(header, entry) == SequenceCheck::NotInTransaction
     }
 
-    /// To be called before the coordinator is asked.
+    /// Registers a verification. Call it before sending the request to the coordinator.
     pub fn begin_verification(
         &mut self,
         id: ProducerId,
@@ -265,15 +271,16 @@ impl Producers {
         VerificationGuard { producer: (id, epoch), number: verification.number }
     }
 
-    /// The coordinator has the partition in the transaction. With `starts_at_zero`, a producer that is not
-    /// known here has to begin with sequence 0. Returns `false` if a marker has voided the guard.
+    /// Records that the coordinator has the partition in the transaction. With `starts_at_zero`, an
+    /// unknown producer must begin with sequence 0. Returns `false` if a marker has voided the
+    /// guard.
     pub fn verified(&mut self, guard: VerificationGuard, starts_at_zero: bool) -> bool {
         let Some(verification) = self.answered(guard) else { return false };
         (verification.is_confirmed, verification.starts_at_zero) = (true, starts_at_zero);
         true
     }
 
-    /// The coordinator has refused, or cannot be asked.
+    /// Ends a verification that the coordinator refused or could not be asked for.
     pub fn abandon_verification(&mut self, guard: VerificationGuard) {
         if self.answered(guard).is_some_and(|it| it.pending == 0 && !it.is_confirmed) {
             self.transactions.get_or_insert_default().verifications.remove(&guard.producer);
