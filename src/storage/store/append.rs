@@ -1,5 +1,5 @@
-//! Appending: room is asked for first, then nothing but a failing disk can fail; the answer is given
-//! when the commit is durable, or before it where the topic says so.
+//! The append path. An append reserves room first; after that, only a disk failure can fail it. It
+//! is acknowledged when its commit is durable, or earlier with `ack.durability=memory`.
 
 use std::collections::VecDeque;
 
@@ -18,43 +18,43 @@ use crate::types::{
 };
 use crate::wal::{EntryKind, EntryMeta, Logged, Urgency};
 
-/// What an append brought.
+/// The result of a successful append.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Appended {
     /// The offset of the first record.
     pub base_offset: Offset,
-    /// The time given to all records, where the topic asks for that; else -1.
+    /// The timestamp given to all records if the topic uses `LogAppendTime`; otherwise -1.
     pub log_append_time: Timestamp,
     pub log_start_offset: Offset,
-    /// When it was appended, and when that was durable; zero for what was there before.
+    /// When the batch was appended, and when it became durable. Zero for a duplicate.
     pub at: (Instant, Instant),
-    /// The last moment, up to then, at which a checkpoint of its shard was running.
+    /// The latest instant, up to then, at which the shard was running a checkpoint.
     pub checkpoint_until: Instant,
 }
 
 /// Why a batch was not appended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AppendError {
-    /// The partition is not led here. A batch that was waiting for followers may stay in the log.
+    /// This broker is not the leader. A batch that was waiting for followers may stay in the log.
     NotHere,
     /// Fewer replicas are in sync than `min.insync.replicas` demands.
     NotEnoughReplicas,
-    /// An earlier batch of the producer is missing, and is expected to come again.
+    /// An earlier batch of the producer is missing, and a retry of it is expected.
     AwaitsEarlierBatch,
-    /// A sequence is missing in front of it, and no retry will bring it.
+    /// The sequence has a gap that no retry will close.
     OutOfOrder,
-    /// A newer epoch of the same producer has written.
+    /// The producer has already written with a newer epoch.
     OldProducerEpoch {
-        /// The newest one.
+        /// The producer's newest epoch.
         current: ProducerEpoch,
     },
-    /// A marker comes from a coordinator that another one has replaced.
+    /// The marker comes from a coordinator that has been replaced.
     OldCoordinatorEpoch,
-    /// It would open a transaction that the coordinator has not confirmed.
+    /// The batch would open a transaction that the coordinator has not confirmed.
     NotInTransaction,
-    /// It is not transactional, and its producer has an open transaction.
+    /// The batch is not transactional, but its producer has an open transaction.
     TransactionOpen,
-    /// No segment may hold it.
+    /// The batch is larger than a segment.
     LargerThanSegment {
         /// The topic's `segment.bytes`.
         segment_bytes: u64,
@@ -72,11 +72,11 @@ pub type AppendAnswer = Result<Appended, AppendError>;
 /// A validated batch of a client.
 #[derive(Clone, Copy, Debug)]
 pub struct Batch<'a> {
-    /// Its header as it came.
+    /// The header as received.
     pub header: &'a BatchHeader,
-    /// Everything behind the header.
+    /// The bytes after the header.
     pub body: &'a [u8],
-    /// Give all records this timestamp.
+    /// If set, all records get this timestamp.
     pub log_append_time: Option<Timestamp>,
 }
 
@@ -87,59 +87,61 @@ pub(super) enum AppendClass {
     Marker(Marker),
     /// A coordinator's record that ends a transaction.
     Decision,
-    /// A batch of the partition's leader, which has checked and stamped it.
+    /// A batch fetched from the leader, which has already checked and stamped it.
     Follower {
-        /// The log end offset that it follows. Gaps are valid, so nothing else would show a refused batch.
+        /// The log end offset that the batch must follow. Offset gaps are valid, so this is the
+        /// only way to detect that an earlier batch was refused.
         after: Offset,
-        /// It came with enough others to be synced in its segment.
+        /// Set if the fetch response is large enough to bypass the write-ahead log.
         is_bulk: bool,
     },
 }
 
-/// Bytes of an append in the write-ahead log, with a block that may have to be carried along.
+/// The room that an append of `bytes` needs in the write-ahead log, including a possible carried
+/// block.
 pub(super) const fn with_carried(bytes: usize) -> usize {
     bytes + 2 * BLOCK_BYTES
 }
 
-/// What became of an append.
+/// The immediate outcome of an append.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// Decided.
+    /// The append has succeeded or failed.
     Answered(AppendAnswer),
     /// Appended; [`StoreEvent::Appended`] follows.
     Pending,
-    /// Nothing was done for lack of room: try again after [`StoreEvent::Room`].
+    /// Nothing was appended for lack of room. Retry after [`StoreEvent::Room`].
     NoRoom,
 }
 
-/// What appends wait for, by what it takes to bring it.
+/// The reason why appends wait, ordered by the effort needed to resolve it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Lack {
-    /// The commit under way has to complete: under full load, that is always so.
+    /// The commit in flight must complete. This is normal under full load.
     Commit,
-    /// A checkpoint has to free what the write-ahead log or the device has.
+    /// A checkpoint must free room in the write-ahead log or on the device.
     Checkpoint,
-    /// Partitions have to give up memory that a checkpoint brings to disk.
+    /// A checkpoint must sync tails so that their memory can be evicted.
     Memory,
 }
 
-/// Entry headers, blocks and chunks that appends take beside their bytes.
+/// Allowance for the entry headers, blocks and chunks that appends need beyond their own bytes.
 const ROOM_SLACK_BYTES: usize = 64 << 10;
-/// What an append needs at least to be worth trying again.
+/// Free room required before waiting appends are retried.
 const ROOM_BYTES: usize = 1 << 20;
 
-/// What happens when the write-ahead log is durable up to a number.
+/// Work to do once the write-ahead log is durable up to `lsn`.
 #[derive(Clone, Copy, Debug)]
 struct Commit {
     lsn: Lsn,
     slot: u32,
     end: LogEnd,
     answer: Option<(Reply, Appended)>,
-    /// A carried block is logged: the partition's writes may go on.
+    /// Set if the entry is a carried block that the partition's segment writes wait for.
     releases: bool,
 }
 
-/// An append that found no room, with its bytes.
+/// An append that waits for room, with a copy of its body.
 #[derive(Debug)]
 struct Queued {
     class: AppendClass,
@@ -150,23 +152,24 @@ struct Queued {
     reply: Option<Reply>,
 }
 
-/// Commits that are not durable yet, in the order of their numbers.
+/// Commits that are not yet durable, in LSN order, and the appends that wait for room.
 #[derive(Debug, Default)]
 pub(super) struct Commits {
     queue: VecDeque<Commit>,
-    /// Empty, kept for its memory.
+    /// Scratch buffer for woken fetches. Empty between calls.
     pub(super) woken: Vec<Waiter>,
-    /// Appends that wait for room, in order; others wait behind them.
+    /// Appends that wait for room, in arrival order. New appends queue after them.
     queued: VecDeque<Queued>,
-    /// Appends to partitions that are about to go on in another log directory, or have too much on its
-    /// way to their segments: nobody else waits for them.
+    /// Appends to partitions that are finishing a move or have too many bypassed bytes pending.
+    /// They do not block appends to other partitions.
     held_back: VecDeque<Queued>,
-    /// [`Store::has_room`] has turned a request away since the last [`StoreEvent::Room`].
+    /// Set if [`Store::has_room`] has deferred a request since the last [`StoreEvent::Room`].
     pub(super) requests_wait: bool,
 }
 
 impl Commits {
-    /// Notes what is durable when the write-ahead log is up to `lsn`.
+    /// Notes that the partition is durable up to `end` once the write-ahead log is durable up to
+    /// `lsn`.
     pub(super) fn push(
         &mut self,
         lsn: Lsn,
@@ -177,7 +180,7 @@ impl Commits {
         self.queue.push_back(Commit { lsn, slot, end, answer, releases: false });
     }
 
-    /// Appends that are not durable yet, and those that wait for room.
+    /// The numbers of appends that are not yet durable, and that wait for room.
     pub(super) fn waiting(&self) -> (usize, usize) {
         (self.queue.len(), self.queued.len() + self.held_back.len())
     }
@@ -198,7 +201,8 @@ impl Commits {
 }
 
 impl Store {
-    /// Appends a batch to the partition in `slot`. With no `reply`, nobody waits for the answer.
+    /// Appends a batch to the partition in `slot`. Without a `reply`, no completion event is
+    /// emitted.
     #[inline]
     pub fn append(
         &mut self,
@@ -247,7 +251,7 @@ impl Store {
             return Outcome::Answered(Err(error));
         }
         if self.commits.has_queued() {
-            // Behind those that came first: whether a sequence follows is only known then.
+            // Queue after earlier appends: the sequence can only be checked once they are done.
             self.wait_for(Lack::Commit, 0);
             return Outcome::NoRoom;
         }
@@ -283,7 +287,8 @@ impl Store {
         self.append_in_room(class, slot, batch, reply, bypasses, now)
     }
 
-    /// Judges a batch by its header. Returns the batch that it duplicates, if any.
+    /// Validates a batch's header against the partition. Returns the batch that it duplicates, if
+    /// any.
     #[inline]
     fn check(
         &mut self,
@@ -328,7 +333,7 @@ impl Store {
         }
     }
 
-    /// Whether `bytes` for a partition would wait for space on a device, which nothing here brings.
+    /// Whether an append of `bytes` would wait for disk space, which the store cannot free itself.
     pub(super) fn refuses(&mut self, slot: u32, bytes: usize) -> bool {
         let directory = self.partitions[slot as usize].log.log_directory();
         self.log_lacks_space
@@ -336,20 +341,20 @@ impl Store {
             || self.waits_in_vain(bytes)
     }
 
-    /// Whether `bytes` would wait for the write-ahead log, and that for space.
+    /// Whether `bytes` would wait for room in a write-ahead log that itself waits for disk space.
     fn waits_in_vain(&mut self, bytes: usize) -> bool {
         self.checkpointer.is_in_vain()
             && self.lacks_log(with_carried(bytes)) == Some(Lack::Checkpoint)
     }
 
-    /// What the write-ahead log lacks to take `bytes`.
+    /// Why the write-ahead log cannot take `bytes` now, if it cannot.
     pub(super) fn lacks_log(&mut self, bytes: usize) -> Option<Lack> {
         let has_room = self.wal.has_room(bytes, Urgency::Ordinary);
         let lack = if self.wal.awaits_commit() { Lack::Commit } else { Lack::Checkpoint };
         (!has_room).then_some(lack)
     }
 
-    /// Appends of `bytes` wait for this from now on, until [`StoreEvent::Room`].
+    /// Notes that appends of `bytes` wait because of `lack`, until [`StoreEvent::Room`].
     fn wait_for(&mut self, lack: Lack, bytes: usize) {
         self.room_wanted = self.room_wanted.max(Some(lack));
         self.room_wanted_bytes = self.room_wanted_bytes.max(bytes);
@@ -359,7 +364,7 @@ impl Store {
         }
     }
 
-    /// Appends a batch whose body another core has copied, or keeps it until there is room.
+    /// Appends a batch whose body another core has copied, or queues it until there is room.
     pub fn append_or_queue(
         &mut self,
         slot: u32,
@@ -396,7 +401,7 @@ impl Store {
         outcome
     }
 
-    /// Keeps an append until there is room; [`StoreEvent::Appended`] follows.
+    /// Queues an append until there is room; [`StoreEvent::Appended`] follows.
     pub fn queue(
         &mut self,
         id: TopicPartition,
@@ -418,12 +423,13 @@ impl Store {
         self.commits.queued.push_back(queued);
     }
 
-    /// Whether appends to the partition in `slot` wait for nothing that others wait for.
+    /// Whether appends to the partition in `slot` must wait for a reason that does not affect other
+    /// partitions.
     fn holds_back(&self, slot: u32) -> bool {
         (self.moves.hold_back(slot) || self.bypass_is_full(slot)) && !self.stopping
     }
 
-    /// Refuses the appends that wait for room in a partition: they belong to a leadership that has ended.
+    /// Refuses a partition's queued appends, which belong to a leadership that has ended.
     pub(super) fn refuse_queued(&mut self, slot: u32, now: Now) {
         self.partitions[slot as usize].unsettled.queued = 0;
         let partition = &mut self.partitions[slot as usize].partition;
@@ -437,7 +443,8 @@ impl Store {
         }
     }
 
-    /// Lets appends go on that were held back: they came before all that are queued by now.
+    /// Moves held-back appends to the front of the queue, since they arrived before all queued
+    /// ones.
     pub(super) fn release_appends(&mut self) {
         while let Some(last) = self.commits.held_back.pop_back() {
             self.commits.queued.push_front(last);
@@ -445,7 +452,7 @@ impl Store {
         }
     }
 
-    /// Appends what waited for room, as far as there is.
+    /// Runs queued appends until room runs out.
     pub(super) fn append_queued(&mut self, now: Now) {
         let mut queued = std::mem::take(&mut self.commits.queued);
         while let Some(next) = queued.pop_front() {
@@ -475,16 +482,17 @@ impl Store {
         self.commits.queued = queued;
     }
 
-    /// Whether a request with appends of `bytes` together may go ahead: they have room, are refused at once,
-    /// or take their place in the queue. If not, [`StoreEvent::Room`] follows.
+    /// Whether a request with appends totalling `bytes` may proceed: they have room, are refused at
+    /// once, or join the queue. If not, [`StoreEvent::Room`] follows.
     ///
-    /// Requests are served in the order of their arrival. Other cores may keep the queue filled for ever, so a
-    /// request does not wait for its end. Room that comes free is for the requests that were turned away.
+    /// Requests are served in arrival order. Other cores may keep the queue filled forever, so a
+    /// request does not wait for it to drain. Freed room goes first to the requests that were
+    /// deferred.
     pub fn has_room(&mut self, bytes: usize) -> bool {
         if self.commits.has_queued() {
             return true;
         }
-        // Requests that are larger are taken when half is free; their batches wait one by one.
+        // Larger requests proceed when half the memory is free; their batches then wait one by one.
         let bytes = (bytes + ROOM_SLACK_BYTES).min(self.chunks.bytes_max() / 2);
         let lack = self.lacks(bytes).or(self.commits.requests_wait.then_some(Lack::Commit));
         if let Some(lack) = lack {
@@ -494,7 +502,7 @@ impl Store {
         lack.is_none()
     }
 
-    /// What appends of `bytes` together have to wait for.
+    /// Why appends totalling `bytes` must wait, if they must.
     fn lacks(&mut self, bytes: usize) -> Option<Lack> {
         if self.log_lacks_space || self.directories.are_full() || self.waits_in_vain(bytes) {
             return None;
@@ -559,7 +567,7 @@ impl Store {
         let before = partition.log.unreserved_bytes();
         let full_chunks = partition.log.full_chunks();
         let (producers, header) = (&partition.producers, &prepared.header);
-        // Also without producers: a truncation would otherwise search earlier segments for them.
+        // Write one even without producers, or a truncation would search earlier segments.
         let snapshot = || Some(producers.snapshot());
         let filled = partition.log.append(
             prepared.place,
@@ -573,7 +581,7 @@ impl Store {
         if header.attributes.is_transactional()
             && !producers.has_open_transaction(header.producer_id)
         {
-            // Room for its marker, until the next checkpoint counts the open transactions.
+            // Reserve room for the marker until the next checkpoint counts the open transactions.
             self.wal.add_carried();
         }
         partition.appended(prepared, bytes.1, now);
@@ -585,7 +593,7 @@ impl Store {
         }
     }
 
-    /// Logs a batch of a partition.
+    /// Adds a batch to the write-ahead log.
     pub(super) fn log_batch(&mut self, slot: u32, place: Place, head: &[u8], body: &[u8]) -> Lsn {
         let partition = &mut self.partitions[slot as usize];
         let meta = EntryMeta {
@@ -606,7 +614,7 @@ impl Store {
         logged.lsn
     }
 
-    /// A batch that is there already: its answer waits until the original is final.
+    /// Handles a duplicate batch. Its response waits until the original is final.
     fn duplicate(
         &mut self,
         slot: u32,
@@ -641,27 +649,27 @@ impl Store {
         Outcome::Pending
     }
 
-    /// What an append of `bytes` lacks, after others have given up memory that they can spare.
+    /// Tries to make room for an append of `bytes`, evicting memory if needed. Returns the reason
+    /// to wait, if any.
     fn make_room(&mut self, slot: u32, bytes: usize, bypasses: bool) -> Option<Lack> {
         let partition = &self.partitions[slot as usize];
         let reserved = partition.log.reserved_ahead() >= bytes as u64;
         let space = self.directories.space_of(partition.log.log_directory());
         if !reserved && !space.has_room(bytes as u64) {
-            // Space for its own segment, so that it need not rely on the common reserve.
+            // Reserve space in the segment, so that the append need not rely on the shared reserve.
             let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
             self.partitions[slot as usize].log.reserve(&mut queue);
-            // A log without a segment has nothing to reserve for: what others hold must go.
+            // A log without a segment cannot reserve, and must wait for others to free the reserve.
             return Some(Lack::Checkpoint);
         }
         let lack = if bypasses { None } else { self.lacks_log(with_carried(bytes)) };
         lack.or_else(|| (!self.make_memory(slot, bytes)).then_some(Lack::Memory))
     }
 
-    /// Puts the bytes of the last block, which is not full, into the newest file of the write-ahead
-    /// log. With `holds`, they stand in the segment only, and it is not written until the entry is
-    /// durable.
+    /// Logs the partial last block in the newest file of the write-ahead log. Set `holds` if the
+    /// segment has the only durable copy: segment writes then wait until the entry is durable.
     pub(super) fn carry(&mut self, slot: u32, holds: bool) -> Option<Logged> {
-        // Should there be no room at all, the next checkpoint tries again.
+        // Without room, the next checkpoint tries again.
         if !self.wal.has_room(BLOCK_BYTES, Urgency::MakesRoom) {
             return None;
         }
@@ -689,7 +697,7 @@ impl Store {
         Some(logged)
     }
 
-    /// The write-ahead log is durable up to a new number: answers and shows what that covers.
+    /// Acknowledges the appends that the latest commit made durable, and makes them visible.
     pub(super) fn wal_committed(&mut self, now: Now) {
         let durable = self.wal.durable_lsn();
         while let Some(commit) = self.commits.queue.pop_front_if(|commit| commit.lsn <= durable) {
@@ -713,7 +721,8 @@ impl Store {
         }
     }
 
-    /// Whether `bytes` of metadata, or of a log start, can be logged now; else in a later turn.
+    /// Whether a metadata or log start entry of `bytes` can be logged now. If not, retry in a later
+    /// turn.
     pub fn has_metadata_room(&mut self, bytes: usize) -> bool {
         // On a full device the entry may be the deletion that frees space.
         let is_full =
@@ -727,11 +736,12 @@ impl Store {
         has_room
     }
 
-    /// Logs an entry of the metadata log, which belongs to no partition. It is durable when
-    /// [`Wal::durable_lsn`](crate::wal::Wal::durable_lsn) reaches its number.
+    /// Logs a metadata entry, which belongs to no partition. It is durable when
+    /// [`Wal::durable_lsn`](crate::wal::Wal::durable_lsn) reaches its LSN.
     ///
     /// # Panics
-    /// When there is no room.
+    ///
+    /// If there is no room.
     pub fn log_metadata(&mut self, entry: &[u8]) -> Logged {
         let meta = EntryMeta {
             kind: EntryKind::Metadata,
@@ -743,18 +753,18 @@ impl Store {
         self.wal.append(&meta, entry, &[], Urgency::MakesRoom)
     }
 
-    /// Raises the epoch in which a partition is led.
+    /// Raises a partition's leader epoch.
     pub fn set_leader_epoch(&mut self, slot: u32, epoch: LeaderEpoch) {
         let partition = &mut self.partitions[slot as usize];
         assert!(epoch >= partition.leader_epoch, "leader epochs never go back");
         partition.leader_epoch = epoch;
     }
 
-    /// Whether an append that found no room before has a chance now.
+    /// Whether waiting appends are worth retrying now.
     pub(super) fn has_room_again(&mut self) -> bool {
         let mut bytes = ROOM_BYTES.min(self.config.wal.commit_bytes_max);
         if self.wal.is_starved() {
-            // No more comes by itself: who found too little would only find that again.
+            // The log cannot grow, so wait until the largest waiting append fits.
             bytes = bytes.max(self.room_wanted_bytes);
         }
         let bytes = bytes.min(self.chunks.bytes_max() / 2);
@@ -762,7 +772,7 @@ impl Store {
         if let Some(lack) = lack
             && Some(lack) > self.room_wanted
         {
-            // What was waited for has come, and was not enough.
+            // The first shortage is resolved, but a more serious one remains.
             self.wait_for(lack, 0);
         }
         lack.is_none()

@@ -1,14 +1,14 @@
-//! Appends that go past the write-ahead log. Each byte is written twice on the way through it, to the log
-//! and to the segment; where the disk is what limits, that halves what it takes.
+//! Appends that bypass the write-ahead log. The log makes each byte be written twice, which halves
+//! the throughput when the disk is the bottleneck.
 //!
-//! So a large batch goes to its partition's tail only, and so do a busy partition's batches while a commit is
-//! in flight. They are synced in their segment together. Then the log gets one entry with the partition's
-//! state after them, as a checkpoint has it, and the bytes of the last block, which is not full. When that is
-//! durable, they are acknowledged. The price is one more sync, so a group of few bytes is logged with the
-//! next commit instead.
+//! A large batch therefore goes only to its partition's tail, as do a busy partition's batches
+//! while a commit is in flight. These batches are synced in their segment as one group. The log
+//! then gets the partition's state after the group, in checkpoint format, and the partial last
+//! block. Once that is durable, the batches are acknowledged. This costs an extra sync, so a small
+//! group is logged with the next commit instead.
 //!
-//! What must hold: the log never has anything of a partition that stands behind bytes which neither it
-//! nor a synced segment has. A restart would find a gap.
+//! Invariant: the log has no entry of a partition that follows bytes missing from both the log and
+//! the synced segments. A restart would find a gap.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -21,28 +21,30 @@ use crate::planted::{Bug, planted};
 use crate::types::{Offset, PartitionSequence};
 use crate::wal::{EntryKind, EntryMeta, Urgency};
 
-/// Commits' worth of bytes that wait for the group before them; more are held back.
+/// Limit of a partition's bytes waiting for the next group, in units of the largest commit. Further
+/// appends are held back.
 const WAITING_COMMITS_MAX: usize = 4;
-/// Appends go past the log once this many groups' worth has come since a commit began, for all partitions
-/// together. With less, as of a few clients with small batches, waiting for a group takes longer than the
-/// bytes are worth.
+/// Minimum load for bypassing the log, over all partitions, in units of `group_bytes_min`. At a
+/// lower load, such as a few clients with small batches, the extra wait costs more than the bypass
+/// saves.
 const GROUPS_LOGGED: usize = 4;
-/// Each group logs what is known of all producers, up to 170 bytes of each: a group has more by far.
+/// Minimum group size per producer. Each group logs the state of all producers, up to 170 bytes
+/// each, and must be far larger than that.
 const BYTES_PER_PRODUCER_MIN: usize = 640;
-/// The same for aborted transactions, 32 bytes each.
+/// Minimum group size per aborted transaction, which takes 32 bytes of state.
 const BYTES_PER_ABORTED_MIN: usize = 128;
 
-/// The bytes that a group has to have before logging the partition's state is cheaper than logging them.
+/// The group size from which logging the partition's state is cheaper than logging the batches.
 fn state_costs(partition: &Partition) -> usize {
     let aborted = partition.log.recently_aborted(Offset::ZERO).len();
     partition.producers.len() * BYTES_PER_PRODUCER_MIN + aborted * BYTES_PER_ABORTED_MIN
 }
 
-/// An append that the write-ahead log does not have.
+/// An append that is not in the write-ahead log.
 #[derive(Debug)]
 pub(super) struct Unlogged {
     pub(super) place: Place,
-    /// None for a duplicate that waits with the others.
+    /// Zero for a duplicate that waits with the other appends.
     pub(super) bytes: usize,
     pub(super) end: LogEnd,
     pub(super) answer: Option<(Reply, Appended)>,
@@ -53,16 +55,17 @@ pub(super) struct Unlogged {
 struct Group {
     appends: VecDeque<Unlogged>,
     bytes: usize,
-    /// Where the whole blocks end that have to be synced.
+    /// End of the whole blocks that must be synced.
     synced: Place,
-    /// The state behind them, which follows the change with this number.
+    /// The partition's encoded state after the group. Valid only while the partition is still at
+    /// `sequence`.
     state: Vec<u8>,
     sequence: PartitionSequence,
-    /// The bytes behind the whole blocks.
+    /// The partial last block.
     block: Option<(Place, Vec<u8>)>,
 }
 
-/// A partition's state as the write-ahead log has it.
+/// A partition's state as logged in the write-ahead log.
 #[derive(Debug)]
 struct LoggedState {
     bytes: Vec<u8>,
@@ -70,22 +73,22 @@ struct LoggedState {
     segment: Offset,
 }
 
-/// A partition some of whose appends the write-ahead log does not have.
+/// A partition with appends that are not in the write-ahead log.
 #[derive(Debug, Default)]
 struct Bypassing {
     group: Option<Group>,
-    /// Those behind the group.
+    /// Appends that arrived after the current group.
     waiting: VecDeque<Unlogged>,
     waiting_bytes: usize,
-    /// A checkpoint found no logged state to take: there has to be a group, whatever it costs.
+    /// Set if a checkpoint needs a logged state, which forces a group regardless of its size.
     wants_state: bool,
 }
 
-/// All of them, by their slots.
+/// Bypass state of all partitions, by slot.
 #[derive(Debug, Default)]
 pub(super) struct Bypass {
     busy: BTreeMap<u32, Bypassing>,
-    /// The last states that no checkpoint has taken.
+    /// The latest logged states that no checkpoint has taken yet.
     logged: BTreeMap<u32, LoggedState>,
 }
 
@@ -103,7 +106,7 @@ impl Bypass {
         self.busy.keys().copied()
     }
 
-    /// Whether the partition has no state for a checkpoint until its disk has answered.
+    /// Whether the partition has no state for a checkpoint until its segment sync completes.
     pub(super) fn awaits_segment(&self, slot: u32, log: &Log) -> bool {
         let group = self.busy.get(&slot).and_then(|it| it.group.as_ref());
         group.is_some_and(|group| log.synced() < group.synced)
@@ -111,26 +114,26 @@ impl Bypass {
             && !self.logged.contains_key(&slot)
     }
 
-    /// Appends that are not durable yet.
+    /// Number of bypassed appends that are not yet durable.
     pub(super) fn waiting(&self) -> usize {
         let grouped = |it: &Bypassing| it.group.as_ref().map_or(0, |group| group.appends.len());
         self.busy.values().map(|it| it.waiting.len() + grouped(it)).sum()
     }
 
-    /// The bytes of those appends.
+    /// Total bytes of the bypassed appends that are not yet durable.
     fn pending_bytes(&self) -> usize {
         let grouped = |it: &Bypassing| it.group.as_ref().map_or(0, |group| group.bytes);
         self.busy.values().map(|it| it.waiting_bytes + grouped(it)).sum()
     }
 
-    /// A checkpoint needs the partition's state: if the write-ahead log has none, it is about to.
+    /// Requests a logged state of the partition for a checkpoint, unless one exists.
     pub(super) fn want_state(&mut self, slot: u32) {
         if let Some(it) = self.busy.get_mut(&slot) {
             it.wants_state |= !self.logged.contains_key(&slot);
         }
     }
 
-    /// A checkpoint takes the partition's state as it is.
+    /// Drops the logged state, because a checkpoint takes the partition's current state.
     pub(super) fn recorded(&mut self, slot: u32) {
         self.logged.remove(&slot);
     }
@@ -143,8 +146,8 @@ impl Bypass {
 }
 
 impl Store {
-    /// Whether an append of `bytes` to a partition is not logged now. While a commit is in flight, that would
-    /// bring nothing: when it ends, it is known how much has come.
+    /// Whether an append of `bytes` skips the write-ahead log for now. While a commit is in flight,
+    /// logging it gains nothing, and when the commit ends, the size of the group is known.
     pub(super) fn bypasses(&mut self, slot: u32, bytes: usize) -> bool {
         if self.bypass.has(slot) {
             return true;
@@ -164,8 +167,9 @@ impl Store {
             && !partition.must_carry()
     }
 
-    /// Whether a batch is worth a sync by itself, and the disk has enough to do to pay for the wait. Large
-    /// batches of other disks always are: the disk of the write-ahead log would be the limit for all of them.
+    /// Whether a batch is large enough for its own sync, and the disk is busy enough to justify the
+    /// wait. On other disks the size alone decides, or the write-ahead log's disk would limit all
+    /// of them.
     fn is_worth_a_sync(&self, slot: u32, bytes: usize) -> bool {
         let logged_bytes = self.wal.staged().1 + self.wal.committing_bytes();
         let load_bytes = match self.is_beside_wal(slot) {
@@ -175,34 +179,34 @@ impl Store {
         self.is_bulk(slot, bytes, load_bytes) && self.may_begin_bypass(slot)
     }
 
-    /// Whether a follower syncs `bytes` of a response with `response_bytes` in their segment. It knows how
-    /// much has come without waiting for a commit.
+    /// Whether `bytes` of one partition, in a load of `response_bytes`, are synced in their
+    /// segment. A follower knows the load from its fetch response, without waiting for a commit.
     pub(super) fn is_bulk(&self, slot: u32, bytes: usize, response_bytes: usize) -> bool {
         let group_bytes_min = self.config.group_bytes_min;
         response_bytes >= group_bytes_min * GROUPS_LOGGED
             && bytes >= group_bytes_min.max(state_costs(&self.partitions[slot as usize]))
     }
 
-    /// A partition's first batch is logged in any case: that reserves the room for its carried block.
+    /// A partition's first batch is always logged, which reserves the room for its carried block.
     pub(super) fn may_begin_bypass(&self, slot: u32) -> bool {
         let partition = &self.partitions[slot as usize];
         partition.needed_generation().is_some() && !partition.must_carry()
     }
 
-    /// Whether so much waits for a group already that more is held back.
+    /// Whether so many bytes wait for the next group that further appends are held back.
     pub(super) fn bypass_is_full(&self, slot: u32) -> bool {
         self.bypass.busy.get(&slot).is_some_and(|it| self.is_full(slot, it))
     }
 
-    /// Batches that are held back take the memory of all requests. So those of another disk, which may be slow
-    /// by itself, wait in their tail.
+    /// Held-back batches use memory that all requests share. Batches for another disk, which may be
+    /// slow on its own, therefore wait in their tail instead.
     fn is_full(&self, slot: u32, it: &Bypassing) -> bool {
         it.waiting_bytes >= self.config.wal.commit_bytes_max * WAITING_COMMITS_MAX
             && self.is_beside_wal(slot)
     }
 
-    /// Goes on with all partitions some of whose appends the write-ahead log does not have. When a commit
-    /// `has_begun`, there is room for what found none in those before, and nothing new has come yet.
+    /// Advances all partitions with bypassed appends. `has_begun` means that a commit has just
+    /// begun, so the next one is empty and has room for appends that did not fit before.
     pub(super) fn continue_bypass(&mut self, has_begun: bool) {
         if self.bypass.is_empty() {
             return;
@@ -212,7 +216,7 @@ impl Store {
         for (slot, it) in &mut busy {
             let was_full = self.is_full(*slot, it);
             self.end_group(*slot, it);
-            // An earlier sync may have covered all of the next one: no answer of the disk tells of that.
+            // An earlier sync may already cover the next group, and then no disk result follows.
             while it.group.is_none()
                 && !it.waiting.is_empty()
                 && self.begin_group(*slot, it, has_begun)
@@ -228,7 +232,7 @@ impl Store {
         }
     }
 
-    /// Logs the state behind a group, once it is synced.
+    /// Logs the partition's state once its group is synced.
     fn end_group(&mut self, slot: u32, it: &mut Bypassing) {
         let partition = &mut self.partitions[slot as usize];
         let (synced, is_starved) = (partition.log.synced(), partition.log.is_starved());
@@ -236,7 +240,7 @@ impl Store {
             |group: &mut Group| synced >= group.synced || is_starved || planted(Bug::LogUnsynced);
         let Some(group) = it.group.take_if(is_due) else { return };
         let is_synced = synced >= group.synced || planted(Bug::LogUnsynced);
-        // The log start has moved since, or the segment gets no space: on with those that wait.
+        // The log start has moved, or the segment has no space: requeue the group's appends.
         if group.sequence != partition.sequence || !is_synced {
             it.waiting_bytes += group.bytes;
             group.appends.into_iter().rev().for_each(|append| it.waiting.push_front(append));
@@ -248,7 +252,7 @@ impl Store {
             return;
         }
         let partition = &mut self.partitions[slot as usize];
-        // The state without the block, or the other way round, would be a gap.
+        // The state and the block must be in one commit, or a crash could leave a gap.
         self.wal.keep_together(bytes, Urgency::MakesRoom);
         let sequence = partition.sequence.next();
         let meta = |kind, place: Place| EntryMeta {
@@ -281,8 +285,9 @@ impl Store {
         }
     }
 
-    /// Whether a state can be logged now. It waits like others, unless a checkpoint wants it: then it takes
-    /// the place of the partition's carried block, and must not wait behind the carried blocks of others.
+    /// Whether a state entry can be logged now. It waits like an append, unless a checkpoint needs
+    /// it. It then replaces the partition's carried block, and may use the room reserved for those
+    /// blocks.
     pub(super) fn has_state_room(&mut self, bytes: usize, is_wanted: bool) -> bool {
         let Some(lack) = self.lacks_log(bytes) else { return true };
         if lack > Lack::Commit {
@@ -291,9 +296,9 @@ impl Store {
         is_wanted && self.wal.has_room(bytes, Urgency::MakesRoom)
     }
 
-    /// Begins to sync those that wait. `false` where they are few: the write-ahead log gets them with its
-    /// next commit, or with the one after it, which `has_begun` to be filled; else they are synced all
-    /// the same.
+    /// Starts syncing the waiting appends as a group. Returns `false` if they are too small for
+    /// that, and are logged with the next commit or the one after it instead. If they do not fit
+    /// even when a commit `has_begun`, they are synced anyway.
     fn begin_group(&mut self, slot: u32, it: &mut Bypassing, has_begun: bool) -> bool {
         let partition = &self.partitions[slot as usize];
         let state_costs = state_costs(partition);
@@ -301,7 +306,7 @@ impl Store {
         let is_starved = partition.log.is_starved();
         if is_starved || !(is_worth_it || it.wants_state) {
             if self.wal.is_committing() && !has_begun {
-                // When that ends, there may be more.
+                // More appends may have arrived by the end of that commit.
                 return false;
             }
             let lack = self.log_waiting(slot, it);
@@ -325,7 +330,7 @@ impl Store {
         true
     }
 
-    /// Logs appends as if they had just come. Answers what those lack that are left.
+    /// Logs the waiting appends like new ones. If some remain, returns the reason.
     fn log_waiting(&mut self, slot: u32, it: &mut Bypassing) -> Option<Lack> {
         while let Some(first) = it.waiting.front() {
             let (place, bytes) = (first.place, first.bytes);
@@ -336,7 +341,7 @@ impl Store {
                     }
                     return Some(lack);
                 }
-                // Only the segment has what another sync has covered meanwhile.
+                // A sync may have let the tail evict the batch, and then only the segment has it.
                 let batch = self.partitions[slot as usize].log.in_memory(place, bytes);
                 let Some(batch) = batch else { return Some(Lack::Checkpoint) };
                 self.log_batch(slot, place, &batch, &[]);
@@ -348,8 +353,8 @@ impl Store {
         None
     }
 
-    /// A checkpoint takes a partition whose last appends the write-ahead log does not have: as that has
-    /// it. Where it does not since the last one, it will for the next.
+    /// Takes the last logged state of a bypassing partition for a checkpoint. If none was logged
+    /// since the previous checkpoint, requests one for the next.
     pub(super) fn take_logged_state(&mut self, slot: u32) -> Option<Vec<u8>> {
         self.bypass.want_state(slot);
         let state = self.bypass.logged.remove(&slot)?;
@@ -357,7 +362,7 @@ impl Store {
         Some(state.bytes)
     }
 
-    /// A partition is deleted or offline: nobody waits for its last appends any more.
+    /// Fails the bypassed appends of a partition that is deleted or offline.
     pub(super) fn end_bypass(&mut self, slot: u32, error: AppendError) {
         self.bypass.logged.remove(&slot);
         let Some(it) = self.bypass.busy.remove(&slot) else { return };
@@ -365,7 +370,7 @@ impl Store {
         let replies = grouped.chain(it.waiting).filter_map(|append| append.answer);
         let answers = replies.map(|(reply, _)| StoreEvent::Appended(reply, Err(error)));
         self.events.extend(answers);
-        // Whoever takes its state now takes another than the write-ahead log has.
+        // The partition's state now differs from the logged one, so it needs a new sequence.
         let partition = &mut self.partitions[slot as usize];
         partition.sequence = partition.sequence.next();
         self.release_appends();

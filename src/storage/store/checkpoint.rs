@@ -1,9 +1,9 @@
-//! The checkpoint: brings what was appended into the segments, notes how far each partition is, and
-//! frees the files of the write-ahead log that no restart needs any more.
+//! Checkpoints. A checkpoint syncs the segments, records each partition's progress, and frees the
+//! write-ahead log files that recovery no longer needs.
 //!
-//! In this order: the changed segments and their names are synced; their partitions' state is taken;
-//! whatever that state counts on is durable in the write-ahead log; the slot is durable; files are
-//! recycled.
+//! The order is: sync the changed segments and their names; take their partitions' state; wait
+//! until the write-ahead log is durable as far as that state relies on it; write the checkpoint
+//! slot durably; recycle files.
 
 use core::fmt;
 use std::collections::VecDeque;
@@ -17,26 +17,26 @@ use crate::planted::{Bug, planted};
 use crate::types::{Instant, Lsn, Now, Offset, PartitionSequence};
 use crate::wal::{SLOT_NAMES, SlotWriter};
 
-/// Partitions whose segments are synced at the same time.
+/// Maximum partitions whose segments are synced concurrently.
 const SYNCS_AT_ONCE: usize = 16;
 
 const TOKEN_SLOT: u32 = 0;
 const TOKEN_NAME: u32 = 1;
 
-/// Where the checkpoint is.
+/// Progress of the current checkpoint.
 #[derive(Debug)]
 enum Phase {
     Idle,
-    /// Segments are being synced: the ones still to begin, and the ones under way.
+    /// Syncing segments. Holds the slots of the partitions that are queued and in flight.
     Syncing {
         waiting: VecDeque<u32>,
         under_way: Vec<u32>,
     },
-    /// The state taken counts on entries up to this number.
+    /// Waiting for the write-ahead log entries up to `lsn`, on which the state relies.
     AwaitingCommit {
         lsn: Lsn,
     },
-    /// The slot is being written; with it, replay starts at this generation.
+    /// Writing the checkpoint slot. Once it is durable, replay starts at `generation`.
     Writing {
         generation: u64,
         drains: bool,
@@ -47,29 +47,31 @@ pub(super) struct Checkpointer {
     phase: Phase,
     /// Partitions with changes that no checkpoint has taken.
     changed: Vec<u32>,
-    /// The last record of each slot.
+    /// The last checkpoint record of each partition, by slot.
     records: Vec<Option<Vec<u8>>>,
     builder: FlatBufferBuilder<'static>,
     number: u64,
     last_begin: Instant,
     last_end: Instant,
     last_bytes: u64,
-    /// The newest generation of the write-ahead log when the last one began.
+    /// The write-ahead log's newest generation when the last checkpoint began.
     last_generation: u64,
-    /// What was free in it then.
+    /// Free bytes in the write-ahead log when the last checkpoint began.
     last_free_bytes: u64,
     hurried: bool,
-    /// The last slot found no room on the device: nothing but time asks for another.
+    /// Set if the last slot write found the device full. Size and hurry triggers are ignored
+    /// meanwhile.
     refused: bool,
-    /// Nothing came free for those who wait, and the device has no room for more files.
+    /// Set if the last checkpoint freed nothing for waiting appends, and the device has no room for
+    /// more files.
     in_vain: bool,
-    /// The first one frees the write-ahead logs of earlier lives.
+    /// Set once a checkpoint has made the write-ahead logs of previous runs unnecessary.
     drained: bool,
-    /// The last one of all.
+    /// Progress of the final checkpoint at shutdown.
     stop: StopPhase,
-    /// Partitions as the last checkpoint took them, which may have gone idle.
+    /// Slot and sequence of the partitions that the last checkpoint took, to detect idle ones.
     resting: Vec<(u32, PartitionSequence)>,
-    /// The generation that the metadata needs.
+    /// The oldest generation with metadata that no snapshot has.
     metadata_generation: Option<u64>,
 }
 
@@ -109,7 +111,8 @@ impl Checkpointer {
         }
     }
 
-    /// A partition came in. One that needs an earlier life's write-ahead log has to be taken soon.
+    /// Registers a new partition. It counts as changed, since it may depend on a previous run's
+    /// write-ahead log.
     pub(super) fn added(&mut self, slot: u32) {
         if self.records.len() <= slot as usize {
             self.records.resize(slot as usize + 1, None);
@@ -118,12 +121,12 @@ impl Checkpointer {
         self.changed.push(slot);
     }
 
-    /// A partition is gone. Returns its last record.
+    /// Unregisters a partition. Returns its last record.
     pub(super) fn removed(&mut self, slot: u32) -> Option<Vec<u8>> {
         self.records[slot as usize].take()
     }
 
-    /// A partition's log is not synced any more. Its last record stays.
+    /// Stops syncing a partition's log, but keeps its last record.
     pub(super) fn set_aside(&mut self, slot: u32) {
         self.changed.retain(|changed| *changed != slot);
         if let Phase::Syncing { waiting, under_way } = &mut self.phase {
@@ -132,12 +135,12 @@ impl Checkpointer {
         }
     }
 
-    /// A partition has its first change since its state was taken.
+    /// Marks a partition as changed since its state was last taken.
     pub(super) fn changed(&mut self, slot: u32) {
         self.changed.push(slot);
     }
 
-    /// Where records are built.
+    /// The reusable builder for checkpoint records.
     pub(super) fn builder(&mut self) -> &mut FlatBufferBuilder<'static> {
         &mut self.builder
     }
@@ -152,29 +155,30 @@ impl Checkpointer {
         if matches!(self.phase, Phase::Idle) { self.last_end } else { now }
     }
 
-    /// Somebody waits for what a checkpoint frees.
+    /// Starts the next checkpoint early, because appends wait for the room that it frees.
     pub(super) fn hurry(&mut self) {
         self.hurried = true;
     }
 
-    /// Whether who waits for room would wait for space on the device.
+    /// Whether appends that wait for room are in effect waiting for disk space.
     pub(super) fn is_in_vain(&self) -> bool {
         self.in_vain
     }
 
-    /// The device may have space: what found none is tried again, at once where somebody `waits`.
+    /// Allows a new attempt now that the device may have space. If `waits` is set, it starts at
+    /// once.
     pub(super) fn retry(&mut self, waits: bool) {
         self.refused = false;
         self.in_vain = false;
         self.hurried |= waits;
     }
 
-    /// Whether a restart needs nothing of the write-ahead logs of previous runs for this shard.
+    /// Whether this shard no longer needs the write-ahead logs of previous runs.
     pub(super) fn is_drained(&self) -> bool {
         self.drained
     }
 
-    /// Whether one has been running for longer than `interval`, as on a stalled disk.
+    /// Whether a checkpoint has been running for longer than `interval`, as on a stalled disk.
     pub(super) fn is_overdue(&self, now: Instant, interval: core::time::Duration) -> bool {
         !matches!(self.phase, Phase::Idle) && now.since(self.last_begin) > interval
     }
@@ -197,17 +201,17 @@ impl Store {
             .then(|| last_begin.after(self.config.checkpoint_interval))
     }
 
-    /// The oldest generation that holds metadata which no snapshot has.
+    /// Sets the oldest generation that holds metadata which no snapshot has.
     pub fn set_metadata_generation(&mut self, generation: Option<u64>) {
         let freed = generation > self.checkpointer.metadata_generation || generation.is_none();
         self.checkpointer.metadata_generation = generation;
         if freed && self.waits_for_checkpoint() {
-            // The checkpoint that somebody waits for could not free what this kept alive.
+            // The awaited checkpoint could not free the files that the metadata needed.
             self.checkpointer.hurry();
         }
     }
 
-    /// Whether appends wait for what a checkpoint frees.
+    /// Whether appends wait for a checkpoint to free room.
     pub(super) fn waits_for_checkpoint(&self) -> bool {
         self.room_wanted > Some(Lack::Commit)
     }
@@ -218,7 +222,7 @@ impl Store {
             && self.wal.written().1 - self.checkpointer.last_bytes >= self.config.checkpoint_bytes
     }
 
-    /// Every partition is back: a checkpoint would leave none out.
+    /// Whether all partitions are recovered, so that a checkpoint would omit none.
     fn speaks_for_all(&self) -> bool {
         self.recovered || (planted(Bug::CheckpointBeforeRecovery) && self.is_open())
     }
@@ -235,7 +239,7 @@ impl Store {
         self.continue_checkpoint(now);
     }
 
-    /// Does what can be done now.
+    /// Starts a checkpoint if one is needed, and advances the current one as far as possible.
     pub(super) fn continue_checkpoint(&mut self, now: Now) {
         if matches!(self.checkpointer.phase, Phase::Idle) {
             let logged = self.wal.written().1 - self.checkpointer.last_bytes;
@@ -269,8 +273,8 @@ impl Store {
         checkpointer.last_free_bytes = self.wal.free_bytes();
         checkpointer.hurried = false;
         let mut changed = std::mem::take(&mut checkpointer.changed);
-        // A stalled disk holds the checkpoint up. Otherwise one would follow the other without freeing a file,
-        // and each would take of the write-ahead log's reserve.
+        // Wait for a stalled disk. Otherwise checkpoints would repeat without freeing a file, and
+        // each would use up some of the write-ahead log's reserve.
         let awaits_segment =
             |slot: &u32| self.bypass.awaits_segment(*slot, &self.partitions[*slot as usize].log);
         changed.extend(self.bypass.slots().filter(awaits_segment));
@@ -280,12 +284,12 @@ impl Store {
         checkpointer.phase = Phase::Syncing { waiting, under_way: Vec::new() };
     }
 
-    /// Whether no append is on its way to the disk.
+    /// Whether no append is waiting to become durable.
     fn is_quiet(&self) -> bool {
         self.wal.is_idle() && self.bypass.is_empty()
     }
 
-    /// Lets every log write all it has, to its exact end.
+    /// Seals the active segment of every partition for shutdown.
     fn close_partitions(&mut self) {
         self.checkpointer.stop = StopPhase::Closing;
         let slots: Vec<u32> = self.slots_in_order();
@@ -299,12 +303,12 @@ impl Store {
         self.checkpointer.changed = slots;
     }
 
-    /// Partitions that are there and whose logs can be written.
+    /// The slots of all partitions that are online and not deleted.
     fn slots_in_order(&self) -> Vec<u32> {
         let slots = self.partitions.iter().filter_map(|(slot, partition)| {
             let slot = u32::try_from(slot).expect("few");
             let is_online = self.directories.is_online(partition.log.log_directory());
-            // One that is deleted goes when the last commit that has something of it is over.
+            // A deleted partition keeps its slot until its last commit completes.
             (is_online && self.slots.get(&partition.id) == Some(&slot)).then_some(slot)
         });
         slots.collect()
@@ -323,7 +327,7 @@ impl Store {
                 }
                 under_way.push(slot);
             }
-            // A partition that skips the write-ahead log may never be synced as a whole.
+            // A partition that bypasses the write-ahead log may never be fully synced.
             let is_synced = |slot: &u32| {
                 let log = &self.partitions[*slot as usize].log;
                 match self.bypass.has(*slot) {
@@ -345,7 +349,7 @@ impl Store {
         }
     }
 
-    /// Takes the state of a partition all of whose log is synced that the write-ahead log may forget.
+    /// Records the state of a partition whose segments have been synced for this checkpoint.
     fn take_state(&mut self, slot: u32) {
         if self.bypass.has(slot) {
             if let Some(state) = self.take_logged_state(slot) {
@@ -359,8 +363,8 @@ impl Store {
         let partition = &self.partitions[slot as usize];
         self.checkpointer.resting.push((slot, partition.sequence));
         if !partition.log.is_clean() {
-            // A segment began while the one before it was synced: the next checkpoint brings
-            // this one to disk, even if nothing is appended any more.
+            // A segment began while its predecessor was being synced. The next checkpoint must sync
+            // it, even without further appends.
             self.checkpointer.changed.push(slot);
         }
     }
@@ -372,15 +376,15 @@ impl Store {
         record::encode(&mut self.checkpointer.builder, partition, &log, partition.sequence)
     }
 
-    /// Logs again what keeps an old file alive although all of it but a part of a block is synced.
+    /// Logs a partition's partial last block again if only that block keeps an old file in use.
     fn carry_old_block(&mut self, slot: u32) {
-        // What this checkpoint has carried is not old, even if that took many files.
+        // Blocks carried by this checkpoint are not old, even if they span many files.
         let Checkpointer { last_generation, drained, metadata_generation, .. } = self.checkpointer;
         let partition = &self.partitions[slot as usize];
         let needed =
             partition.needed_generation().filter(|needed| *needed < last_generation.max(1));
         let Some(needed) = needed else { return };
-        // Nothing would come free while earlier lives, metadata or transfers keep the oldest file.
+        // Carrying frees nothing while previous runs, metadata or transfers need the oldest file.
         let oldest = self.wal.oldest_generation();
         let mut kept = metadata_generation.into_iter().chain(self.transfers.kept_generation());
         let frees = drained && kept.all(|generation| generation > oldest);
@@ -392,7 +396,7 @@ impl Store {
         }
     }
 
-    /// Reduces partitions to which nothing was appended since the last checkpoint took them.
+    /// Releases the memory and files of partitions that have been idle since the last checkpoint.
     fn rest_idle(&mut self) {
         for (slot, sequence) in std::mem::take(&mut self.checkpointer.resting) {
             if let Some(partition) = self.partitions.get_mut(slot as usize)
@@ -417,7 +421,7 @@ impl Store {
         }
         let departed = self.transfers.departed_generation();
         let needed = needed().chain(metadata).chain(departed).min().unwrap_or(newest);
-        // Generation 0 stands for earlier lives.
+        // Generation 0 stands for previous runs.
         let drains = needed > 0;
         let mut generation = needed.max(self.wal.oldest_generation());
         if planted(Bug::RecycleBeforeSync) {
@@ -445,7 +449,7 @@ impl Store {
     ) -> Result<(), StoreFault> {
         let refused = matches!(result, Err(DiskError::Full));
         if refused && self.checkpointer.stop == StopPhase::Running {
-            // The slot before this one stands; this one is written again when there is space.
+            // The previous slot is still valid. This one is rewritten when there is space.
             self.checkpointer.number -= 1;
             self.checkpointer.phase = Phase::Idle;
             self.checkpointer.refused = true;
@@ -467,9 +471,9 @@ impl Store {
         self.figures.checkpointed(self.checkpointer.last_begin, now.instant);
         self.checkpointer.last_end = now.instant;
         self.checkpointer.phase = Phase::Idle;
-        // What keeps room now may be about to give it.
+        // Bypassing partitions may be about to release the room that they hold.
         let is_last = self.bypass.is_empty() && self.wal.is_starved();
-        // What came while this one ran, or was too much for it, is for the next.
+        // Another checkpoint helps if this one gained room or left changes behind.
         let has_gained = freed && self.wal.free_bytes() > self.checkpointer.last_free_bytes;
         let another_helps = has_gained || !self.checkpointer.changed.is_empty();
         if self.waits_for_checkpoint() && another_helps && self.wal.wants_files() {
@@ -496,7 +500,8 @@ impl Store {
         Ok(())
     }
 
-    /// The checkpoint is durable: a restart asks no more for segments before those it names.
+    /// Passes the durable checkpoint's segment to each log: recovery no longer needs earlier
+    /// segments.
     fn segments_recorded(&mut self) {
         for (slot, partition) in &mut self.partitions {
             if !self.directories.is_online(partition.log.log_directory()) {

@@ -1,5 +1,5 @@
-//! Compaction of the partitions of a shard: one at a time, all in turn, the dirtiest first, one request
-//! or step under way, and at most so many bytes in a second.
+//! Schedules compaction on a shard: one partition at a time, in rounds, the dirtiest first. One
+//! request or step is in flight at a time, and the byte rate is limited.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -15,29 +15,26 @@ use crate::planted::{Bug, planted};
 use crate::trace::Event;
 use crate::types::{Instant, Now, Offset, Timestamp, TopicPartition};
 
-/// Nanoseconds in a second.
 const NANOS: u64 = 1_000_000_000;
-/// Keys may take one part in so many of what the tails may: a small broker stays small.
+/// The key map may use 1/8 of the tail memory, so that a small broker stays small.
 const MAP_SHARE: usize = 8;
-/// Kafka's largest time, which stands for no bound on `max.compaction.lag.ms`.
+/// Kafka's largest duration, which means that `max.compaction.lag.ms` is unlimited.
 const NO_LAG_MAX: Duration = Duration::from_millis(i64::MAX as u64);
 
-/// What compaction may take: `log.cleaner.*`, one shard's share.
+/// One shard's share of the `log.cleaner.*` limits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CompactionLimits {
-    /// Whether it runs at all.
     pub enabled: bool,
-    /// Memory for keys, in bytes.
+    /// Memory limit of the key map.
     pub map_bytes_max: usize,
-    /// Bytes read and written in a second.
+    /// Limit on bytes read plus bytes written.
     pub bytes_per_second: u64,
     /// The pause when there is nothing to compact.
     pub backoff: Duration,
 }
 
 impl CompactionLimits {
-    /// One of `cores` shares of what the settings give to all, beside tails that may hold
-    /// `tail_bytes_max`.
+    /// Divides the broker's limits among `cores` shards. `tail_bytes_max` also caps the key map.
     pub fn share(settings: &CompactionSettings, cores: usize, tail_bytes_max: usize) -> Self {
         Self {
             enabled: settings.enabled,
@@ -48,14 +45,14 @@ impl CompactionLimits {
     }
 }
 
-/// Why a partition is not compacted although it should be.
+/// Why a dirty partition is not being compacted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Skip {
     /// The device has too little room now.
     NoRoom,
-    /// The device refused a step; it is tried again.
+    /// A request ran out of space or file descriptors; the compaction is retried.
     Refused,
-    /// A batch is damaged, or cannot be read: nothing is tried until a repair or the next start.
+    /// A batch is damaged or unreadable. No retry happens until a repair or the next startup.
     Damaged,
 }
 
@@ -64,30 +61,31 @@ struct UnderWay {
     slot: u32,
     id: TopicPartition,
     compaction: Compaction,
-    /// A request or step has not been answered.
+    /// Set while a request or step is in flight.
     is_asking: bool,
-    /// Files to remove, after which it ends without an effect.
+    /// Set once the compaction is abandoned: the temporary files still to remove.
     giving_up: Option<VecDeque<DiskOp>>,
     begun: Instant,
-    /// The partition has left the store. A new replica may have its id and its slot by now.
+    /// Set if the partition has left the store. A new replica may have its id and slot by now.
     is_orphaned: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Compactor {
-    /// When the last look was that found nothing; none after a compaction.
+    /// Time of the last search for work, from which the backoff runs. `None` after a finished
+    /// compaction.
     looked: Option<Instant>,
     under_way: Option<UnderWay>,
-    /// Partitions that had their turn while others still wait for theirs.
+    /// Partitions that have had their turn in this round.
     served: BTreeSet<TopicPartition>,
-    /// Segments that were replaced, since the start.
+    /// Segments replaced since startup.
     replaced: u64,
-    /// Partitions that were to be compacted last time, and were not.
+    /// Partitions whose last compaction was skipped or failed, with the reason.
     skipped: BTreeMap<TopicPartition, Skip>,
 }
 
 impl Compactor {
-    /// The first look comes a backoff after `now`.
+    /// Schedules the first search for work one backoff after `now`.
     pub(super) fn begin(&mut self, now: Instant) {
         self.looked = Some(now);
     }
@@ -110,7 +108,7 @@ impl UnderWay {
         self.giving_up.get_or_insert_with(|| removals.collect());
     }
 
-    /// When it may go on, having read and written as much as it has.
+    /// The earliest time at which the rate limit lets the compaction continue.
     fn next_turn(&self, limits: &CompactionLimits) -> Instant {
         let bytes = u128::from(self.compaction.bytes());
         let nanos = bytes * u128::from(NANOS) / u128::from(limits.bytes_per_second.max(1));
@@ -124,19 +122,19 @@ struct Dirt {
     segments: usize,
     dirty_bytes: u64,
     bytes: u64,
-    /// A record has waited for longer than it should.
+    /// Set if a record has exceeded `max.compaction.lag.ms`.
     is_late: bool,
 }
 
-/// The time so long before `now`.
+/// `now` minus `lag`, saturating.
 fn before(now: Timestamp, lag: Duration) -> Timestamp {
     let millis = i64::try_from(lag.as_millis()).unwrap_or(i64::MAX);
     Timestamp::new(now.get().saturating_sub(millis))
 }
 
 impl Partition {
-    /// What has to be known of a dirty segment before it can be told whether it is old enough to be
-    /// compacted, or too old to wait: of those found by a start.
+    /// The next timestamp that must be loaded to check a dirty segment against the compaction lag
+    /// limits. Segments found at startup lack them.
     pub(super) fn compaction_lack(&self, now: Timestamp) -> Option<Lack> {
         let cleanup = &self.settings.cleanup;
         let by_age =
@@ -154,7 +152,8 @@ impl Partition {
         })
     }
 
-    /// The part of what could be compacted now that never was; none where nothing is compacted.
+    /// The dirty fraction of the bytes that could be compacted now; `None` if the topic is not
+    /// compacted.
     pub fn dirty_ratio(&self, now: Timestamp) -> Option<f64> {
         self.settings.cleanup.compact.then(|| Dirt::of(self, now).ratio())
     }
@@ -183,13 +182,13 @@ impl Dirt {
             all.bytes += segment.size.get();
             if dirty {
                 all.dirty_bytes += segment.size.get();
-                // The records of a segment have waited for as long as its first batch.
+                // A segment's compaction lag counts from its first batch.
                 all.is_late |= matches!(segment.first_timestamp, Some(Some(first)) if first < late);
             }
             match largest {
                 _ if !dirty || lag_min == Duration::ZERO => dirt = all,
                 Ok(Some(largest)) if largest < young => dirt = all,
-                // Without timestamps it is as old as the one that follows.
+                // A segment without timestamps is as old as the next one.
                 Ok(None) => {}
                 _ => break,
             }
@@ -197,7 +196,7 @@ impl Dirt {
         dirt
     }
 
-    /// The part that compaction has not seen.
+    /// The dirty fraction of the compactable bytes.
     fn ratio(&self) -> f64 {
         if self.bytes == 0 { 0.0 } else { self.dirty_bytes as f64 / self.bytes as f64 }
     }
@@ -209,13 +208,13 @@ impl Dirt {
 }
 
 impl Store {
-    /// Sets what compaction may take, of one of `cores`.
+    /// Sets this shard's compaction limits to its share among `cores`.
     pub fn set_compaction(&mut self, settings: &CompactionSettings, cores: usize) {
         let tail_bytes_max = self.config.tail_bytes_max;
         self.config.compaction = CompactionLimits::share(settings, cores, tail_bytes_max);
     }
 
-    /// Ends the compaction of a partition early, unless it is putting a segment in place.
+    /// Abandons a partition's compaction, unless it is swapping in a segment.
     pub(super) fn interrupt_compaction(&mut self, slot: u32) {
         if let Some(it) = &mut self.compactor.under_way
             && it.slot == slot
@@ -229,7 +228,7 @@ impl Store {
         self.compactor.skipped.remove(&id);
     }
 
-    /// A partition is gone.
+    /// Drops the compaction state of a removed partition.
     pub(super) fn forget_compaction_of(&mut self, id: TopicPartition) {
         self.compactor.skipped.remove(&id);
         self.compactor.served.remove(&id);
@@ -243,17 +242,17 @@ impl Store {
         self.compactor.under_way.as_ref().map(|under_way| under_way.id)
     }
 
-    /// The partitions that should be compacted and are not.
+    /// The dirty partitions that are not being compacted, with the reason.
     pub fn not_compacted(&self) -> impl Iterator<Item = (TopicPartition, Skip)> {
         self.compactor.skipped.iter().map(|(id, skip)| (*id, *skip))
     }
 
-    /// Segments that compaction has replaced since the start.
+    /// Segments that compaction has replaced since startup.
     pub fn segments_compacted(&self) -> u64 {
         self.compactor.replaced
     }
 
-    /// Goes on with the compaction under way, or looks for one.
+    /// Continues the current compaction, or looks for the next one.
     pub(super) fn tick_compaction(&mut self, now: Now) {
         let limits = self.config.compaction;
         let due = self.compactor.deadline(&limits).is_some_and(|due| due <= now.instant);
@@ -268,7 +267,8 @@ impl Store {
         self.continue_compaction(now);
     }
 
-    /// The first in turn for which its device has room: a large one does not hold up the others.
+    /// Picks the first partition in turn whose device has room, so that a large one does not block
+    /// the others.
     fn next_compaction(&mut self, now: Now) -> Option<(u32, CompactionPlan)> {
         for slot in self.in_turn(now) {
             let plan = self.plan_compaction(slot, now);
@@ -292,9 +292,9 @@ impl Store {
         None
     }
 
-    /// The partitions that are dirty enough. First come those that wait for their turn, or others that
-    /// are dirty again sooner than all can be compacted, such as the offsets of groups, would keep them
-    /// from it; then the dirtiest.
+    /// The partitions that are dirty enough, in priority order: those without a turn in this round,
+    /// then overdue ones, then the dirtiest. Without rounds, partitions that get dirty quickly,
+    /// such as those of `__consumer_offsets`, would starve the others.
     fn in_turn(&self, now: Now) -> Vec<u32> {
         let mut dirty: Vec<((bool, bool, f64), u32)> = Vec::new();
         for (slot, partition) in &self.partitions {
@@ -366,7 +366,7 @@ impl Store {
         {
             let slot = under_way.slot;
             if under_way.is_orphaned {
-                // Deleted meanwhile: its directory goes with all that is in it.
+                // The partition was deleted; its directory is removed with all temporary files.
                 self.compactor.under_way = None;
                 return;
             }
@@ -393,10 +393,10 @@ impl Store {
                     self.compaction_ended(slot);
                     let partition = &mut self.partitions[slot as usize];
                     partition.first_dirty_offset = partition.first_dirty_offset.max(end);
-                    // Otherwise a partition that is appended to no more is compacted again by every
-                    // start that follows a kill.
+                    // Checkpoint the dirty offset, or an idle partition would be compacted again
+                    // after every crash.
                     self.checkpointer.changed(slot);
-                    // There may be more to do.
+                    // Skip the backoff: there may be more to do.
                     self.compactor.looked = None;
                     return;
                 }
@@ -434,10 +434,11 @@ impl Store {
         Ok(())
     }
 
-    /// Takes the result of a step of a compaction.
+    /// Handles the result of a compaction step.
     ///
     /// # Errors
-    /// The disk failed while segments took their places.
+    ///
+    /// The disk failed while segments were being swapped.
     pub fn compaction_computed(
         &mut self,
         id: TopicPartition,

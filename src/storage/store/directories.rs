@@ -1,5 +1,5 @@
-//! The log directories that this shard's partitions are in, each with its own space: one that is full
-//! stops the appends to its own partitions only.
+//! The log directories of this shard's partitions. Space is tracked per directory, so a full one
+//! blocks only appends to its own partitions.
 
 use super::space::Space;
 use super::{Owner, Store, StoreConfig};
@@ -7,7 +7,7 @@ use crate::io::{DiskQueue, DiskRequest, FreeSpace};
 use crate::log::LogDirectory;
 use crate::types::{Instant, Uuid};
 
-/// The one that the write-ahead logs and the metadata are in too.
+/// Index of the log directory that also holds the write-ahead logs and the metadata.
 pub(super) const FIRST: usize = 0;
 
 pub(super) fn directory_bit(place: &LogDirectory) -> u64 {
@@ -18,11 +18,11 @@ pub(super) fn directory_bit(place: &LogDirectory) -> u64 {
 struct Directory {
     place: LogDirectory,
     space: Space,
-    /// It has failed, and nothing is asked of it any more.
+    /// Set once the directory has failed. It gets no more requests.
     is_offline: bool,
 }
 
-/// All of them, from the start on: until then there are none.
+/// All log directories. Empty until the store is opened.
 #[derive(Debug, Default)]
 pub(super) struct Directories(Vec<Directory>);
 
@@ -35,7 +35,7 @@ impl Directories {
         Self(places.into_iter().map(directory).collect())
     }
 
-    /// The space of one, and where its requests go.
+    /// A directory's space tracker, and the queue for its requests.
     pub(super) fn space<'a>(
         &mut self,
         index: usize,
@@ -57,7 +57,7 @@ impl Directories {
         self.0.iter().filter(|directory| !directory.is_offline)
     }
 
-    /// Looks how much space there is where it is time to.
+    /// Starts the free space checks that are due.
     pub(super) fn tick(&mut self, now: Instant, requests: &mut Vec<DiskRequest>) {
         for index in 0..self.0.len() {
             if !self.0[index].is_offline {
@@ -71,28 +71,29 @@ impl Directories {
         !self.0[place.index].is_offline
     }
 
-    /// Whether two are on one file system, as far as they have been looked at.
+    /// Whether two directories were on the same file system when last checked.
     pub(super) fn share_device(&self, one: usize, other: usize) -> bool {
         let device = |index: usize| self.0[index].space.last_seen().map(|seen| seen.directory.0);
         device(one) == device(other)
     }
 
-    /// Notes that one has failed; answers whether that is new.
+    /// Marks a directory as failed. Returns true if it was online.
     pub(super) fn set_offline(&mut self, index: usize) -> bool {
         !std::mem::replace(&mut self.0[index].is_offline, true)
     }
 
-    /// Whether it is known of every one how much space there is.
+    /// Whether the free space of every online directory is known.
     pub(super) fn are_known(&self) -> bool {
         !self.0.is_empty() && self.online().all(|directory| directory.space.is_known())
     }
 
-    /// Whether no append can be taken, wherever it goes.
+    /// Whether all online directories are full.
     pub(super) fn are_full(&self) -> bool {
         !self.0.is_empty() && self.online().all(|directory| directory.space.is_full())
     }
 
-    /// Whether none of these is full, and each has room for more bytes that no segment has reserved space for.
+    /// Whether no directory in the mask `bits` is full, and each has room for `unreserved_bytes`
+    /// more.
     pub(super) fn all_have_room(&self, bits: u64, unreserved_bytes: Option<u64>) -> bool {
         let mut chosen = self.online().filter(|it| bits & directory_bit(&it.place) != 0);
         chosen.all(|it| {
@@ -100,7 +101,7 @@ impl Directories {
         })
     }
 
-    /// Counts unreserved bytes that may go to any of these.
+    /// Updates the unreserved bytes of each directory in the mask `bits`.
     pub(super) fn count_unreserved(&mut self, bits: u64, before: u64, after: u64) {
         let chosen = self.0.iter_mut().filter(|it| bits & directory_bit(&it.place) != 0);
         chosen.for_each(|it| it.space.reserved(before, after));
@@ -111,18 +112,18 @@ impl Directories {
     }
 }
 
-/// What is known of the space of a log directory.
+/// The last known space of a log directory.
 #[derive(Clone, Copy, Debug)]
 pub struct DirectorySpace<'a> {
     pub directory: &'a LogDirectory,
-    /// The space of its device, as it was seen last.
+    /// Free space of the device at the last check.
     pub space: Option<FreeSpace>,
-    /// Appends to its partitions are refused because the device has no space for them.
+    /// Set if appends to the directory's partitions are refused for lack of space.
     pub is_full: bool,
 }
 
 impl Store {
-    /// Sets the log directories, of which the first has the write-ahead log.
+    /// Sets the log directories. The first holds the write-ahead log.
     pub(super) fn set_directories(&mut self, places: Vec<LogDirectory>, now: Instant) {
         self.directories = Directories::new(&self.config, places);
         for index in 0..self.directories.0.len() {
@@ -140,7 +141,7 @@ impl Store {
         })
     }
 
-    /// The log directory of that id, if it can be used.
+    /// The log directory with this id, if it is online.
     pub fn log_directory(&self, id: Uuid) -> Option<&LogDirectory> {
         self.directories.online().map(|directory| &directory.place).find(|place| place.id == id)
     }

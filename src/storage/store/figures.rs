@@ -1,4 +1,4 @@
-//! What a store counts for those who watch it.
+//! The store's metrics.
 
 use core::time::Duration;
 
@@ -6,7 +6,7 @@ use super::Store;
 use crate::metrics::Histogram;
 use crate::types::{Instant, Now, Timestamp};
 
-/// What a store has counted since it began.
+/// Metrics of a store, cumulative since startup.
 #[derive(Clone, Debug, Default)]
 pub struct StoreFigures {
     /// Truncations that removed records.
@@ -17,15 +17,15 @@ pub struct StoreFigures {
     /// How often appends had to wait for a checkpoint to free memory or files.
     pub shortages: u64,
     pub last_commit_time: Duration,
-    /// From a commit's being given to the disk until it was durable.
+    /// Time from submitting a commit until it is durable.
     pub commit_time: Histogram,
-    /// From a checkpoint's beginning until it was durable. Its count is that of checkpoints.
+    /// Time from starting a checkpoint until it is durable. Its count is the number of checkpoints.
     pub checkpoint_time: Histogram,
-    /// How long compactions of partitions took that came to their end.
+    /// Duration of completed compactions.
     pub compaction_time: Histogram,
-    /// When the last of them ended.
+    /// When the last compaction completed.
     pub last_compaction: Option<Timestamp>,
-    /// When retention last began to look at all partitions.
+    /// When the last retention check began.
     pub last_retention: Option<Timestamp>,
     pub(super) commit_begun: Instant,
 }
@@ -42,7 +42,7 @@ impl StoreFigures {
         self.checkpoint_time.record(nanos_between(begun, now));
     }
 
-    /// Notes that a partition is compacted.
+    /// Notes that a compaction has completed.
     pub(super) fn compacted(&mut self, begun: Instant, now: Now) {
         self.compaction_time.record(nanos_between(begun, now.instant));
         self.last_compaction = Some(now.timestamp);
@@ -54,7 +54,6 @@ fn nanos_between(begun: Instant, now: Instant) -> u64 {
 }
 
 impl Store {
-    /// What was counted.
     pub fn figures(&self) -> &StoreFigures {
         &self.figures
     }
@@ -66,7 +65,7 @@ impl Store {
             && !self.directories().any(|directory| directory.is_full)
     }
 
-    /// Appends that are not durable yet, and those that wait for room.
+    /// The numbers of appends that are not yet durable, and that wait for room.
     pub fn waiting_appends(&self) -> (usize, usize) {
         let (committing, without_room) = self.commits.waiting();
         (committing + self.bypass.waiting(), without_room)

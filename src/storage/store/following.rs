@@ -1,4 +1,5 @@
-//! A follower appends its leader's batches as they are. No event follows: it asks whether they are durable.
+//! A follower appends its leader's batches unchanged. These appends emit no event; the follower
+//! polls for durability.
 
 use super::append::AppendClass;
 use super::{AppendError, Batch, Outcome, Store};
@@ -7,13 +8,13 @@ use crate::planted::{Bug, planted};
 use crate::record::{Batches, HEADER_BYTES};
 use crate::types::{Lsn, Now, Offset, TopicPartition};
 
-/// What has to be durable before a follower reports its position.
+/// The changes that must be durable before a follower reports its position.
 #[derive(Debug, Default)]
 pub(super) struct Unsettled {
     /// The number of fetched batches that wait for room.
     pub(super) queued: u32,
     pub(super) end: Offset,
-    /// The entry that last moved the log start offset.
+    /// LSN of the entry that last moved the log start offset.
     pub(super) log_start: Lsn,
 }
 
@@ -24,16 +25,18 @@ impl Store {
         self.append_as(&AppendClass::Follower { after, is_bulk: false }, slot, batch, None, now)
     }
 
-    /// Whether fetched batches would wait for a move, and with them all partitions of their fetcher.
+    /// Whether the partition is finishing a move. Fetched batches would wait for that, and block
+    /// all partitions of their fetcher.
     pub fn is_ending_move(&self, slot: u32) -> bool {
         self.moves.hold_back(slot)
     }
 
-    /// Appends the validated batches that a response of `response_bytes` has for one partition. Those without
-    /// room wait in line with the batches of clients.
+    /// Appends one partition's validated batches from a fetch response of `response_bytes`. Batches
+    /// without room join the same queue as clients' batches.
     ///
     /// # Errors
-    /// A batch was refused, and with it all later ones.
+    ///
+    /// A batch was refused, and so were all later ones.
     pub fn append_fetched(
         &mut self,
         slot: u32,
@@ -85,7 +88,8 @@ impl Store {
         start <= partition.log.start_offset() || self.move_log_start(slot, start, None)
     }
 
-    /// Whether the leader may take this follower's log start and log end offsets for acknowledged.
+    /// Whether the follower may report its log start and log end offsets, which the leader treats
+    /// as acknowledged.
     pub fn is_settled(&self, slot: u32) -> bool {
         let partition = &self.partitions[slot as usize];
         let Unsettled { queued, end, log_start } = partition.unsettled;

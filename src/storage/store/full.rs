@@ -1,4 +1,5 @@
-//! Appends on a full device. Clients' records are refused; groups and transactions go on in the reserves.
+//! Appends on a full device. Clients' records are refused; groups and transactions continue by
+//! using the reserves.
 
 use core::time::Duration;
 
@@ -8,17 +9,19 @@ use crate::io::DiskQueue;
 use crate::types::{Instant, Now, Uuid};
 use crate::wal::Urgency;
 
-/// Only an append shows whether a write-ahead log that cannot grow has room. Clients retry within this time.
+/// How long the write-ahead log counts as full after it refused an append. Only another append
+/// shows whether it has room, and clients retry within this time.
 const LOG_FULL_FOR: Duration = Duration::from_secs(1);
 
 impl Store {
-    /// The log directories in which clients' records are refused. All depend on the write-ahead log.
+    /// The log directories that refuse clients' records. A full write-ahead log affects all of
+    /// them.
     pub fn refusing_directories(&self, now: Instant) -> impl Iterator<Item = Uuid> {
         let is_log_full = self.log_lacks_space || now < self.roles.log_is_full_until;
         self.directories().filter(move |it| it.is_full || is_log_full).map(|it| it.directory.id)
     }
 
-    /// Appends or refuses at once: a batch that waited for space would hold back all others.
+    /// Appends or refuses at once, since a batch that waited for space would block all others.
     pub(super) fn append_to_full_device(
         &mut self,
         class: &AppendClass,
@@ -64,7 +67,8 @@ impl Store {
         outcome
     }
 
-    /// Takes `bytes` of the device's reserve. The room for markers in the write-ahead log stays.
+    /// Tries to borrow `bytes` from the device's reserve. Leaves the write-ahead log's room for
+    /// markers untouched.
     fn borrow_reserve(&mut self, slot: u32, bytes: usize) -> bool {
         let lack = self.lacks_log(with_carried(bytes));
         let lack = lack.or_else(|| (!self.make_memory(slot, bytes)).then_some(Lack::Memory));
@@ -73,7 +77,7 @@ impl Store {
         }
         let log = &self.partitions[slot as usize].log;
         let space = self.directories.space_of(log.log_directory());
-        // Bytes that never reach their segment would keep every checkpoint, and a stop, waiting.
+        // Bytes that cannot reach their segment would block every checkpoint, and shutdown.
         let has_space = log.has_reserved(bytes as u64) || !log.is_starved() && space.has_reserve();
         lack.is_none() && !self.log_lacks_space && has_space && space.lend(slot, bytes as u64)
     }

@@ -1,4 +1,4 @@
-//! The memory of the tails: an append takes it from partitions whose chunks are in their segments.
+//! Tail memory. An append makes room by evicting chunks that are durable in their segments.
 
 use super::{Owner, Store};
 use crate::io::{BLOCK_BYTES, DiskQueue};
@@ -6,13 +6,14 @@ use crate::log::ChunkSize;
 use crate::planted::{Bug, planted};
 use crate::types::Instant;
 
-/// How many partitions one append asks for memory.
+/// Maximum evictions that one append attempts.
 const EVICTIONS_MAX: usize = 64;
-/// Evictions that are tried for each filled chunk while the tails grow too fast.
+/// Maximum evictions attempted per filled chunk while the tails grow too fast.
 const GROWTH_EVICTIONS_MAX: usize = 8;
 
 impl Store {
-    /// Whether there is memory for `bytes` more, in smaller chunks if need be.
+    /// Tries to free memory for `bytes` more, falling back to smaller chunks. Returns whether there
+    /// is enough.
     pub(super) fn make_memory(&mut self, slot: u32, bytes: usize) -> bool {
         let memory = self.partitions[slot as usize].log.memory_needed(bytes);
         let forced = planted(Bug::IgnoreMemory);
@@ -21,13 +22,13 @@ impl Store {
         }
         let log = &mut self.partitions[slot as usize].log;
         log.limit_chunks(ChunkSize::SMALLEST);
-        // A batch that is larger goes over the bound, alone.
+        // A batch above half the limit may exceed the limit, but only one at a time.
         let memory = log.memory_needed(bytes).min(self.chunks.bytes_max() / 2);
         self.chunks.has_room(memory) || self.memory_is_least()
     }
 
-    /// Memory is short: every partition gives up what its segment has, and the rest of what it
-    /// does not fill.
+    /// Under memory pressure: evicts all durable chunks of all partitions, and shrinks their last
+    /// chunks.
     pub(super) fn relieve(&mut self) {
         self.grown.clear();
         for (slot, partition) in &mut self.partitions {
@@ -37,7 +38,8 @@ impl Store {
         }
     }
 
-    /// Gives up chunks that are in their segments, the oldest first, until `bytes` are free.
+    /// Evicts durable chunks, oldest first, until `bytes` are free. Returns whether the append may
+    /// proceed.
     pub(super) fn evict(&mut self, bytes: usize) -> bool {
         for _ in 0..self.grown.len().min(EVICTIONS_MAX) {
             self.evict_oldest();
@@ -48,13 +50,13 @@ impl Store {
         self.chunks.has_room(bytes) || self.memory_is_least()
     }
 
-    /// Whether no partition can give up more, as each keeps a block that is not full: were the bound
-    /// kept then, nothing could ever be appended.
+    /// Whether the tails are at their minimum of one block per partition. Enforcing the limit then
+    /// would block all appends forever.
     fn memory_is_least(&self) -> bool {
         self.chunks.bytes_used() <= self.partitions.len() * BLOCK_BYTES
     }
 
-    /// Notes whose memory can be had, once for each full chunk behind the first `known`.
+    /// Adds the partition's full chunks after the first `known` to the eviction queue.
     pub(super) fn note_full_chunks(&mut self, slot: u32, known: usize) {
         let full = self.partitions[slot as usize].log.full_chunks();
         self.grown.extend(core::iter::repeat_n(slot, full.saturating_sub(known)));

@@ -1,6 +1,6 @@
-//! Everything that one shard stores: its partitions, the write-ahead log that makes their appends
-//! durable, and the checkpoints that bring them to their segments. The order in which the disk is
-//! asked for things, and what may be acknowledged when, is decided here.
+//! The storage of one shard: its partitions, the write-ahead log that makes appends durable, and
+//! the checkpoints that sync them to segments. This module decides the order of disk requests and
+//! when an append may be acknowledged.
 
 mod append;
 mod bypass;
@@ -88,19 +88,19 @@ pub use self::survey::{
 pub use self::transfers::{TransferRoom, TransferredPartition};
 pub use crate::partition::Marker;
 
-/// Where an answer goes: an item of an operation of some shard.
+/// The destination of a result: one item of an operation on some shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Reply {
-    /// The shard that asked.
+    /// The requesting shard.
     pub shard: ShardId,
-    /// The operation, in that shard's words.
+    /// The operation's id on that shard.
     pub operation: u64,
-    /// Which of the operation's items this is.
+    /// Identifies the item within the operation.
     pub item: u32,
 }
 
 impl Reply {
-    /// The two highest bits of the item of an append that does not wait for followers.
+    /// Value of an item's two highest bits if the append does not wait for followers.
     const LEADER_ONLY: u32 = 1 << 30;
 
     /// The item under which a batch with `acks=0` or `acks=1` is appended.
@@ -118,76 +118,76 @@ impl Reply {
     }
 }
 
-/// What a store is made with.
 #[derive(Clone, Debug)]
 pub struct StoreConfig {
-    /// Where the write-ahead logs are.
+    /// The parent directory of the write-ahead logs.
     pub wal_parent: FileName,
     /// The random id of the write-ahead log.
     pub wal_id: u64,
-    /// The shard, for names that two shards must not share.
+    /// This shard's id, used in file names that must be unique per shard.
     pub shard: ShardId,
-    /// Sizes of the write-ahead log.
+    /// Size limits of the write-ahead log.
     pub wal: WalLimits,
-    /// Appends of one partition that are worth a sync of their own, so that the write-ahead log need not
-    /// have them.
+    /// Minimum bytes of one partition's appends that justify their own sync, bypassing the
+    /// write-ahead log.
     pub group_bytes_min: usize,
-    /// Background writes that each commit allows, beside those for its own bytes. With 0 they are not paced.
+    /// Background write credit per commit, in addition to the credit for the commit's own bytes. 0
+    /// disables pacing.
     pub background_piece_bytes: usize,
-    /// Memory of all tails together.
+    /// Memory limit of all tails together.
     pub tail_bytes_max: usize,
-    /// A checkpoint begins when this much was logged since the last.
+    /// A checkpoint begins once this many bytes have been logged since the previous one.
     pub checkpoint_bytes: u64,
-    /// Or when this much time has passed.
+    /// A checkpoint also begins once this time has passed since the previous one.
     pub checkpoint_interval: Duration,
-    /// Disk space that appends leave alone, in each log directory.
+    /// Disk space that is set aside in each log directory.
     pub reserve_bytes: u64,
     /// `producer.id.expiration.ms`.
     pub producer_expiry: Duration,
     /// `log.retention.check.interval.ms`.
     pub retention_interval: Duration,
-    /// What compaction may take.
     pub compaction: CompactionLimits,
 }
 
-/// Something that others have to be told.
+/// A notification from the store to its shard.
 #[derive(Debug)]
 pub enum StoreEvent {
-    /// An append has been decided.
+    /// An append has succeeded or failed.
     Appended(Reply, AppendAnswer),
-    /// Records have been deleted, durably: the log start offset now.
+    /// A deletion of records is durable. Carries the new log start offset.
     Deleted(Reply, Offset),
-    /// A step of the compaction of a partition, to be run off the core: its result goes to
-    /// [`Store::compaction_computed`].
+    /// Run this compaction step off the core and pass the result to [`Store::compaction_computed`].
     Compact(TopicPartition, Box<CompactionStep>),
-    /// A fetch that waited may be answered.
+    /// A waiting fetch may complete.
     Readable(Waiter),
-    /// A read or search of a partition has ended.
+    /// A read or search has finished.
     Read(Reply, TopicPartition, ReadAnswer),
     /// Appends that found no room may be tried again.
     Room,
-    /// What earlier write-ahead logs held is in the segments or in this one.
+    /// The data of earlier write-ahead logs is now in the segments or in the current log.
     Drained,
-    /// Metadata without a snapshot keeps old files of the write-ahead log alive.
+    /// Metadata without a snapshot prevents old write-ahead log files from being recycled.
     MetadataIsOld,
-    /// The device has space to spare, as far as is known.
+    /// The first log directory may have free space again.
     Plenty,
-    /// Something is worth a line in the log.
+    /// An event for the broker's log.
     Log(Event),
-    /// Everything that was deleted is out of the way: its names can be used again.
+    /// The directory names of all deleted partitions can be reused.
     Removed,
-    /// All of a partition is in the log directory that it is being moved to as well. Appends wait until
+    /// A moving partition is completely copied to this log directory. Appends wait until
     /// [`Store::end_move`].
     Copied(TopicPartition, Uuid),
     /// A truncation is durable, and the partition takes appends again.
     Truncated(TopicPartition),
-    /// A restart needs nothing more of the shard from which this partition came: that shard has to be told.
+    /// Recovery no longer needs the log of the shard that this partition came from. Notify that
+    /// shard.
     TransferDurable(TopicPartition, ShardId),
-    /// A batch is damaged. Another replica's batches from this offset on go to [`Store::copy_arrived`].
+    /// A batch is damaged. Fetch another replica's batches from `offset` on and pass them to
+    /// [`Store::copy_arrived`].
     WantsCopy { id: TopicPartition, offset: Offset, attempt: u32 },
-    /// A log directory has failed, and its partitions are gone from here.
+    /// A log directory has failed, and its partitions are offline.
     DirectoryFailed(LogDirectory, DiskError),
-    /// Everything is on disk and nothing follows.
+    /// Shutdown is complete: everything is on disk.
     Stopped,
 }
 
@@ -218,27 +218,26 @@ pub struct Store {
     transfers: Transfers,
     usage: Usage,
     figures: StoreFigures,
-    /// Slots in the order in which their chunks were full, once for each: who gives memory up first.
+    /// The eviction queue: one slot entry per full chunk, in the order in which the chunks filled.
     grown: VecDeque<u32>,
     requests: Vec<DiskRequest>,
-    /// For each slot, the requests that the disk has not answered.
+    /// Number of disk requests in flight, by slot.
     outstanding: Vec<u32>,
     events: Vec<StoreEvent>,
     stopping: bool,
-    /// The device refused a commit: appends are refused until it has space to spare.
+    /// Set after the device refused a commit. Appends are refused until it has free space.
     log_lacks_space: bool,
-    /// Every partition is back: a checkpoint before that would leave some out.
+    /// Set once all partitions are recovered. An earlier checkpoint would omit some.
     recovered: bool,
-    /// The start has not found everything that a partition may have acknowledged.
+    /// Set if startup may not have found all acknowledged records of some partition.
     may_have_lost: bool,
-    /// What appends have lacked since the last [`StoreEvent::Room`].
+    /// The most serious shortage that appends have met since the last [`StoreEvent::Room`].
     room_wanted: Option<Lack>,
-    /// What the largest of them takes.
+    /// Bytes needed by the largest waiting append.
     room_wanted_bytes: usize,
 }
 
 impl Store {
-    /// An empty store.
     pub fn new(config: StoreConfig) -> Self {
         Self {
             wal: Wal::new(config.wal_id, &config.wal_parent, config.wal),
@@ -278,12 +277,13 @@ impl Store {
         }
     }
 
-    /// Sets how long silent producers are remembered.
+    /// Sets how long idle producers are remembered.
     pub fn set_producer_expiry(&mut self, expiry: Duration) {
         self.config.producer_expiry = expiry;
     }
 
-    /// Begins on these log directories: makes the write-ahead log, looks at the space.
+    /// Opens the store on these log directories: creates the write-ahead log and checks the free
+    /// space.
     pub fn open(&mut self, now: Now, directories: Vec<LogDirectory>) {
         self.retention.begin(now.instant, self.config.retention_interval);
         self.compactor.begin(now.instant);
@@ -291,7 +291,7 @@ impl Store {
         self.set_directories(directories, now.instant);
     }
 
-    /// Whether appends can be taken.
+    /// Whether the store can accept appends.
     pub fn is_open(&self) -> bool {
         self.wal.is_ready() && self.directories.are_known()
     }
@@ -300,18 +300,20 @@ impl Store {
         self.slots.get(&id).copied()
     }
 
-    /// A partition.
+    /// The partition in `slot`.
     ///
     /// # Panics
-    /// When nothing is in the slot.
+    ///
+    /// If the slot is empty.
     pub fn partition(&self, slot: u32) -> &Partition {
         &self.partitions[slot as usize]
     }
 
-    /// A partition, to be changed.
+    /// The partition in `slot`.
     ///
     /// # Panics
-    /// When nothing is in the slot.
+    ///
+    /// If the slot is empty.
     pub fn partition_mut(&mut self, slot: u32) -> &mut Partition {
         &mut self.partitions[slot as usize]
     }
@@ -320,10 +322,11 @@ impl Store {
         self.partitions.iter().map(|(_, stored)| &stored.partition)
     }
 
-    /// Takes a partition in.
+    /// Adds a partition and returns its slot.
     ///
     /// # Panics
-    /// When it is there already.
+    ///
+    /// If the store already has the partition.
     pub fn add(&mut self, mut partition: Partition) -> u32 {
         if self.roles.is_member {
             partition.replica.role = ReplicaRole::Follower;
@@ -346,22 +349,22 @@ impl Store {
         slot
     }
 
-    /// The write-ahead log.
     pub fn wal(&self) -> &Wal {
         &self.wal
     }
 
-    /// Memory that tails hold.
+    /// Memory held by the tails.
     pub fn tail_bytes(&self) -> usize {
         self.chunks.bytes_used()
     }
 
-    /// What tails may hold; a large append that was admitted below it comes on top.
+    /// The memory limit of the tails. A large append that was admitted below the limit may exceed
+    /// it.
     pub fn tail_bytes_max(&self) -> usize {
         self.chunks.bytes_max()
     }
 
-    /// What others have to be told.
+    /// Pending events, for the shard to drain.
     pub fn events(&mut self) -> &mut Vec<StoreEvent> {
         &mut self.events
     }
@@ -369,7 +372,7 @@ impl Store {
     /// When [`Store::tick`] has something to do.
     pub fn deadline(&self) -> Option<Instant> {
         let checkpoint = self.checkpoint_deadline().filter(|_| self.recovered);
-        // What is removed tells when it is gone.
+        // During a removal, its completion resumes the moves.
         let moves = self.moves.deadline().filter(|_| !self.is_removing());
         let compaction = self.compactor.deadline(&self.config.compaction);
         let cleanup = [self.retention.deadline(), compaction, moves].into_iter().flatten().min();
@@ -379,7 +382,7 @@ impl Store {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Does what has become due, and takes up what waited for room.
+    /// Runs the work that is due, and retries appends that waited for room.
     pub fn tick(&mut self, now: Now) {
         self.directories.tick(now.instant, &mut self.requests);
         self.tick_retention(now);
@@ -402,10 +405,10 @@ impl Store {
         }
     }
 
-    /// Ends a turn: everything that arrived in it is committed together, now or, if nobody waits for it,
-    /// a little later.
+    /// Ends a turn by committing all of its entries together. The commit is delayed briefly if no
+    /// client waits for it.
     pub fn end_turn(&mut self, now: Now) {
-        // Somebody may have found no room since the last tick.
+        // An append may have run out of room since the last tick.
         self.continue_checkpoint(now);
         self.continue_bypass(false);
         if self.commit_is_due(now) {
@@ -425,10 +428,11 @@ impl Store {
         }
     }
 
-    /// Takes the answer to a request.
+    /// Handles the result of a disk request.
     ///
     /// # Errors
-    /// The disk failed in a way after which nothing more may be acknowledged: stop the process.
+    ///
+    /// The disk failed, and no further appends may be acknowledged. The process must stop.
     pub fn completed(
         &mut self,
         owner: Owner,
@@ -440,7 +444,7 @@ impl Store {
             return Ok(());
         }
         self.take_answer(owner, token, result, now).map_err(|fault| match fault {
-            // Its files were there when it made them.
+            // The store created these files, so their directory must have been replaced.
             StoreFault::Wal(DiskError::NotFound) | StoreFault::Checkpoint(DiskError::NotFound) => {
                 StoreFault::Replaced(self.directories.place(FIRST).path.clone())
             }
@@ -529,7 +533,7 @@ impl Store {
         Ok(())
     }
 
-    /// Partitions that are deleted or offline go when nothing of them is under way any more.
+    /// Drops deleted and offline partitions that no longer have requests in flight.
     fn continue_leaving(&mut self) {
         self.continue_removals();
         self.continue_offline();
@@ -548,13 +552,13 @@ impl Store {
             && index != FIRST
             && Space::is_look(token)
         {
-            // Nobody may write there for long: this tells that it is gone.
+            // The directory may get no writes for long, so this check must detect its failure.
             return self.directory_failed(index, *error);
         }
         let (space, mut queue) = self.directories.space(index, &mut self.requests);
         let may_have_space = space.completed(token, result, &mut queue);
         if space.is_replaced() {
-            // What is written from now on nobody would find.
+            // The path now leads to another directory, so a restart would not find further writes.
             if index == FIRST {
                 return Err(StoreFault::Replaced(self.directories.place(index).path.clone()));
             }
@@ -569,7 +573,8 @@ impl Store {
         Ok(())
     }
 
-    /// A log directory may have space: reservations are tried again, and WAL files, if they are there.
+    /// Retries the work that failed on a full log directory, including the write-ahead log's if it
+    /// is the first.
     fn space_is_back(&mut self, index: usize) {
         self.truncations.retry();
         let (space, _) = self.directories.space(index, &mut self.requests);
@@ -591,7 +596,8 @@ impl Store {
         self.events.push(StoreEvent::Plenty);
     }
 
-    /// Begins to stop: no appends any more; [`StoreEvent::Stopped`] follows when all is on disk.
+    /// Begins shutdown and refuses further appends. [`StoreEvent::Stopped`] follows once everything
+    /// is on disk.
     pub fn stop(&mut self, now: Now) {
         self.stopping = true;
         self.refuse_unreplicated(0..=u32::MAX, AppendError::Stopping);
@@ -600,16 +606,16 @@ impl Store {
     }
 }
 
-/// A failure of the disk after which nothing may be acknowledged.
+/// A disk failure after which nothing may be acknowledged.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StoreFault {
-    /// Of the write-ahead log.
+    /// The write-ahead log cannot be written.
     Wal(DiskError),
-    /// Of a partition's files.
+    /// A partition's files cannot be written.
     Log(FileName, DiskError),
-    /// Of a checkpoint's slot.
+    /// A checkpoint slot cannot be written.
     Checkpoint(DiskError),
-    /// The data directory's name stands for another one.
+    /// The data directory's path now leads to a different directory.
     Replaced(FileName),
 }
 

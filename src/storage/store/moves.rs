@@ -1,9 +1,9 @@
-//! Moves of partitions to other log directories: one at a time, while they are appended to and read.
+//! Moves partitions to other log directories, one at a time, while they serve appends and reads.
 //!
-//! Sealed segments are copied while appends go on. When little is left, appends wait until that is sealed
-//! and copied too, the copy is durable, and the metadata say that it counts. So whatever checkpoint a
-//! restart finds, all that it counts on is in both directories, and it does not matter which of them the
-//! metadata name by then.
+//! Sealed segments are copied while appends continue. When little is left, appends pause until the
+//! rest is sealed and copied, the copy is durable, and the metadata name the new directory. Both
+//! directories therefore have everything that any checkpoint relies on, and a restart works with
+//! either one.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -16,30 +16,29 @@ use crate::planted::{Bug, planted};
 use crate::trace::Event;
 use crate::types::{Instant, Now, Offset, TopicPartition, Uuid};
 
-/// Behind the name of a copy that is not whole.
+/// Suffix of the directory of an incomplete copy.
 pub const FUTURE_SUFFIX: &str = "-future";
-/// Appends wait while at most so much is written and copied.
+/// Maximum unsealed bytes at which appends pause for the rest of the copy.
 const REST_BYTES_MAX: u64 = 4 << 20;
-/// What copies leave of the space that a device can spare: the write-ahead log may be on it too.
+/// Free space that a copy leaves on the target device, which may also hold the write-ahead log.
 const SPARE_BYTES_MIN: u64 = 4 << 20;
-/// The shortest pause after a move that could not go on, or not begin.
+/// Minimum pause after a move that failed or could not begin.
 const PAUSE: Duration = Duration::from_secs(5);
-/// Nanoseconds in a second.
 const NANOS: u128 = 1_000_000_000;
 const TOO_LITTLE_ROOM: &str = "the device has too little room";
 
-/// How far a move is.
+/// Progress of a move.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Stage {
-    /// Sealed segments are copied.
+    /// Copying sealed segments.
     Copying,
-    /// The rest is, and appends wait.
+    /// Sealing and copying the rest, while appends wait.
     Ending,
-    /// The copy gets its name.
+    /// Renaming the copy to the partition's name.
     Naming,
-    /// It is whole: the metadata decide.
+    /// The copy is complete. Waiting for the metadata to name the directory.
     Deciding,
-    /// It is not wanted any more, and removed once the disk has answered.
+    /// Abandoned. The copy is removed once the request in flight completes.
     GivenUp,
 }
 
@@ -48,15 +47,15 @@ struct UnderWay {
     slot: u32,
     id: TopicPartition,
     target: LogDirectory,
-    /// None of a log that has no files.
+    /// `None` if the log has no files.
     copy: Option<Relocation>,
     stage: Stage,
-    /// A request has not been answered.
+    /// Set while a disk request is in flight.
     is_asking: bool,
-    /// Segments are being sealed.
+    /// Set while waiting for segments to be sealed.
     awaits_log: bool,
     begun: Instant,
-    /// Since when it is copied at this rate, and how much was copied before.
+    /// When the current rate limit took effect, and the bytes copied before that.
     paced: Option<(Instant, u64)>,
 }
 
@@ -64,14 +63,14 @@ struct UnderWay {
 pub(super) struct Moves {
     wanted: BTreeMap<TopicPartition, Uuid>,
     under_way: Option<UnderWay>,
-    /// The last one that was to begin: the next comes behind it.
+    /// The last partition whose move was attempted. The next search starts after it.
     tried: TopicPartition,
-    /// When there is something to do although nothing happens.
+    /// When to continue, if no event does so earlier.
     next_turn: Instant,
     bytes_per_second: u64,
-    /// Counts names, so that none is used twice.
+    /// Counter for unique directory names.
     names: u64,
-    /// Partitions that went on in another log directory.
+    /// Number of completed moves.
     done: u64,
 }
 
@@ -98,14 +97,14 @@ impl Moves {
         is_due.then_some(self.next_turn)
     }
 
-    /// What tells a name from all others that are not those of partitions: of two broker's lives too,
-    /// by the write-ahead log's id.
+    /// Returns a unique part for a temporary directory name. The write-ahead log's id keeps it
+    /// unique across runs.
     pub(super) fn unique(&mut self, wal_id: u64) -> String {
         self.names += 1;
         format!("{:x}", wal_id.wrapping_add(self.names))
     }
 
-    /// Whether a partition is being moved, or is to be.
+    /// Whether a move of the partition is in progress or requested.
     pub(super) fn involves(&self, id: TopicPartition) -> bool {
         self.wanted.contains_key(&id) || self.under_way.as_ref().is_some_and(|it| it.id == id)
     }
@@ -126,12 +125,13 @@ impl Moves {
         self.under_way.as_ref().filter(|it| holds.contains(&it.stage)).map(|it| it.slot)
     }
 
-    /// Whether a copy that is not wanted may still have a name.
+    /// Whether an abandoned copy may still occupy a directory name.
     pub(super) fn is_ending(&self) -> bool {
         self.under_way.as_ref().is_some_and(|it| it.stage == Stage::GivenUp)
     }
 
-    /// Whether the partition in `slot` is in both directories.
+    /// Whether the partition in `slot` is complete in both directories and awaits the metadata's
+    /// decision.
     pub(super) fn is_deciding(&self, slot: u32) -> bool {
         self.under_way.as_ref().is_some_and(|it| it.slot == slot && it.stage == Stage::Deciding)
     }
@@ -142,7 +142,7 @@ impl UnderWay {
         self.copy.as_ref().map_or(0, Relocation::bytes)
     }
 
-    /// When it may go on, having copied as much as it has.
+    /// The earliest time at which the rate limit lets the copy continue.
     fn next_turn(&mut self, bytes_per_second: u64, now: Instant) -> Instant {
         let bytes = self.bytes();
         let (since, before) = *self.paced.get_or_insert((now, bytes));
@@ -152,7 +152,7 @@ impl UnderWay {
 }
 
 impl Store {
-    /// Sets how much may be copied in a second from now on.
+    /// Sets the rate limit for moves.
     pub fn set_move_rate(&mut self, bytes_per_second: u64) {
         let before = core::mem::replace(&mut self.moves.bytes_per_second, bytes_per_second);
         if let Some(under_way) = &mut self.moves.under_way
@@ -179,24 +179,24 @@ impl Store {
         }
     }
 
-    /// The bytes that have been copied of a partition that is being moved, and the end of that.
+    /// The bytes copied so far of a moving partition, and the offset that the copy has reached.
     pub fn moved(&self, id: TopicPartition) -> Option<(u64, Offset)> {
         let under_way = self.moves.under_way.as_ref().filter(|it| it.id == id)?;
         under_way.copy.as_ref().map(|copy| (copy.bytes(), copy.copied()))
     }
 
-    /// Partitions that have gone on in another log directory since the start.
+    /// Number of partitions moved to another log directory since startup.
     pub fn partitions_moved(&self) -> u64 {
         self.moves.done
     }
 
-    /// The partition of which both directories have all, and the new one of them.
+    /// The partition that is complete in both directories, and the id of its target directory.
     pub fn undecided_move(&self) -> Option<(TopicPartition, Uuid)> {
         let under_way = self.moves.under_way.as_ref();
         under_way.filter(|it| it.stage == Stage::Deciding).map(|it| (it.id, it.target.id))
     }
 
-    /// Goes on with the move under way, or begins one.
+    /// Continues the current move, or begins one.
     pub(super) fn continue_moves(&mut self, now: Now) {
         if self.stopping || !self.recovered {
             return;
@@ -211,7 +211,7 @@ impl Store {
         {
             under_way.awaits_log = false;
             self.moves.next_turn = under_way.next_turn(self.moves.bytes_per_second, now.instant);
-            // Nobody waits for the first of it.
+            // The rate limit applies only while appends are not waiting.
             if under_way.stage == Stage::Copying && self.moves.next_turn > now.instant {
                 return;
             }
@@ -259,8 +259,8 @@ impl Store {
         self.moves.under_way = Some(under_way);
     }
 
-    /// Nothing that the copy knows of is left: it learns of more, or takes the next stage. `false` where
-    /// it waits for the log.
+    /// Called when all queued files are copied: queues newly sealed segments, or advances the
+    /// stage. Returns `false` if the move must wait for the log.
     fn all_is_copied(&mut self) -> bool {
         let under_way = self.moves.under_way.as_mut().expect("it copies");
         let (slot, stage) = (under_way.slot, under_way.stage);
@@ -282,7 +282,7 @@ impl Store {
         }
         under_way.awaits_log = true;
         if log.is_starved() {
-            // What is copied stays, and helps to leave the full device once the rest has got its space.
+            // Keep the copy: once the rest has its space, the move can still leave the full device.
             under_way.stage = Stage::Copying;
             self.release_appends();
             return false;
@@ -294,11 +294,12 @@ impl Store {
         false
     }
 
-    /// Takes a step towards a log whose segments are all sealed. Without room, a later turn tries again.
+    /// Starts sealing the active segment, unless one is being sealed. Without room, a later turn
+    /// tries again.
     pub(super) fn seal_log(&mut self, slot: u32) {
         if !self.partitions[slot as usize].log.is_sealing() && self.may_end_active(slot) {
             self.end_active(slot);
-            // A checkpoint frees what was logged for that.
+            // A checkpoint frees the block that may have been carried for this.
             self.checkpointer.changed(slot);
         }
     }
@@ -311,7 +312,7 @@ impl Store {
         }
     }
 
-    /// Takes the answer to a request of the copy.
+    /// Handles the result of one of the copy's disk requests.
     pub(super) fn move_completed(
         &mut self,
         result: DiskResult,
@@ -333,7 +334,7 @@ impl Store {
         }
     }
 
-    /// Gives the move up, and pauses for as long as it took: what it copied was in vain.
+    /// Abandons the move, and pauses for at least as long as the wasted attempt took.
     fn move_failed(&mut self, problem: String, now: Now) {
         let under_way = self.moves.under_way.as_ref().expect("it failed");
         let (slot, target) = (under_way.slot, under_way.target.clone());
@@ -349,8 +350,8 @@ impl Store {
         self.events.push(StoreEvent::Log(Event::NotMoved { directory, to, problem }));
     }
 
-    /// A log directory has failed: nothing is copied there any more. Where the copy is whole already, the
-    /// metadata may have decided for it.
+    /// Abandons a move to a failed log directory. A complete copy is kept, since the metadata may
+    /// already name it.
     pub(super) fn give_move_up_to(&mut self, index: usize) {
         let under_way = self.moves.under_way.as_ref();
         if under_way.is_some_and(|it| it.target.index == index && it.stage < Stage::Deciding) {
@@ -358,7 +359,7 @@ impl Store {
         }
     }
 
-    /// The partition under way stays where it is.
+    /// Abandons the current move; the partition stays where it is.
     fn give_move_up(&mut self) {
         let Some(under_way) = &mut self.moves.under_way else { return };
         if under_way.stage == Stage::GivenUp {
@@ -385,8 +386,8 @@ impl Store {
         }
     }
 
-    /// The metadata have decided about [`Store::undecided_move`]: the partition goes on in the new
-    /// directory, or in the old one. If that has failed by now, it goes offline.
+    /// Applies the metadata's decision on [`Store::undecided_move`]: the partition continues in the
+    /// new or the old directory. If that directory has failed, the partition goes offline.
     pub fn end_move(&mut self, is_moved: bool, now: Now) {
         let under_way = self.moves.under_way.as_ref().expect("it was undecided");
         let slot = under_way.slot;
@@ -401,7 +402,7 @@ impl Store {
             log.claim(false);
             let to = log.directory().to_string();
             self.events.push(StoreEvent::Log(Event::Moved { from, to }));
-            // With the new one failed meanwhile, the old one has the only copy that can be read.
+            // If the new directory has failed meanwhile, the old one has the only readable copy.
             let is_spare = self.directories.is_online(&old) && self.directories.is_online(&target);
             if let Some((parent, name)) = on_disk.filter(|_| is_spare) {
                 let unique = self.moves.unique(self.wal.id());

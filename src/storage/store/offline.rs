@@ -1,7 +1,9 @@
-//! Log directories that fail. Their partitions are served no more in this life, all others go on. What
-//! only memory and the write-ahead log have of them is kept in an archive, a write-ahead log that the
-//! next start reads: so neither memory nor this shard's log is held up by a directory that may stay away
-//! for long.
+//! Failed log directories. Their partitions are offline for the rest of this run; all others
+//! continue.
+//!
+//! Their data that is only in memory and in the write-ahead log is written to an archive, a
+//! separate write-ahead log that the next startup reads. A long outage therefore ties up neither
+//! memory nor this shard's log.
 
 use std::collections::VecDeque;
 
@@ -16,30 +18,30 @@ use crate::wal::{Archive, ArchivedEntry, EntryKind, EntryMeta, ReplayedEntry};
 const TOKEN_ARCHIVE: u32 = 0;
 const TOKEN_GIVEN_UP: u32 = 1;
 
-/// What goes into one archive.
+/// The contents of one archive.
 #[derive(Debug, Default)]
 struct Kept {
     records: Vec<Vec<u8>>,
     entries: VecDeque<ArchivedEntry>,
-    /// Partitions that the store has until it is durable.
+    /// Partitions that stay in the store until the archive is durable.
     slots: Vec<u32>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Offline {
-    /// Partitions whose logs have requests under way, or entries up to these numbers on their way into
-    /// the write-ahead log.
+    /// Offline partitions that wait for their requests in flight, and for the write-ahead log to be
+    /// durable up to the LSN.
     closing: Vec<(u32, Lsn)>,
-    /// What is to be kept, an archive for each.
+    /// Archives waiting to be written.
     waiting: VecDeque<Kept>,
-    /// The first of them found no room.
+    /// Set if the first waiting archive did not fit on the device.
     is_refused: bool,
     under_way: Option<(Archive, Kept)>,
     archives: u64,
 }
 
 impl Offline {
-    /// Whether everything is kept that has to be.
+    /// Whether all data of offline partitions has been archived.
     pub(super) fn is_settled(&self) -> bool {
         self.closing.is_empty() && self.waiting.is_empty() && self.under_way.is_none()
     }
@@ -51,15 +53,15 @@ impl Kept {
         payloads.map(|payload| payload.len() as u64).sum()
     }
 
-    /// Takes a partition as it is in memory. Nothing earlier is needed beside that.
+    /// Adds a partition's state and unsynced bytes from memory. Recovery needs no earlier entries.
     fn take(&mut self, store: &mut Store, slot: u32) {
         self.slots.push(slot);
         self.records.push(store.record_of(slot));
         let partition = &store.partitions[slot as usize];
         let entry = |Unsynced { place, bytes, is_batch }| {
-            // Older write-ahead logs may have some of the same bytes, under the sequences that they had:
-            // recovery goes by those, and must not take a later part for the next. The record speaks of
-            // all changes, so that these numbers need not. They only must not precede a truncation.
+            // Older logs may have some of these bytes under their original sequences, and recovery
+            // must not mistake a later part for the next. The record covers all changes, so these
+            // sequences only have to follow the last truncation.
             let (kind, sequence) =
                 if is_batch { (EntryKind::Append, 1) } else { (EntryKind::Carry, 0) };
             let meta = EntryMeta {
@@ -74,8 +76,8 @@ impl Kept {
         self.entries.extend(partition.log.unsynced().into_iter().map(entry));
     }
 
-    /// Takes what earlier lives left of a partition, as they left it. A start that ended early has
-    /// left an archive beside what is in it.
+    /// Adds a partition's data from previous runs, unchanged. Duplicates are dropped: an
+    /// interrupted startup leaves an archive next to its sources.
     fn take_source(&mut self, mut source: PartitionSource) {
         let place = |it: &ReplayedEntry| {
             let EntryMeta { sequence, kind, segment_base_offset, position, .. } = it.meta;
@@ -94,17 +96,19 @@ impl Kept {
 }
 
 impl Store {
-    /// A log directory has failed: its partitions go offline.
+    /// Takes a failed log directory and its partitions offline.
     ///
     /// # Errors
-    /// It is the first: nothing goes on without that.
+    ///
+    /// The first log directory failed, or the process has too many open files. The broker cannot
+    /// continue.
     pub(super) fn directory_failed(
         &mut self,
         index: usize,
         error: DiskError,
     ) -> Result<(), StoreFault> {
         let directory = self.directories.place(index).clone();
-        // A process that has too many files open has them open everywhere.
+        // The limit on open files affects all directories.
         if index == FIRST || error == DiskError::TooManyOpenFiles {
             return Err(StoreFault::Log(directory.path, error));
         }
@@ -115,7 +119,7 @@ impl Store {
         Ok(())
     }
 
-    /// Others say that a log directory has failed.
+    /// Takes a log directory offline after another shard reported its failure.
     pub fn set_offline(&mut self, id: Uuid, now: Now) {
         let Some(index) = self.log_directory(id).map(|directory| directory.index) else { return };
         if self.directories.set_offline(index) {
@@ -127,7 +131,7 @@ impl Store {
     fn take_offline(&mut self, index: usize) {
         self.give_move_up_to(index);
         let inside = self.slots.values().copied().filter(|slot| {
-            // One that is whole elsewhere too is not lost yet: `Store::end_move`.
+            // A partition with a complete copy elsewhere is left to `Store::end_move`.
             let is_inside = self.partitions[*slot as usize].log.log_directory().index == index;
             is_inside && !self.moves.is_deciding(*slot)
         });
@@ -142,7 +146,7 @@ impl Store {
         self.offline.closing.push((slot, self.wal.last_lsn()));
     }
 
-    /// Keeps what earlier lives left of partitions whose log directory is not there.
+    /// Archives the data from previous runs of partitions whose log directory is unavailable.
     pub fn keep(&mut self, sources: impl Iterator<Item = PartitionSource>) {
         let mut kept = Kept::default();
         for source in sources {
@@ -155,12 +159,13 @@ impl Store {
         }
     }
 
-    /// Whether everything is durable that partitions need which are offline.
+    /// Whether all data of offline partitions is durably archived.
     pub fn is_kept(&self) -> bool {
         self.offline.is_settled()
     }
 
-    /// Archives partitions that went offline, once nothing of them is under way: all of them together.
+    /// Writes all newly offline partitions to one archive, once none of them has requests in
+    /// flight.
     pub(super) fn continue_offline(&mut self) {
         let durable = self.wal.durable_lsn();
         let is_closed = |(slot, lsn): &(u32, Lsn)| durable >= *lsn && self.outstanding(*slot) == 0;
@@ -182,7 +187,7 @@ impl Store {
         let Some(mut kept) = self.offline.waiting.pop_front() else { return };
         let spare_bytes = self.directories.space(FIRST, &mut self.requests).0.spare_bytes();
         if self.recovered && spare_bytes < kept.bytes() {
-            // Others would be refused their appends while it tries.
+            // The attempt would fill the device, and other partitions' appends would be refused.
             self.offline.is_refused = true;
             return self.offline.waiting.push_front(kept);
         }
@@ -190,7 +195,7 @@ impl Store {
             (kept.records, kept.entries) = Default::default();
         }
         self.offline.archives += 1;
-        // Random as that of the write-ahead log, and no other shard has one so close to it.
+        // Derived from the write-ahead log's random id, so no other shard's id is this close.
         let wal_id = self.wal.id().wrapping_add(self.offline.archives);
         let (records, entries) = (kept.records.clone(), kept.entries.clone());
         let archive = Archive::new(wal_id, &self.config.wal_parent, records, entries);
@@ -223,7 +228,7 @@ impl Store {
         let (archive, _) = self.offline.under_way.as_mut().expect("it asked");
         match archive.completed(result) {
             Ok(()) => self.continue_archive(),
-            // While it starts, the broker would wait for ever without a word.
+            // Fatal during startup, or the broker would wait forever without a message.
             Err(DiskError::Full) if self.recovered => {
                 let (archive, kept) = self.offline.under_way.take().expect("just seen");
                 self.offline.waiting.push_front(kept);
@@ -237,7 +242,7 @@ impl Store {
         Ok(())
     }
 
-    /// The first log directory may have room: what found none is written again.
+    /// Retries a refused archive, now that the first log directory may have room.
     pub(super) fn retry_archive(&mut self) {
         self.offline.is_refused = false;
         self.next_archive();

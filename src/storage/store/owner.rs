@@ -1,9 +1,9 @@
-//! Which part of the store a disk request belongs to, packed into its owner.
+//! Identifies the component that issued a disk request.
 
-/// The number of bits for a part's own index.
+/// Bits for the index within a component.
 const INDEX_BITS: u32 = 28;
 
-/// A part of the shard that asks the disk for things.
+/// A component of the shard that issues disk requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Owner {
     /// The write-ahead log.
@@ -11,7 +11,7 @@ pub enum Owner {
     Checkpoint,
     /// The log of the partition in a slot.
     Log(u32),
-    /// A read or search under way.
+    /// A pending read or search.
     Read(u32),
     /// The replay of an earlier write-ahead log.
     Replay(u32),
@@ -19,13 +19,13 @@ pub enum Owner {
     Recovery(u32),
     /// Free space and the reserve of a log directory.
     Space(u32),
-    /// The removal of what is deleted.
+    /// The removal of a deleted partition's directory.
     Removal(u32),
-    /// A look at the segments of the partition in a slot, for retention.
+    /// Reads for the retention check of the partition in a slot.
     Retention(u32),
     /// The compaction of the partition in a slot.
     Compaction(u32),
-    /// What is kept of partitions that are offline.
+    /// The archive of offline partitions.
     Archive,
     /// The copy of the partition in a slot, in another log directory.
     Move(u32),
@@ -33,7 +33,7 @@ pub enum Owner {
     Truncation(u32),
     /// The scrub of the partition in a slot.
     Scrub(u32),
-    /// Everything that is not the store's: start-up and metadata.
+    /// Components outside the store: startup and metadata.
     Outside(u32),
 }
 
@@ -60,10 +60,11 @@ impl Owner {
         kind << INDEX_BITS | index
     }
 
-    /// From its number.
+    /// The inverse of [`Owner::encode`].
     ///
     /// # Panics
-    /// On a number that [`Owner::encode`] never makes.
+    ///
+    /// If `owner` is not a result of [`Owner::encode`].
     pub fn decode(owner: u32) -> Self {
         let index = owner & ((1 << INDEX_BITS) - 1);
         match owner >> INDEX_BITS {

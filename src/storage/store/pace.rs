@@ -1,27 +1,27 @@
-//! When a commit begins that nobody waits for. A write costs a disk, and the machine before it, far more
-//! than the bytes in it: appends that were acknowledged from memory are written together, a little later.
+//! Delays commits that no client waits for. The fixed cost of a write far exceeds that of its
+//! bytes, so appends acknowledged from memory are batched and written a little later.
 
 use core::time::Duration;
 
 use super::Store;
 use crate::types::{Instant, Now};
 
-/// What was acknowledged from memory is given to the disk after this long.
+/// Maximum delay before appends acknowledged from memory are committed.
 const DELAY: Duration = Duration::from_millis(5);
-/// Or when this much has come.
+/// Staged bytes at which the commit begins without further delay.
 const STAGED_BYTES_MAX: usize = 256 << 10;
 
-/// What has come since the last commit began.
+/// Tracks the entries staged since the last commit began.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
-    /// Entries that nobody waits for.
+    /// Number of entries that no client waits for.
     unawaited: u32,
-    /// When the first of them came.
+    /// When the first of those entries was staged.
     since: Instant,
 }
 
 impl Pace {
-    /// Notes that an entry was logged that nobody waits for.
+    /// Notes a staged entry that no client waits for.
     pub(super) fn unawaited(&mut self, now: Instant) {
         if self.unawaited == 0 {
             self.since = now;
@@ -36,8 +36,8 @@ impl Pace {
 }
 
 impl Store {
-    /// Whether what is logged is to be committed now. Whoever logs anything else than an append that is
-    /// answered already has it committed at once.
+    /// Whether to commit the staged entries now. Any entry other than an already acknowledged
+    /// append is committed at once.
     pub(super) fn commit_is_due(&self, now: Now) -> bool {
         let (entries, bytes) = self.wal.staged();
         self.pace.unawaited == 0
@@ -48,9 +48,9 @@ impl Store {
             || self.room_wanted.is_some()
     }
 
-    /// When a commit begins although nothing else happens.
+    /// When the delayed commit is due.
     pub(super) fn commit_deadline(&self) -> Option<Instant> {
-        // The end of the one under way begins the next.
+        // A commit in flight starts the next one when it completes.
         let waits = self.pace.unawaited > 0 && !self.wal.is_committing();
         waits.then(|| self.pace.since.after(DELAY))
     }

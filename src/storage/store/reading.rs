@@ -1,4 +1,5 @@
-//! Reads and searches that had to ask the disk, and what they loaded for others to share.
+//! Reads and searches that need the disk, and the files and indexes that they keep loaded for later
+//! reads.
 
 mod first_record;
 
@@ -16,19 +17,19 @@ use crate::log::{
 use crate::record::BatchHeader;
 use crate::types::{Offset, TopicPartition};
 
-/// Reads that ask the disk at the same time; others wait for their turn.
+/// Maximum reads with a disk request in flight. Others are queued.
 const READS_MAX: usize = 32;
-/// Segments whose file and indexes are kept at hand.
+/// Maximum segments whose file and indexes stay loaded.
 const SEGMENTS_MAX: usize = 1024;
 
-/// What a read brought.
+/// The result of a read or search.
 #[derive(Debug)]
 pub enum ReadDone {
     /// A part of the log.
     Parts(Parts),
-    /// The same, where the reader asked for aborted transactions and there are some.
+    /// A part of the log with its aborted transactions, if they were requested and there are any.
     WithAborted(Parts, Vec<AbortedTransaction>),
-    /// The batch that holds the timestamp, if there is one. Also `None` if there is no header to read.
+    /// The batch found by a timestamp search. `None` if a timestamp or header search found nothing.
     Found(Option<Box<FoundBatch>>),
     /// The header of the first batch that has records for consumers.
     Header(BatchHeader),
@@ -45,7 +46,7 @@ pub enum ReadFailure {
     Segment(ReadError),
 }
 
-/// What became of a read.
+/// The immediate outcome of a read.
 #[derive(Debug)]
 pub enum ReadOutcome {
     Done(ReadAnswer),
@@ -98,7 +99,7 @@ struct Job {
     kind: Kind,
     reply: Reply,
     waits_for: Option<Load>,
-    /// The log's files as they were when that was asked for.
+    /// The log's layout version when the load was requested.
     layout: u64,
 }
 
@@ -133,7 +134,7 @@ impl Store {
         self.start_job(slot, Kind::Read(Read::new(limits)), reply)
     }
 
-    /// The same, with the aborted transactions among the records.
+    /// Like [`Store::read`], but also returns the aborted transactions among the records.
     pub fn read_committed(&mut self, slot: u32, limits: ReadLimits, reply: Reply) -> ReadOutcome {
         self.start_job(slot, Kind::Read(Read::with_aborted(limits)), reply)
     }
@@ -185,7 +186,7 @@ impl Store {
     /// Runs a job until it is done or waits for the disk.
     fn run(&mut self, key: u32) -> Option<ReadAnswer> {
         let job = &mut self.reading.jobs[key as usize];
-        // The partition may be given up, and its slot have gone to another one meanwhile.
+        // The partition may have been removed, and its slot reused.
         if self.slots.get(&job.id) != Some(&job.slot) {
             return Some(Err(ReadFailure::Gone));
         }
@@ -206,7 +207,7 @@ impl Store {
         self.reading.at_disk -= 1;
         let (slot, id) = (self.reading.jobs[key as usize].slot, self.reading.jobs[key as usize].id);
         if self.slot(id) != Some(slot) {
-            // The partition is gone, and the slot may be another's by now.
+            // The partition is gone, and its slot may have been reused.
             let job = self.reading.jobs.remove(key as usize);
             self.events.push(StoreEvent::Read(job.reply, job.id, Err(ReadFailure::Gone)));
             return self.run_queued();
@@ -215,7 +216,7 @@ impl Store {
         let load = job.waits_for.take().expect("a load was under way");
         let slot = job.slot;
         if job.layout != self.partitions[slot as usize].log.layout() {
-            // It may be of files that are no longer the log's: the job begins again.
+            // The result may be from replaced files, so the job restarts.
             self.reading.queued.push_front(key);
             return self.run_queued();
         }
@@ -223,7 +224,7 @@ impl Store {
             (Load::Bytes { segment_base_offset, position, len }, Ok(DiskDone::Read(bytes))) => {
                 let is_short = bytes.len() < len;
                 job.kind.loaded(load, bytes);
-                // Somebody else has cut the file off: asking again would bring no more.
+                // The file was truncated externally; a retry would return no more.
                 is_short.then_some(ReadError::Corrupt(Place { segment_base_offset, position }))
             }
             (Load::Bytes { .. }, Err(error)) => Some(ReadError::Disk(error)),
@@ -242,7 +243,7 @@ impl Store {
             self.events.push(StoreEvent::Read(job.reply, job.id, Err(failure)));
         } else if matches!(self.reading.jobs[key as usize].kind, Kind::Search(_) | Kind::Header(_))
         {
-            // It may have to read a whole segment: others come between.
+            // A search may read a whole segment, so let other reads go first.
             self.reading.queued.push_back(key);
         } else {
             self.reading.queued.push_front(key);
@@ -250,7 +251,7 @@ impl Store {
         self.run_queued();
     }
 
-    /// Keeps count of the segments that hold indexes and files, and lets the oldest go.
+    /// Tracks the segments with loaded files or indexes, and unloads the oldest above the limit.
     pub(super) fn remember(&mut self, slot: u32, load: Load) {
         let (Load::Offsets(base) | Load::Times(base) | Load::Aborted(base) | Load::File(base)) =
             load
@@ -276,7 +277,7 @@ impl Store {
         self.forget_reads_of(slot);
     }
 
-    /// The partition in `slot` is gone.
+    /// Stops tracking the loaded segments of the partition in `slot`.
     pub(super) fn forget_reads_of(&mut self, slot: u32) {
         self.reading.segments.retain(|segment| segment.0 != slot);
     }

@@ -1,4 +1,4 @@
-//! A partition's state as a checkpoint keeps it (`schema/internal/checkpoint.fbs`).
+//! Encodes and decodes a partition's checkpoint record (`schema/internal/checkpoint.fbs`).
 
 use flatbuffers::FlatBufferBuilder;
 
@@ -11,34 +11,35 @@ use crate::types::{
     ProducerId, Timestamp, TopicPartition, Uuid,
 };
 
-/// Batches of one producer that are read back: more are refused, however many there are.
+/// Maximum batches decoded per producer. Bounds the work for an invalid record, which is then
+/// rejected.
 const BATCHES_READ_MAX: usize = 16;
-/// Offsets, positions and sequences stay below this by far: what is counted on from there cannot
-/// overflow.
+/// Exclusive limit for decoded offsets, positions and sequences, so that counting on from them
+/// cannot overflow.
 const NUMBERS_BELOW: u64 = 1 << 62;
 
-/// What a checkpoint says of one partition.
+/// The state of one partition in a checkpoint.
 #[derive(Clone, Debug, Default)]
 pub struct PartitionRecord {
     pub id: TopicPartition,
-    /// Its directory lies in this log directory.
+    /// Id of the log directory that holds the partition.
     pub log_directory: Uuid,
-    /// The state holds after this change.
+    /// Sequence of the last change that this state includes.
     pub sequence: PartitionSequence,
-    /// Entries of write-ahead logs before this change are void.
+    /// Write-ahead log entries before this sequence are void.
     pub truncation_sequence: PartitionSequence,
     pub high_watermark: Offset,
-    /// What is durable in the segments.
     pub log: LogCheckpoint,
     pub epochs: LeaderEpochs,
     pub producers: Producers,
     /// The transactions aborted in segments that are not sealed.
     pub aborted: Vec<AbortedTransaction>,
-    /// The first offset that compaction has not seen.
+    /// The first offset that compaction has not scanned.
     pub first_dirty_offset: Offset,
 }
 
-/// Takes a partition's state as it is now, with what of its log is synced, as that after a change.
+/// Encodes a partition's current state, with the progress in `log`, as the state after change
+/// `sequence`.
 pub(super) fn encode(
     builder: &mut FlatBufferBuilder<'_>,
     partition: &Partition,
@@ -102,7 +103,8 @@ pub(super) fn encode(
     builder.finished_data().to_vec()
 }
 
-/// An upper bound for the length of a partition's state with further producers and aborted transactions.
+/// An upper bound for the encoded size of a partition's state, with extra producers and aborted
+/// transactions.
 pub(super) fn bytes_max(partition: &Partition, producers: usize, aborted: usize) -> usize {
     const TABLE_BYTES_MAX: usize = 320;
     let tables = 1 + partition.producers.len() + producers;
@@ -152,10 +154,10 @@ fn encode_producer<'b>(
     )
 }
 
-/// Reads a record back; `None` when it is none. Where it does not say when producers last wrote, they
-/// count as seen `now`.
+/// Decodes a record; `None` if it is invalid. Producers without a time of last write count as seen
+/// `now`.
 pub(super) fn decode(bytes: &[u8], now: Now) -> Option<PartitionRecord> {
-    // Each producer is a table, and the library's own bound is a million of them.
+    // Each producer is a table, and the FlatBuffers verifier allows at most a million tables.
     let record = flatbuffers::root::<format::Partition<'_>>(bytes).ok()?;
     let topic = record.topic()?;
     let directory = record.log_directory()?;
@@ -262,7 +264,7 @@ fn decode_aborted(aborted: &format::AbortedTransaction) -> AbortedTransaction {
     }
 }
 
-/// Whether the numbers of a record can be those of a partition.
+/// Whether a record's offsets, sequences and epochs are in range and consistent.
 fn is_possible(record: &format::Partition<'_>) -> bool {
     let (base, end) = (record.segment_base_offset(), record.end_offset());
     let starts = [base, record.log_start_offset()];

@@ -1,5 +1,5 @@
-//! Deleting partitions: the name is free at once and for good, the bytes go when nobody writes any
-//! more.
+//! Deletes partitions. Once a partition has no writes in flight, its directory is durably renamed
+//! to free the name, and then removed.
 
 use slab::Slab;
 
@@ -9,10 +9,10 @@ use crate::partition::Partition;
 use crate::trace::Event;
 use crate::types::{Lsn, Now, TopicPartition, Uuid};
 
-/// What a deleted partition's directory is called until it is gone, behind the topic's id.
+/// Suffix of a deleted partition's directory until it is removed. It follows the topic id.
 pub const DELETED_SUFFIX: &str = "-delete";
 
-/// File systems take no longer names.
+/// The longest file name that file systems accept.
 const NAME_BYTES_MAX: usize = 255;
 
 const TOKEN_RENAME: u32 = 0;
@@ -20,13 +20,13 @@ const TOKEN_SYNC: u32 = 1;
 const TOKEN_REMOVE: u32 = 2;
 const TOKEN_REMOVE_IN_PLACE: u32 = 3;
 
-/// The name for a partition's directory that is not the partition's any more: the same with something
-/// `unique` behind it, and shorter where that would be too long.
+/// The name for a directory that no longer belongs to its partition: `name`, `unique` and `suffix`,
+/// with the topic shortened if necessary.
 pub fn name_aside(name: &str, unique: &str, suffix: &str) -> String {
     let behind = format!(".{unique}{suffix}");
     let (topic, partition) = name.rsplit_once('-').unwrap_or((name, ""));
     let left = NAME_BYTES_MAX.saturating_sub(behind.len() + 1 + partition.len());
-    // Topics have names of ASCII characters.
+    // Topic names are ASCII.
     format!("{}-{partition}{behind}", topic.get(..left).unwrap_or(topic))
 }
 
@@ -45,7 +45,7 @@ struct Removal {
     parent: FileName,
     original: FileName,
     renamed: FileName,
-    /// The name is free, for good.
+    /// Set once the original name is durably free.
     is_free: bool,
     /// The index of the log directory, if the files are kept as a stray.
     stray_in: Option<usize>,
@@ -53,9 +53,8 @@ struct Removal {
 
 #[derive(Debug, Default)]
 pub(super) struct Removals {
-    /// Partitions whose logs still have requests under way, or entries up to these numbers on
-    /// their way into the write-ahead log: until then nobody else gets their slots.
-    /// The flag is set for strays.
+    /// Partitions that keep their slots until their requests have completed and the write-ahead log
+    /// is durable up to the LSN. The flag is set for strays.
     closing: Vec<(u32, Lsn, bool)>,
     /// See [`Store::seal_stray`].
     pub(super) sealing: Vec<TopicPartition>,
@@ -63,7 +62,7 @@ pub(super) struct Removals {
 }
 
 impl Store {
-    /// Takes an answer. What cannot be removed now is removed at the next start.
+    /// Handles a disk result. Files that cannot be removed now are removed at the next startup.
     pub(super) fn removal_completed(
         &mut self,
         key: u32,
@@ -73,7 +72,7 @@ impl Store {
         let mut queue = DiskQueue::new(Owner::Removal(key).encode(), &mut self.requests);
         let removal = &mut self.removals.under_way[key as usize];
         match (token, result, removal.stray_in) {
-            // A longer name may need space, and the next partition of this name must not find the files.
+            // A longer name may need space. Remove in place, so no successor finds old files.
             (TOKEN_RENAME, Err(DiskError::Full), None) => {
                 let path = removal.original.clone();
                 queue.push(TOKEN_REMOVE_IN_PLACE, DiskOp::RemoveDirectory { path });
@@ -112,13 +111,14 @@ impl Store {
         renaming || !closing.is_empty() || !sealing.is_empty() || self.moves.is_ending()
     }
 
-    /// Deletes a partition. Before this, the metadata say durably that its topic is deleted, or that its
-    /// generation has ended.
+    /// Deletes a partition. The metadata must already durably record that its topic is deleted or
+    /// its generation has ended.
     pub fn remove(&mut self, id: TopicPartition, now: Now) {
         self.close(id, false, now);
     }
 
-    /// As [`Store::remove`], but the directory stays under another name. [`Store::seal_stray`] comes first.
+    /// Like [`Store::remove`], but keeps the directory under another name. Call
+    /// [`Store::seal_stray`] first.
     pub fn set_aside(&mut self, id: TopicPartition, now: Now) {
         self.close(id, true, now);
     }
@@ -126,7 +126,7 @@ impl Store {
     fn close(&mut self, id: TopicPartition, is_stray: bool, now: Now) {
         let Some(slot) = self.slot(id) else { return };
         if self.roles.is_member {
-            // A later replica of the partition must not get them.
+            // Queued appends must not reach a later replica of the partition.
             self.refuse_queued(slot, now);
         }
         self.retire(slot);
@@ -136,7 +136,7 @@ impl Store {
         self.continue_checkpoint(now);
     }
 
-    /// Nobody finds the partition in `slot` any more.
+    /// Removes the partition in `slot` from lookups, and ends its pending work.
     pub(super) fn retire(&mut self, slot: u32) {
         let id = self.partitions[slot as usize].id;
         self.wake_all(slot);
@@ -152,7 +152,7 @@ impl Store {
         self.want_move(id, None);
     }
 
-    /// Gives up a partition of which nothing is under way.
+    /// Frees the slot and memory of a partition that has no requests in flight.
     pub(super) fn drop_partition(&mut self, slot: u32) -> Partition {
         let mut partition = self.partitions.remove(slot as usize).partition;
         let space = self.directories.space_of(partition.log.log_directory());
@@ -162,7 +162,7 @@ impl Store {
         partition
     }
 
-    /// Drops partitions whose last request has been answered.
+    /// Drops the deleted partitions whose last request has completed.
     pub(super) fn continue_removals(&mut self) {
         if self.removals.closing.is_empty() {
             return;
@@ -189,7 +189,7 @@ impl Store {
         }
     }
 
-    /// Removes a partition's directory, which is called something `unique` meanwhile.
+    /// Renames a partition's directory using `unique`, then removes it.
     pub(super) fn remove_directory(&mut self, parent: FileName, name: &str, unique: &str) {
         self.rename_directory(parent, name, unique, None);
     }

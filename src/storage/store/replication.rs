@@ -1,4 +1,4 @@
-//! The store's side of replication: answers and fetches wait here for the high watermark.
+//! The store's side of replication: acknowledgements and fetches wait here for the high watermark.
 
 use core::ops::RangeInclusive;
 use std::collections::BTreeMap;
@@ -8,18 +8,19 @@ use crate::partition::{ReplicaRole, Waiter};
 use crate::planted::{Bug, planted};
 use crate::types::Offset;
 
-/// Appends that are done here and missing on other replicas.
+/// Appends that are complete locally and wait for other replicas.
 #[derive(Debug, Default)]
 pub(super) struct Unreplicated {
-    /// New and recovered partitions have other replicas.
+    /// Set if new and recovered partitions must wait for other replicas.
     pub(super) has_peers: bool,
-    /// By slot, base offset and arrival: a batch and its retries have the same offset.
+    /// Pending acknowledgements by slot, base offset and arrival order. A batch and its retries
+    /// share an offset.
     answers: BTreeMap<(u32, Offset, u64), (Reply, Appended)>,
     arrivals: u64,
 }
 
 impl Unreplicated {
-    /// Takes out the answers of a partition, in their order.
+    /// Takes a partition's pending acknowledgements, in order.
     pub(super) fn take(&mut self, slot: u32) -> Vec<(Reply, Appended)> {
         let all = (slot, Offset::ZERO, 0)..(slot + 1, Offset::ZERO, 0);
         self.answers.extract_if(all, |_, _| true).map(|(_, answer)| answer).collect()
@@ -36,14 +37,14 @@ impl Unreplicated {
 }
 
 impl Store {
-    /// Partitions that are added from now on wait for [`Store::set_replicated`] although they have no
-    /// role: for the simulation of one node.
+    /// Makes partitions added from now on wait for [`Store::set_replicated`] although they have no
+    /// role. For single-node simulation.
     pub fn expect_peers(&mut self) {
         self.unreplicated.has_peers = true;
     }
 
-    /// Notes that all other in-sync replicas have the batches before an offset; `None` if there are no other
-    /// replicas. It is ignored during a truncation, which gives offsets a new meaning.
+    /// Notes that all other in-sync replicas have the batches before `replicated`; `None` if there
+    /// are no other replicas. Ignored during a truncation, which reassigns offsets.
     pub fn set_replicated(&mut self, slot: u32, replicated: Option<Offset>) {
         if self.is_truncating(slot) {
             return;
@@ -57,7 +58,7 @@ impl Store {
         self.show(slot);
     }
 
-    /// Decides about an append that has all it needs from this replica.
+    /// Acknowledges an append that is complete locally, or makes it wait for the followers.
     #[inline]
     pub(super) fn acknowledge(
         &mut self,
@@ -85,7 +86,7 @@ impl Store {
         Outcome::Pending
     }
 
-    /// Tells a fetch when a partition shows as much as it waits for; at once if it does already.
+    /// Wakes a fetch once the partition's visible bytes reach its threshold, which may be at once.
     pub fn watch(&mut self, slot: u32, waiter: Waiter) {
         let partition = &mut self.partitions[slot as usize];
         if partition.replica.visible_bytes() >= waiter.bytes {
@@ -95,7 +96,7 @@ impl Store {
         }
     }
 
-    /// The same for a fetch that waits until the last stable offset reaches an offset.
+    /// Like [`Store::watch`], but the threshold is a last stable offset.
     pub fn watch_stable(&mut self, slot: u32, waiter: Waiter) {
         let partition = &mut self.partitions[slot as usize];
         if partition.last_stable().offset.get().cast_unsigned() >= waiter.bytes {
@@ -105,7 +106,7 @@ impl Store {
         }
     }
 
-    /// Answers the producers and wakes the fetches that the high watermark has reached.
+    /// Acknowledges the appends and wakes the fetches that the high watermark has reached.
     #[inline]
     pub(super) fn show(&mut self, slot: u32) {
         let partition = &mut self.partitions[slot as usize];
@@ -138,7 +139,8 @@ impl Store {
         self.events.extend(answers.map(|(reply, it)| StoreEvent::Appended(reply, Ok(it))));
     }
 
-    /// Tells waiting producers to look for the leader. Their batches may or may not become final.
+    /// Fails the appends that wait for followers with `error`. Their batches may or may not become
+    /// final.
     pub(super) fn refuse_unreplicated(&mut self, slots: RangeInclusive<u32>, error: AppendError) {
         let all = (*slots.start(), Offset::ZERO, 0)..(*slots.end(), Offset::new(i64::MAX), 0);
         let answers = self.unreplicated.answers.extract_if(all, |_, _| true);

@@ -1,5 +1,5 @@
-//! The way of disk requests out of the store: they are counted for their partitions, and background work
-//! passes the scheduler.
+//! Hands the store's disk requests to the driver. Requests are counted per partition, and
+//! background work goes through the scheduler.
 
 use super::directories::FIRST;
 use super::scheduler::{WorkClass, loads_device};
@@ -9,7 +9,7 @@ use crate::types::Instant;
 use crate::wal::Wal;
 
 impl Store {
-    /// Takes what the disk is asked for.
+    /// Moves the disk requests that may start now to `out`.
     #[inline]
     pub fn take_requests(&mut self, out: &mut Vec<DiskRequest>) {
         if !self.requests.is_empty() {
@@ -73,7 +73,7 @@ impl Store {
             Owner::Compaction(slot) | Owner::Scrub(slot) if self.is_beside_wal(slot) => {
                 Some(WorkClass::Maintenance)
             }
-            // A read asks for more than a small file has. The write that follows it pays for both.
+            // A read may ask for more than a small file has, so the next write pays for both.
             Owner::Move(slot) if !matches!(request.op, DiskOp::Read { .. }) => {
                 let is_to_wal = |target| self.directories.share_device(target, FIRST);
                 (self.is_beside_wal(slot) || self.moves.target().is_some_and(is_to_wal))
@@ -99,12 +99,13 @@ impl Store {
         self.scheduler.deadline(self.awaits_commit())
     }
 
-    /// A commit that found no space may wait for background work to free some.
+    /// Whether background work should wait for a commit. A commit without space does not count,
+    /// since it may need that work to free some.
     fn awaits_commit(&self) -> bool {
         self.wal.is_committing() && !self.wal.is_refused()
     }
 
-    /// Requests of a log that have not been answered, whether the disk knows of them or not.
+    /// Number of a partition's uncompleted requests, including those not yet submitted.
     pub(super) fn outstanding(&self, slot: u32) -> usize {
         let owners = [
             Owner::Log(slot),

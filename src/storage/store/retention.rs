@@ -1,5 +1,5 @@
-//! Retention and deletion of records: moves log start offsets. The move is logged like an append,
-//! and when it is durable it is answered and files go.
+//! Retention and `DeleteRecords`, which advance log start offsets. The change is logged like an
+//! append. Once it is durable, the request is acknowledged and files are removed.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -12,16 +12,16 @@ use crate::trace::Event;
 use crate::types::{Instant, Lsn, Now, Offset, Timestamp, TopicPartition};
 use crate::wal::{EntryKind, EntryMeta, Urgency};
 
-/// Partitions looked at in one turn.
+/// Maximum partitions checked in one turn.
 const LOOKS_PER_TURN: usize = 1000;
-/// The first look comes this soon after a start, as Kafka's: a broker that is restarted more often than
-/// `log.retention.check.interval.ms` says deletes nevertheless.
+/// Maximum delay of the first check after startup, as in Kafka. Retention thus works even if the
+/// broker restarts more often than `log.retention.check.interval.ms`.
 const FIRST_LOOK: Duration = Duration::from_secs(30);
 
-/// What became of a deletion.
+/// The immediate outcome of a deletion.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Deletion {
-    /// Nothing was left to do: the log start offset.
+    /// The records were already deleted. Carries the log start offset.
     Done(Offset),
     /// [`StoreEvent::Deleted`] follows.
     Pending,
@@ -38,7 +38,7 @@ pub enum DeleteError {
     Stopping,
 }
 
-/// A log start offset that is on its way into the write-ahead log.
+/// A change of the log start offset that is not yet durable.
 #[derive(Clone, Copy, Debug)]
 struct Move {
     lsn: Lsn,
@@ -48,7 +48,7 @@ struct Move {
     reply: Option<Reply>,
 }
 
-/// What is being found out about a segment.
+/// The information being loaded about a segment.
 #[derive(Debug)]
 enum Question {
     Times(Load),
@@ -59,7 +59,7 @@ enum Question {
 #[derive(Debug)]
 struct Asking {
     id: TopicPartition,
-    /// The log's files as they were when it was asked.
+    /// The log's layout version when the request was made.
     layout: u64,
     question: Question,
 }
@@ -67,20 +67,20 @@ struct Asking {
 #[derive(Debug, Default)]
 pub(super) struct Retention {
     next_check: Instant,
-    /// Partitions that this check has yet to look at.
+    /// Partitions that the current check has not visited yet.
     waiting: VecDeque<TopicPartition>,
-    /// One partition at a time asks the disk.
+    /// The disk request in flight. Only one partition has one at a time.
     asking: Option<Asking>,
     moves: VecDeque<Move>,
 }
 
 impl Retention {
-    /// Plans the first check of a store that looks at its partitions so often.
+    /// Schedules the first check.
     pub(super) fn begin(&mut self, now: Instant, interval: Duration) {
         self.next_check = now.after(interval.min(FIRST_LOOK));
     }
 
-    /// Whether a new log start offset of the partition in `slot` is not durable yet.
+    /// Whether the partition in `slot` has a new log start offset that is not yet durable.
     pub(super) fn is_moving_start(&self, slot: u32) -> bool {
         self.moves.iter().any(|moved| moved.slot == slot)
     }
@@ -101,7 +101,7 @@ pub(super) fn decode_log_start(payload: &[u8]) -> Option<Offset> {
 }
 
 impl Store {
-    /// Looks at partitions, as far as nobody has to be asked.
+    /// Checks partitions until one needs a disk request.
     pub(super) fn tick_retention(&mut self, now: Now) {
         if !self.recovered || self.stopping {
             return;
@@ -125,7 +125,7 @@ impl Store {
     fn look(&mut self, slot: u32, id: TopicPartition, now: Now) {
         let partition = &mut self.partitions[slot as usize];
         let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
-        // What the last life did not get to.
+        // Remove the segments that the previous run left behind.
         partition.log.remove_old(&mut queue);
         let mut lack = partition.compaction_lack(now.trusted);
         let cleanup = &partition.settings.cleanup;
@@ -155,12 +155,13 @@ impl Store {
         }
     }
 
-    /// Whether the write-ahead log has what must not be lost while the last block is written again.
+    /// Logs the partial last block if sealing would overwrite its only durable copy. Returns
+    /// `false` if there is no room for it.
     pub(super) fn may_end_active(&mut self, slot: u32) -> bool {
         !self.partitions[slot as usize].must_carry() || self.carry(slot, true).is_some()
     }
 
-    /// Ends the active segment: the next append starts another.
+    /// Seals the active segment; the next append starts a new one.
     pub(super) fn end_active(&mut self, slot: u32) {
         let partition = &mut self.partitions[slot as usize];
         let before = partition.log.unreserved_bytes();
@@ -171,7 +172,7 @@ impl Store {
         space.reserved(before, partition.log.unreserved_bytes());
     }
 
-    /// Asks for what is lacking to judge a partition's segments.
+    /// Loads the information that is missing to evaluate a partition's segments.
     fn find_out(&mut self, slot: u32, id: TopicPartition, lack: Lack) {
         let partition = &mut self.partitions[slot as usize];
         let (question, op) = match lack {
@@ -210,7 +211,7 @@ impl Store {
         }
         let log = &mut self.partitions[slot as usize].log;
         if log.layout() != layout {
-            // It may speak of files that are no longer the log's.
+            // The result may be from replaced files.
             return self.look(slot, id, now);
         }
         let failed = match question {
@@ -255,7 +256,7 @@ impl Store {
             },
         };
         match failed {
-            // Nobody deletes by what cannot be read.
+            // An unreadable segment is reported, not deleted.
             Some(error) => {
                 let directory = log_directory(self, slot).to_string();
                 let problem = error.to_string();
@@ -265,7 +266,7 @@ impl Store {
         }
     }
 
-    /// Moves a log start offset; `false` where there is no room for that.
+    /// Logs a new log start offset. Returns `false` if that is not possible now.
     pub(super) fn move_log_start(
         &mut self,
         slot: u32,
@@ -273,7 +274,7 @@ impl Store {
         reply: Option<Reply>,
     ) -> bool {
         let payload = start.get().to_le_bytes();
-        // The write-ahead log must know of what is deleted.
+        // Bypassed records must be durable before they can be deleted.
         let is_known = start <= self.partitions[slot as usize].durable_end().offset;
         if (self.bypass.has(slot) && !is_known)
             || self.is_truncating(slot)
@@ -302,7 +303,7 @@ impl Store {
         true
     }
 
-    /// The write-ahead log is durable up to a new number: deletions are answered, and files go.
+    /// Acknowledges the deletions that the latest commit made durable, and removes their files.
     pub(super) fn log_starts_committed(&mut self) {
         let durable = self.wal.durable_lsn();
         while let Some(moved) = self.retention.moves.pop_front_if(|moved| moved.lsn <= durable) {
@@ -315,10 +316,11 @@ impl Store {
         }
     }
 
-    /// Deletes the records before `offset`, or all that are visible.
+    /// Deletes the records before `offset`, or all visible records for `None`.
     ///
     /// # Errors
-    /// The offset cannot be the log start, or the log cannot be changed now.
+    ///
+    /// The offset is out of range, or the log cannot be changed now.
     pub fn delete_records(
         &mut self,
         slot: u32,
@@ -345,7 +347,7 @@ impl Store {
             let moved = self.move_log_start(slot, start, Some(reply));
             return if moved { Ok(Deletion::Pending) } else { Err(DeleteError::NoRoom) };
         }
-        // Another deletion may have moved it and is not durable yet.
+        // An earlier deletion may have moved the log start and not be durable yet.
         match self.retention.moves.iter().rev().find(|moved| moved.id == id) {
             None => Ok(Deletion::Done(before)),
             Some(last) => {

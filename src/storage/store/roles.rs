@@ -9,8 +9,9 @@ use crate::planted::{Bug, planted};
 use crate::record::BatchHeader;
 use crate::types::{Instant, Now, Offset, TopicPartition};
 
-/// A producer's first batch may have been refused or lost just before an election, and its second one must
-/// not overtake it (KAFKA-14312). Later an unknown producer is taken for one that has expired.
+/// How long a new leader defers an unknown producer's batch with a sequence above 0. The first
+/// batch may have been refused or lost just before the election, and must not be overtaken
+/// (KAFKA-14312). After this time, such a producer is treated as expired.
 const AWAITS_FIRST_BATCHES_FOR: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
@@ -18,7 +19,7 @@ pub(super) struct Roles {
     pub(super) is_member: bool,
     /// After this instant the controller may have elected other leaders.
     session_until: Instant,
-    /// Until then the write-ahead log counts as full, after it has had no room for a batch.
+    /// The write-ahead log counts as full until this instant, after it had no room for a batch.
     pub(super) log_is_full_until: Instant,
     /// Partitions that have changed while followers waited for them.
     news: Vec<TopicPartition>,
@@ -34,13 +35,13 @@ impl Store {
         self.roles.session_until = until;
     }
 
-    /// True for a standalone broker.
+    /// Whether the broker's controller session is valid. Always true for a standalone broker.
     pub fn has_session(&self, now: Instant) -> bool {
         !self.roles.is_member || now < self.roles.session_until
     }
 
-    /// Makes a refusal retriable if the batch follows one that will come again, or if a leader without a
-    /// session may lack the producer's newer batches.
+    /// Makes a refusal retriable if the batch follows one that will be resent, or if a leader
+    /// without a session may lack the producer's newer batches.
     #[cold]
     pub(super) fn soften_refusal(
         &mut self,
@@ -77,9 +78,10 @@ impl Store {
         self.partitions[slot as usize].is_leader() && !self.is_truncating(slot)
     }
 
-    /// Leads a partition whose in-sync followers have the batches before `replicated`.
+    /// Makes this replica the leader. Its in-sync followers have the batches before `replicated`.
     ///
     /// # Panics
+    ///
     /// During a truncation.
     pub fn lead(&mut self, slot: u32, terms: LeaderTerms, replicated: Offset) {
         assert!(!self.is_truncating(slot), "a leader's log does not shrink");
@@ -87,8 +89,8 @@ impl Store {
         self.set_replicated(slot, Some(replicated));
     }
 
-    /// Ends a partition's role under one leader. Waiting producers and fetches are answered, fetched batches
-    /// that wait for room are dropped, and the high watermark stands.
+    /// Ends a partition's role when its leader changes. Waiting producers and fetches get
+    /// responses, queued fetched batches are dropped, and the high watermark is frozen.
     pub fn resign(&mut self, slot: u32, now: Now) {
         let partition = &mut self.partitions[slot as usize];
         partition.replica.role = ReplicaRole::Follower;
@@ -102,14 +104,15 @@ impl Store {
         self.dismiss_clients(slot, now);
     }
 
-    /// Answers the producers and fetches that wait for a partition.
+    /// Fails the waiting appends of a partition and wakes its waiting fetches.
     pub fn dismiss_clients(&mut self, slot: u32, now: Now) {
         self.refuse_unreplicated(slot..=slot, AppendError::NotHere);
         self.refuse_queued(slot, now);
         self.wake_all(slot);
     }
 
-    /// Judges an append by the partition's role, and prepares for its truncation.
+    /// Checks whether the partition's role allows an append. Also sets a bookmark for a later
+    /// truncation if one is due.
     #[inline(never)]
     pub(super) fn admit(
         &mut self,
@@ -160,7 +163,7 @@ impl Store {
         Err(error)
     }
 
-    /// Puts a partition among the news if followers wait for it.
+    /// Queues a notification if followers wait for the partition to change.
     pub fn wake_followers(&mut self, slot: u32) {
         let partition = &mut self.partitions[slot as usize];
         if std::mem::take(&mut partition.replica.is_followed) {

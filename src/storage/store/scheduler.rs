@@ -1,9 +1,10 @@
-//! Spreads background requests over the commits of a device. Performs no I/O.
+//! Paces background requests between the commits of a device. Performs no I/O.
 //!
-//! A commit flushes the device's cache, so it waits for everything that was written before it. Background
-//! requests therefore need credit, and each completed commit grants some: a fixed piece, and a multiple of its
-//! own bytes. Their pace follows both the load and the response time of the device. Requests may run in any
-//! order, so holding one back never affects correctness.
+//! A commit flushes the device's cache, so it waits for everything that was written before it.
+//! Background requests therefore need credit, and each completed commit grants some: a fixed
+//! amount, called a piece, plus a multiple of its own bytes. The pace thus follows both the load
+//! and the device's response time. Requests may run in any order, so delaying one never affects
+//! correctness.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -15,13 +16,13 @@ use crate::types::Instant;
 const LOG_CREDIT_PER_BYTE: usize = 2;
 /// Compaction reads each new byte twice and writes it at most once: with this share it keeps up with producers.
 const MAINTENANCE_CREDIT_PER_BYTE: usize = 3;
-/// Maintenance has no deadline, so it gets only this part of a piece.
+/// Maintenance has no deadline, so each grant gives it only 1/4 of a piece.
 const MAINTENANCE_PIECE_SHARE: usize = 4;
 /// Without a commit in flight, a piece is granted this often.
 const GAP: Duration = Duration::from_millis(1);
 /// After this long without a commit, background requests run at full speed.
 const IDLE: Duration = Duration::from_millis(100);
-/// The part of a piece that a sync costs, and that the smallest read or write costs.
+/// A sync costs 1/4 of a piece; a read or write costs at least 1/16.
 const SYNCS_PER_PIECE: usize = 4;
 const TRANSFERS_PER_PIECE: usize = 16;
 
@@ -30,9 +31,10 @@ const TRANSFERS_PER_PIECE: usize = 16;
 pub(super) enum WorkClass {
     /// Full chunks and checkpoints.
     Segments,
-    /// New files of the write-ahead log. They take turns with segments, and share their credit.
+    /// Zeroing of new write-ahead log files. Alternates with segments and shares their credit.
     Zeros,
-    /// Compaction, scrubbing and moves. They have credit of their own, so they never make a checkpoint late.
+    /// Compaction, scrubbing and moves. They have their own credit, so they never delay a
+    /// checkpoint.
     Maintenance,
 }
 
@@ -40,18 +42,19 @@ pub(super) enum WorkClass {
 #[derive(Debug)]
 pub(super) struct DiskScheduler {
     piece_bytes: usize,
-    /// By [`WorkClass`].
+    /// Waiting requests, indexed by [`WorkClass`].
     queues: [VecDeque<DiskRequest>; 3],
     zeros_are_next: bool,
-    /// The rest of each write whose first piece is in flight. Its owner gets one answer, after the last piece.
+    /// The remainder of each split write whose current piece is in flight. The owner gets one
+    /// result, after the last piece.
     rests: Vec<(WorkClass, DiskRequest)>,
     /// In bytes. Negative after a request that was larger than the credit.
     log_credit: i64,
     maintenance_credit: i64,
-    /// Bytes that have gone past the write-ahead log since the last grant.
+    /// Bytes that bypassed the write-ahead log since the last grant.
     bypassed_bytes: usize,
     next_grant: Instant,
-    /// Until then the device counts as busy with commits.
+    /// The device counts as busy with commits until this instant.
     busy_until: Instant,
     is_pacing: bool,
 }
@@ -87,13 +90,14 @@ impl DiskScheduler {
         self.queues[class as usize].push_back(request);
     }
 
-    /// A commit of `bytes` is durable.
+    /// Grants credit for a durable commit of `bytes`.
     pub(super) fn committed(&mut self, bytes: usize, now: Instant) {
         self.grant(bytes, now);
         self.busy_until = now.after(IDLE);
     }
 
-    /// Batches are durable in their segment. They need no background writes, but maintenance has to keep up.
+    /// Counts batches that were synced in their segment. They need no background writes, but
+    /// maintenance must keep up with them.
     pub(super) fn bypassed(&mut self, bytes: usize) {
         self.bypassed_bytes += bytes;
     }
@@ -118,7 +122,7 @@ impl DiskScheduler {
         }
     }
 
-    /// When [`DiskScheduler::tick`] grants credit that a request waits for.
+    /// When [`DiskScheduler::tick`] next grants credit, if a request waits for it.
     pub(super) fn deadline(&self, is_committing: bool) -> Option<Instant> {
         (!is_committing && self.has_waiting()).then_some(self.next_grant)
     }
@@ -154,7 +158,7 @@ impl DiskScheduler {
         Some(next)
     }
 
-    /// Takes the requests of the owners that clients have begun to wait for.
+    /// Releases all requests of urgent owners, regardless of credit.
     pub(super) fn promote(&mut self, is_urgent: impl Fn(u32) -> bool, out: &mut Vec<DiskRequest>) {
         for queue in &mut self.queues {
             if queue.iter().any(|request| is_urgent(request.owner)) {
@@ -166,8 +170,8 @@ impl DiskScheduler {
         }
     }
 
-    /// Takes the end of a request. Returns `true` if it was a piece of a write that goes on, so that its owner
-    /// gets no answer yet. A failed piece ends its write.
+    /// Handles a completed request. Returns `true` if it was one piece of an unfinished write,
+    /// whose owner must not get a result yet. A failed piece fails the whole write.
     #[inline]
     pub(super) fn continues(&mut self, owner: u32, token: u32, is_done: bool) -> bool {
         let is_rest =

@@ -1,5 +1,5 @@
-//! Scrubbing in a cluster: one log at a time, at a bounded rate. Places where a reader is stuck come first,
-//! then damage that is not repaired yet, then the regular pass over all partitions.
+//! Scrubbing in a cluster: one log at a time, at a limited rate. Places where a consumer is stuck
+//! come first, then unrepaired damage, then the regular pass over all partitions.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -11,15 +11,15 @@ use crate::partition::Partition;
 use crate::trace::Event;
 use crate::types::{Instant, Offset, TopicPartition};
 
-/// A node that has just started needs its disk to catch up.
+/// Delay of the first pass: a node that has just started needs its disk for catching up.
 const FIRST_PASS_DELAY: Duration = Duration::from_secs(600);
-/// Checked after a suspected place. A fetch brings a reader about half as much.
+/// Bytes checked from a suspected offset on: about twice the size of a fetch.
 const SUSPECT_BYTES: u64 = 2 << 20;
 const SUSPECTS_MAX: usize = 16;
-/// A reader that asks this often in a row for one offset probably rejects its batch.
+/// After this many consecutive reads of one offset, the consumer is probably rejecting the batch.
 const STUCK_READS: u8 = 3;
 const RETRY_MIN: Duration = Duration::from_millis(100);
-/// The pause doubles up to this attempt, at which the operator is told.
+/// The retry pause doubles up to this attempt, at which a warning is logged for the operator.
 const PATIENT_ATTEMPTS: u32 = 9;
 
 #[derive(Debug)]
@@ -27,13 +27,15 @@ struct ScrubTask {
     id: TopicPartition,
     /// All batches from here to the scrub's offset are intact.
     from: Offset,
-    /// None for a pass, which goes to the end of the log.
+    /// Remaining bytes for a suspected place. `None` for the regular pass, which runs to the log
+    /// end.
     bytes_left: Option<u64>,
     scrub: LogScrub,
 }
 
 impl ScrubTask {
-    /// Without an index a scrub begins at the start of its segment, and would do so again.
+    /// A scrub may stop only after making progress. Without an index it begins at the start of its
+    /// segment, and would begin there again.
     fn may_stop(&self) -> bool {
         self.scrub.is_between_windows() && self.scrub.offset() > self.from
     }
@@ -58,7 +60,7 @@ pub(super) struct Scrubber {
     suspects: VecDeque<(TopicPartition, Offset)>,
     damage: Vec<KnownDamage>,
     task: Option<ScrubTask>,
-    /// The disk or another replica has yet to answer.
+    /// Set while a disk request or a request for a copy is in flight.
     is_asking: bool,
     paused_until: Instant,
 }
@@ -73,13 +75,13 @@ impl Scrubber {
         Some(if is_idle { next().max(self.paused_until) } else { self.paused_until })
     }
 
-    /// Has a log checked from `start` to its end, before the rest of the pass.
+    /// Schedules a check of a log from `start` to its end, before the rest of the pass.
     pub(super) fn check_next(&mut self, id: TopicPartition, start: Offset) {
         self.pass.retain(|(other, _)| *other != id);
         self.pass.push_front((id, start));
     }
 
-    /// Has a log checked from `start` to its end, after the rest of the pass.
+    /// Schedules a check of a log from `start` to its end, after the rest of the pass.
     pub(super) fn check_last(&mut self, id: TopicPartition, start: Offset) {
         self.pass.push_back((id, start));
     }
@@ -110,7 +112,7 @@ impl Scrubber {
         }
     }
 
-    /// The task that goes on. A suspicion interrupts the pass.
+    /// Chooses the task to run next. A suspected place interrupts the pass.
     fn choose(&mut self, now: Instant) -> Option<ScrubTask> {
         if self.suspects.is_empty()
             && let Some(due) = self.damage.iter_mut().find(|it| it.retry_at <= now)
@@ -153,12 +155,13 @@ impl Store {
         self.scrubber = Scrubber { bytes_per_second, interval, pass_at, ..Scrubber::default() };
     }
 
-    /// Has the batches from `offset` on checked soon.
+    /// Schedules a priority check of the batches from `offset` on.
     pub fn suspect(&mut self, id: TopicPartition, offset: Offset) {
         self.scrubber.suspect(id, offset);
     }
 
-    /// A fetch sends files without looking at them, so only its reader notices a wrong checksum.
+    /// Counts repeated disk reads of one offset. The broker sends files without checking them, so
+    /// only the consumer notices a wrong checksum.
     pub(super) fn note_cold_read(&mut self, slot: u32, offset: Offset) {
         let partition = &mut self.partitions[slot as usize];
         let (last, count) = partition.cold_reads;
@@ -191,7 +194,7 @@ impl Store {
         let Scrubber { pass, pass_at, interval, .. } = &mut self.scrubber;
         *pass_at = now.after(*interval);
         pass.extend(self.partitions.iter().map(|(_, it)| (it.id, it.log.start_offset())));
-        // The progress is not stored, so each run begins at another partition.
+        // Progress is not persisted, so each run starts at a different partition.
         pass.rotate_left(self.config.wal_id as usize % pass.len().max(1));
     }
 
@@ -256,7 +259,8 @@ impl Store {
         self.events.push(StoreEvent::Log(Event::LogDamaged { directory, problem }));
     }
 
-    /// Answers [`StoreEvent::WantsCopy`], with no batches if the replica has sent none.
+    /// Supplies the response to [`StoreEvent::WantsCopy`]. `batches` is empty if the replica sent
+    /// none.
     pub fn copy_arrived(&mut self, batches: &[u8]) {
         self.scrubber.is_asking = false;
         self.scrubber.task.iter_mut().for_each(|task| task.scrub.copied(batches));

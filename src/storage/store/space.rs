@@ -1,6 +1,6 @@
-//! Room on the device of one log directory. Appends are admitted only while every byte that is not yet
-//! in a segment could get there: out of space reserved for its segment, or out of the reserve that is
-//! set aside.
+//! Tracks the free space of one log directory. Appends are admitted only while every byte not yet
+//! in a segment is sure to fit: into its segment's reservation, or into the space of the reserve
+//! file.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -11,16 +11,16 @@ use crate::io::{
 use crate::log::RESERVATION_BYTES_MIN;
 use crate::types::{Instant, ShardId};
 
-/// The name of a reserve's file, before the number of its shard.
+/// Prefix of a reserve file's name. The shard number follows.
 pub const RESERVE_PREFIX: &str = "reserve.";
-/// How often the free space is looked at.
+/// Interval between free space checks.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The reserve of a small device is this part of it at most.
+/// The reserve takes at most 1/64 of the device.
 const RESERVE_SHARE: u64 = 64;
-/// Bytes without space reserved for them may be this part of the free space: until the next look
-/// nobody takes the rest, though every shard counts like this.
+/// Unreserved bytes may reach 1/256 of the free space. Even with every shard doing so, the rest
+/// should last until the next check.
 const FREE_SHARE: u64 = 256;
-/// Groups and transactions may use this part of the reserve on a full device.
+/// Groups and transactions may use 1/4 of the reserve on a full device.
 const LENT_SHARE: u64 = 4;
 
 const TOKEN_FREE: u32 = 0;
@@ -32,7 +32,6 @@ const TOKEN_RELEASE: u32 = 3;
 pub(super) struct Space {
     /// The log directory.
     path: FileName,
-    /// The file of set-aside space.
     reserve_path: FileName,
     reserve_bytes: u64,
     free: Option<FreeSpace>,
@@ -41,37 +40,37 @@ pub(super) struct Space {
     next_look: Instant,
     file: Option<FileHandle>,
     reserve: Reserve,
-    /// The write-ahead log needs it to begin at all.
+    /// Set if the write-ahead log needs the reserve's space to continue.
     wanted_back: bool,
     /// Bytes in memory for which no segment has space reserved.
     unreserved: u64,
-    /// Bytes lent since the device became full, and the logs that got them.
+    /// Bytes lent since the device became full. `borrowers` has the slots that got them.
     lent: u64,
     borrowers: BTreeSet<u32>,
-    /// Logs whose reservation failed.
+    /// Slots of the logs whose reservation failed.
     starved: Vec<u32>,
 }
 
-/// The file of set-aside space.
+/// State of the reserve file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Reserve {
-    /// Nobody has looked yet.
+    /// Not opened yet.
     Unknown,
     Missing,
-    /// Being filled or emptied.
+    /// Being allocated or released.
     Changing,
     Held,
-    /// Given back to the device, for those who had been promised space.
+    /// Returned to the device, so that admitted appends get their space.
     Released,
 }
 
 impl Space {
-    /// What was free at the last look.
+    /// The free space at the last check.
     pub(super) fn last_seen(&self) -> Option<FreeSpace> {
         self.free
     }
 
-    /// The space of the log directory at `path`, of which a shard sets aside so much.
+    /// Tracks the log directory at `path`, in which the shard sets aside `reserve_bytes`.
     pub(super) fn new(path: &FileName, shard: ShardId, reserve_bytes: u64) -> Self {
         Self {
             path: path.clone(),
@@ -117,7 +116,7 @@ impl Space {
         self.free.is_some()
     }
 
-    /// Whether the device is full, as far as appends go.
+    /// Whether the device counts as full for appends.
     pub(super) fn is_full(&self) -> bool {
         let low = self.free.is_some_and(|free| free.free_bytes < self.reserve_of(free) / 2);
         low || self.reserve == Reserve::Released || !self.starved.is_empty()
@@ -127,7 +126,7 @@ impl Space {
         self.reserve_bytes.min(free.total_bytes / RESERVE_SHARE)
     }
 
-    /// Bytes that the write-ahead log may take without bringing the device near to full.
+    /// Bytes that can be used without bringing the device close to full.
     pub(super) fn spare_bytes(&self) -> u64 {
         let Some(free) = self.free else { return 0 };
         let absent = u64::from(self.reserve != Reserve::Held);
@@ -141,14 +140,16 @@ impl Space {
         self.unreserved + bytes <= most.max(bytes)
     }
 
-    /// Whether enough of the reserve is left to lend. Other programs may take one that was given back.
+    /// Whether enough of the reserve is left to lend. Other programs may have used a released
+    /// reserve.
     pub(super) fn has_reserve(&self) -> bool {
         let is_free = |free: FreeSpace| free.free_bytes >= self.reserve_of(free) / LENT_SHARE;
         self.reserve == Reserve::Held || self.free.is_some_and(is_free)
     }
 
-    /// Counts a log's `bytes` against the share of the reserve that a full device lends, unless that is
-    /// used up. Each log also pays once for what it reserves ahead.
+    /// Charges a log's `bytes` to the share of the reserve that a full device lends. Returns
+    /// `false` if the share is used up. Each log is also charged once for the space that it
+    /// reserves ahead.
     pub(super) fn lend(&mut self, slot: u32, bytes: u64) -> bool {
         let share = self.free.map_or(0, |free| self.reserve_of(free) / LENT_SHARE);
         let ahead = if self.borrowers.contains(&slot) { 0 } else { RESERVATION_BYTES_MIN * 3 / 2 };
@@ -160,12 +161,13 @@ impl Space {
         is_lent
     }
 
-    /// A log's bytes without reserved space went from `before` to `after`.
+    /// Notes that a log's unreserved bytes changed from `before` to `after`.
     pub(super) fn reserved(&mut self, before: u64, after: u64) {
         self.unreserved = self.unreserved + after - before;
     }
 
-    /// A reservation failed: the reserve is given back, so that what was admitted gets its space.
+    /// Handles a failed reservation by releasing the reserve, so that admitted appends get their
+    /// space.
     pub(super) fn starved(&mut self, slot: u32, queue: &mut DiskQueue<'_>) {
         if !self.starved.contains(&slot) {
             self.starved.push(slot);
@@ -180,31 +182,31 @@ impl Space {
         }
     }
 
-    /// Gives the reserve back, because the write-ahead log cannot begin without. Returns whether
-    /// there is a chance that this helps.
+    /// Releases the reserve because the write-ahead log needs the space. Returns whether that may
+    /// help.
     pub(super) fn give_back(&mut self, queue: &mut DiskQueue<'_>) -> bool {
         self.wanted_back = true;
         self.release(queue);
         matches!(self.reserve, Reserve::Unknown | Reserve::Changing)
     }
 
-    /// Whether the directory's name has come to stand for another one.
+    /// Whether the path now leads to a different directory, or to none.
     pub(super) fn is_replaced(&self) -> bool {
         self.is_replaced
     }
 
-    /// Logs that may try again.
+    /// Takes the slots of the logs whose reservation should be retried.
     pub(super) fn take_starved(&mut self) -> Vec<u32> {
         std::mem::take(&mut self.starved)
     }
 
-    /// Whether the answer to a request says how much there is.
+    /// Whether `token` belongs to a free space check.
     pub(super) fn is_look(token: u32) -> bool {
         token == TOKEN_FREE
     }
 
-    /// Takes an answer; `true` when there may be space for those who found none. Those who were
-    /// promised space need less than what sets the reserve aside again.
+    /// Handles a disk result. Returns `true` if failed requests may find space now. Any free space
+    /// counts, since admitted appends need less than restoring the reserve does.
     pub(super) fn completed(
         &mut self,
         token: u32,
@@ -214,7 +216,7 @@ impl Space {
         match (token, result) {
             (TOKEN_FREE, result) => {
                 self.asked = false;
-                // Its name may stand for nothing by now.
+                // The directory may have been removed or renamed.
                 self.is_replaced |= matches!(result, Err(DiskError::NotFound)) && self.is_known();
                 if let Ok(DiskDone::Free(free)) = result {
                     self.is_replaced |= self.free.is_some_and(|it| it.directory != free.directory);
@@ -229,13 +231,13 @@ impl Space {
             }
             (TOKEN_OPEN, Ok(DiskDone::Opened { file, len })) => {
                 self.file = Some(file);
-                // What an earlier life set aside is set aside still.
+                // A reserve file from a previous run still holds its space.
                 self.reserve = if len > 0 { Reserve::Held } else { Reserve::Missing };
                 if self.wanted_back {
                     self.release(queue);
                     return self.reserve == Reserve::Missing;
                 }
-                // The first look may have ended already, and the device can fill before the next one.
+                // The first check may be done already, and the device can fill up before the next.
                 self.restock(queue);
             }
             (TOKEN_RESERVE, Ok(_)) => self.reserve = Reserve::Held,
@@ -244,13 +246,13 @@ impl Space {
                 self.reserve = Reserve::Released;
                 return true;
             }
-            // Without a reserve appends stop earlier; nothing else depends on it.
+            // Without a reserve, appends stop earlier; nothing else depends on it.
             (_, _) => self.reserve = Reserve::Missing,
         }
         false
     }
 
-    /// Sets space aside again once there is enough.
+    /// Allocates the reserve again once there is enough free space.
     fn restock(&mut self, queue: &mut DiskQueue<'_>) {
         let Some(free) = self.free else { return };
         let wanted = self.reserve_of(free);

@@ -1,4 +1,4 @@
-//! Bringing partitions back after a start, out of what earlier write-ahead logs held.
+//! Recovers partitions at startup from the write-ahead logs of previous runs.
 
 use core::fmt;
 use std::collections::{BTreeMap, VecDeque};
@@ -12,25 +12,26 @@ use crate::record::{BatchHeader, HEADER_BYTES};
 use crate::types::{LeaderEpoch, Lsn, Map, Now, Offset, PartitionSequence, TopicPartition, Uuid};
 use crate::wal::{EntryKind, EntryMeta, Replayed, ReplayedEntry, Urgency};
 
-/// Logs recovered at the same time.
+/// Maximum logs recovered concurrently.
 const RECOVERIES_AT_ONCE: usize = 64;
 
-/// What earlier lives left of one partition.
+/// The checkpoint record and entries that previous runs left of one partition.
 #[derive(Clone, Debug, Default)]
 pub struct PartitionSource {
     /// The newest checkpoint's record.
     pub record: Option<PartitionRecord>,
-    /// The same as it was found.
+    /// `record` in its encoded form.
     pub record_bytes: Option<Vec<u8>>,
-    /// Entries of the write-ahead logs, in no order.
+    /// Entries of the write-ahead logs, unordered.
     pub entries: Vec<ReplayedEntry>,
     /// Set by [`PartitionSource::keep_generation`].
     pub generation: u32,
 }
 
 impl PartitionSource {
-    /// Drops what belongs to replicas that this node has given up. Without a checkpoint of its own a later
-    /// generation gets an empty one, by which recovery removes the files of an earlier one.
+    /// Drops the data of earlier generations, which belongs to removed replicas. A generation
+    /// without its own checkpoint gets an empty one, which makes recovery remove the earlier
+    /// generation's files.
     pub fn keep_generation(&mut self, id: TopicPartition, generation: u32) {
         self.generation = generation;
         let sequence = first_sequence(generation);
@@ -45,22 +46,22 @@ impl PartitionSource {
     }
 }
 
-/// What earlier lives left, sorted by whom it is for.
+/// The data of previous runs, grouped by recipient.
 #[derive(Debug, Default)]
 pub struct Sources {
     pub partitions: BTreeMap<TopicPartition, PartitionSource>,
     /// Entries of the metadata log.
     pub metadata: Vec<ReplayedEntry>,
-    /// How far each write-ahead log was believed: its id and its last number.
+    /// The id of each write-ahead log, and the last LSN accepted from it.
     pub fences: Vec<(u64, Lsn)>,
-    /// What the write-ahead logs take on the device, as far as they were believed.
+    /// Disk bytes of the accepted commits of all write-ahead logs.
     pub logs_bytes: u64,
 }
 
-/// A checkpoint holds something other than the records of partitions, under a CRC that is right.
+/// A checkpoint has a valid CRC, but contains an invalid partition record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DamagedRecord {
-    /// The write-ahead log it belongs to.
+    /// Id of the checkpoint's write-ahead log.
     pub wal_id: u64,
 }
 
@@ -72,11 +73,12 @@ impl fmt::Display for DamagedRecord {
 }
 
 impl Sources {
-    /// Takes in all write-ahead logs. A log's entries behind a fence that a later life set are
-    /// dropped: they were never acknowledged, and the later life gave their offsets to others.
+    /// Merges all replayed write-ahead logs. Entries after a fence set by a later run are dropped:
+    /// they were never acknowledged, and that run reused their offsets.
     ///
     /// # Errors
-    /// A checkpoint's record is none: without it, nothing can be said of its partition.
+    ///
+    /// A checkpoint record is invalid, so the state of its partition is unknown.
     pub fn of(replayed: Vec<(u64, Replayed)>, now: Now) -> Result<Self, DamagedRecord> {
         let mut fences: Map<u64, Lsn> = Map::default();
         for (_, log) in &replayed {
@@ -126,7 +128,7 @@ impl Sources {
         }
     }
 
-    /// Which partition an entry is for: the one whose topic's id it has.
+    /// The partition that an entry belongs to. Always `id`, unless the planted bug is active.
     fn meant(&self, id: TopicPartition) -> TopicPartition {
         let mut known = self.partitions.keys().copied();
         let alike = |other: &TopicPartition| other.partition == id.partition;
@@ -158,17 +160,15 @@ fn decode_fence(bytes: &[u8]) -> Option<(u64, Lsn)> {
     Some((u64::from_le_bytes(*wal_id), Lsn::new(u64::from_le_bytes(*last))))
 }
 
-/// A partition to be brought back.
+/// A partition to be recovered.
 #[derive(Debug)]
 pub struct Returning {
     pub id: TopicPartition,
     pub log_directory: Uuid,
-    /// The name of its directory there.
+    /// The name of its directory in `log_directory`.
     pub name: String,
     pub settings: PartitionSettings,
-    /// The epoch in which it is led.
     pub leader_epoch: LeaderEpoch,
-    /// What earlier lives left of it.
     pub source: PartitionSource,
     pub has_directory: bool,
 }
@@ -178,7 +178,6 @@ pub struct Returning {
 pub struct RecoveryFault {
     /// The partition's directory.
     pub directory: FileName,
-    /// What is wrong.
     pub error: RecoveryError,
 }
 
@@ -195,22 +194,23 @@ struct UnderWay {
     returning: Returning,
 }
 
-/// All partitions that come back to one shard.
+/// The recovery of all partitions of one shard.
 #[derive(Debug, Default)]
 pub struct Recovery {
     waiting: VecDeque<Returning>,
     under_way: BTreeMap<u32, UnderWay>,
     next_key: u32,
-    /// What earlier lives left of partitions whose log directory has failed meanwhile.
+    /// The data of partitions whose log directory has failed meanwhile.
     offline: Vec<PartitionSource>,
-    /// What earlier write-ahead logs have of the partitions, or this shard's share of them if that is
-    /// more: small commits take more on the device than in memory.
+    /// Bytes of earlier write-ahead logs charged to this shard: its partitions' payloads, or its
+    /// share of the logs' disk size if larger. Small commits take more space on disk than in
+    /// memory.
     earlier_bytes: u64,
 }
 
 impl Recovery {
-    /// A recovery of these partitions by a shard whose share of earlier write-ahead logs is
-    /// `logs_bytes`.
+    /// Prepares the recovery of `partitions`. `logs_bytes` is this shard's share of the earlier
+    /// write-ahead logs.
     pub fn new(partitions: Vec<Returning>, logs_bytes: u64) -> Self {
         let entries = partitions.iter().flat_map(|returning| &returning.source.entries);
         let payload_bytes: u64 = entries.map(|entry| entry.payload.len() as u64).sum();
@@ -218,16 +218,17 @@ impl Recovery {
         Self { waiting: partitions.into(), earlier_bytes, ..Self::default() }
     }
 
-    /// Whether every partition is there.
+    /// Whether all partitions have been processed.
     pub fn is_done(&self) -> bool {
         self.waiting.is_empty() && self.under_way.is_empty()
     }
 }
 
 impl Store {
-    /// Begins or goes on with bringing partitions back.
+    /// Starts recovering the next waiting partitions.
     ///
     /// # Errors
+    ///
     /// A partition cannot be served.
     pub fn recover(&mut self, recovery: &mut Recovery) -> Result<(), RecoveryFault> {
         self.wal.set_earlier_bytes(recovery.earlier_bytes);
@@ -245,7 +246,7 @@ impl Store {
                 self.add(Partition::new(id, log, epoch, returning.settings));
                 continue;
             }
-            // Files of which no write-ahead log knows: that log may have been removed.
+            // Files without any entry or checkpoint: a write-ahead log may have been removed.
             self.may_have_lost |= returning.has_directory && returning.source.is_empty();
             sort(&mut returning.source.entries);
             let directory = log.directory().clone();
@@ -264,9 +265,10 @@ impl Store {
         Ok(())
     }
 
-    /// Takes the answer to a request of a recovery.
+    /// Handles the result of a recovery's disk request.
     ///
     /// # Errors
+    ///
     /// The partition cannot be served.
     pub fn recovery_completed(
         &mut self,
@@ -276,7 +278,7 @@ impl Store {
         result: DiskResult,
         now: Now,
     ) -> Result<(), RecoveryFault> {
-        // Its log directory may have failed, and this is one answer of several.
+        // The recovery may have ended on a failed log directory, with other requests in flight.
         let Some(under_way) = recovery.under_way.get_mut(&key) else { return Ok(()) };
         if let Some(home) = self.log_directory(under_way.returning.log_directory) {
             let home = home.index;
@@ -303,15 +305,16 @@ impl Store {
         self.recover(recovery)
     }
 
-    /// Whether the start has found everything that this shard's partitions had acknowledged from disk.
+    /// Whether startup found all records that this shard's partitions had acknowledged from disk.
     pub fn has_recovered_all(&self) -> bool {
         !self.may_have_lost
     }
 
-    /// An empty log of a partition.
+    /// Creates an empty log for a partition.
     ///
     /// # Panics
-    /// When there is no such log directory.
+    ///
+    /// If the log directory is unknown or offline.
     pub fn new_log(&self, log_directory: Uuid, id: TopicPartition, name: &str) -> Log {
         let directory = self.log_directory(log_directory).expect("partitions go where one is");
         let mut log = Log::new(directory, name, partition_metadata(id.topic));
@@ -319,8 +322,8 @@ impl Store {
         log
     }
 
-    /// Ends the recovery: every partition is back. Notes in the new write-ahead log, in front of
-    /// everything else, how far earlier ones were believed.
+    /// Ends the recovery. Logs the fences, which record how far earlier logs were accepted, as the
+    /// first entries of the new write-ahead log.
     pub fn recovered(&mut self, fences: &[(u64, Lsn)]) {
         assert!(self.is_open() && !self.recovered);
         self.recovered = true;
@@ -343,7 +346,7 @@ fn partition_metadata(topic: Uuid) -> Vec<u8> {
     format!("version: 0\ntopic_id: {topic}").into_bytes()
 }
 
-/// By the partition's sequence; a carried block stands behind the appends that it holds.
+/// Sorts by the partition's sequence. A carried block comes after the appends that it holds.
 fn sort(entries: &mut [ReplayedEntry]) {
     let last = if planted(Bug::SortCarriedFirst) { EntryKind::Append } else { EntryKind::Carry };
     entries.sort_by_key(|entry| (entry.meta.sequence, entry.meta.kind == last));
@@ -360,7 +363,7 @@ pub(super) fn replayed_bytes(entry: &ReplayedEntry) -> Option<ReplayedBytes> {
     }
 }
 
-/// Puts a partition together: the state of the checkpoint, and what was appended after it.
+/// Builds a partition from its checkpoint state and the entries logged after it.
 fn restore(mut log: Log, returning: Returning, now: Now) -> Result<Partition, RecoveryError> {
     let Returning { id, settings, leader_epoch, source, .. } = returning;
     let mut state = source.record.unwrap_or_default();
@@ -396,7 +399,7 @@ fn restore(mut log: Log, returning: Returning, now: Now) -> Result<Partition, Re
     Ok(partition.of_generation(source.generation))
 }
 
-/// Brings a checkpoint's state up to an entry that was logged after it.
+/// Applies an entry that was logged after the checkpoint to the checkpoint's state.
 fn apply(
     state: &mut PartitionRecord,
     entry: &ReplayedEntry,
@@ -457,7 +460,7 @@ mod tests {
         entries.map(|entry| (entry.meta.sequence.get(), entry.meta.kind))
     }
 
-    /// Replayed first, a block would bring its batches back as raw bytes, without index entries.
+    /// If replayed first, a block would restore its batches as raw bytes, without index entries.
     #[test]
     fn a_carried_block_is_replayed_after_the_batches_that_it_holds() {
         let [first, block, second] =

@@ -1,4 +1,4 @@
-//! A partition in the store: which files of the write-ahead log a restart needs for it.
+//! A partition in the store, and the write-ahead log files that its recovery needs.
 
 use core::ops::{Deref, DerefMut};
 
@@ -12,20 +12,20 @@ use crate::types::Offset;
 #[derive(Debug)]
 pub(super) struct StoredPartition {
     pub(super) partition: Partition,
-    /// For each live generation of the write-ahead log that holds bytes of this partition, the
-    /// place of the first.
+    /// Each live write-ahead log generation with bytes of this partition, and the place of its
+    /// first such byte.
     logged: SmallVec<[(u64, Place); 2]>,
-    /// The oldest generation that the state in the last checkpoint needs beside it.
+    /// The oldest generation needed to complete the last checkpoint's state.
     recorded_need: Option<u64>,
-    /// The generation of the first change since then.
+    /// The generation of the first change since the last checkpoint.
     unrecorded: Option<u64>,
-    /// The segment of the place up to which that state counts on segments.
+    /// The segment of the last checkpoint's synced place.
     recorded_segment: Offset,
-    /// The last commit of the write-ahead log that an append found in flight, and the bytes appended by
-    /// then.
+    /// The number of the last commit that an append saw in flight, and the partition's appended
+    /// bytes at that time.
     commit_met: (u64, u64),
     pub(super) unsettled: Unsettled,
-    /// The offset of the last read that needed the disk, and how often in a row it was read.
+    /// The offset of the last read that needed the disk, and its count of consecutive reads.
     pub(super) cold_reads: (Offset, u8),
 }
 
@@ -62,18 +62,19 @@ impl StoredPartition {
         }
     }
 
-    /// It has come from another shard, whose write-ahead log has its state until a checkpoint takes that.
+    /// Marks the partition as transferred from another shard, whose write-ahead log has its state
+    /// until the next checkpoint.
     pub(super) fn arrived(&mut self) {
         self.unrecorded = Some(0);
     }
 
-    /// The log was truncated: checkpoints taken before name segments that are gone.
+    /// Notes a truncation. Earlier checkpoints may name segments that no longer exist.
     pub(super) fn truncated(&mut self) {
         self.truncation_sequence = self.sequence.next();
         self.recorded_segment = self.recorded_segment.min(self.log.synced().segment_base_offset);
     }
 
-    /// The bytes appended since a commit of the write-ahead log began, by its number.
+    /// The bytes appended since this partition first saw commit number `commit` in flight.
     pub(super) fn bytes_since_commit(&mut self, commit: u64) -> u64 {
         if self.commit_met.0 != commit {
             self.commit_met = (commit, self.end().bytes);
@@ -81,8 +82,7 @@ impl StoredPartition {
         self.end().bytes - self.commit_met.1
     }
 
-    /// Notes that the log start offset moves, as entry `sequence + 1` in the write-ahead log's
-    /// `generation`.
+    /// Advances the log start offset, as logged by entry `sequence + 1` in `generation`.
     pub(super) fn log_start_moved(&mut self, start: Offset, generation: u64) {
         self.sequence = self.sequence.next();
         self.log.advance_start(start);
@@ -101,8 +101,8 @@ impl StoredPartition {
         }
     }
 
-    /// Notes that entry `sequence + 1` in the write-ahead log's `generation` has the partition's state:
-    /// all before it is synced, but for the bytes of a `block`, which follow there.
+    /// Notes that entry `sequence + 1` in `generation` has the partition's state. All earlier bytes
+    /// are synced, except for the partial `block`, which is logged with it.
     pub(super) fn state_logged(&mut self, generation: u64, block: Option<Place>) {
         self.sequence = self.sequence.next();
         self.unrecorded.get_or_insert(generation);
@@ -110,8 +110,8 @@ impl StoredPartition {
         self.logged.extend(block.map(|place| (generation, place)));
     }
 
-    /// Notes that a checkpoint takes the partition's state from the write-ahead log's `generation`, where
-    /// it counts on segments up to `segment`. Changes may have followed.
+    /// Notes that a checkpoint takes the state logged in `generation`, which is synced up to
+    /// `segment`. Later changes may exist.
     pub(super) fn recorded_as_logged(&mut self, generation: u64, segment: Offset) {
         self.unrecorded = Some(generation);
         self.recorded_need = None;
@@ -125,12 +125,12 @@ impl StoredPartition {
         self.recorded_segment = self.log.synced().segment_base_offset;
     }
 
-    /// The segment up to which the last checkpoint counts on segments.
+    /// The segment of the last checkpoint's synced place.
     pub(super) fn recorded_segment(&self) -> Offset {
         self.recorded_segment
     }
 
-    /// Whether anything has changed since the last checkpoint took the partition's state.
+    /// Whether the partition is unchanged since a checkpoint last took its state.
     pub(super) fn is_recorded(&self) -> bool {
         self.unrecorded.is_none()
     }
@@ -138,7 +138,7 @@ impl StoredPartition {
     /// The oldest generation that holds bytes which are not synced in the segments.
     fn unsynced_generation(&mut self) -> Option<u64> {
         let synced = self.log.synced();
-        // An entry is needed until the next one starts at or before what is synced.
+        // A generation is needed until the next one starts at or before the synced place.
         while self.logged.get(1).is_some_and(|(_, start)| *start <= synced) {
             self.logged.remove(0);
         }
@@ -148,8 +148,8 @@ impl StoredPartition {
         self.logged.first().map(|(generation, _)| *generation)
     }
 
-    /// The oldest generation of the write-ahead log that a restart needs, beside the state that the
-    /// last checkpoint took.
+    /// The oldest write-ahead log generation that recovery needs in addition to the last
+    /// checkpoint.
     pub(super) fn needed_generation(&self) -> Option<u64> {
         match (self.recorded_need, self.unrecorded) {
             (Some(recorded), Some(since)) => Some(recorded.min(since)),
@@ -157,16 +157,16 @@ impl StoredPartition {
         }
     }
 
-    /// The write-ahead log has the last block's bytes again, now in `generation`: where they stood
-    /// before is not needed for them.
+    /// Notes that the partial last block was logged again in `generation`, so older generations are
+    /// no longer needed for it.
     pub(super) fn carried(&mut self, generation: u64, place: Place) {
         self.logged.clear();
         self.logged.push((generation, place));
         self.recorded_need = Some(generation);
     }
 
-    /// Whether the last block is not full and stands in the segment only: it has to be carried into
-    /// the write-ahead log before it is written again.
+    /// Whether the partial last block is only in the segment, and so must be logged before it is
+    /// rewritten.
     pub(super) fn must_carry(&self) -> bool {
         let is_synced = || self.log.synced() >= self.end().place;
         self.logged.is_empty() && self.log.has_partial_block() && is_synced()

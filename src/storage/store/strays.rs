@@ -1,14 +1,14 @@
-//! Replicas that leave this node although no deletion was seen. Their directories are kept under another
-//! name, so all records have to be in the segments before the write-ahead log may forget them.
+//! Replicas that leave this node without a known deletion. Their directories are kept under another
+//! name, so all records must be in the segments before the write-ahead log may drop them.
 
 use super::{Store, StoreEvent};
 use crate::types::{Now, TopicPartition};
 
-/// Ends the name of a directory that no topic owns. The broker never removes one.
+/// Suffix of a directory that no topic owns. The broker never removes such a directory.
 pub const STRAY_SUFFIX: &str = "-stray";
 
 impl Store {
-    /// Ends a replica's role and seals its log. [`Store::is_removing`] holds until that is done.
+    /// Ends a replica's role and seals its log. [`Store::is_removing`] is true until that is done.
     pub fn seal_stray(&mut self, id: TopicPartition, now: Now) {
         if let Some(slot) = self.slot(id) {
             self.resign(slot, now);

@@ -1,5 +1,5 @@
-//! What a start expects of a partition's files, and what it does if they do not fit. The broker and
-//! `millstream inspect` both decide by this.
+//! The rules for checking a partition's files at startup, and for refusing to start. Shared by the
+//! broker and `millstream inspect`.
 
 use super::PartitionSource;
 use super::start::replayed_bytes;
@@ -8,10 +8,10 @@ use crate::log::{Finding, Leftovers, LogSurvey, SET_ASIDE_MARKER};
 use crate::partition::first_sequence;
 use crate::types::{NodeId, Offset, Uuid};
 
-/// Apache Kafka keeps these in each log directory. This broker never writes them.
+/// Files that Apache Kafka keeps in each log directory, and that this broker never writes.
 const KAFKA_CHECKPOINTS: [&str; 2] =
     ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"];
-/// The length of one that names no partition: a line with the version and one with the count.
+/// Size of such a file without partitions: a version line and a count line.
 const EMPTY_CHECKPOINT_BYTES: u64 = 4;
 
 /// Whether Apache Kafka has had partitions in the log directory with these entries.
@@ -19,14 +19,14 @@ pub fn has_kafka_run(entries: &[DirectoryEntry]) -> bool {
     kafka_checkpoints(entries).next().is_some()
 }
 
-/// The names of the files that show it. A start that has passed the survey renames them, or the broker's
-/// own torn writes would count as Kafka's ever after.
+/// The names of Kafka's non-empty checkpoint files. Startup renames them after a successful survey,
+/// or the broker's own torn writes would be attributed to Kafka from then on.
 pub fn kafka_checkpoints(entries: &[DirectoryEntry]) -> impl Iterator<Item = &str> {
     let filled = entries.iter().filter(|entry| entry.len > EMPTY_CHECKPOINT_BYTES);
     filled.map(|entry| &*entry.name).filter(|name| KAFKA_CHECKPOINTS.contains(name))
 }
 
-/// Why the start ends if Kafka has added partitions to the log `directory`, which has these `names`. As
+/// The startup error if `names` in the log `directory` include partitions that Kafka has added. As
 /// strays they would be served empty once the cluster assigns them to this node.
 pub fn refuse_partitions_of_kafka<'a>(
     directory: &FileName,
@@ -47,19 +47,20 @@ pub fn clean_marker(node: NodeId, has_offline_directory: bool) -> Vec<u8> {
     format!("node.id={node}\n{offline}").into_bytes()
 }
 
-/// What is known about the last use of a log directory.
+/// Facts about the last use of a log directory.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LastUse {
-    /// A clean stop has cut all segments to their exact length.
+    /// Set if a clean stop truncated all segments to their exact length.
     pub is_closed: bool,
     /// See [`has_kafka_run`].
     pub has_kafka_run: bool,
-    /// A standalone broker has no write-ahead log at all, although it has partitions.
+    /// Set if a standalone broker has partitions but no write-ahead log.
     pub lacks_logs: bool,
 }
 
 impl LastUse {
-    /// Why the start ends over what was found in the partition's `directory`, and what to do.
+    /// The startup error, with a remedy, for a finding in the partition's `directory`. `None` if
+    /// startup may continue.
     pub fn refusal(self, directory: &str, finding: &Finding) -> Option<String> {
         let problem = match finding {
             Finding::Fits | Finding::GivenUp => return None,
@@ -90,7 +91,8 @@ impl PartitionSource {
         self.record_bytes.is_none() && self.entries.is_empty()
     }
 
-    /// The survey of the partition's `directory`. [`PartitionSource::keep_generation`] comes first.
+    /// Creates the survey of the partition's `directory`. Call [`PartitionSource::keep_generation`]
+    /// first.
     pub fn survey(&self, directory: FileName, topic: Uuid, last_use: LastUse) -> LogSurvey {
         let entries = || self.entries.iter().filter_map(replayed_bytes);
         let (record, first) = (self.record.as_ref(), first_sequence(self.generation));

@@ -1,4 +1,4 @@
-//! What a store does on a device that is full, and while it drains earlier write-ahead logs.
+//! Tests of a store on a full device, and while it drains earlier write-ahead logs.
 
 mod bypass;
 mod following;
@@ -28,7 +28,7 @@ const WAL_BYTES_MAX: u64 = 1 << 20;
 /// A `group_bytes_min` that no batch reaches.
 const ALWAYS_LOGGED: usize = 1 << 30;
 
-/// A case with each `group_bytes_min`.
+/// Pairs `case` with a `group_bytes_min` that disables the bypass, and with one that favours it.
 fn logged_and_bypassing<T: Copy>(case: T) -> [(T, usize); 2] {
     [(case, ALWAYS_LOGGED), (case, 512)]
 }
@@ -37,26 +37,26 @@ struct World {
     store: Store,
     disk: AnsweringDisk,
     now: Now,
-    /// Whose compaction was refused: that of everybody who asks.
+    /// The slots whose compaction requests the disk has refused. It refuses all of them.
     refused: Vec<u32>,
-    /// The device has no space for what the write-ahead log writes.
+    /// If set, write-ahead log commits fail for lack of space.
     refuses_commits: bool,
     /// The second log directory is on a device of its own.
     has_two_devices: bool,
 }
 
 impl World {
-    /// A store that serves.
+    /// A store that has finished recovery.
     fn new() -> Self {
         let mut world = Self::starting(0);
         world.store.recovered(&[]);
-        // Metadata that no snapshot has: a checkpoint frees nothing.
+        // Metadata without a snapshot keeps checkpoints from freeing files.
         world.store.set_metadata_generation(Some(1));
         world.settle();
         world
     }
 
-    /// A store that starts where earlier write-ahead logs take `logs_bytes`.
+    /// A store in recovery, with `logs_bytes` of earlier write-ahead logs.
     fn starting(logs_bytes: u64) -> Self {
         let mut world = Self::new_store();
         world.store.open(world.now, vec![LogDirectory::only("data")]);
@@ -65,7 +65,7 @@ impl World {
         world
     }
 
-    /// A store that has not begun.
+    /// A store that has not been opened.
     fn new_store() -> Self {
         let root = FileName::new("data");
         let wal = WalLimits {
@@ -106,13 +106,13 @@ impl World {
         }
     }
 
-    /// Turns, until the disk is asked for nothing.
+    /// Runs turns until the store makes no more disk requests.
     fn settle(&mut self) {
         let rests = (0..1_000_000).any(|_| !self.turn());
         assert!(rests, "it never rests");
     }
 
-    /// One turn, and the disk's answers; whether it was asked for anything.
+    /// Runs one turn and completes its disk requests. Returns whether there were any.
     fn turn(&mut self) -> bool {
         self.store.tick(self.now);
         self.store.end_turn(self.now);
@@ -143,7 +143,7 @@ impl World {
         self.store.completed(owner, request.token, answer, self.now).unwrap();
     }
 
-    /// Makes a partition; its slot.
+    /// Adds a partition and returns its slot.
     fn add_partition(&mut self) -> u32 {
         self.add_partition_with(0, settings())
     }
@@ -170,7 +170,7 @@ impl World {
         self.store.append(slot, &batch, None, self.now)
     }
 
-    /// A batch of one record: its header, and the rest.
+    /// The header and body of a batch with one record.
     fn batch_of(&self, id: i64, base_sequence: i32, value: &[u8]) -> (BatchHeader, MemoryRange) {
         let (id, epoch) = (ProducerId::new(id), ProducerEpoch::new(0));
         let producer = Producer { id, epoch, base_sequence };
@@ -182,7 +182,8 @@ impl World {
         (BatchHeader::decode(&bytes).unwrap(), MemoryRange::copy_of(&bytes[HEADER_BYTES..]))
     }
 
-    /// Appends a record of `len` bytes as a connection does: without room it waits until it is told of some.
+    /// Appends a record of `len` bytes like a connection: without room, waits for the room event
+    /// and retries.
     fn append_with_patience(
         &mut self,
         slot: u32,
@@ -197,7 +198,7 @@ impl World {
                 Outcome::NoRoom => {}
             }
             self.store.events().clear();
-            // A broker queues a batch that is held back, and the store takes it up without an event.
+            // A broker queues a held-back batch, and the store resumes it without an event.
             let was_held_back = self.store.bypass_is_full(slot);
             let is_told = (0..10_000).any(|_| {
                 self.turn();
@@ -248,7 +249,8 @@ fn settings() -> PartitionSettings {
     }
 }
 
-/// A store whose write-ahead log is full of what no checkpoint frees, on a device without room for more of it.
+/// A store whose write-ahead log is full, cannot be freed by a checkpoint, and has no disk space to
+/// grow.
 fn full() -> (World, u32) {
     let mut world = World::new();
     let slot = world.add_partition();
@@ -278,7 +280,7 @@ fn appends_that_wait_in_the_store_are_refused_on_a_full_device_too() {
     assert!(is_refused);
 }
 
-/// Each has a block that has to be carried, and together they are more than the log can hold.
+/// Each partition has a block to carry, and together they exceed the log's capacity.
 #[test]
 fn a_log_that_cannot_grow_takes_no_more_than_it_can_carry() {
     let mut world = World::new();
@@ -339,13 +341,13 @@ fn appends_that_would_wait_for_space_on_the_device_are_refused_until_there_is_so
     assert_eq!(world.append(slot, 0), refused(AppendError::StorageFull));
     world.look_at_the_device(1 << 30);
     assert!(world.store.has_room(KIB) && !world.store.refuses(slot, KIB));
-    // The next batch of a producer does not take the place of the one that was refused.
+    // The producer's next batch must not overtake the refused one.
     assert_eq!(world.append(slot, 1), refused(AppendError::AwaitsEarlierBatch));
     assert_eq!([0, 1].map(|sequence| world.append(slot, sequence)), [Outcome::Pending; 2]);
 }
 
-/// A checkpoint may free nothing because the file that is in the way came into use while it ran. The next one
-/// frees it.
+/// A checkpoint may free nothing because the file to be freed came into use while it ran. The next
+/// checkpoint frees it.
 #[test]
 fn appends_to_a_log_that_cannot_grow_wait_for_as_many_checkpoints_as_it_takes() {
     let cases = (1..20).flat_map(|turns| [1, 3].map(|count| (turns, count)));
@@ -365,7 +367,7 @@ fn appends_to_a_log_that_cannot_grow_wait_for_as_many_checkpoints_as_it_takes() 
     }
 }
 
-/// Who needs a little more than there is must not be told of room again and again.
+/// An append that needs slightly more room than exists must not get endless room events.
 #[test]
 fn appends_for_which_a_log_that_cannot_grow_is_too_small_are_refused() {
     let mut world = World::new();
@@ -378,7 +380,7 @@ fn appends_for_which_a_log_that_cannot_grow_is_too_small_are_refused() {
     assert!(appends.any(|appended| appended == Err(AppendError::StorageFull)));
 }
 
-/// A file system that copies on write needs space for a file that was full of zeros.
+/// A copy-on-write file system needs space even to overwrite a zeroed file.
 #[test]
 fn a_commit_without_space_waits_for_it_and_appends_are_refused_meanwhile() {
     let mut world = World::new();
@@ -425,8 +427,8 @@ fn a_duplicate_is_answered_when_the_original_is_durable() {
     assert!(matches!(world.append(slot, 0), Outcome::Answered(Ok(_))));
 }
 
-/// Each partition keeps a block in the write-ahead log that is not full. With many, those alone are more
-/// than the log was meant to have.
+/// Each partition keeps a partial block in the write-ahead log. With many partitions, those blocks
+/// alone exceed the log's configured size.
 #[test]
 fn partitions_whose_blocks_fill_the_log_are_appended_to_nevertheless() {
     let counts = [20, 60, 100, 140, 200, 300, 600];
@@ -467,7 +469,7 @@ fn what_is_acknowledged_from_memory_shares_a_commit_a_little_later() {
     world.now.instant = due;
     world.settle();
     assert_eq!(commits(&world), before + 1);
-    // Whoever waits for the disk takes along what does not.
+    // A disk append's commit also covers the pending memory appends.
     assert!(matches!(world.append(memory, 3), Outcome::Answered(Ok(_))));
     assert_eq!(world.append(disk, 0), Outcome::Pending);
     world.settle();
@@ -493,7 +495,7 @@ fn an_idle_partition_keeps_what_it_has_in_memory_until_others_need_that() {
         append(&mut world, slot, sequence);
         sequence += 1;
     }
-    // The first checkpoint takes it, the next finds that nothing has come since.
+    // The first checkpoint records the partition; the next finds it idle.
     for _ in 0..3 {
         world.now.instant = world.now.instant.after(Duration::from_secs(3601));
         world.settle();
@@ -506,7 +508,7 @@ fn an_idle_partition_keeps_what_it_has_in_memory_until_others_need_that() {
     assert!(!is_in_memory(&mut world));
 }
 
-/// Somebody else may make a file shorter. Who reads it is told, instead of asking again for ever.
+/// Another process may truncate a file. The read must fail instead of retrying forever.
 #[test]
 fn a_read_behind_the_end_of_a_file_that_was_cut_off_fails() {
     let mut world = World::starting(0);
@@ -532,7 +534,7 @@ fn a_partition_that_is_always_dirty_does_not_keep_others_from_being_compacted() 
     world.store.config.compaction.enabled = true;
     let mut settings = settings();
     settings.cleanup.compact = true;
-    // One batch fills it.
+    // One batch fills a segment.
     settings.log.segment_bytes = 100;
     let slots = [0, 1, 2].map(|number| world.add_partition_with(number, settings));
     for sequence in 0..3 {
@@ -545,7 +547,7 @@ fn a_partition_that_is_always_dirty_does_not_keep_others_from_being_compacted() 
         world.now.instant = world.now.instant.after(Duration::from_secs(3601));
         world.settle();
     }
-    // Each is as dirty as before, since its compaction was refused.
+    // Each partition stays dirty, since its compaction was refused.
     world.refused.dedup();
     assert_eq!(world.refused[..6], [slots, slots].concat());
 }
@@ -582,7 +584,7 @@ fn a_partition_that_finds_no_room_to_be_compacted_holds_up_no_other() {
         }
         world.store.partition(slot).id
     });
-    // A checkpoint comes, and then the device has room for the smaller segments only.
+    // After a checkpoint, the device has room only for the smaller segments.
     world.now.instant = world.now.instant.after(Duration::from_secs(3600));
     world.settle();
     world.look_at_the_device((2 << 20) + 32 * KIB as u64);
@@ -623,7 +625,7 @@ fn a_log_directory_may_fail_while_its_partitions_come_back() {
     let mut world = World::new_store();
     let other = LogDirectory { index: 1, id: Uuid::from_halves(0, 7), path: FileName::new("b") };
     world.store.open(world.now, vec![LogDirectory::only("data"), other.clone()]);
-    // More than are brought back at a time.
+    // More partitions than are recovered concurrently.
     let returning = (0..100).map(|number| {
         let id = TopicPartition {
             topic: Uuid::from_halves(0, 1),
@@ -658,7 +660,7 @@ fn a_log_directory_may_fail_while_its_partitions_come_back() {
         }
         for DiskRequest { owner, token, op } in requests {
             let (owner, now) = (Owner::decode(owner), world.now);
-            // The first to notice is whoever looks how much space there is.
+            // The free space check is the first request to see the failure.
             let answer = match op {
                 DiskOp::FreeSpace { path } | DiskOp::List { path } if path.starts_with('b') => {
                     Err(DiskError::Other(5))

@@ -1,17 +1,17 @@
-//! Ending transactions. An open transaction stops every `read_committed` consumer, so the records that end
-//! it may use the room that the write-ahead log keeps back on a full device.
+//! Ends transactions. An open transaction blocks every `read_committed` consumer, so the records
+//! that end it may use the write-ahead log's reserve on a full device.
 
 use super::append::AppendClass;
 use super::{Batch, Marker, Outcome, Reply, Store};
 use crate::io::MemoryRange;
 use crate::types::Now;
 
-/// This many markers have room for a commit each; further ones share commits.
+/// Maximum markers with room reserved for a commit of their own. Further markers share commits.
 const LONE_MARKERS_MAX: usize = 256;
 const MARKERS_PER_BLOCK: usize = 16;
 
 impl Store {
-    /// Appends a marker, or keeps it until there is room.
+    /// Appends a marker, or queues it until there is room.
     pub fn end_transaction(
         &mut self,
         slot: u32,

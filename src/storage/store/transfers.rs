@@ -1,11 +1,15 @@
-//! A partition goes from one shard's store to another's, with its tail and its open files. Nothing is written
-//! for that.
+//! Transfers a partition, with its tail and open files, from one shard's store to another's. The
+//! transfer itself writes nothing.
 //!
-//! A start merges the records and entries of all write-ahead logs by the partition's sequence. Two rules keep
-//! that merge complete. A partition leaves only when all its entries are durable, so the target never logs
-//! anything after a gap. And the source keeps the partition's last record and the files with its entries
-//! until the checkpoints in both slots of the target need neither: a start takes the older one if the newer
-//! is damaged. To the target they are generation 0, like the logs of a previous run.
+//! Startup merges the records and entries of all write-ahead logs by the partition's sequence. Two
+//! rules keep that merge complete:
+//!
+//! - A partition leaves only when all its entries are durable, so the target never logs anything
+//!   after a gap.
+//! - The source keeps the partition's last record, and the files with its entries, until neither
+//!   checkpoint slot of the target needs them. Startup uses the older slot if the newer is damaged.
+//!
+//! The target treats the source's files as generation 0, like the logs of a previous run.
 
 use super::directories::directory_bit;
 use super::usage::is_transferable;
@@ -16,25 +20,26 @@ use crate::planted::{Bug, planted};
 use crate::types::{Instant, Offset, ShardId, TopicPartition};
 use crate::wal::{SLOT_NAMES, Urgency};
 
-/// The number of checkpoints that follow an arrival without a pause. A busy partition needs two, since the
-/// block that the source has begun is complete only in the second; and one may have been running.
+/// Maximum checkpoints run back to back after an arrival. A busy partition needs two, since the
+/// block begun on the source is complete only in the second, and one may already be running.
 const PROMPT_CHECKPOINTS: u32 = 4;
 
-/// An idle store's memory is full of records that are in their segments, and one round frees only some.
+/// Maximum eviction rounds to make room for a transfer. An idle store's memory is full of evictable
+/// chunks, and one round frees only some.
 const EVICTION_ROUNDS: usize = 16;
 
-/// What partitions take of a store.
+/// The memory and disk space that transferred partitions need in a store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct TransferRoom {
     pub tail_bytes: usize,
-    /// Bytes for which their segments have no space reserved.
+    /// Bytes for which the segments have no space reserved.
     pub unreserved_bytes: u64,
-    /// The log directories of those bytes, a bit for each index modulo 64.
+    /// Mask of the log directories with unreserved bytes: one bit per index, modulo 64.
     pub directories: u64,
 }
 
 impl TransferRoom {
-    /// Takes `part` out of this room, if it fits.
+    /// Subtracts `part` from this room. Returns `false` if it does not fit.
     pub fn take(&mut self, part: Self) -> bool {
         let tail_bytes = self.tail_bytes.checked_sub(part.tail_bytes);
         let left = tail_bytes.zip(self.unreserved_bytes.checked_sub(part.unreserved_bytes));
@@ -46,13 +51,13 @@ impl TransferRoom {
     }
 }
 
-/// A partition between two stores.
+/// A partition in transit between two stores.
 #[derive(Debug)]
 pub struct TransferredPartition {
     partition: Partition,
     /// Appends that wait for followers.
     answers: Vec<(Reply, Appended)>,
-    /// Where the scrub's pass goes on.
+    /// The offset at which the scrub pass resumes.
     unscrubbed: Option<Offset>,
     usage_bytes: u64,
 }
@@ -63,7 +68,8 @@ impl TransferredPartition {
     }
 }
 
-/// What a restart needs of this store for a partition that has left.
+/// The record and log generation that recovery still needs from this store for a departed
+/// partition.
 #[derive(Debug)]
 struct Departure {
     id: TopicPartition,
@@ -78,9 +84,9 @@ struct Arrival {
     id: TopicPartition,
     slot: u32,
     source: ShardId,
-    /// The checkpoint that is being written ends that need.
+    /// Set if the checkpoint being written no longer needs the source's log.
     is_covered: bool,
-    /// Slots with a durable checkpoint that has no such need.
+    /// Number of checkpoint slots that durably no longer need the source's log.
     covering_slots: usize,
     /// Checkpoints since the arrival.
     checkpoints: u32,
@@ -88,9 +94,9 @@ struct Arrival {
 
 #[derive(Debug, Default)]
 pub(super) struct Transfers {
-    /// Clients wait until the disk requests of these slots have ended.
+    /// Slots of departing partitions. Clients wait until their disk requests have completed.
     pub(super) leaving: Vec<u32>,
-    /// Set aside for the partitions that are about to come.
+    /// Room set aside for the partitions that are about to arrive.
     expected: Option<TransferRoom>,
     departures: Vec<Departure>,
     arrivals: Vec<Arrival>,
@@ -101,12 +107,12 @@ impl Transfers {
         self.departures.iter().filter_map(|it| it.record.as_ref())
     }
 
-    /// The oldest generation of the write-ahead log that a transfer keeps alive.
+    /// The oldest write-ahead log generation that a transfer still needs.
     pub(super) fn kept_generation(&self) -> Option<u64> {
         self.awaits_checkpoint().then_some(0).or(self.departed_generation())
     }
 
-    /// The same for partitions that have left.
+    /// The oldest generation that departed partitions still need.
     pub(super) fn departed_generation(&self) -> Option<u64> {
         self.departures.iter().filter_map(|it| it.generation).min()
     }
@@ -117,7 +123,8 @@ impl Transfers {
 }
 
 impl Store {
-    /// Whether a partition comes to rest soon once nothing is asked of it.
+    /// Whether a partition may be transferred: it will soon be at rest once it gets no more
+    /// requests.
     pub fn may_transfer(&self, slot: u32) -> bool {
         let partition = &self.partitions[slot as usize];
         let (id, log) = (partition.id, &partition.log);
@@ -137,7 +144,7 @@ impl Store {
             && self.transfers.arrivals.iter().all(|it| it.id != id)
     }
 
-    /// What a partition would take of another store. It first gives up the memory that its segments have.
+    /// The room that a partition would need in another store, after evicting its durable chunks.
     pub fn transfer_room(&mut self, slot: u32) -> TransferRoom {
         let log = &mut self.partitions[slot as usize].log;
         while log.evict(&mut self.chunks) {}
@@ -148,12 +155,12 @@ impl Store {
         }
     }
 
-    /// Names the partitions that are about to leave; none when the transfer is over.
+    /// Sets the partitions that are about to leave. Empty when the transfer is over.
     pub fn set_leaving(&mut self, slots: Vec<u32>) {
         self.transfers.leaving = slots;
     }
 
-    /// Whether all changes of a partition are durable, and nothing here refers to its slot.
+    /// Whether all changes of a partition are durable, and no pending work refers to its slot.
     pub fn is_at_rest(&self, slot: u32) -> bool {
         let id = self.partitions[slot as usize].id;
         self.outstanding(slot) == 0
@@ -165,10 +172,11 @@ impl Store {
             && !self.scrubber.is_reading(id)
     }
 
-    /// Takes a partition out for the shard `target`.
+    /// Removes a partition for transfer to the shard `target`.
     ///
     /// # Panics
-    /// Unless [`Store::may_transfer`] and [`Store::is_at_rest`] hold.
+    ///
+    /// Unless [`Store::may_transfer`] and [`Store::is_at_rest`] are true.
     pub fn give_away(&mut self, slot: u32, target: ShardId) -> TransferredPartition {
         assert!(self.may_transfer(slot) && self.is_at_rest(slot));
         self.unload_segments(slot);
@@ -217,7 +225,7 @@ impl Store {
         has_room
     }
 
-    /// Takes the partitions that the shard `source` has given away, which may be none.
+    /// Adds the partitions transferred from the shard `source`. The list may be empty.
     pub fn take_over(&mut self, source: ShardId, partitions: Vec<TransferredPartition>) {
         if let Some(room) = self.transfers.expected.take() {
             self.chunks.discount(room.tail_bytes);
@@ -227,7 +235,7 @@ impl Store {
             let id = partition.id;
             let is_online = self.directories.is_online(partition.log.log_directory());
             self.chunks.count(partition.log.tail_bytes());
-            // Room for its last block, and for the marker of each open transaction.
+            // Reserve room for its last block, and for the marker of each open transaction.
             (0..=partition.producers.open_transaction_count()).for_each(|_| self.wal.add_carried());
             let slot = self.insert(partition);
             self.partitions[slot as usize].arrived();
@@ -253,8 +261,8 @@ impl Store {
         self.continue_offline();
     }
 
-    /// A checkpoint is about to be written: notes which arrivals it covers. A partition that has been
-    /// deleted or archived needs nothing either.
+    /// Notes which arrivals the checkpoint about to be written covers. A deleted or archived
+    /// partition counts as covered.
     pub(super) fn cover_arrivals(&mut self) {
         for arrival in &mut self.transfers.arrivals {
             let partition = self.partitions.get(arrival.slot as usize);
@@ -263,7 +271,7 @@ impl Store {
         }
     }
 
-    /// That checkpoint is durable.
+    /// Called when a checkpoint is durable. Releases the sources of arrivals that both slots cover.
     pub(super) fn release_sources(&mut self) {
         let arrivals = &mut self.transfers.arrivals;
         for arrival in arrivals.iter_mut() {
@@ -273,7 +281,7 @@ impl Store {
         let covered = arrivals.extract_if(.., |it| it.covering_slots == SLOT_NAMES.len());
         let count = self.events.len();
         self.events.extend(covered.map(|it| StoreEvent::TransferDurable(it.id, it.source)));
-        // It could not free the files that those arrivals kept alive.
+        // This checkpoint could not free the files that those arrivals needed.
         let has_room_to_gain = self.events.len() > count && self.waits_for_checkpoint();
         let is_urgent = |it: &Arrival| it.is_covered || it.checkpoints < PROMPT_CHECKPOINTS;
         if has_room_to_gain || self.transfers.arrivals.iter().any(is_urgent) {
@@ -281,7 +289,7 @@ impl Store {
         }
     }
 
-    /// Answers the [`StoreEvent::TransferDurable`] of the shard `target`.
+    /// Handles the [`StoreEvent::TransferDurable`] from the shard `target`.
     pub fn forget_departure(&mut self, id: TopicPartition, target: ShardId) {
         let departures = &mut self.transfers.departures;
         if let Some(at) = departures.iter().position(|it| (it.id, it.target) == (id, target)) {
@@ -290,7 +298,7 @@ impl Store {
         }
     }
 
-    /// No checkpoint may follow the last one.
+    /// No checkpoint may follow the final one at shutdown.
     fn hurry_unless_stopping(&mut self) {
         if !self.stopping {
             self.checkpointer.hurry();

@@ -1,9 +1,11 @@
-//! Truncation: a follower removes the records that its new leader does not have. There is one slow path.
+//! Truncation: a follower removes the records that its new leader does not have. There is no fast
+//! path.
 //!
-//! Appends are refused, and the whole log is sealed. The state at the cut is found and logged. When that is
-//! durable, the files are shortened and synced. A second state then says that the log goes on in a new
-//! segment. A restart between the two states ignores the files after the cut, as it ignores all unsynced
-//! bytes; in every case it ignores the entries of write-ahead logs that precede the first state.
+//! Appends are refused, and the whole log is sealed. The state at the cut is reconstructed and
+//! logged. Once that is durable, the files are shortened and synced. A second state then records
+//! that the log continues in a new segment. A restart between the two states ignores the files
+//! after the cut, like all unsynced bytes. Every restart ignores the write-ahead log entries before
+//! the first state.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,35 +18,36 @@ use crate::trace::Event;
 use crate::types::{Lsn, Now, Offset};
 use crate::wal::{EntryKind, EntryMeta, Urgency};
 
-/// Each holds a window of a segment and its indexes in memory.
+/// Maximum concurrent truncations. Each holds a window of a segment and its indexes in memory.
 const RUNNING_MAX: usize = 32;
 /// `EBADMSG`, which file systems report for damaged data.
 const DAMAGED: DiskError = DiskError::Other(74);
 
 #[derive(Debug)]
 enum TruncationStage {
-    /// A compaction or a move has to let go of the segments.
+    /// Waiting for a compaction or a move to release the segments.
     Claiming,
     Sealing(Option<Box<CutShortcut>>),
     Searching(Box<CutSearch>),
-    /// All records go, and the log begins at this offset.
+    /// Dropping all records and restarting the log at this offset.
     Emptying(Offset),
-    /// Begins when the write-ahead log is durable up to this number.
+    /// Shortening the files, once the write-ahead log is durable up to this LSN.
     Shortening(Lsn, Box<Shortening>),
 }
 
 #[derive(Debug)]
 struct RunningTruncation {
     stage: TruncationStage,
-    /// The last request found no space or no descriptor; the next look at the device repeats it.
+    /// Set if the last request ran out of space or file descriptors. It is retried after the next
+    /// free space check.
     is_refused: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Truncations {
-    /// Where to cut, by slot.
+    /// The truncation offset, by slot.
     offsets: BTreeMap<u32, Offset>,
-    /// Where to begin anew instead.
+    /// The new start offset of each log that is reset instead of truncated.
     new_starts: BTreeMap<u32, Offset>,
     queued: VecDeque<u32>,
     running: BTreeMap<u32, RunningTruncation>,
@@ -64,7 +67,8 @@ impl Truncations {
         self.running.values_mut().for_each(|running| running.is_refused = false);
     }
 
-    /// The partition is deleted or offline. A restart can use its state at every stage.
+    /// Cancels the truncation of a deleted or offline partition. Its state is recoverable at every
+    /// stage.
     pub(super) fn forget(&mut self, slot: u32) {
         self.offsets.remove(&slot);
         self.new_starts.remove(&slot);
@@ -74,8 +78,8 @@ impl Truncations {
 }
 
 impl Store {
-    /// Removes the batches that reach `offset`. [`StoreEvent::Truncated`] follows, unless the partition is
-    /// deleted, goes offline, or the store stops.
+    /// Removes the batches with records at or after `offset`. [`StoreEvent::Truncated`] follows,
+    /// unless the partition is deleted, goes offline, or the store stops.
     pub fn truncate(&mut self, slot: u32, offset: Offset, now: Now) {
         let partition = &mut self.partitions[slot as usize];
         let offset = offset.clamp(partition.log.start_offset(), partition.end().offset);
@@ -89,7 +93,8 @@ impl Store {
         self.refuse_queued(slot, now);
     }
 
-    /// Removes all records and goes on at `start`, which may lie anywhere. It ends as a truncation does.
+    /// Removes all records and restarts the log at `start`, which may be any offset. Completes like
+    /// a truncation.
     pub fn begin_anew(&mut self, slot: u32, start: Offset, now: Now) {
         self.truncate(slot, start, now);
         self.truncations.offsets.insert(slot, start);
@@ -120,7 +125,7 @@ impl Store {
         let offset = self.truncations.offsets[&slot];
         while !running.is_refused {
             let partition = &self.partitions[slot as usize];
-            // Answers to earlier requests and commits would speak of the log as it was.
+            // Pending requests and commits would complete with stale positions.
             let is_durable = !self.bypass.has(slot) && !self.commits.has(slot);
             let is_quiet = is_durable && self.outstanding(slot) == 0;
             let new_start = self.truncations.new_starts.get(&slot).copied();
@@ -179,7 +184,7 @@ impl Store {
                         break;
                     }
                     self.shortened(slot);
-                    // It ends there, unless a lower offset was asked for meanwhile.
+                    // `Claiming` finishes, unless a lower offset was requested meanwhile.
                     TruncationStage::Claiming
                 }
             };
@@ -203,13 +208,13 @@ impl Store {
         is_free
     }
 
-    /// Returns whether there was a request.
+    /// Queues `op`, if any. Returns whether there was one.
     fn ask_for_truncation(&mut self, slot: u32, op: Option<DiskOp>) -> bool {
         let mut queue = DiskQueue::new(Owner::Truncation(slot).encode(), &mut self.requests);
         op.map(|op| queue.push(0, op)).is_some()
     }
 
-    /// Whether the write-ahead log can take the partition's state with more producers and aborted
+    /// Whether the write-ahead log can take the partition's state, with extra producers and aborted
     /// transactions.
     fn has_truncation_room(&mut self, slot: u32, (producers, aborted): (usize, usize)) -> bool {
         let bytes = record::bytes_max(&self.partitions[slot as usize], producers, aborted);

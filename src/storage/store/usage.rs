@@ -1,10 +1,10 @@
-//! How much work each partition has caused lately. A shard chooses the partitions that it transfers by this.
+//! The recent load of each partition, by which a shard chooses partitions to transfer.
 
 use super::Store;
 use crate::partition::Partition;
 use crate::types::TopicPartition;
 
-/// An append or a read costs about as much CPU as this many of its bytes.
+/// The fixed CPU cost of an append or read, expressed in bytes.
 const OPERATION_BYTES: u64 = 32 << 10;
 /// A partition counts as busy from this usage on: about one operation between two calls of
 /// [`Store::age_usage`].
@@ -12,7 +12,8 @@ const BUSY_BYTES: u64 = 3 * OPERATION_BYTES;
 
 #[derive(Debug, Default)]
 pub(super) struct Usage {
-    /// In bytes. Kept apart from the partitions, so that ageing does not touch each of them.
+    /// Usage in bytes. Stored apart from the partitions, so that ageing does not touch each of
+    /// them.
     by_slot: Vec<u64>,
     served_bytes: u64,
 }
@@ -37,17 +38,17 @@ pub(super) fn is_transferable(partition: &Partition) -> bool {
 }
 
 impl Store {
-    /// The bytes appended and read since the start.
+    /// The bytes appended and read since startup.
     pub fn served_bytes(&self) -> u64 {
         self.usage.served_bytes
     }
 
-    /// Forgets a quarter of all usage.
+    /// Decays each partition's usage by a quarter.
     pub fn age_usage(&mut self) {
         self.usage.by_slot.iter_mut().for_each(|bytes| *bytes -= bytes.div_ceil(4));
     }
 
-    /// The busy partitions of kinds that other shards may take, with their usage.
+    /// The busy, transferable partitions, with their usage.
     pub fn busy_partitions(&self) -> impl Iterator<Item = (TopicPartition, u64)> {
         let busy = self.usage.by_slot.iter().enumerate().filter(|(_, bytes)| **bytes >= BUSY_BYTES);
         busy.filter_map(|(slot, bytes)| {

@@ -1,21 +1,22 @@
-//! Finds the first batch that has records for a consumer, for the lag time of groups.
+//! Finds the first batch with records for a consumer, to compute a group's lag in time.
 //!
-//! Markers, aborted records and batches that compaction has emptied reach no application, so a group
-//! that has only those left is not behind.
+//! Markers, aborted records and batches emptied by compaction never reach an application, so a
+//! group with only those left does not lag.
 
 use crate::io::MemoryRange;
 use crate::log::{AbortedTransaction, Load, Log, Read, ReadEnd, ReadError, ReadLimits, ReadStep};
 use crate::record::BatchHeader;
 use crate::types::Offset;
 
-/// Bounds the work of one search. The batch at which it gives up stands for the first record.
+/// Maximum batches that one search skips. The batch at which it stops counts as the first record.
 const SKIPPED_MAX: usize = 4096;
 
 /// A search from an offset up to an end. It reads headers and transaction indexes, and no records.
 #[derive(Debug)]
 pub(super) struct FirstRecordSearch {
     end: Offset,
-    /// Reads the next header; with a `candidate`, the aborted transactions that overlap it.
+    /// Reads the next header or, if there is a `candidate`, the aborted transactions that overlap
+    /// it.
     read: Read,
     /// A transactional batch that may be aborted.
     candidate: Option<BatchHeader>,
@@ -39,9 +40,10 @@ impl FirstRecordSearch {
         Self { end, read, candidate: None, aborted: Vec::new(), skipped: 0 }
     }
 
-    /// Goes on as far as it can. The result is `None` if no batch before the end has records.
+    /// Advances as far as possible without I/O. The result is `None` if no batch before the end has
+    /// records.
     pub(super) fn step(&mut self, log: &Log) -> Result<ReadStep<Option<BatchHeader>>, ReadError> {
-        // A read that begins after a truncation would take the missing end for damage.
+        // A read that begins after a truncation would report the missing end as damage.
         if self.end > log.end_offset() {
             return Err(ReadError::Truncated);
         }
@@ -75,7 +77,7 @@ impl FirstRecordSearch {
         Ok(ReadStep::Done(None))
     }
 
-    /// Takes what a [`Load::Bytes`] brought.
+    /// Supplies the bytes read for a [`Load::Bytes`].
     pub(super) fn loaded(&mut self, load: Load, bytes: MemoryRange) {
         self.read.loaded(load, bytes);
     }

@@ -1,4 +1,4 @@
-//! Appends that go past the write-ahead log, where the disk takes a turn to answer.
+//! Appends that bypass the write-ahead log, on a disk with a latency of one turn.
 
 use super::*;
 
@@ -6,7 +6,7 @@ struct Busy {
     world: World,
     slot: u32,
     asked: Vec<DiskRequest>,
-    /// The disk does not answer this partition.
+    /// The partition whose disk requests never complete.
     stalled: Option<u32>,
 }
 
@@ -17,12 +17,12 @@ impl Busy {
         let slot = world.add_partition();
         world.settle();
         world.store.config.checkpoint_bytes = WAL_BYTES_MAX / 8;
-        // Of six batches in a turn, one goes past the log, and is not worth a sync.
+        // Of six batches in a turn, one bypasses the log, and is too small for its own sync.
         world.store.config.group_bytes_min = 1200;
         Self { world, slot, asked: Vec::new(), stalled: None }
     }
 
-    /// The disk answers what the turn before asked for.
+    /// Completes the previous turn's disk requests, then runs a turn.
     fn turn(&mut self) {
         let stalled = self.stalled.map(|slot| Owner::Log(slot).encode());
         let asked = std::mem::take(&mut self.asked).into_iter();
@@ -46,7 +46,7 @@ impl Busy {
         }
     }
 
-    /// Ends with all that was appended on disk.
+    /// Drains all disk requests and asserts that all `appended` records are durable.
     fn end(mut self, appended: i64) -> World {
         while !self.asked.is_empty() {
             self.turn();
@@ -73,7 +73,7 @@ fn what_comes_during_a_commit_is_written_to_its_segment_only() {
 
 const OTHER_DISK: Uuid = Uuid::from_halves(0, 7);
 
-/// A store with two disks, in which 16 KiB are worth a sync.
+/// A store with two disks, in which 16 KiB justify a sync.
 fn with_two_disks() -> Busy {
     let mut world = World::new_store();
     world.has_two_devices = true;
@@ -130,8 +130,8 @@ fn batches_for_a_stalled_second_disk_wait_in_their_tail() {
     busy.end(20);
 }
 
-/// Each checkpoint lets busy partitions log a state in the reserve of the write-ahead log. Checkpoints that
-/// free nothing would use it up, and the stalled partition could never log its own.
+/// Each checkpoint lets busy partitions log a state in the write-ahead log's reserve. Checkpoints
+/// that free nothing would exhaust it, and the stalled partition could never log its own state.
 #[test]
 fn checkpoints_wait_for_a_stalled_disk_instead_of_using_up_the_reserve() {
     let mut busy = with_two_disks();
@@ -164,7 +164,7 @@ fn partitions_that_share_the_load_go_past_the_log_too() {
     let slots = [busy.slot, others[0], others[1], others[2]];
     busy.append(9, 0, b"value");
     busy.turn();
-    // During that commit much comes for all together, and little for each.
+    // During that commit the total load is high, but each partition's is low.
     for sequence in [1, 2] {
         for slot in slots {
             busy.slot = slot;
@@ -175,8 +175,8 @@ fn partitions_that_share_the_load_go_past_the_log_too() {
     busy.end(2);
 }
 
-/// A commit is always under way, and what comes past it is never worth a sync: no state is logged unless a
-/// checkpoint wants one.
+/// A commit is always in flight, and the bypassed appends never justify a sync, so no state is
+/// logged unless a checkpoint requests one.
 #[test]
 fn a_partition_that_is_always_busy_does_not_fill_the_write_ahead_log() {
     let (mut busy, value) = (Busy::new(), [7; KIB]);
@@ -194,8 +194,8 @@ fn a_partition_that_is_always_busy_does_not_fill_the_write_ahead_log() {
     busy.end(6000);
 }
 
-/// What frees the write-ahead log needs room there: for the last block of a partition that has been idle
-/// since, and for the state of a busy one.
+/// Freeing the write-ahead log needs room in it: for the partial block of an idle partition, and
+/// for the state of a busy one.
 #[test]
 fn a_checkpoint_that_takes_long_costs_time_and_no_more() {
     let mut busy = Busy::new();
@@ -224,7 +224,8 @@ fn a_checkpoint_that_takes_long_costs_time_and_no_more() {
     busy.end(appended.into());
 }
 
-/// A checkpoint frees nothing of what came while it ran. That is no reason to refuse anything: the next one does.
+/// A checkpoint does not free entries logged while it ran. Appends must wait for the next one
+/// instead of being refused.
 #[test]
 fn appends_that_fill_a_log_that_cannot_grow_during_a_checkpoint_wait_for_the_next() {
     let mut busy = Busy::new();

@@ -1,5 +1,5 @@
-//! A follower's log on a disk that loses power: fetched batches, truncation at any offset, a log that begins
-//! anew, and a replica that is removed and assigned again.
+//! A follower's log on a disk that loses power: fetched batches, truncation at any offset, a log
+//! reset, and a replica that is removed and assigned again.
 
 mod scrubbing;
 
@@ -67,7 +67,8 @@ impl Follower {
         }
     }
 
-    /// Cuts the power and starts again. The last two write-ahead logs are read, though one is drained.
+    /// Cuts the power and restarts. The last two write-ahead logs are replayed, though one is
+    /// drained.
     fn restart(&mut self) {
         self.disk.cut();
         self.in_flight.clear();
@@ -103,7 +104,7 @@ impl Follower {
         while self.step() {}
     }
 
-    /// One turn and one answer of the disk, in any order; `false` if nothing was asked.
+    /// Runs one turn and completes one random disk request. Returns `false` if none was pending.
     fn step(&mut self) -> bool {
         self.store.tick(self.now);
         self.store.end_turn(self.now);
@@ -211,7 +212,8 @@ impl Follower {
         self.store.config.compaction.enabled = false;
     }
 
-    /// Begins a change. Returns what a power cut may leave, the complete change last.
+    /// Starts a random change. Returns the contents that a power cut may leave, with the completed
+    /// change last.
     fn change(&mut self, before: Content) -> Vec<Content> {
         let slot = self.store.slot(ID).unwrap();
         let (kept, rest) = before.1.split_at(self.prng.below(1 + before.1.len() as u64) as usize);
@@ -320,7 +322,8 @@ fn a_restart_keeps_the_high_watermark_below_the_log_end() {
     assert!(!follower.store.has_recovered_all(), "the write-ahead logs are gone");
 }
 
-/// After an unclean election. Readers could not get past a gap at the log end.
+/// An unclean election may cut a log anywhere, and consumers could not get past a gap at the log
+/// end.
 #[test]
 fn a_compacted_log_ends_with_a_batch_wherever_it_is_cut() {
     for seed in 0..4 {

@@ -1,8 +1,8 @@
-//! Moves between log directories, ended at each of their steps.
+//! Moves between log directories, interrupted at each of their steps.
 
 use super::*;
 
-/// Answers of the disk to a copy, until it is whole.
+/// Upper bound for the disk requests of a complete copy.
 const STEPS_MAX: usize = 100;
 
 struct Move {
@@ -14,7 +14,7 @@ struct Move {
 }
 
 impl Move {
-    /// A partition with a few records in the first of two log directories, that is to go to the second.
+    /// A partition with a few records that is to move from the first log directory to the second.
     fn begun() -> Self {
         let mut world = World::new_store();
         let id = Uuid::from_halves(0, 7);
@@ -33,8 +33,8 @@ impl Move {
         Self { world, slot, id, target, events: Vec::new() }
     }
 
-    /// Lets the disk answer the copy so many times, and then with an `error`, if there is one. Whether it
-    /// asked as often.
+    /// Completes `steps` of the copy's requests, then fails one with `error`, if given. Returns
+    /// whether the copy made that many requests.
     fn go_on(&mut self, steps: usize, mut error: Option<DiskError>) -> bool {
         let (mut left, mut held) = (steps, Vec::new());
         loop {
@@ -47,7 +47,7 @@ impl Move {
             let is_copy =
                 |request: &DiskRequest| matches!(Owner::decode(request.owner), Owner::Move(_));
             if requests.iter().all(is_copy) && left == 0 && error.is_none() {
-                // Whatever happens next, this is answered after it.
+                // Leave this request pending until after the test's next action.
                 let is_asking = !requests.is_empty();
                 store.requests.extend(requests);
                 return is_asking;
@@ -70,7 +70,7 @@ impl Move {
         }
     }
 
-    /// The partition takes appends, and its files lie in this directory and nowhere else.
+    /// Asserts that the partition takes appends, and that its files are only in `directory`.
     fn assert_in(&mut self, directory: &str) {
         self.go_on(STEPS_MAX, None);
         let lengths = &self.world.disk.lengths;
@@ -132,7 +132,7 @@ fn a_directory_that_fails_or_is_full_keeps_nothing_from_where_it_is() {
             let is_offline = it.world.store.log_directory(it.target.id).is_none();
             assert!(!is_offline || fails, "{steps}");
             assert_eq!(it.world.append(it.slot, 3), Outcome::Pending, "{steps}");
-            // Where it can be used it is tried again.
+            // The move is retried if the target is still online.
             it.world.now.instant = it.world.now.instant.after(Duration::from_secs(6));
             it.go_on(STEPS_MAX, None);
             assert_eq!(it.world.store.undecided_move().is_none(), is_offline, "{steps}");

@@ -1,10 +1,10 @@
-//! More appends than the disk takes, and more than new memory is worth.
+//! Appends that arrive faster than the disk can write, or than the tails may grow.
 
 use super::*;
 
 const MIB: usize = 1 << 20;
 
-/// A store whose commits are full, with the next sequence of its partition.
+/// A store whose staged commits are full, with its partition's slot and next sequence.
 fn without_room() -> (World, u32, i32) {
     let mut world = World::starting(0);
     world.store.recovered(&[]);
@@ -48,7 +48,7 @@ fn a_request_gets_its_turn_although_other_cores_keep_the_queue_filled() {
 fn a_new_request_does_not_take_the_room_that_another_one_waits_for() {
     let (mut world, ..) = without_room();
     assert!(!world.store.has_room(KIB));
-    // Commits end, and requests are read before the turn's end wakes the waiting ones.
+    // Commits complete, and new requests arrive before the end of the turn wakes the waiting ones.
     while !world.store.wal.is_idle() {
         let mut requests = Vec::new();
         world.store.end_turn(world.now);

@@ -1,4 +1,4 @@
-//! Background work beside commits, on a disk that answers each request one turn later.
+//! Background work alongside commits, on a disk with a latency of one turn.
 
 use super::*;
 
@@ -6,7 +6,7 @@ const PIECE_BYTES: usize = 8 * KIB;
 const PARTITIONS: i32 = 8;
 const TURN: Duration = Duration::from_micros(200);
 
-/// What the device has seen.
+/// Write statistics of the device.
 #[derive(Default)]
 struct Device {
     /// Background bytes since the last commit, which flushed the cache.
@@ -60,7 +60,7 @@ impl Paced {
         store.take_requests(&mut self.asked);
     }
 
-    /// One append in each turn, to the partitions in turn.
+    /// Appends one batch per turn, round-robin over the partitions.
     fn produce(&mut self, count: i32) {
         for number in self.appended..self.appended + count {
             let slot = self.slots[(number % PARTITIONS) as usize];
@@ -71,7 +71,7 @@ impl Paced {
         self.appended += count;
     }
 
-    /// Stops at a moment in which the scheduler holds requests back.
+    /// Produces until the scheduler is holding requests back.
     fn produce_until_held(&mut self) {
         let is_held = (0..5000).any(|_| {
             self.produce(1);

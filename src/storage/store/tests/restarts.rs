@@ -1,4 +1,4 @@
-//! Clocks that go on through a restart, and what is due by them.
+//! Timestamps that survive a restart, and the deadlines that depend on them.
 
 use super::*;
 use crate::store::record;

@@ -1,4 +1,4 @@
-//! Which appends a role accepts, and when they are answered.
+//! The appends that each role accepts, and when they are acknowledged.
 
 use super::*;
 use crate::partition::LeaderTerms;
@@ -17,7 +17,7 @@ fn leader(terms: LeaderTerms) -> World {
 }
 
 impl World {
-    /// Appends and commits a batch. Returns the answers that have come.
+    /// Appends and commits a batch. Returns the responses received so far.
     fn produce(&mut self, item: u32, sequence: i32) -> Vec<Result<i64, AppendError>> {
         let (header, body) = self.batch_of(9, sequence, b"value");
         let batch = Batch { header: &header, body: &body, log_append_time: None };

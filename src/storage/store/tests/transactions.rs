@@ -106,7 +106,7 @@ fn coordinators_use_a_quarter_of_the_reserve_each_time_the_device_is_full() {
             sequence += i32::from(world.append_of(1, internal, sequence, &[7; KIB]) != refused);
             world.settle();
         }
-        // The reserve has 1 MiB, and a log counts with what it reserves ahead.
+        // The reserve is 1 MiB, and a log is also charged for the space that it reserves ahead.
         assert!((140..160).contains(&(sequence - before)), "{before} to {sequence}");
     }
 }
@@ -132,7 +132,7 @@ fn many_coordinators_reserve_no_more_than_their_share_of_a_full_device() {
 #[test]
 fn without_a_reserve_a_full_device_refuses_records_that_their_segment_has_no_space_for() {
     let mut world = World::new_store();
-    // Too little to set a reserve aside.
+    // Too little space for a reserve.
     world.disk.free.free_bytes = 3 << 19;
     world.store.open(world.now, vec![LogDirectory::only("data")]);
     world.store.recover(&mut Recovery::new(Vec::new(), 0)).unwrap();

@@ -1,4 +1,4 @@
-//! A partition goes from one store to another.
+//! Transfers of a partition between two stores.
 
 use super::*;
 
@@ -14,7 +14,7 @@ fn store() -> World {
     world
 }
 
-/// A source whose partition fills several files of the write-ahead log, and the slot of that.
+/// A source store whose partition fills several write-ahead log files, and the partition's slot.
 fn source() -> (World, u32) {
     let mut source = store();
     source.store.config.group_bytes_min = ALWAYS_LOGGED;
@@ -42,7 +42,7 @@ fn the_source_keeps_its_log_until_a_checkpoint_of_the_target_has_the_partition()
     source.settle();
     assert_eq!(source.store.wal.oldest_generation(), oldest);
 
-    // The producer's sequence has come along.
+    // The producer's sequence was transferred too.
     assert_eq!(target.append_of(1, slot, 40, b"next"), Outcome::Pending);
     target.settle();
     let is_release = |it: &StoreEvent| matches!(it, StoreEvent::TransferDurable(_, SOURCE));
@@ -53,7 +53,7 @@ fn the_source_keeps_its_log_until_a_checkpoint_of_the_target_has_the_partition()
     assert!(source.store.wal.oldest_generation() > oldest);
 }
 
-/// A start that finds the newer slot damaged takes the older one.
+/// Startup uses the older slot if the newer one is damaged.
 #[test]
 fn the_source_is_released_only_when_both_slots_of_the_target_have_the_partition() {
     let (mut source, mut target) = (store(), store());

@@ -1,4 +1,4 @@
-//! Damage in a replica's segments is found, and overwritten with the batches of another.
+//! Damage in a replica's segments is found and overwritten with another replica's batches.
 
 use super::*;
 use crate::io::simulated::Rot;
@@ -25,7 +25,7 @@ fn filled(seed: u64) -> (Follower, Vec<Vec<u8>>) {
 }
 
 impl Follower {
-    /// Another replica has `batches`, one for each offset.
+    /// Scrubs for `seconds`, serving copies from `batches`, which has one batch per offset.
     fn scrub_for(&mut self, seconds: u32, batches: &[Vec<u8>]) {
         for _ in 0..seconds * 100 {
             self.now.instant = self.now.instant.after(Duration::from_millis(10));
