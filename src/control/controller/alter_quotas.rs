@@ -1,4 +1,4 @@
-//! Altering the quotas of users, clients and addresses (KIP-546).
+//! Alters the quotas of users, client ids and IP addresses (KIP-546).
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -7,19 +7,18 @@ use super::{Answer, Batch, Decision, TOO_LARGE};
 use crate::config;
 use crate::metadata::{Image, MetadataRecord, QuotaEntity, QuotaValue};
 
-/// What an entity may be made of.
+/// The valid component types of a quota entity.
 pub const QUOTA_ENTITY_TYPES: [&str; 3] = ["user", "client-id", "ip"];
 
-/// What happens to the quotas of one entity.
+/// Requested changes to the quotas of one entity.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct QuotaAlteration {
-    /// Whose.
     pub entity: QuotaEntity,
-    /// The quotas, with none for those that go.
+    /// New values by quota name; `None` removes the quota.
     pub quotas: Vec<(String, Option<QuotaValue>)>,
 }
 
-/// Decides; what is refused is a wrong request, and says why.
+/// Turns the alterations into records. A rejected alteration gets an error message as its result.
 pub(super) fn decide(
     image: &Image,
     alterations: &[QuotaAlteration],
@@ -66,7 +65,8 @@ fn check(entity: &QuotaEntity, quotas: &[(String, Option<QuotaValue>)]) -> Resul
     Ok(())
 }
 
-/// Kafka also takes the names of hosts, and looks them up; an address says what is meant.
+/// Validates a quota entity. Unlike Kafka, which also resolves host names, `ip` must be a literal
+/// address.
 fn check_entity(entity: &QuotaEntity) -> Result<(), String> {
     if entity.is_empty() {
         return Err("the entity is empty: name a user, a client-id or an ip".to_owned());

@@ -1,4 +1,4 @@
-//! Altering the settings of topics, brokers, groups and subscriptions to clients' metrics.
+//! Alters the settings of topics, brokers, groups and client metrics subscriptions.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -14,40 +14,37 @@ use crate::metadata::{
 };
 use crate::types::NodeId;
 
-/// What happens to one setting.
+/// A requested change to one setting.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SettingChange {
-    /// The setting's name.
     pub name: String,
-    /// What happens; none where the request says nothing that is known.
+    /// `None` if the request has an unknown operation code.
     pub operation: Option<Operation>,
-    /// The value, or the items of a list.
+    /// The new value, or the list items to append or subtract.
     pub value: Option<String>,
 }
 
-/// What happens to the settings of one resource.
+/// Requested changes to the settings of one resource.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Alteration {
-    /// Kafka's number for the kind of resource.
+    /// Kafka's resource type code.
     pub resource_type: i8,
     /// The resource's name.
     pub resource: String,
     pub changes: Vec<SettingChange>,
-    /// Settings without a change go back to their defaults.
+    /// If set, settings that are not in `changes` revert to their defaults.
     pub replaces: bool,
 }
 
-/// Why settings are not altered.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AlterSettingsError {
-    /// The request cannot be meant so.
+    /// The request is invalid.
     Request(String),
-    /// A value cannot be.
+    /// A setting's value is invalid.
     Setting(String),
     TopicName(InvalidTopicName),
-    /// The topic does not exist.
     UnknownTopic(String),
-    /// The request alters more than one command may.
+    /// The request exceeds the size limit of one command.
     TooLarge,
 }
 
@@ -64,10 +61,11 @@ impl fmt::Display for AlterSettingsError {
 
 type Settings = BTreeMap<String, String>;
 
-/// All settings of a resource are resolved to check it: a request of 8 MiB could name so many that
-/// nobody else is served meanwhile. Kafka's bound is as many changes in one request.
+/// Maximum resources per request. Validation resolves all settings of each resource, so an 8 MiB
+/// request could otherwise stall other clients. Kafka allows the same number of changes per
+/// request.
 const RESOURCES_MAX: usize = 10_000;
-/// As in Kafka: no answer could tell of a longer one.
+/// Maximum length of a value, as in Kafka: a response could not encode a longer string.
 const VALUE_BYTES_MAX: usize = i16::MAX as usize;
 
 pub(super) fn decide(
@@ -177,7 +175,7 @@ fn check_changes(alteration: &Alteration) -> Result<(), AlterSettingsError> {
         }
     }
     let changed = alteration.changes.first().filter(|_| {
-        // Log levels are those that RUST_LOG had at the start.
+        // Log levels are fixed by `RUST_LOG` at startup.
         alteration.resource_type == resource_type::BROKER_LOGGER
     });
     match changed {
@@ -211,8 +209,7 @@ fn definition(resource_type: i8, name: &str) -> Option<&'static Definition> {
     }
 }
 
-/// The setting or quota that a record gives a value although it does nothing, and why it does
-/// nothing.
+/// If the record sets a setting or quota that has no effect, returns its name and the reason.
 pub fn without_effect(record: &MetadataRecord) -> Option<(&'static str, &'static str)> {
     let definition = match record {
         MetadataRecord::Setting { resource_type, name, value: Some(_), .. } => {
@@ -241,7 +238,7 @@ fn value_after(
         Operation::Set => return Ok(Some(value)),
         Operation::Append | Operation::Subtract => {}
     }
-    // As in Kafka, although subscriptions have lists.
+    // As in Kafka, other resources do not support append and subtract, even for lists.
     let has_lists = matches!(resource_type, resource_type::TOPIC | resource_type::BROKER);
     let definition = definition(resource_type, &change.name).filter(|_| has_lists);
     let list = altered_list(definition, current.map(String::as_str), operation, &value);
@@ -253,8 +250,8 @@ fn value_after(
     Ok(Some(list))
 }
 
-/// Checks what all settings of the resource would be. Whatever is wrong with a broker's is a wrong
-/// request, as in Kafka.
+/// Validates the complete settings that the resource would have. As in Kafka, an invalid broker
+/// setting is reported as an invalid request.
 fn check_settings(
     image: &Image,
     policy: &Policy<'_>,
@@ -311,7 +308,7 @@ fn check_broker(
         let altered = policy.settings.altered(for_all, for_this);
         altered.map(drop).map_err(|errors| request(errors.to_string()))
     };
-    // What a broker has of its own hides what is wrong with the values for all.
+    // Check the cluster-wide values alone too: a broker's overrides could mask errors in them.
     check(for_all, &none)?;
     check(for_all, for_this)
 }

@@ -1,4 +1,4 @@
-//! Adding partitions to topics.
+//! Adds partitions to topics.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -9,45 +9,41 @@ use crate::metadata::{Image, MetadataRecord, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, 
 use crate::prng::Prng;
 use crate::types::{NodeId, PartitionIndex};
 
-/// A topic that gets more partitions.
+/// A request to add partitions to one topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NewPartitions {
-    /// The topic's name.
     pub topic: String,
     pub count: i32,
-    /// The replicas of each new one; none to let the controller choose.
+    /// The replicas of each new partition; `None` lets the controller choose.
     pub assignments: Option<Vec<Vec<NodeId>>>,
 }
 
-/// Why a topic gets no partitions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CreatePartitionsError {
-    /// The request names it twice.
+    /// The request lists the topic twice.
     Duplicate,
-    /// There is none of that name.
     UnknownTopic,
-    /// It has as many, or more.
+    /// The topic already has at least the requested number of partitions.
     NoGrowth {
         present: usize,
-        /// How many were asked for.
         wanted: i32,
     },
-    /// There are more or fewer assignments than new partitions.
+    /// The number of assignments differs from the number of new partitions.
     Assignments {
         wanted: usize,
-        /// How many are assigned.
         given: usize,
     },
     Assignment(InvalidAssignment),
-    /// The topic holds groups, which are found by its number of partitions.
+    /// The topic is `__consumer_offsets`, whose partition count maps groups to coordinators.
     Groups,
-    /// The topic holds transactional ids, which are found by its number of partitions.
+    /// The topic is `__transaction_state`, whose partition count maps transactional ids to
+    /// coordinators.
     Transactions,
-    /// No log directory takes new partitions.
+    /// No log directory accepts new partitions.
     AllCordoned,
-    /// The request makes more partitions than one command may.
+    /// The request exceeds the partition limit of one command.
     TooMany,
-    /// The client has changed too much.
+    /// The client has exceeded its mutation quota.
     Exhausted(Exhausted),
 }
 
@@ -129,7 +125,7 @@ pub(super) fn decide(
     Decision { records, answer: Answer::PartitionsCreated(results) }
 }
 
-/// The replicas of each new partition, at most `left` of them.
+/// Chooses the replicas of each new partition. Fails if more than `left` partitions are new.
 fn plan(
     image: &Image,
     policy: &Policy<'_>,

@@ -1,4 +1,4 @@
-//! Creating topics: by counts or by assignments, with settings.
+//! Creates topics from a partition count or from explicit replica assignments.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -12,75 +12,71 @@ use crate::metadata::{
 use crate::prng::Prng;
 use crate::types::{NodeId, PartitionIndex, Uuid};
 
-/// The name of the metadata log in requests that ask for its state.
+/// The topic name under which requests address the metadata log.
 pub const METADATA_LOG: &str = "__cluster_metadata";
 
 /// A topic to be created.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NewTopic {
     pub name: String,
-    /// How many partitions; -1 for the default, or when they are assigned.
+    /// Partition count; -1 for the default, or if `assignments` are given.
     pub partitions: i32,
-    /// How many replicas; -1 likewise.
+    /// -1 for the default, or if `assignments` are given.
     pub replication_factor: i16,
     /// The replicas of each partition; empty to let the controller choose.
     pub assignments: Vec<(i32, Vec<NodeId>)>,
-    /// Its settings. One without a value is an error.
+    /// Topic settings. A setting without a value is an error.
     pub settings: Vec<(String, Option<String>)>,
 }
 
-/// A topic that was created, or would be.
+/// A topic that was created, or that passed a `validate_only` request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CreatedTopic {
     pub id: Uuid,
     pub name: String,
     pub partitions: i32,
     pub replication_factor: i16,
-    /// Its own settings.
+    /// The settings that the request set explicitly.
     pub settings: BTreeMap<String, String>,
 }
 
-/// Why a topic is not created.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CreateTopicError {
     Exists(String),
-    /// The name is illegal.
     Name(InvalidTopicName),
-    /// The name is that of the metadata log, which is no topic.
+    /// The name is reserved for the metadata log.
     Reserved(String),
-    /// The name differs from another only in `.` and `_`.
+    /// The name differs from an existing topic's name only in `.` versus `_`.
     Collides {
-        /// The name asked for.
         name: String,
         other: String,
     },
-    /// The request names it twice.
+    /// The request lists the topic twice.
     Duplicate(String),
-    /// The number of partitions cannot be.
+    /// The partition count is out of range.
     Partitions(i32),
-    /// More replicas than brokers, or none.
+    /// The replication factor is below 1 or above the number of brokers.
     ReplicationFactor {
-        /// How many were asked for.
         wanted: i16,
         brokers: usize,
     },
-    /// No log directory takes new partitions.
+    /// No log directory accepts new partitions.
     AllCordoned,
-    /// A partition's assignment is not one.
+    /// A partition's replica assignment is invalid.
     Assignment(InvalidAssignment),
-    /// The assigned partitions are not 0, 1, 2 and so on, each once.
+    /// The assigned partitions are not numbered consecutively from 0.
     Numbering,
-    /// A setting is wrong.
+    /// A topic setting is invalid.
     Setting(String),
-    /// The request makes more partitions than one command may.
+    /// The request exceeds the partition limit of one command.
     TooMany,
-    /// The request has more settings than one command may.
+    /// The request's records exceed the size limit of one command.
     TooLarge,
-    /// The client has changed too much.
+    /// The client has exceeded its mutation quota.
     Exhausted(Exhausted),
-    /// Counts and assignments were given.
+    /// The request gives both explicit assignments and a partition count or replication factor.
     Request(&'static str),
-    /// The cluster's controller has refused, with one of Kafka's error codes.
+    /// The cluster's controller rejected the topic with a Kafka error code.
     Remote {
         code: i16,
         message: String,
@@ -174,7 +170,7 @@ pub(super) fn decide(
     Decision { records, answer: Answer::Created(results) }
 }
 
-/// Whether another name could be the same in metrics.
+/// Whether the name could collide with another in metric names, where `.` and `_` are equal.
 fn collides(name: &str) -> bool {
     name.contains(['.', '_'])
 }
@@ -199,7 +195,7 @@ fn check_name(
     }
 }
 
-/// Lets a plan pass that keeps to what one command may create (as Kafka's limit for a batch).
+/// Deducts the plan's partitions from the command's limit, which mirrors Kafka's limit per batch.
 fn within(partitions_left: &mut usize, plan: Plan) -> Result<Plan, CreateTopicError> {
     let left = partitions_left.checked_sub(plan.replicas.len());
     *partitions_left = left.ok_or(CreateTopicError::TooMany)?;

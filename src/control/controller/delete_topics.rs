@@ -1,4 +1,4 @@
-//! Deleting topics.
+//! Deletes topics.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -7,38 +7,33 @@ use super::{Allowance, Answer, Decision, Exhausted, Policy};
 use crate::metadata::{Image, MetadataRecord};
 use crate::types::Uuid;
 
-/// A topic by name or by id.
+/// Identifies a topic by name or by id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TopicReference {
     Name(String),
     Id(Uuid),
-    /// By both, or by neither.
+    /// The request gives both a name and an id, or neither.
     Unclear,
 }
 
-/// A topic that was deleted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeletedTopic {
     pub name: String,
     pub id: Uuid,
-    /// How many partitions it had.
     pub partitions: usize,
 }
 
-/// Why a topic is not deleted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DeleteTopicError {
-    /// There is none of that name.
     UnknownName,
-    /// There is none of that id.
     UnknownId,
-    /// The request names it twice.
+    /// The request lists the topic twice.
     Duplicate,
     /// The request gives both a name and an id, or neither.
     Unclear,
     /// `delete.topic.enable` is false.
     Disabled,
-    /// The client has changed too much.
+    /// The client has exceeded its mutation quota.
     Exhausted(Exhausted),
 }
 

@@ -1,4 +1,4 @@
-//! Levels of features (KIP-584): which versions of what the whole cluster speaks.
+//! Feature levels (KIP-584): the protocol and record versions that the whole cluster agrees on.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -10,32 +10,31 @@ use crate::metadata::{
 };
 use crate::types::NodeId;
 
-/// A feature's new level.
+/// A requested change of a feature's level.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FeatureUpdate {
     pub name: String,
-    /// The level; 0 to be without it.
+    /// The new level; 0 disables the feature.
     pub level: i16,
-    /// It may be lower than now; none where the request says nothing that is known.
+    /// Whether a downgrade is allowed; `None` if the request has an unknown upgrade type.
     pub downgrade: Option<bool>,
 }
 
-/// Why a feature stays where it is.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FeatureUpdateError {
-    /// The request names it twice.
+    /// The request lists the feature twice.
     Duplicate(String),
-    /// This version does not know it.
+    /// This release does not know the feature.
     Unknown(String),
-    /// The level is not possible, for this reason.
+    /// The level cannot be set; holds the reason.
     Level(String),
-    /// The level is lower, and the request does not allow that.
+    /// The level is below the current one, and the request does not allow a downgrade.
     Downgrade {
         name: String,
-        /// Its level.
+        /// The current level.
         present: i16,
     },
-    /// It has no lower level that is any different.
+    /// The feature cannot be disabled.
     Required(String),
     Kind(String),
 }
@@ -56,8 +55,8 @@ impl fmt::Display for FeatureUpdateError {
     }
 }
 
-/// Records for the features that a standalone broker has no level of yet. A cluster gets its levels
-/// when it is founded, and later by UpdateFeatures alone.
+/// Records that enable the features for which a standalone broker has no level yet. A cluster gets
+/// its levels at bootstrap, and afterwards only through `UpdateFeatures`.
 pub(super) fn missing(image: &Image, starting: NodeId) -> impl Iterator<Item = MetadataRecord> {
     let is_supported = image.brokers.keys().all(|broker| *broker == starting);
     let missing =
@@ -68,7 +67,7 @@ pub(super) fn missing(image: &Image, starting: NodeId) -> impl Iterator<Item = M
     })
 }
 
-/// Decides: all updates, or none where one cannot be. `voters` are the other controllers.
+/// Accepts all updates, or none if any is invalid. `voters` are the other controllers.
 pub(super) fn decide(
     image: &Image,
     voters: &[NodeId],
@@ -126,7 +125,7 @@ fn check(image: &Image, update: &FeatureUpdate) -> Result<(), FeatureUpdateError
     Ok(())
 }
 
-/// Why a cluster cannot have a level that this node supports.
+/// Returns the reason, if any, why the cluster cannot use a level that this node supports.
 fn obstacle_in_cluster(
     image: &Image,
     voters: &[NodeId],

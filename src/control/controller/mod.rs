@@ -1,7 +1,7 @@
-//! Decides changes of the cluster: a command and the image give records and an answer. Nothing is
-//! changed here; the records become true once they are decided and applied.
+//! Decides metadata changes: turns a command and the current image into records and a response.
+//! This module changes no state; the records take effect once they are committed and applied.
 //!
-//! [`decide`] alone serves a standalone broker. In a cluster, [`ActiveController`] uses it.
+//! A standalone broker calls [`decide`] directly. In a cluster, [`ActiveController`] calls it.
 
 mod active;
 mod alter_quotas;
@@ -40,11 +40,11 @@ pub use self::placement::{Candidate, DirectoryChooser, InvalidAssignment};
 pub use self::reachability::Reachability;
 pub use crate::metadata::{FEATURES, Feature, GROUP_VERSION, STREAMS_VERSION, supported_features};
 
-/// Producer ids handed to a shard at a time, as Kafka hands them to brokers.
+/// Number of producer ids allocated to a shard at a time, as Kafka allocates them to brokers.
 pub const PRODUCER_IDS_PER_BLOCK: i64 = 1000;
 
-/// How many partitions a client may create and delete (KIP-599). What begins before it is used up is
-/// done to its end.
+/// The number of partitions that a client may still create or delete (KIP-599). An operation that
+/// starts within the allowance completes even if it exceeds it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Allowance(i64);
 
@@ -53,10 +53,9 @@ pub struct Allowance(i64);
 pub struct Exhausted;
 
 impl Allowance {
-    /// As many as anybody wants.
     pub const UNLIMITED: Self = Self(i64::MAX);
 
-    /// So many; below zero, none.
+    /// Allows `partitions` changes. A negative value rejects every change.
     pub fn new(partitions: i64) -> Self {
         Self(partitions)
     }
@@ -79,128 +78,123 @@ impl fmt::Display for Exhausted {
     }
 }
 
-/// What may be asked of the controller.
+/// A request to the controller.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command {
     CreateTopics {
         topics: Vec<NewTopic>,
-        /// Only say what would happen.
+        /// Validate the request without applying it.
         validate_only: bool,
-        /// What the client may change.
         allowance: Allowance,
     },
     DeleteTopics {
         topics: Vec<TopicReference>,
-        /// What the client may change.
         allowance: Allowance,
     },
-    /// Add partitions to topics.
     CreatePartitions {
         topics: Vec<NewPartitions>,
-        /// Only say what would happen.
+        /// Validate the request without applying it.
         validate_only: bool,
-        /// What the client may change.
         allowance: Allowance,
     },
     AlterSettings {
-        /// Resource by resource.
         alterations: Vec<Alteration>,
-        /// Only say what would happen.
+        /// Validate the request without applying it.
         validate_only: bool,
     },
     AlterQuotas {
-        /// Entity by entity.
         alterations: Vec<QuotaAlteration>,
-        /// Only say what would happen.
+        /// Validate the request without applying it.
         validate_only: bool,
     },
-    /// Move features to other levels: all of them or none.
+    /// Changes feature levels, either all or none.
     UpdateFeatures {
         updates: Vec<FeatureUpdate>,
-        /// Only say what would happen.
+        /// Validate the request without applying it.
         validate_only: bool,
     },
-    /// Move partitions to other log directories of the broker.
+    /// Moves partitions to other log directories of the broker.
     MovePartitions { moves: Vec<PartitionMoves> },
-    /// All of a partition is in the log directory that it is being moved to.
+    /// Completes a move after the partition has been fully copied to the target log directory.
     EndMove {
         id: TopicPartition,
         log_directory: Uuid,
-        /// The partition's move epoch when this was so: another move may have begun since.
+        /// The partition's move epoch when the copy finished. Another move may have begun since.
         move_epoch: i32,
     },
-    /// Hand out a block of producer ids.
+    /// Allocates a block of producer ids.
     AllocateProducerIds,
     StartBroker {
-        /// The broker, with an epoch of zero.
+        /// The broker's registration. Its epoch is zero; the controller assigns the next one.
         broker: crate::metadata::Broker,
-        /// It did not stop cleanly: what it leads may have lost a tail.
+        /// The broker did not shut down cleanly, so its partitions may have lost their last
+        /// records.
         unclean: bool,
     },
     /// A log directory of the broker has failed.
     SetOffline {
-        /// The directory's id.
         log_directory: Uuid,
     },
 }
 
-/// The answer to a command, topic by topic in the order of the command.
+/// The response to a [`Command`]. Results are in the order of the command's items.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Answer {
-    /// To [`Command::CreateTopics`].
+    /// Response to [`Command::CreateTopics`].
     Created(Vec<Result<CreatedTopic, CreateTopicError>>),
-    /// To [`Command::DeleteTopics`].
+    /// Response to [`Command::DeleteTopics`].
     Deleted(Vec<Result<DeletedTopic, DeleteTopicError>>),
-    /// To [`Command::CreatePartitions`]: how many each topic got.
+    /// Response to [`Command::CreatePartitions`]: the number of partitions added to each topic.
     PartitionsCreated(Vec<Result<usize, CreatePartitionsError>>),
-    /// To [`Command::AlterSettings`].
+    /// Response to [`Command::AlterSettings`].
     Altered(Vec<Result<(), AlterSettingsError>>),
-    /// To [`Command::AlterQuotas`]: what is wrong with the request, if anything.
+    /// Response to [`Command::AlterQuotas`], with a message for each rejected entity.
     QuotasAltered(Vec<Result<(), String>>),
-    /// To [`Command::UpdateFeatures`]. One that could be done was not if another could not.
+    /// Response to [`Command::UpdateFeatures`]. If any result is an error, no update was applied.
     FeaturesUpdated(Vec<Result<(), FeatureUpdateError>>),
-    /// To [`Command::MovePartitions`], partition by partition.
+    /// Response to [`Command::MovePartitions`], with one result per partition.
     Moving(Vec<Result<(), MovePartitionError>>),
-    /// To [`Command::EndMove`].
+    /// Response to [`Command::EndMove`].
     MoveEnded,
-    /// To [`Command::AllocateProducerIds`]: the first of a block.
+    /// Response to [`Command::AllocateProducerIds`]: the first id of the block.
     ProducerIds(ProducerId),
-    /// To [`Command::StartBroker`].
+    /// Response to [`Command::StartBroker`].
     Started,
-    /// To [`Command::SetOffline`].
+    /// Response to [`Command::SetOffline`].
     Offline,
 }
 
-/// What was decided.
+/// The outcome of a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Decision {
-    /// What becomes true; nothing if empty.
+    /// The records to commit; empty if nothing changes.
     pub records: Vec<MetadataRecord>,
-    /// The answer, to be given once the records are applied everywhere.
+    /// The response to send once the records are applied everywhere.
     pub answer: Answer,
 }
 
-/// What the controller has to know beside the image.
+/// The inputs that the controller needs in addition to the image.
 pub struct Policy<'a> {
-    /// The settings of the broker, under which all others are.
+    /// The broker's settings, which supply the defaults for all other settings.
     pub settings: &'a BrokerSettings,
     /// This node. A standalone broker gets all partitions.
     pub broker: NodeId,
-    /// Its log directories that take new partitions, in the order in which they were named.
+    /// This node's log directories that accept new partitions, in configuration order.
     pub log_directories: Vec<Candidate>,
 }
 
-/// Records of one command. They become one entry of the metadata log; however large it is, the
-/// write-ahead log makes files that hold it, and never smaller ones again.
+/// The records of one command, which become one entry of the metadata log. The size is limited
+/// because the write-ahead log grows its files to fit the largest entry and never shrinks them.
 #[derive(Debug)]
 struct Batch {
     records: Vec<MetadataRecord>,
     bytes_left: usize,
 }
 
-/// As in Kafka, a batch of its metadata log: 10,000 topics with a partition each take half of it.
+/// Maximum size of one command's records, the same as a batch of Kafka's metadata log. Creating
+/// 10,000 topics with one partition each takes half of this size.
 const ENTRY_BYTES_MAX: usize = 8 << 20;
-/// What a client is told whose request does not fit.
+/// Error message for a request that exceeds [`ENTRY_BYTES_MAX`].
 const TOO_LARGE: &str = "the request changes more than one entry of the metadata log can hold: use \
                          several requests";
 
@@ -209,7 +203,7 @@ impl Batch {
         Self { records: Vec::new(), bytes_left: ENTRY_BYTES_MAX }
     }
 
-    /// Adds records that belong together, or none of them; `false` when they do not fit.
+    /// Adds all of the records, or adds none and returns `false` if they do not fit.
     fn add(&mut self, records: Vec<MetadataRecord>) -> bool {
         let bytes = records.iter().map(MetadataRecord::bytes_max).sum();
         let Some(left) = self.bytes_left.checked_sub(bytes) else { return false };
@@ -259,7 +253,8 @@ pub fn decide(image: &Image, policy: &Policy<'_>, prng: &mut Prng, command: &Com
     }
 }
 
-/// A broker whose log directory is offline; nothing where that is known, or another broker's.
+/// Returns the record that marks a log directory offline, or no record if the directory is already
+/// offline or does not belong to the broker.
 fn offline(image: &Image, broker: NodeId, log_directory: Uuid) -> Vec<MetadataRecord> {
     let Some(mut broker) = image.brokers.get(&broker).cloned() else { return Vec::new() };
     let mut directories = broker.log_directories.iter_mut();

@@ -1,6 +1,6 @@
-//! Moving partitions from one log directory of a broker to another. What is wanted is part of the
-//! image, so that a restart goes on with it; the partition's own shard copies, and says when the copy is
-//! whole.
+//! Moves partitions between the log directories of a broker. The target directory is stored in the
+//! image, so a move resumes after a restart. The partition's shard copies the data and reports when
+//! the copy is complete.
 
 use std::collections::BTreeMap;
 
@@ -9,27 +9,25 @@ use super::{Answer, Decision, Policy};
 use crate::metadata::{Broker, DirectoryState, Image, MetadataRecord, PartitionState};
 use crate::types::{NodeId, PartitionIndex, TopicPartition, Uuid};
 
-/// Partitions of a topic that are to be in a log directory.
+/// A request to move partitions of one topic to a log directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartitionMoves {
-    /// The topic's name.
     pub topic: String,
     pub partitions: Vec<i32>,
-    /// The path of the log directory. That in which a partition is ends a move of it.
+    /// Path of the target log directory. Naming a partition's current directory cancels its move.
     pub directory: String,
 }
 
-/// Why a partition is not moved.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MovePartitionError {
     /// The broker has no such log directory.
     UnknownDirectory,
-    /// The log directory, or that in which the partition is, is offline.
+    /// The target log directory or the partition's current one is offline.
     Offline,
-    /// The log directory takes no new partitions.
+    /// The target log directory accepts no new partitions.
     Cordoned,
     UnknownPartition,
-    /// The request moves more partitions than one command may.
+    /// The request exceeds the partition limit of one command.
     TooMany,
 }
 
@@ -79,7 +77,7 @@ pub(super) fn decide(image: &Image, policy: &Policy<'_>, moves: &[PartitionMoves
     Decision { records: records.collect(), answer: Answer::Moving(results) }
 }
 
-/// Ends moves to log directories that the broker does not have any more.
+/// Cancels moves to log directories that the broker no longer has.
 pub(super) fn end_lost<'a>(
     image: &'a Image,
     broker: &'a Broker,
@@ -96,7 +94,8 @@ pub(super) fn end_lost<'a>(
     })
 }
 
-/// The partition is in the other log directory, unless something has changed since all of it was there.
+/// Returns the record that switches the partition to the target directory, unless the move has
+/// changed or the target has gone offline since the copy finished.
 pub(super) fn end(
     image: &Image,
     broker: NodeId,
@@ -105,8 +104,8 @@ pub(super) fn end(
 ) -> Option<MetadataRecord> {
     let state = image.partition(id)?;
     let is_wanted = state.next_log_directory == Some(log_directory);
-    // Its shard counts on this: with the new directory offline the partition stays where it was, and
-    // with the old one offline it goes on in the new one.
+    // The shard relies on this: if the new directory is offline, the partition stays in the old
+    // one. If the old one is offline, the partition continues in the new one.
     let mut directories = directories(image, broker).iter();
     let is_there = directories.any(|it| it.id == log_directory && it.is_online);
     (is_wanted && is_there && state.move_epoch == move_epoch).then(|| {

@@ -1,4 +1,4 @@
-//! Which brokers new partitions go to, and which of their log directories.
+//! Chooses the brokers and log directories of new partitions.
 
 use core::cmp::Reverse;
 use core::fmt;
@@ -13,13 +13,13 @@ use crate::metadata::{
 use crate::prng::Prng;
 use crate::types::{NodeId, Uuid};
 
-/// More partitions in one request are refused, as by Kafka.
+/// Maximum partitions per request, as in Kafka.
 pub(super) const PARTITIONS_MAX: i32 = 10_000;
 
-/// The replicas of an internal topic whose factor is not set, once there are as many brokers.
+/// Replication factor of an internal topic that has none configured, once there are enough brokers.
 pub(super) const INTERNAL_REPLICAS: usize = 3;
 
-/// The internal topics, each with its replication factor if that is set.
+/// The internal topics, each with its configured replication factor, if any.
 pub(super) fn internal_topics(settings: &BrokerSettings) -> [(&'static str, Option<i16>); 2] {
     [
         (OFFSETS_TOPIC, settings.offsets.replication_factor),
@@ -37,7 +37,8 @@ pub(super) fn default_factor(image: &Image, settings: &BrokerSettings, topic: &s
     }
 }
 
-/// The directory of a new replica in a cluster. A broker with several chooses and reports it.
+/// The initial log directory of a new replica in a cluster. A broker with several directories
+/// chooses one itself and reports it later.
 pub(super) fn first_directory(image: &Image, broker: NodeId) -> Uuid {
     match image.brokers.get(&broker).map(|broker| &broker.log_directories[..]) {
         Some([]) => Uuid::ZERO,
@@ -46,15 +47,15 @@ pub(super) fn first_directory(image: &Image, broker: NodeId) -> Uuid {
     }
 }
 
-/// Why a partition cannot have these replicas.
+/// The reason why a partition's replica list is rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum InvalidAssignment {
-    /// There are none.
+    /// The list has no replicas.
     Empty,
-    /// One broker twice.
+    /// The list has the same broker twice.
     Twice(NodeId),
     UnknownBroker(NodeId),
-    /// None of the brokers could lead.
+    /// All listed brokers are fenced or shutting down, so none could lead.
     AllOffline,
     /// The controller cannot place `factor` replicas on the brokers that are not cordoned.
     TooFewBrokers {
@@ -62,9 +63,8 @@ pub enum InvalidAssignment {
         usable: usize,
         active: usize,
     },
-    /// Other partitions have another number of replicas.
+    /// The topic's other partitions have a different number of replicas.
     Factor {
-        /// Of the others.
         expected: usize,
         given: usize,
     },
@@ -96,8 +96,7 @@ impl fmt::Display for InvalidAssignment {
     }
 }
 
-/// Checks what a client wants the replicas of a partition to be; `factor` is their number, where it
-/// is known.
+/// Validates a replica list given by a client. `factor` is the required length, if known.
 pub(super) fn check_assignment(
     image: &Image,
     replicas: &[NodeId],
@@ -123,7 +122,7 @@ pub(super) fn check_assignment(
     }
 }
 
-/// The same for a new partition, which also needs a leader.
+/// Like [`check_assignment`], but also requires an active broker to lead the new partition.
 pub(super) fn check_new_assignment(
     image: &Image,
     replicas: &[NodeId],
@@ -134,7 +133,7 @@ pub(super) fn check_new_assignment(
     has_leader.then_some(()).ok_or(InvalidAssignment::AllOffline)
 }
 
-/// Replicas for `count` partitions from the index `first` on.
+/// Chooses the replicas of `count` partitions, starting at partition index `first`.
 pub(super) fn spread(
     image: &Image,
     policy: &Policy<'_>,
@@ -155,28 +154,28 @@ pub(super) fn spread(
     Ok((first..first + count).map(replicas).collect())
 }
 
-/// What is said where no log directory takes new partitions.
+/// Error message for when no log directory accepts new partitions.
 pub(super) const ALL_CORDONED: &str = "no log directory takes new partitions: all of them are in \
                                        cordoned.log.dirs";
 
-/// A log directory that takes new partitions.
+/// A log directory that accepts new partitions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Candidate {
     pub id: Uuid,
-    /// What its device has left.
+    /// Free space on the directory's device.
     pub free_bytes: u64,
-    /// Its device has no room for what clients send.
+    /// The device has no room for client writes.
     pub is_full: bool,
 }
 
-/// Shares the partitions of one command out among the log directories.
+/// Distributes the new partitions of one command over the log directories.
 pub struct DirectoryChooser(Vec<(Candidate, usize)>);
 
 impl DirectoryChooser {
     pub fn of(image: &Image, policy: &Policy<'_>) -> Self {
         let candidates = &policy.log_directories;
         let counts = match candidates.len() {
-            // There is nothing to choose.
+            // With at most one directory, the counts do not matter.
             0 | 1 => BTreeMap::new(),
             _ => image.partitions_by_directory(),
         };
@@ -184,8 +183,8 @@ impl DirectoryChooser {
         Self(candidates.iter().map(|candidate| (*candidate, count(candidate.id))).collect())
     }
 
-    /// The one that has the fewest partitions, as in Kafka. Of equals it is the one with the most room,
-    /// and one without any comes last. The policy must have named a directory.
+    /// Picks the directory with the fewest partitions, as Kafka does. Ties go to the most free
+    /// space, and full directories come last. The policy must list at least one directory.
     pub fn choose(&mut self) -> Uuid {
         let order = |(candidate, count): &&mut (Candidate, usize)| {
             (candidate.is_full, *count, Reverse(candidate.free_bytes))
@@ -195,7 +194,7 @@ impl DirectoryChooser {
         candidate.id
     }
 
-    /// A partition's state at its creation.
+    /// The initial state of a new partition.
     pub(super) fn new_partition(&mut self, image: &Image, replicas: &[NodeId]) -> PartitionState {
         let active: Vec<NodeId> =
             replicas.iter().copied().filter(|it| image.is_active(*it)).collect();

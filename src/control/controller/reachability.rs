@@ -1,6 +1,7 @@
-//! The brokers' addresses that have answered this controller. A refused connection proves that a broker
-//! has ended only at such an address: a firewall, or an address that means another machine here, refuses
-//! all the time. Standby controllers find out too, since the broker that fails may be the active controller.
+//! Tracks which broker addresses have responded to this controller. Only at such an address does a
+//! refused connection prove that the broker has stopped: a firewall, or an address that resolves to
+//! a different machine here, always refuses. Standby controllers probe too, because the broker that
+//! fails may also be the active controller.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -11,11 +12,11 @@ use crate::metadata::{Broker, Image};
 use crate::trace::Event;
 use crate::types::{Address, Instant, NodeId};
 
-/// The tokens of the active controller's probes lie below this one.
+/// First token of this module's probes. The active controller's probes use lower tokens.
 const FIRST_TOKEN: u64 = 1 << 63;
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// A broker is reported after this many failed probes, which take about 25 s.
+/// Number of failed probes (about 25 s) after which a broker is reported as unreachable.
 const FAILURES_REPORTED: u32 = 9;
 
 /// The addresses at which a controller probes a broker.
@@ -31,7 +32,7 @@ pub(super) fn probed_addresses(broker: &Broker, settings: &ClusterSettings) -> V
 enum Trial {
     DueAt(Instant),
     InFlight(u64),
-    /// The broker is fenced, and may not run.
+    /// The broker is fenced and might not be running, so it is not probed.
     Suspended,
     Answered,
 }
@@ -43,11 +44,11 @@ struct KnownAddress {
     failures: u32,
 }
 
-/// Probes each address of each unfenced broker until it has answered once. Performs no I/O.
+/// Probes each address of each unfenced broker until the address responds once. Performs no I/O.
 #[derive(Debug, Default)]
 pub struct Reachability {
     brokers: BTreeMap<NodeId, Vec<KnownAddress>>,
-    /// The index of the image that `brokers` follows.
+    /// Index of the image that `brokers` was last updated from.
     index: u64,
     tokens_used: u64,
 }
@@ -58,7 +59,7 @@ impl Reachability {
         token >= FIRST_TOKEN
     }
 
-    /// Takes note of the brokers in the committed image, other than this node's.
+    /// Updates the tracked brokers from the committed image, skipping this node's own broker.
     pub fn follow(&mut self, now: Instant, image: &Image, own: NodeId, settings: &ClusterSettings) {
         if core::mem::replace(&mut self.index, image.at.index) == image.at.index {
             return;
@@ -98,7 +99,8 @@ impl Reachability {
         probes
     }
 
-    /// Returns a warning, once, about a running broker that answers at none of its addresses.
+    /// Records a probe's result. Returns a one-time warning if an unfenced broker responds at none
+    /// of its addresses.
     pub fn probed(&mut self, now: Instant, token: u64, result: ProbeResult) -> Option<Event> {
         let is_meant = |known: &KnownAddress| known.trial == Trial::InFlight(token);
         let (id, addresses) = self.brokers.iter_mut().find(|(_, it)| it.iter().any(is_meant))?;
@@ -111,7 +113,7 @@ impl Reachability {
         let pause = FIRST_PAUSE * (1 << known.failures.min(16));
         known.trial = Trial::DueAt(now.after(pause.min(PAUSE_MAX)));
         known.failures = known.failures.saturating_add(1);
-        // The broker may have been fenced while the probe was in flight.
+        // Make `follow` run again: the broker may have been fenced while the probe was in flight.
         self.index = 0;
         (known.failures == FAILURES_REPORTED && !is_reached).then(|| {
             Event::ClusterProblem(format!(

@@ -1,4 +1,4 @@
-//! A broker has started.
+//! Builds the records for the startup of a standalone broker.
 
 use super::{Answer, Decision, features, move_partitions};
 use crate::metadata::{Broker, Image, MetadataRecord};

@@ -10,7 +10,7 @@ use crate::types::NodeId;
 /// Spreads the replicas of one topic over the brokers that are not cordoned.
 pub(super) struct Striping<'a> {
     image: &'a Image,
-    /// Each broker with the number of replicas that it was given.
+    /// Each broker with the number of replicas assigned to it so far.
     loads: Vec<(&'a Broker, usize)>,
 }
 
@@ -20,8 +20,9 @@ fn shuffle<T>(items: &mut [T], prng: &mut Prng) {
     }
 }
 
-/// A broker reports its cordoned directories only while it runs, and not before its first heartbeats.
-/// The setting in the metadata also holds while it is down or restarts.
+/// Whether the metadata cordons all of the broker's directories. Unlike the directories that a
+/// broker reports in its heartbeats, this setting also applies while the broker is down or
+/// restarting.
 fn is_cordoned_by_setting(image: &Image, broker: NodeId) -> bool {
     let settings = image.settings(resource_type::BROKER, &broker.to_string());
     let cordoned = settings.and_then(|settings| settings.get("cordoned.log.dirs"));
@@ -49,7 +50,8 @@ impl<'a> Striping<'a> {
         self.loads.len()
     }
 
-    /// The replicas of `count` partitions. Active brokers lead in turn, racks alternating.
+    /// Chooses the replicas of `count` partitions. Leaders rotate over the active brokers,
+    /// alternating between racks.
     pub(super) fn place(
         mut self,
         prng: &mut Prng,
@@ -77,14 +79,14 @@ impl<'a> Striping<'a> {
         }
         for replicas in &mut placed {
             self.fill(prng, replicas, factor);
-            // The second replica takes over: a failed broker's partitions must go to all others.
+            // The second replica leads after a failure: spread that load over all brokers.
             shuffle(&mut replicas[1..], prng);
         }
         Ok(placed)
     }
 
-    /// Adds replicas up to `factor` while there are brokers: unused racks first, then active
-    /// brokers, then those with the fewest replicas.
+    /// Adds replicas until there are `factor` or no broker is left. Prefers unused racks, then
+    /// active brokers, then brokers with the fewest replicas.
     pub(super) fn fill(&mut self, prng: &mut Prng, replicas: &mut Vec<NodeId>, factor: usize) {
         while replicas.len() < factor {
             let free = self.loads.iter_mut().filter(|(broker, _)| !replicas.contains(&broker.id));

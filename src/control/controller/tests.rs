@@ -1,4 +1,4 @@
-//! Commands as clients send them, each after the one before, on a cluster of one broker.
+//! Runs sequences of client commands against a cluster of one broker.
 
 use super::*;
 use crate::config::{self, Endpoint, Machine, Operation, Sources};
@@ -11,7 +11,7 @@ use crate::types::BrokerEpoch;
 const FREE: &str = "not refused";
 const ALL: Allowance = Allowance::UNLIMITED;
 
-/// The controller with the log that its decisions make.
+/// A controller and the image built from its decisions.
 struct Cluster {
     image: Image,
     settings: BrokerSettings,
@@ -43,7 +43,7 @@ impl Cluster {
         cluster
     }
 
-    /// Decides, and applies what was decided as it is read back from the log.
+    /// Decides a command, then encodes, decodes and applies its records as the log would.
     fn command(&mut self, command: &Command) -> (Answer, usize) {
         let policy = Policy {
             settings: &self.settings,
@@ -77,7 +77,7 @@ impl Cluster {
         self.image.topic_named(name).unwrap()
     }
 
-    /// Changes settings one by one, such as `+cleanup.policy=compact`; answers what is wrong.
+    /// Applies incremental changes such as `+cleanup.policy=compact`, and returns the error text.
     fn alter(&mut self, resource_type: i8, resource: &str, changes: &[&str]) -> String {
         self.alter_by(resource_type, resource, changes, (false, false)).0
     }
@@ -150,7 +150,8 @@ impl Cluster {
     }
 }
 
-/// `name=value` sets, `+` appends, `-` subtracts, `name` alone deletes, `name?` sets nothing.
+/// Parses a change: `name=value` sets, a leading `+` appends, a leading `-` subtracts, `name`
+/// deletes, and `name?` sets without a value.
 fn change_of(text: &str) -> SettingChange {
     let (operation, text) = match text.split_at(1) {
         ("+", rest) => (Operation::Append, rest),
@@ -620,7 +621,7 @@ fn a_partition_moves_when_its_copy_is_whole_and_nothing_has_changed_meanwhile() 
     assert_eq!(to(&mut cluster, "t", 1, "/2"), Ok(0), "it is on its way");
     let first = state(&cluster);
     assert_eq!(first, (1, Some(2), 1));
-    // Away and back: what was whole then is not the copy that is made now.
+    // Retarget and move back: the earlier move's finished copy must not complete the new move.
     assert_eq!([to(&mut cluster, "t", 1, "/3"), to(&mut cluster, "t", 1, "/2")], [Ok(1); 2]);
     let end = |cluster: &mut Cluster, low, move_epoch| {
         let partition = TopicPartition {

@@ -1,5 +1,5 @@
-//! Completes a change of one partition: in-sync replicas, the end of a reassignment, eligible
-//! leaders, the leader and its epoch. Every change of a partition goes through here.
+//! Derives a partition's next state: in-sync replicas, completion of a reassignment, eligible
+//! leaders, the leader and its epoch. Every partition change goes through this module.
 
 use crate::controller::placement::first_directory;
 use crate::metadata::{
@@ -24,7 +24,7 @@ pub(super) struct PartitionRules<'a> {
     image: &'a Image,
     pub(super) settings: ElectionSettings,
     tracks_eligible: bool,
-    /// This broker has restarted and may have lost committed records.
+    /// A broker that has restarted and may have lost committed records.
     pub(super) lossy: Option<NodeId>,
 }
 
@@ -37,7 +37,8 @@ fn contains_all(nodes: &[NodeId], wanted: &[NodeId]) -> bool {
 }
 
 impl<'a> PartitionRules<'a> {
-    /// The topic's settings override the cluster's, and those the `defaults` of this node's file.
+    /// Topic settings override cluster settings, which override the `defaults` from this node's
+    /// configuration file.
     pub(super) fn new(image: &'a Image, topic: &Topic, defaults: ElectionSettings) -> Self {
         let cluster = image.settings(resource_type::BROKER, "");
         let value =
@@ -60,7 +61,7 @@ impl<'a> PartitionRules<'a> {
         })
     }
 
-    /// False only if [`Self::settle`] would change nothing. Spares copies of healthy partitions.
+    /// False only if [`Self::settle`] would change nothing. Avoids cloning healthy partitions.
     pub(super) fn may_change(&self, state: &PartitionState) -> bool {
         state.leader == NO_LEADER
             || state.is_reassigning()
@@ -91,7 +92,8 @@ impl<'a> PartitionRules<'a> {
         state.replicas = replicas;
     }
 
-    /// The state that follows `before` when `next` is asked for. `next.leader` stays if it can.
+    /// Completes the requested state `next` into a valid successor of `before`. Keeps `next.leader`
+    /// if possible.
     pub(super) fn settle(
         &self,
         before: &PartitionState,
@@ -131,8 +133,8 @@ impl<'a> PartitionRules<'a> {
         self.settings.in_sync_min.min(replicas.len())
     }
 
-    /// Old replicas go when the new ones are in sync. Unlike Kafka, this also waits until
-    /// `min.insync.replicas` of the remaining ones are.
+    /// Drops the old replicas once the new ones are in sync. Unlike Kafka, also waits until
+    /// `min.insync.replicas` of the remaining replicas are in sync.
     fn end_reassignment(&self, state: &mut PartitionState) {
         if !state.is_reassigning() {
             return;
@@ -149,8 +151,9 @@ impl<'a> PartitionRules<'a> {
         }
     }
 
-    /// The high watermark stands while too few replicas are in sync, so a replica that leaves them
-    /// keeps every committed record (KIP-966). [`Self::settle`] clears the list otherwise.
+    /// Updates the eligible leaders (KIP-966). Below `min.insync.replicas` the high watermark
+    /// cannot advance, so a replica that leaves the ISR has every committed record.
+    /// [`Self::settle`] clears the list if the ISR is large enough.
     fn note_eligible(&self, before: &PartitionState, next: &mut PartitionState) {
         let lossy = self.lossy.filter(|_| self.tracks_eligible);
         let mut eligible = without(&next.replicas, &next.in_sync_replicas);

@@ -1,4 +1,4 @@
-//! Why the active controller refuses a request.
+//! Errors with which the active controller rejects a request.
 
 use core::fmt;
 
@@ -9,12 +9,13 @@ pub const NOT_CONTROLLER: &str = "the request has not reached an active controll
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ControlError {
-    /// This node is not the active controller, or the sender has seen a newer one's records.
+    /// This node is not the active controller, or the sender has seen records of a newer
+    /// controller.
     NotController,
     OtherCluster(String),
     DuplicateBroker,
     InvalidRegistration(String),
-    /// A feature level does not allow it.
+    /// A feature level does not allow the request.
     Unsupported(String),
     UnknownBroker,
     StaleBrokerEpoch,
@@ -24,14 +25,14 @@ pub enum ControlError {
     StaleLeaderEpoch,
     StalePartitionEpoch,
     IneligibleReplica,
-    /// The change was made and has ended a reassignment that removed the sender.
+    /// The change was applied and completed a reassignment that removed the sender.
     NewLeaderElected,
     InvalidRequest(&'static str),
     ElectionNotNeeded,
     PreferredUnavailable,
     NoReplicaAvailable,
     Assignment(InvalidAssignment),
-    /// The request forbids changing the number of replicas, which is this.
+    /// The request forbids changing the replication factor. Holds the current factor.
     FactorChanged(usize),
     NoReassignment,
     UncleanCancel,

@@ -1,5 +1,5 @@
-//! Replicas that are known to lack records, because their disk was emptied or restored. As leaders
-//! they would make intact replicas delete those records.
+//! Keeps replicas from being elected if their disk was emptied or restored from a backup. As
+//! leaders they would make intact replicas truncate the records that they lack.
 
 use super::ActiveController;
 use super::election::{PartitionRules, without};
@@ -8,12 +8,12 @@ use crate::trace::Event;
 use crate::types::NodeId;
 
 impl PartitionRules<'_> {
-    /// Takes a replica off the lists that elections choose from, unless it is the only one. True if no
-    /// candidate is left, so that only an unclean election can follow.
+    /// Removes the broker from all lists of election candidates, unless it has the only replica.
+    /// Returns true if no candidate is left, so that only an unclean election is possible.
     pub(super) fn distrust(&self, state: &mut PartitionState, broker: NodeId) -> bool {
         let is_lost = Self::strike_off(state, broker);
         if is_lost || state.leader == NO_LEADER {
-            // An unclean election takes the first replica that is online, also one that was no candidate.
+            // Move the broker last: an unclean election picks the first online replica.
             let order = [without(&state.replicas, &[broker]), vec![broker]].concat();
             self.set_replicas(state, order);
         }
@@ -40,7 +40,8 @@ impl PartitionRules<'_> {
 }
 
 impl ActiveController {
-    /// Call while the restored broker is fenced.
+    /// Removes a restored broker from the election candidates of its partitions. Call while the
+    /// broker is fenced.
     pub(super) fn distrust_restored(&mut self, broker: NodeId) {
         let image = self.head();
         let (mut changes, mut lost) = (Vec::new(), Vec::new());

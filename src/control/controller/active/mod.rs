@@ -1,8 +1,8 @@
-//! The controller of a cluster, on the node that leads the metadata quorum. It performs no I/O.
+//! The active controller, which runs on the leader of the metadata quorum. It performs no I/O.
 //!
-//! Each decision becomes records, which are replayed at once on the *head*: the committed image plus
-//! all that this controller has decided. The host appends the records and holds each response until
-//! they are committed. It drops the controller when the node loses the leadership.
+//! Each decision produces records, which are applied immediately to the *head*: the committed image
+//! plus this controller's uncommitted decisions. The host appends the records and holds each
+//! response until they are committed. It drops the controller when the node loses leadership.
 
 mod election;
 mod error;
@@ -37,18 +37,19 @@ use crate::types::{
     Address, BrokerEpoch, CollectTree as _, Instant, NodeId, Now, Offset, ProducerId, Uuid,
 };
 
-/// Decisions share a batch up to this size. The records of one command are never split.
+/// Size up to which several decisions share a batch. One command's records are never split.
 const BATCH_BYTES: usize = 1 << 20;
-/// The pause between two rounds of preferred elections while more are due.
+/// Delay between rounds of preferred leader elections while more elections are due.
 const REBALANCE_PAUSE: Duration = Duration::from_millis(100);
-/// NoOps end this long after a change: they would use up the reserve of full disks.
+/// How long after the last change `NoOp` records are written. Writing them forever would use up the
+/// reserved space of a full disk.
 const NO_OPS_FOR: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub struct ActiveController {
     node: NodeId,
     settings: ClusterSettings,
-    /// From this node's file, without dynamic settings.
+    /// Values from this node's configuration file, ignoring dynamic settings.
     defaults: ElectionSettings,
     head: Loader,
     prng: Prng,
@@ -56,7 +57,7 @@ pub struct ActiveController {
     own_incarnation: Option<Uuid>,
     /// The offset that the next record will get.
     next_offset: Offset,
-    /// The end of the committed records, once the host has reported one.
+    /// End offset of the committed records, once the host has reported it.
     committed: Option<Offset>,
     batches: Vec<Vec<Vec<u8>>>,
     last_batch_bytes: usize,
@@ -65,15 +66,15 @@ pub struct ActiveController {
     sessions: BTreeMap<NodeId, BrokerSession>,
     probes: Vec<(u64, Address)>,
     last_tick: Instant,
-    /// The log end, and when it was first seen.
+    /// The log end offset, and when the controller first saw it.
     idle_since: (Offset, Instant),
     changed_at: Instant,
     rebalance_at: Option<Instant>,
 }
 
 impl ActiveController {
-    /// Takes office. `loader` has applied the whole log; `bootstrap` are the records of Kafka's
-    /// format step, if there was one.
+    /// Activates the controller. `loader` must have applied the whole log. `bootstrap` holds the
+    /// records written by Kafka's `storage format`, if any.
     pub fn new(
         now: Now,
         loader: &Loader,
@@ -114,20 +115,22 @@ impl ActiveController {
         if controller.level() == 0 && !is_skipped {
             controller.bootstrap(bootstrap);
         }
-        // The predecessor may have been deposed between two batches of one decision.
+        // The previous controller may have lost leadership between two batches of one decision.
         controller.pin_in_sync_min();
         controller.settle_partitions(None);
         controller.inherit_sessions(now.instant);
         controller
     }
 
-    /// Call before each use: the quorum appends records of its own.
+    /// Updates the log end and the voters. Call before each use, because the quorum appends records
+    /// of its own.
     pub fn set_quorum(&mut self, log_end: Offset, voters: &[NodeId]) {
         self.next_offset = log_end.plus(self.batches.iter().map(|it| it.len() as i64).sum());
         voters.clone_into(&mut self.voters);
     }
 
-    /// Names the broker in this process, which proves that an older one of this node is gone.
+    /// Sets the incarnation of the broker in this process. Any other incarnation registered for
+    /// this node must have stopped, so its session ends.
     pub fn set_own_incarnation(&mut self, incarnation: Uuid) {
         self.own_incarnation = Some(incarnation);
         if self.head().brokers.get(&self.node).is_some_and(|it| it.incarnation != incarnation) {
@@ -139,7 +142,7 @@ impl ActiveController {
         self.head.image()
     }
 
-    /// The record values to append, batch by batch.
+    /// Takes the record values to append, grouped into batches.
     pub fn take_batches(&mut self) -> Vec<Vec<Vec<u8>>> {
         core::mem::take(&mut self.batches)
     }
@@ -169,8 +172,8 @@ impl ActiveController {
         [self.sessions_deadline(), self.rebalance_at, self.no_op_at()].into_iter().flatten().min()
     }
 
-    /// An idle log still advances, so that lag shows a stuck node (KIP-835). A node alone has no
-    /// lag, and spares its disk.
+    /// When the next `NoOp` record is due. These records advance an idle log, so that lag reveals a
+    /// stuck node (KIP-835). A single node cannot lag and writes none.
     fn no_op_at(&self) -> Option<Instant> {
         let interval = self.settings.idle_interval;
         let is_alone =
@@ -202,10 +205,11 @@ impl ActiveController {
         decision.answer
     }
 
-    /// The first id of a new block of [`PRODUCER_IDS_PER_BLOCK`].
+    /// Allocates a block of [`PRODUCER_IDS_PER_BLOCK`] producer ids and returns the first.
     ///
     /// # Errors
-    /// The broker is not registered with this epoch.
+    ///
+    /// The broker is not registered with this epoch, or the ids are exhausted.
     pub fn allocate_producer_ids(
         &mut self,
         broker: NodeId,
@@ -253,7 +257,8 @@ impl ActiveController {
         self.write(records.iter().filter_map(|record| encoder.record(record)).collect());
     }
 
-    /// Writes the first features: those of the format step as far as supported, or else all.
+    /// Writes the initial feature levels: the `formatted` levels, clamped to the supported range,
+    /// or the highest supported levels if the storage was not formatted.
     fn bootstrap(&mut self, formatted: &[Vec<u8>]) {
         let mut loader = Loader::new(self.head().cluster_id);
         if let Err(problem) = loader.load_snapshot(Offset::ZERO, 0, formatted) {
@@ -277,8 +282,8 @@ impl ActiveController {
         self.write(image.kafka_records());
     }
 
-    /// Eligible leaders are only right if the controller and all brokers use one
-    /// `min.insync.replicas`, so it has to come from the metadata (KAFKA-16540).
+    /// Stores `min.insync.replicas` as a cluster-wide setting and removes per-broker overrides.
+    /// Eligible leaders are only correct if all nodes use the same value (KAFKA-16540).
     fn pin_in_sync_min(&mut self) {
         let image = self.head();
         if image.feature_level(ELIGIBLE_LEADERS_VERSION) == 0 {

@@ -1,4 +1,4 @@
-//! Changes of partitions: after a change of brokers or settings, and on request.
+//! Partition changes, either requested or caused by a change of brokers or settings.
 
 use super::election::PartitionRules;
 use super::{ActiveController, ControlError};
@@ -7,17 +7,18 @@ use crate::planted::{Bug, planted};
 use crate::trace::Event;
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicPartition, Uuid};
 
-/// As in Kafka: bounds the partitions whose clients look for a new leader at the same time.
+/// Maximum preferred elections per round, as in Kafka. Limits how many partitions' clients look for
+/// a new leader at once.
 const PREFERRED_ELECTIONS_MAX: usize = 1000;
 
-/// The in-sync replicas that a leader asks for. A leader that leaves itself out hands the partition over to
-/// them. Kafka's controller refuses that.
+/// The in-sync replicas that a leader proposes. A leader that omits itself hands the partition over
+/// to them; Kafka's controller rejects such a proposal.
 #[derive(Clone, Debug)]
 pub struct InSyncProposal {
     pub leader: NodeId,
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: i32,
-    /// Each with the broker epoch of its last fetch, or -1 (KIP-903).
+    /// The proposed replicas, each with the broker epoch of its last fetch, or -1 (KIP-903).
     pub members: Vec<(NodeId, BrokerEpoch)>,
     pub is_recovering: bool,
 }
@@ -68,7 +69,7 @@ impl ActiveController {
         format!("{}-{}", self.head().topic(id.topic).map_or("", |it| &it.name), id.partition)
     }
 
-    /// Writes a settled state, unless the partition is in it already.
+    /// Writes a state produced by `settle`, unless it equals the current state.
     pub(super) fn write_partition(&mut self, id: TopicPartition, next: &PartitionState) {
         let before = self.head.image().partition(id).expect("the state was made from it");
         if before == next {
@@ -112,10 +113,13 @@ impl ActiveController {
         }
     }
 
-    /// Changes the in-sync replicas and returns the new state. Check the sender's epoch first.
+    /// Changes the in-sync replicas and returns the new state. The caller must check the sender's
+    /// broker epoch first.
     ///
     /// # Errors
-    /// Why nothing has changed, or [`ControlError::NewLeaderElected`].
+    ///
+    /// The proposal is stale or invalid, and nothing changed. Only
+    /// [`ControlError::NewLeaderElected`] means that the change was applied.
     pub fn alter_in_sync(
         &mut self,
         id: TopicPartition,
@@ -139,7 +143,7 @@ impl ActiveController {
         if !next.in_sync_replicas.contains(&state.leader)
             && next.in_sync_replicas.len() < in_sync_min
         {
-            // The high watermark would stand without the old leader, so only the leadership moves.
+            // Without the old leader the high watermark would stall, so keep it in the ISR.
             next.leader = next.in_sync_replicas[0];
             next.in_sync_replicas.clone_from(&state.in_sync_replicas);
         }
@@ -149,8 +153,11 @@ impl ActiveController {
         state.ok_or(ControlError::NewLeaderElected)
     }
 
+    /// Runs a requested leader election.
+    ///
     /// # Errors
-    /// Why the leader stays.
+    ///
+    /// The partition is unknown, needs no election, or has no suitable replica.
     pub fn elect(&mut self, id: TopicPartition, kind: ElectionKind) -> Result<(), ControlError> {
         let (mut rules, state) = self.partition(id)?;
         let preferred = state.replicas.first().copied().unwrap_or(NO_LEADER);
@@ -177,7 +184,7 @@ impl ActiveController {
         Ok(())
     }
 
-    /// Elects preferred leaders. False if there may be more to elect.
+    /// Runs one round of preferred leader elections. Returns false if another round may be needed.
     pub(super) fn rebalance(&mut self) -> bool {
         let all = self.head().topics().flat_map(|topic| topic.states());
         let displaced = all.filter(|(_, state)| state.replicas.first() != Some(&state.leader));
@@ -191,9 +198,11 @@ impl ActiveController {
         count < PREFERRED_ELECTIONS_MAX
     }
 
-    /// Records in which directory a broker has its replica. Check the sender's epoch first.
+    /// Records the log directory of a broker's replica. The caller must check the sender's broker
+    /// epoch first.
     ///
     /// # Errors
+    ///
     /// The broker has no such replica.
     pub fn assign_directory(
         &mut self,
@@ -208,8 +217,8 @@ impl ActiveController {
         let registered = self.head().brokers.get(&broker).ok_or(ControlError::UnknownBroker)?;
         let mut next = state.clone();
         let old = core::mem::replace(&mut next.directories[index], directory);
-        // A replica that reappears after its directory was lost is empty. As the leader it would
-        // make the other replicas delete all that they have.
+        // A replica that reappears after its directory was lost is empty. As leader it would make
+        // the other replicas truncate their whole logs.
         let is_empty =
             !registered.has_online_directory(old) && registered.has_online_directory(directory);
         let is_lost = is_empty && rules.distrust(&mut next, broker);

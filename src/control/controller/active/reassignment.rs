@@ -11,10 +11,12 @@ use crate::metadata::{
 use crate::trace::Event;
 use crate::types::{NodeId, TopicPartition};
 
-/// Checks a request to move a partition to `target`, or to cancel its move.
+/// Validates a request to move a partition to `target`, or to cancel its reassignment.
 ///
 /// # Errors
-/// Why the request is invalid.
+///
+/// The target is invalid, changes the replication factor without permission, or there is no
+/// reassignment to cancel.
 pub fn check_reassignment(
     image: &Image,
     state: &PartitionState,
@@ -71,10 +73,11 @@ fn cancelled(
 }
 
 impl ActiveController {
-    /// Starts moving a partition to `target`; `None` cancels its move.
+    /// Starts moving a partition to `target`; `None` cancels its reassignment.
     ///
     /// # Errors
-    /// Why nothing has changed.
+    ///
+    /// The request is invalid, or cancelling could lose records. Nothing changes then.
     pub fn reassign(
         &mut self,
         id: TopicPartition,
@@ -92,8 +95,8 @@ impl ActiveController {
         Ok(())
     }
 
-    /// Adds replicas to the internal topics whose replication factor is not set: groups and
-    /// transactions must not depend on the node that happened to be first.
+    /// Adds replicas to internal topics that have no configured replication factor, so that groups
+    /// and transactions do not depend on the node that happened to start first.
     pub(super) fn grow_internal_topics(&mut self, settings: &BrokerSettings) {
         for (name, _) in internal_topics(settings).into_iter().filter(|it| it.1.is_none()) {
             let image = self.head.image();

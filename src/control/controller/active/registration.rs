@@ -12,7 +12,7 @@ use crate::planted::{Bug, planted};
 use crate::trace::Event;
 use crate::types::{BrokerEpoch, CollectTree as _, ConnectionId, NodeId, Now, Uuid};
 
-/// Every node holds every registration in memory.
+/// Maximum size of a registration record. Every node keeps all registrations in memory.
 const REGISTRATION_BYTES_MAX: usize = 64 << 10;
 /// Kafka reserves the directory ids below this one.
 const FIRST_DIRECTORY: Uuid = Uuid::from_halves(0, 100);
@@ -21,7 +21,7 @@ fn invalid(reason: impl Into<String>) -> Result<(), ControlError> {
     Err(ControlError::InvalidRegistration(reason.into()))
 }
 
-/// Refuses a record that a Kafka node would fail to replay.
+/// Rejects a registration record that a Kafka node would fail to replay.
 fn check_node(
     id: NodeId,
     endpoints: &[Endpoint],
@@ -81,11 +81,13 @@ impl ActiveController {
         (self.level() >= level).then_some(()).ok_or_else(too_low)
     }
 
-    /// Registers a broker and returns its epoch. `broker.epoch` is that of its previous run if it
-    /// has lost no record since, [`RESTORED_EPOCH`] if it comes from a backup, else -1.
+    /// Registers a broker and returns its new epoch. On input, `broker.epoch` is the epoch of its
+    /// previous run if it has lost no records since, [`RESTORED_EPOCH`] if it was restored from a
+    /// backup, and -1 otherwise.
     ///
     /// # Errors
-    /// Why the broker may not join. After [`ControlError::DuplicateBroker`] a retry can succeed.
+    ///
+    /// The broker may not join. After [`ControlError::DuplicateBroker`] a retry can succeed.
     pub fn register_broker(
         &mut self,
         now: Now,
@@ -95,7 +97,7 @@ impl ActiveController {
     ) -> Result<BrokerEpoch, ControlError> {
         let id = broker.id;
         if let Err(error) = self.check_broker(cluster_id, &broker) {
-            // The response has no field for the reason.
+            // Log the reason, because the response has no field for it.
             self.events.push(Event::ClusterProblem(format!("refused broker {id}: {error}")));
             return Err(error);
         }
@@ -122,7 +124,7 @@ impl ActiveController {
                 {
                     self.settle_partitions(Some(id));
                 }
-                // The offset of the registration, so that heartbeats show when the broker has it.
+                // The epoch is the record's offset, so heartbeats show when the broker applied it.
                 let kept = old_epoch.filter(|_| planted(Bug::ControllerKeepsBrokerEpoch));
                 broker.epoch = kept.unwrap_or(BrokerEpoch::new(self.next_offset.get()));
                 broker.is_fenced = true;
@@ -165,7 +167,7 @@ impl ActiveController {
         if self.level() >= metadata_level::DIRECTORIES {
             check_directories(image, broker)?;
         }
-        // A known broker may have the only replica of some partition.
+        // Reject only new brokers: a known broker may hold the only replica of a partition.
         let (own, settings) = (&self.settings.inter_broker_listener, &self.settings);
         if settings.knows_inter_broker_listener
             && !image.brokers.contains_key(&broker.id)
@@ -201,10 +203,11 @@ impl ActiveController {
         Ok(())
     }
 
-    /// Forgets a broker. Its replicas stay assigned to its id.
+    /// Removes a broker's registration. Its replicas stay assigned to its id.
     ///
     /// # Errors
-    /// The broker is not registered, or is the only one and running.
+    ///
+    /// The broker is not registered, or it is the only broker and is running.
     pub fn unregister_broker(&mut self, id: NodeId) -> Result<(), ControlError> {
         let broker = self.head().brokers.get(&id).ok_or(ControlError::UnknownBroker)?;
         if !broker.is_fenced && self.head().brokers.len() == 1 {

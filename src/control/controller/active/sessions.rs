@@ -1,7 +1,8 @@
-//! Heartbeats, fencing and controlled shutdown. Sessions exist in the active controller only.
+//! Heartbeats, fencing and controlled shutdown. Sessions exist only in the active controller.
 //!
-//! A broker without a heartbeat connection is probed. Fencing a running broker by mistake costs
-//! elections and no committed record, so a refusal from an address that has answered before is evidence enough.
+//! The controller probes brokers that have no heartbeat connection. Fencing a running broker by
+//! mistake causes elections but loses no committed record, so a refused connection is sufficient
+//! evidence if the address has responded before.
 
 use core::time::Duration;
 
@@ -13,13 +14,16 @@ use crate::planted::{Bug, planted};
 use crate::trace::Event;
 use crate::types::{Address, BrokerEpoch, ConnectionId, Instant, NodeId, Now, Offset, Uuid};
 
-/// Probes are repeated: a dying process may close its listener after its connections.
+/// Delay between probes. Probes repeat because a dying process may close its listener later than
+/// its connections.
 const PROBE_PAUSE: Duration = Duration::from_millis(100);
 
-/// What became of an ApiVersions request on a new connection to a broker, by rising signs of life.
+/// Outcome of an `ApiVersions` request on a new connection to a broker, ordered from the weakest to
+/// the strongest sign of life.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ProbeResult {
-    /// Refused by an address that has never answered this controller, which proves nothing.
+    /// The connection was refused, but this address has never responded to this controller, so the
+    /// refusal proves nothing.
     NeverReached,
     /// Nothing listens on the port any more.
     Refused,
@@ -52,7 +56,8 @@ pub struct BrokerStanding {
 enum BrokerContact {
     Connected(ConnectionId),
     ProbeAt(Instant),
-    /// The probes have the tokens from `first` on, and `pending` of them have no result yet.
+    /// `count` probes were sent, with consecutive tokens from `first`. `pending` of them have no
+    /// result yet.
     Probing {
         first: u64,
         count: u64,
@@ -64,7 +69,8 @@ enum BrokerContact {
 }
 
 impl BrokerContact {
-    /// The best result of all listeners, once the probe with this token has completed them.
+    /// Records a probe's result. Once no probe is pending, returns the best result of all
+    /// listeners.
     fn take_result(&mut self, token: u64, result: ProbeResult) -> Option<ProbeResult> {
         let Self::Probing { first, count, pending, best } = self else { return None };
         if !(*first..*first + *count).contains(&token) {
@@ -78,28 +84,30 @@ impl BrokerContact {
 #[derive(Debug)]
 pub(super) struct BrokerSession {
     expires: Instant,
-    /// The broker gets its last response when the log is committed up to here.
+    /// The response to the broker's latest request is held until the log is committed up to here.
     response_at: Offset,
     contact: BrokerContact,
-    /// Another incarnation has asked for this id since the last sign of life.
+    /// Set if another incarnation has tried to register this id since the last sign of life.
     is_challenged: bool,
-    /// The last incarnation that asked for this id, and whether the registered one was heard since.
+    /// The last other incarnation that tried to register this id, and whether the registered
+    /// incarnation has been heard from since.
     rival: Option<(Uuid, bool)>,
-    /// Until then a new controller waits for the first heartbeat, whatever its probes find.
+    /// Until this time a new controller waits for the first heartbeat and ignores refused probes.
     awaited_until: Option<Instant>,
     last_applied: Offset,
-    /// The last record that moved leaderships away for the broker's shutdown.
+    /// Offset of the last record that moved leaderships away for the broker's shutdown.
     handed_over: Option<Offset>,
 }
 
 impl BrokerSession {
-    /// A broker that waits for a response sends no heartbeat: a slow quorum must not fence it.
+    /// Whether the broker's response is waiting for a commit. The broker sends no heartbeat
+    /// meanwhile, and a slow quorum must not get it fenced.
     fn is_waiting(&self, committed: Option<Offset>) -> bool {
         committed.is_some_and(|end| end < self.response_at)
     }
 
-    /// An address that once answered may be behind a firewall by now. The broker of a voter is not
-    /// waited for, since its end may be the cause of the election.
+    /// Whether to ignore a refused probe: an address that once responded may now be firewalled.
+    /// Voters get no such grace period, since their failure may have caused the election.
     fn is_awaited(&self, now: Instant, is_voter: bool) -> bool {
         !is_voter && self.awaited_until.is_some_and(|until| now < until)
     }
@@ -172,7 +180,8 @@ impl ActiveController {
         }
     }
 
-    /// Ends the registered incarnation for a new one, unless it may still be running.
+    /// Ends the registered incarnation's session to admit a new incarnation. Fails if the
+    /// registered one may still be running.
     pub(super) fn displace(
         &mut self,
         now: Instant,
@@ -189,7 +198,7 @@ impl ActiveController {
         if let BrokerContact::ProbeAt(due) = &mut session.contact {
             *due = now;
         }
-        // After a power cut the old connection seems open. Only a heartbeat proves a second process.
+        // After a power cut the old connection looks open. Only a heartbeat proves a duplicate.
         match session.rival {
             Some((rival, true)) if rival == incarnation => {
                 let text = format!("refused broker {id}: {}", ControlError::DuplicateBroker);
@@ -245,7 +254,8 @@ impl ActiveController {
         Ok(BrokerStanding { is_caught_up, is_fenced, may_shut_down })
     }
 
-    /// False if no directory is left, which Kafka's records cannot express.
+    /// Applies the failed and cordoned directories of a heartbeat. Returns false if all directories
+    /// have failed, which Kafka's records cannot express.
     fn note_directories(&mut self, beat: &BrokerBeat) -> bool {
         let id = beat.broker;
         let known = self.head().brokers[&id].log_directories.iter().cloned();
@@ -270,7 +280,8 @@ impl ActiveController {
         true
     }
 
-    /// Moves a broker's leaderships away. True once all active brokers know the new leaders.
+    /// Moves a broker's leaderships away. Returns true once all active brokers know the new
+    /// leaders.
     fn hand_over(&mut self, id: NodeId) -> bool {
         let image = self.head();
         let broker = &image.brokers[&id];
@@ -286,7 +297,8 @@ impl ActiveController {
         has_begun && active.all(|(_, session)| session.last_applied >= last)
     }
 
-    /// The log is committed up to `end`, and the responses that waited for that leave now.
+    /// Call when the log is committed up to `end`. Renews the sessions whose responses were waiting
+    /// for a commit.
     pub fn committed(&mut self, now: Now, end: Offset) {
         let before = self.committed.replace(end).or(Some(Offset::ZERO));
         for session in self.sessions.values_mut().filter(|it| it.is_waiting(before)) {
@@ -294,7 +306,7 @@ impl ActiveController {
         }
     }
 
-    /// A connection to the controller listener has closed.
+    /// Call when a connection to the controller listener closes.
     pub fn connection_closed(&mut self, now: Now, connection: ConnectionId) {
         for session in self.sessions.values_mut() {
             if session.contact == BrokerContact::Connected(connection) {
@@ -310,7 +322,7 @@ impl ActiveController {
                 continue;
             }
             let addresses = probed_addresses(&self.head.image().brokers[id], &self.settings);
-            // Random, so that a result for an earlier term of office matches nothing.
+            // Random tokens keep late results for an earlier controller term from matching.
             let (first, count) = (self.prng.next_u64() >> 32, addresses.len() as u64);
             self.probes.extend((first..).zip(addresses));
             session.contact = match count {
@@ -345,7 +357,7 @@ impl ActiveController {
             ProbeResult::Refused if !session.is_awaited(now.instant, self.voters.contains(&id)) => {
                 return self.end_session(id, "its listener refuses connections");
             }
-            // A new process binds the port long before it answers.
+            // A restarted process binds the port long before it responds.
             ProbeResult::Silent if session.is_challenged => {
                 return self.end_session(id, "it has restarted");
             }
@@ -364,7 +376,7 @@ impl ActiveController {
                 session.expires = session.expires.max(now.after(timeout / 2));
             }
         }
-        // The broker that was heard last goes last, and so stays eligible to lead.
+        // Fence in order of expiry, so that the broker heard from last stays eligible to lead.
         while let Some((expires, id)) = self.sessions.iter().map(|(id, it)| (it.expires, *id)).min()
             && expires <= now
         {
@@ -378,7 +390,7 @@ impl ActiveController {
             BrokerContact::ProbeAt(due) => due.min(session.expires),
             _ => session.expires,
         });
-        // Regular ticks tell a pause of this process from a quiet time.
+        // Tick regularly, so that a paused process can be distinguished from an idle one.
         Some(due.min()?.min(self.last_tick.after(self.settings.session_timeout / 4)))
     }
 }

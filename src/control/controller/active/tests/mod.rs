@@ -1,4 +1,4 @@
-//! A controller with a log that commits at once, and brokers that are only their requests.
+//! Test bench: a controller whose log commits immediately, and brokers modelled by their requests.
 
 mod random;
 mod scenarios;
@@ -62,7 +62,7 @@ impl ControlBench {
         self.controller.take_batches().iter().for_each(|batch| self.append(batch));
     }
 
-    /// Loses what was not committed.
+    /// Replaces the controller, discarding its uncommitted records.
     fn fail_over(&mut self, bootstrap: &[Vec<u8>]) {
         self.append(&[RecordEncoder::no_op(), RecordEncoder::no_op()]);
         let (end, prng) = (self.committed.applied(), self.controller.prng.fork());
@@ -70,7 +70,7 @@ impl ControlBench {
             ActiveController::new(self.now, &self.committed, end, bootstrap, &self.settings, prng);
     }
 
-    /// Lets time pass in which the `running` brokers send heartbeats.
+    /// Advances the clock while the `running` brokers send heartbeats.
     fn pass(&mut self, seconds: u64, running: &[i32]) {
         for _ in 0..seconds {
             self.now.instant = self.now.instant.after(Duration::from_secs(1));

@@ -26,7 +26,7 @@ struct ControlModel {
     running: BTreeSet<i32>,
     /// The replicas that have every committed record.
     complete: BTreeMap<TopicPartition, BTreeSet<NodeId>>,
-    /// Sent, and delivered late or twice.
+    /// Proposals already sent, which may be delivered late or twice.
     proposals: Vec<(TopicPartition, InSyncProposal)>,
     in_sync_min: usize,
     allows_unclean: bool,
@@ -194,7 +194,7 @@ impl ControlModel {
         Ok(())
     }
 
-    /// The successor starts from a snapshot, which has only a part of the last decision.
+    /// Fails over to a controller whose snapshot holds only a prefix of the last decision.
     fn fail_over(&mut self, broker: i32) -> Checked {
         self.stop(broker);
         let records = self.bench.controller.take_batches().concat();
@@ -209,7 +209,7 @@ impl ControlModel {
         Ok(())
     }
 
-    /// Checks the step from one state of a partition to the next.
+    /// Applies a record and checks each partition's state transition.
     fn replay(&mut self, record: &Vec<u8>) -> Checked {
         let image = Arc::clone(self.bench.committed.image());
         self.bench.append(core::slice::from_ref(record));
@@ -238,7 +238,7 @@ impl ControlModel {
         Ok(())
     }
 
-    /// Checks the state after a decision.
+    /// Commits a decision and checks the invariants of the resulting state.
     fn commit(&mut self) -> Checked {
         for record in self.bench.controller.take_batches().concat() {
             self.replay(&record)?;

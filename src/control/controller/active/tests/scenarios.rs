@@ -1,4 +1,4 @@
-//! One rule of the controller in each test.
+//! Each test covers one rule of the controller.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +26,7 @@ impl ControlBench {
         self.controller.head().partition_named("t", 0).unwrap().0
     }
 
-    /// Replicas, leader, in-sync replicas and eligible leaders.
+    /// Formats the partition as `replicas/leader/in-sync replicas/eligible leaders`.
     fn show(&self, id: TopicPartition) -> String {
         let state = self.state(id);
         let lists = [
@@ -71,7 +71,7 @@ fn a_formatted_cluster_gets_the_supported_part_of_its_features() {
     assert_eq!(pinned[IN_SYNC_MIN_SETTING], "2");
     let mut formatted = Image::new(CLUSTER);
     formatted.features = [(METADATA_VERSION.into(), 14), ("share.version".into(), 1)].into();
-    // The predecessor was deposed inside its bootstrap transaction.
+    // The previous controller lost leadership during its bootstrap transaction.
     bench.append(&[vec![1, 23, 0, 0]]);
     bench.fail_over(&formatted.kafka_records());
     bench.start(1, false);
@@ -138,7 +138,7 @@ fn only_a_refused_probe_or_a_successor_ends_a_session_early() {
     bench.commit();
     bench.fail_over(&[]);
     bench.controller.set_quorum(bench.committed.applied(), &nodes(&[2, 3, 9]));
-    // A heartbeat outdates the probe.
+    // A heartbeat makes the pending probe obsolete.
     bench.beat(3, |_| ());
     bench.answer_probes(|_| ProbeResult::Refused);
     assert_eq!(bench.show(id), "123/3/3/");
@@ -233,7 +233,7 @@ fn a_new_broker_needs_the_inter_broker_listener_and_an_address_of_its_own() {
     assert!(bench.register(&newcomer).unwrap_err().to_string().contains("listener PLAINTEXT"));
     bench.start_as(2, |it| it.endpoints[0].port = 1);
     assert!(bench.problems().contains("brokers 1 and 2 advertise the same address, b:1"));
-    // A broker that an earlier release has admitted keeps starting.
+    // A broker that an earlier release admitted can still register.
     bench.pass(10, &[1]);
     bench.start_as(2, rename);
     assert!(bench.problems().contains("broker 2 may be unable to replicate"));
@@ -338,7 +338,7 @@ fn a_restored_last_replica_does_not_cut_the_others() {
         [1, 2].into_iter().for_each(|id| bench.start(id, true));
         assert_eq!(bench.show(id), "123/-1//");
         assert!(bench.partitions("single").iter().all(|it| it.leader == it.replicas[0]));
-        // The mark is gone at the next start, and the next controller has only the records.
+        // The broker restarts without the restore mark; a new controller has only the records.
         bench.kill(3);
         bench.commit();
         bench.fail_over(&[]);
