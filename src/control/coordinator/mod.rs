@@ -1,5 +1,5 @@
-//! What this broker coordinates for its clients. Each coordinator is a pure state machine for one
-//! partition of an internal topic; `shard/coordinators.rs` hosts them.
+//! The group and transaction coordinators. Each is a pure state machine for one partition of an
+//! internal topic; `shard/coordinators.rs` hosts them.
 
 mod framing;
 pub mod group;
@@ -8,15 +8,15 @@ pub mod transaction;
 
 use crate::types::{ProducerEpoch, ProducerId};
 
-/// The records of one append are at most of this size, whatever the topic allows: what is larger
-/// could not be read back.
+/// Maximum size of one append's records, regardless of the topic's settings. A larger append could
+/// not be read back.
 pub const APPEND_BYTES_MAX: usize = 16 << 20;
 
-/// A request that waits for its answer, named by the host: unique until answered.
+/// The host's id for a request that awaits its response. Unique until the response is sent.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ReplyId(pub u64);
 
-/// An append in flight: ascending, never used again.
+/// Identifies an append in flight. Ids increase and are never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct AppendId(pub u64);
 
@@ -25,18 +25,18 @@ pub struct AppendId(pub u64);
 pub struct CoordinatorRecord {
     /// The key, in Kafka's format.
     pub key: Vec<u8>,
-    /// The value; none for a tombstone.
+    /// The value; `None` for a tombstone.
     pub value: Option<Vec<u8>>,
 }
 
-/// Why a coordinator's records are not in the log and never will be.
+/// The reason why a coordinator's append has failed for good.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AppendFailure {
-    /// There is no room, too few replicas are in sync, or time is up.
+    /// There is no space, too few replicas are in sync, or the append timed out.
     Unavailable,
-    /// The partition is led by another broker now.
+    /// Another broker leads the partition now.
     NotLeader,
-    /// The records do not fit a batch or a segment.
+    /// The records do not fit into a batch or a segment.
     TooLarge,
     /// The partition knows a newer epoch of the transactional producer.
     FencedProducer,
@@ -52,7 +52,7 @@ pub struct TransactionalProducer {
 }
 
 impl TransactionalProducer {
-    /// From the bare numbers of a request or a record.
+    /// Wraps the raw id and epoch from a request or a record.
     pub const fn new(id: i64, epoch: i16) -> Self {
         Self { id: ProducerId::new(id), epoch: ProducerEpoch::new(epoch) }
     }

@@ -1,18 +1,18 @@
-//! RE2's syntax, in which Kafka's clients write patterns, in the syntax of the `regex` crate.
+//! Translates RE2 patterns, which Kafka's clients use, into the syntax of the `regex` crate.
 //!
-//! It is exact for names of topics, which have ASCII letters, digits, `.`, `_` and `-`. One character
-//! stands for all others, so that no Unicode tables are needed.
+//! The translation is exact for topic names, which consist of ASCII letters, digits, `.`, `_` and
+//! `-`. One placeholder represents all other characters, so that no Unicode tables are needed.
 
 use regex::bytes::{Regex, RegexBuilder};
 
-/// Memory of a compiled expression: hundreds of topics, one by one, fit it.
+/// Size limit of a compiled expression. Enough for an alternation of hundreds of topic names.
 const EXPRESSION_BYTES_MAX: usize = 1 << 20;
-/// Stands for each character that no topic's name has.
+/// Placeholder for all characters that cannot occur in a topic name.
 const OTHER: &str = r"\x7F";
-/// `[:^xdigit:]`, the longest name of a class.
+/// Length of `[:^xdigit:]`, the longest named class.
 const CLASS_BYTES_MAX: usize = 11;
 
-/// General categories and scripts that RE2J knows and that have no character of a topic's name.
+/// General categories and scripts that RE2J knows and that contain no character of a topic name.
 const OTHER_PROPERTIES: &str = "C Cc Cf Co Cs Lm Lo Lt M Mc Me Mn Nl No Pe Pf Pi Ps S Sc Sk Sm So \
     Z Zl Zp Zs Arabic Armenian Avestan Balinese Bamum Batak Bengali Bopomofo Brahmi Braille Buginese \
     Buhid Canadian_Aboriginal Carian Cham Cherokee Coptic Cuneiform Cypriot Cyrillic Deseret \
@@ -25,18 +25,19 @@ const OTHER_PROPERTIES: &str = "C Cc Cf Co Cs Lm Lo Lt M Mc Me Mn Nl No Pe Pf Pi
     Tagalog Tagbanwa Tai_Le Tai_Tham Tai_Viet Tamil Telugu Thaana Thai Tibetan Tifinagh Ugaritic \
     Unknown Vai Yi";
 
-/// Compiles an expression that a whole name has to match.
+/// Compiles an expression that must match a whole name.
 ///
 /// # Errors
-/// What is wrong with the expression.
+///
+/// A description of why the expression is invalid.
 pub fn whole(expression: &str) -> Result<Regex, String> {
     let translated = translated(expression)?;
-    // By itself first: a parenthesis must not end the group that is put around it.
+    // Compile it alone first, so that a stray `)` cannot close the wrapping group.
     compile(&translated)?;
     compile(&format!(r"\A(?:{translated})\z"))
 }
 
-/// Names of topics are ASCII, so classes need to know no more.
+/// Compiles without Unicode support, because topic names are ASCII.
 fn compile(expression: &str) -> Result<Regex, String> {
     let mut builder = RegexBuilder::new(expression);
     builder.unicode(false).size_limit(EXPRESSION_BYTES_MAX).build().map_err(|error| {
@@ -46,10 +47,11 @@ fn compile(expression: &str) -> Result<Regex, String> {
     })
 }
 
-/// Translates an expression. What is wrong with it otherwise, the library says when it compiles it.
+/// Translates an expression. Other syntax errors are left for the `regex` crate to report.
 ///
 /// # Errors
-/// What is wrong with a Unicode property.
+///
+/// A Unicode property is unknown or unclosed.
 fn translated(expression: &str) -> Result<String, String> {
     let mut translation = Translation { rest: expression, out: String::new() };
     while !translation.rest.is_empty() {
@@ -89,8 +91,8 @@ impl Translation<'_> {
         Ok(())
     }
 
-    /// RE2's classes are lists of characters, ranges and other classes, without operations on sets. A
-    /// hyphen that begins no range stands for itself.
+    /// Translates a character class. RE2's classes list characters, ranges and named classes, and
+    /// have no set operations. A hyphen that is not part of a range is a literal.
     fn class(&mut self) -> Result<(), String> {
         self.copy(if self.rest.starts_with("[^") { 2 } else { 1 });
         let mut is_first = true;
@@ -111,7 +113,8 @@ impl Translation<'_> {
         Ok(())
     }
 
-    /// A Unicode property such as `\pL` or `\P{Greek}`, if one is next.
+    /// Translates a Unicode property such as `\pL` or `\P{Greek}`. Returns false if none comes
+    /// next.
     fn property(&mut self) -> Result<bool, String> {
         let is_negated = self.rest.starts_with(r"\P");
         let Some(name) = self.rest.strip_prefix(r"\p").or(self.rest.strip_prefix(r"\P")) else {
@@ -130,7 +133,7 @@ impl Translation<'_> {
         Ok(true)
     }
 
-    /// One character, escaped or not, that stands for itself; or another escape as it is.
+    /// Translates one literal character, escaped or not. Other escapes are copied unchanged.
     fn character(&mut self) {
         let Some(escaped) = self.rest.strip_prefix('\\') else { return self.literal() };
         if let Some((code, after)) = numbered(escaped) {
@@ -142,7 +145,7 @@ impl Translation<'_> {
         } else if escaped.starts_with(|letter: char| letter.is_ascii_alphanumeric()) {
             self.copy(2);
         } else if escaped.is_empty() {
-            // The library says what is wrong.
+            // Trailing backslash: let the `regex` crate report the error.
             self.copy(1);
         } else {
             self.rest = escaped;
@@ -160,7 +163,7 @@ impl Translation<'_> {
     }
 }
 
-/// The characters of topics' names that have a Unicode property, as they stand in a class.
+/// The topic name characters that have a Unicode property, in character class syntax.
 fn characters_of(property: &str) -> Option<&'static str> {
     Some(match property {
         "Any" => r"A-Za-z0-9._\-",
@@ -177,7 +180,7 @@ fn characters_of(property: &str) -> Option<&'static str> {
     })
 }
 
-/// The length of a class that has a name and is part of another one, as `[:alpha:]` or `\d`.
+/// If `rest` starts with a named class such as `[:alpha:]` or `\d`, returns its length.
 fn named_class(rest: &str) -> Option<usize> {
     if rest.starts_with("[:") {
         let class = &rest[..rest.floor_char_boundary(CLASS_BYTES_MAX)];
@@ -187,10 +190,11 @@ fn named_class(rest: &str) -> Option<usize> {
     escaped.starts_with(['d', 'D', 's', 'S', 'w', 'W']).then_some(2)
 }
 
-/// A character by its number, octal as in `101` or hexadecimal as in `x41` and `x{41}`, and the rest.
+/// Parses an octal (`101`) or hexadecimal (`x41`, `x{41}`) escape. Returns the code point and the
+/// remaining text.
 fn numbered(escaped: &str) -> Option<(u32, &str)> {
     let octal = escaped.bytes().take(3).take_while(|digit| (b'0'..b'8').contains(digit)).count();
-    // One digit alone refers back to a group, which RE2 does not do.
+    // A single nonzero digit is a backreference, which RE2 does not support.
     if octal > 1 || escaped.starts_with('0') {
         let (digits, after) = escaped.split_at(octal);
         return Some((u32::from_str_radix(digits, 8).ok()?, after));
@@ -205,7 +209,7 @@ fn numbered(escaped: &str) -> Option<(u32, &str)> {
     char::from_u32(code).map(|_| (code, after))
 }
 
-/// Whether a brace begins a number of repetitions; it stands for itself otherwise.
+/// Whether the leading `{` starts a repetition count. Otherwise it is a literal.
 fn is_repetition(rest: &str) -> bool {
     let skip = |text: &str| text.trim_start_matches(|digit: char| digit.is_ascii_digit()).len();
     let counts = &rest[1..];
@@ -221,7 +225,7 @@ mod tests {
     const NAMES: [&str; 12] =
         ["a", "b", "A", "aa", "a.b", "a-b", "a_b", "orders", "ORDERS", "17", "-", "_"];
 
-    /// What RE2J 1.8 matches of the names above.
+    /// The expected values are the `NAMES` that RE2J 1.8 matches.
     #[test]
     fn expressions_match_what_they_match_in_kafka() {
         for (expression, expected) in [

@@ -1,4 +1,5 @@
-//! Appends under way: what becomes true when they are durable, and who waits for that.
+//! In-flight appends: the changes that apply once they are durable, and the requests waiting for
+//! them.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -11,7 +12,7 @@ use super::{
 };
 use crate::types::{Instant, PartitionIndex};
 
-/// An offset that a record commits or forgets.
+/// An offset that a record commits, or deletes if `value` is `None`.
 #[derive(Debug)]
 pub(super) struct OffsetChange {
     pub(super) group: Arc<str>,
@@ -20,7 +21,7 @@ pub(super) struct OffsetChange {
     pub(super) value: Option<Committed>,
 }
 
-/// A member that takes over the lasting name of another in a stable group (KIP-345).
+/// A static member that rejoins a stable group under a new member id (KIP-345).
 #[derive(Debug)]
 pub(super) struct Replacement {
     pub(super) group: Arc<str>,
@@ -31,17 +32,18 @@ pub(super) struct Replacement {
     pub(super) reply: ReplyId,
 }
 
-/// What an append is for.
+/// The operation that caused an append.
 #[derive(Debug)]
 pub(super) enum Purpose {
-    /// Offsets, and groups without any left, that nobody waits for.
+    /// Deletes offsets, and groups that have no offsets left. No request waits for the result.
     Forget {
         groups: Vec<Arc<str>>,
     },
-    /// A group has no members any more. Without the record the last generation would come back
-    /// and its members time out, so a failure is no harm.
+    /// Records that a group has become empty. A failure is harmless: the last generation would be
+    /// reloaded and its members would time out.
     Empty,
-    /// OffsetCommit. Here and below, no `reply` once the time to answer was up.
+    /// `OffsetCommit`. In this and the next variants, `reply` is `None` once the request has timed
+    /// out.
     Commit {
         reply: Option<ReplyId>,
         topics: Vec<CommittedTopic>,
@@ -63,9 +65,9 @@ pub(super) enum Purpose {
         generation: i32,
         assignments: BTreeMap<String, Arc<[u8]>>,
     },
-    /// A static member came back under a new id.
+    /// A static member rejoined under a new member id.
     Replace(Box<Replacement>),
-    /// What members have changed, see `draft.rs`; the group knows who waits.
+    /// Changes made by members (see `draft.rs`). The group tracks the waiting requests.
     Change {
         group: Arc<str>,
     },
@@ -79,7 +81,8 @@ impl Purpose {
         }
     }
 
-    /// The answer for who waits for the append itself, once; none if nobody does.
+    /// Builds the response for the request that waits for this append. Returns `None` if no request
+    /// waits or the response was already taken.
     pub(super) fn answer(
         &mut self,
         result: Result<(), AppendFailure>,
@@ -120,12 +123,12 @@ pub(super) struct Append {
     pub(super) begun: Instant,
 }
 
-/// The appends under way.
+/// The appends in flight.
 #[derive(Debug, Default)]
 pub(super) struct Appends {
     next: u64,
     under_way: BTreeMap<AppendId, Append>,
-    /// Appends before this one have ended, or their time is up.
+    /// All appends with a lower id have completed or timed out.
     late_until: AppendId,
 }
 
@@ -147,13 +150,14 @@ impl Appends {
         self.under_way.get(&id).map(|append| &append.purpose)
     }
 
-    /// When the time of the next append is up.
+    /// When the next append times out.
     pub(super) fn deadline(&self, timeout: Duration) -> Option<Instant> {
         let (_, append) = self.under_way.range(self.late_until..).next()?;
         Some(append.begun.after(timeout))
     }
 
-    /// The next append whose time is up, each once. It stays under way: it may still be durable.
+    /// Returns the next timed-out append, each only once. The append stays in flight, because it
+    /// may still become durable.
     pub(super) fn take_late(&mut self, now: Instant, timeout: Duration) -> Option<&mut Append> {
         let (id, append) = self.under_way.range_mut(self.late_until..).next()?;
         if append.begun.after(timeout) > now {
@@ -169,7 +173,7 @@ impl Appends {
 }
 
 impl AppendFailure {
-    /// What who waits for a commit is told.
+    /// The error code for an offset commit.
     pub(super) fn of_commit(self) -> GroupError {
         match self {
             Self::TooLarge => GroupError::InvalidCommitOffsetSize,
@@ -177,7 +181,7 @@ impl AppendFailure {
         }
     }
 
-    /// What all others are told.
+    /// The error code for all other requests.
     pub(super) fn of_group(self) -> GroupError {
         match self {
             Self::Unavailable => GroupError::CoordinatorNotAvailable,

@@ -1,4 +1,4 @@
-//! What groups know of the cluster.
+//! The cluster metadata that groups depend on.
 
 use core::hash::Hasher as _;
 use std::sync::Arc;
@@ -10,12 +10,13 @@ use crate::metadata::Image;
 #[derive(Clone, Debug)]
 pub(super) struct Cluster {
     pub(super) image: Arc<Image>,
-    /// The index of the image in which topics were last created, or of the first one known.
+    /// Index of the latest image that created a topic, or of the first image seen.
     pub(super) topics_since: u64,
 }
 
 impl Cluster {
-    /// What stands for topics in the record of a group that wants them; 0 if there are none.
+    /// Hashes the ids and partition counts of the topics, for the group's record. Returns 0 if none
+    /// of the topics exists.
     pub(super) fn hash_of<'a>(&self, topics: impl Iterator<Item = &'a String>) -> i64 {
         let mut hasher = XxHash64::with_seed(0);
         let mut is_empty = true;

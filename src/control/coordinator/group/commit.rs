@@ -14,11 +14,11 @@ use super::{
 use crate::planted::{Bug, planted};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
 
-/// What a record of an offset takes beside its names and its note.
+/// Estimated size of an offset record, excluding the group name, topic name and metadata.
 pub(super) const RECORD_BYTES: usize = 64;
 
 impl Group {
-    /// Appends the offsets of a commit that are in order, and answers when they are durable.
+    /// Appends the valid offsets of a commit, and responds when they are durable.
     pub(super) fn commit(
         &mut self,
         turn: &mut Turn<'_>,
@@ -97,8 +97,8 @@ impl Group {
         }
     }
 
-    /// Producers before KIP-447 name no member, and producers know neither of rebalances nor of
-    /// member epochs.
+    /// Validates a `TxnOffsetCommit`. Producers before KIP-447 name no member, and no producer
+    /// handles errors about rebalances or member epochs.
     fn check_transactional_commit(
         &self,
         turn: &Turn<'_>,
@@ -114,7 +114,7 @@ impl Group {
         }
     }
 
-    /// Whether somebody may read offsets; anybody may those of classic groups.
+    /// Checks whether the client may fetch offsets. Classic groups allow any client.
     pub(super) fn check_fetch(
         &self,
         member_id: Option<&str>,
@@ -129,7 +129,7 @@ impl Group {
         }
     }
 
-    /// The committed offsets of the topics named.
+    /// The committed offsets of the requested topics.
     pub(super) fn fetch(&self, topics: Vec<FetchTopic>, require_stable: bool) -> Vec<FetchedTopic> {
         let fetched = topics.into_iter().map(|FetchTopic { name, id, partitions }| {
             let find = |partition| {
@@ -165,7 +165,7 @@ impl Group {
         topics
     }
 
-    /// Appends tombstones for the offsets, and answers when they are durable.
+    /// Appends tombstones for the offsets, and responds when they are durable.
     pub(super) fn delete_offsets(
         &mut self,
         turn: &mut Turn<'_>,
@@ -200,7 +200,7 @@ impl Group {
         turn.append(changes, Vec::new(), Purpose::DeleteOffsets { reply: Some(reply), topics });
     }
 
-    /// The changes that forget offsets. They have to be appended.
+    /// Builds the changes that delete the given offsets. The caller must append them.
     pub(super) fn forget(
         &mut self,
         places: impl IntoIterator<Item = (String, PartitionIndex)>,
@@ -213,7 +213,7 @@ impl Group {
         places.into_iter().map(change).collect()
     }
 
-    /// The changes that forget all offsets, also those whose commits are under way.
+    /// Builds the changes that delete all offsets, including those with a commit in flight.
     pub(super) fn forget_all(&mut self) -> Vec<OffsetChange> {
         let places = self.offsets.places().map(|(topic, index)| (topic.to_owned(), index));
         let places: Vec<_> = places.collect();
@@ -221,8 +221,8 @@ impl Group {
     }
 }
 
-/// About the size of a commit's records. Each repeats the names of group and topic, so a request
-/// may ask for many times its own size.
+/// Estimates the size of a commit's records. Each record repeats the group and topic name, so the
+/// records can be many times larger than the request.
 fn record_bytes(request: &CommitRequest, metadata_max: usize) -> usize {
     let records = request.topics.iter().flat_map(|topic| {
         let kept = topic.partitions.iter().filter(|offset| characters(offset) <= metadata_max);
@@ -231,12 +231,13 @@ fn record_bytes(request: &CommitRequest, metadata_max: usize) -> usize {
     records.map(|bytes| request.group.len() + bytes + RECORD_BYTES).sum()
 }
 
-/// The length of a commit's note as Java counts it, which `offset.metadata.max.bytes` bounds.
+/// Length of a commit's metadata in UTF-16 units, as Kafka measures it for
+/// `offset.metadata.max.bytes`.
 fn characters(offset: &CommitPartition) -> usize {
     offset.metadata.as_ref().map_or(0, |metadata| metadata.encode_utf16().count())
 }
 
-/// Whether two ids can be of one topic; an unknown one can be of any.
+/// Whether two topic ids match. The zero id means unknown and matches any id.
 fn is_same_topic(committed: Uuid, asked: Uuid) -> bool {
     committed == asked || committed == Uuid::ZERO || asked == Uuid::ZERO
 }
@@ -255,7 +256,7 @@ fn unstable(partition: PartitionIndex) -> FetchedPartition {
     FetchedPartition { is_unstable: true, ..fetched(partition, None) }
 }
 
-/// The offsets of a group that does not exist.
+/// The `OffsetFetch` result for a group that does not exist.
 pub(super) fn fetch_nothing(topics: Option<Vec<FetchTopic>>) -> Vec<FetchedTopic> {
     let fetched = topics.into_iter().flatten().map(|FetchTopic { name, id, partitions }| {
         let partitions = partitions.into_iter().map(|partition| fetched(partition, None));
@@ -264,7 +265,7 @@ pub(super) fn fetch_nothing(topics: Option<Vec<FetchTopic>>) -> Vec<FetchedTopic
     fetched.collect()
 }
 
-/// Turns what was to be answered into what has to be, after the append has failed.
+/// Replaces the successful results of a commit with the error of its failed append.
 pub(super) fn fail(topics: &mut [CommittedTopic], failure: AppendFailure) {
     let results = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     for (_, result) in results {

@@ -1,6 +1,7 @@
-//! A group's members go over to the other protocol one by one, while all go on consuming. The first
-//! member of the consumer protocol makes a classic group one of that protocol; when the last one is
-//! gone, the group is classic again. `group.consumer.migration.policy` says what is allowed.
+//! Online conversion between group protocols: members migrate one by one while the group keeps
+//! consuming. A classic group is upgraded when the first consumer protocol member joins, and
+//! downgraded when the last one leaves. `group.consumer.migration.policy` sets which directions are
+//! allowed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,11 +14,12 @@ use super::streams::StreamsGroup;
 use super::turn::Turn;
 use super::{GroupError, GroupState, JoinRequest, Refused, embedded};
 
-/// A member of a classic group as one of the other protocol, and what it has.
+/// A classic member converted to the consumer protocol: its id, subscription and partitions.
 pub(super) type Converted = (Arc<str>, Subscription, Partitions);
 
 impl Group {
-    /// Makes a classic group one of the consumer protocol, for a member that joins with that.
+    /// Converts a classic group to the consumer protocol, because a member joins with that
+    /// protocol.
     pub(super) fn upgrade(
         &mut self,
         turn: &mut Turn<'_>,
@@ -53,8 +55,8 @@ impl Group {
         draft.undo.push(Undo::Kind(Box::new(before)));
     }
 
-    /// Makes a group of the consumer protocol a classic one if only members of that protocol are
-    /// left when some leave; answers whether it does.
+    /// Converts a consumer group to a classic group if only classic members remain without
+    /// `leaving`. Returns true if the group was converted.
     pub(super) fn downgrade_without(
         &mut self,
         turn: &mut Turn<'_>,
@@ -73,9 +75,9 @@ impl Group {
         true
     }
 
-    /// Makes it a classic group if a static member that joins with the classic protocol takes the
-    /// place of the last one that does not speak it: as if that one always had. The member has to
-    /// join the classic group then, and takes over what the other has.
+    /// Converts the group to a classic group if a static member that joins with the classic
+    /// protocol replaces the last consumer protocol member. The caller must then serve the request
+    /// again in the classic group, where the new member takes over the old one's assignment.
     pub(super) fn downgrade_for(
         &mut self,
         turn: &mut Turn<'_>,
@@ -104,7 +106,7 @@ impl Group {
         true
     }
 
-    /// Makes an empty group classic, for a member that joins with that protocol.
+    /// Converts an empty group to a classic group, because a member joins with that protocol.
     pub(super) fn downgrade_empty(&mut self, turn: &mut Turn<'_>, draft: &mut Draft) {
         self.kind.stop_timers(turn);
         let tombstones = self.kind.tombstones(&self.id);
@@ -112,7 +114,7 @@ impl Group {
         self.become_kind(draft, Kind::Classic(ClassicGroup::new(Arc::clone(&self.id))));
     }
 
-    /// Makes an empty classic group a streams group; no other can become one.
+    /// Converts an empty classic group to a streams group. No other group can be converted.
     pub(super) fn become_streams(
         &mut self,
         turn: &mut Turn<'_>,
@@ -146,8 +148,8 @@ impl Group {
         let mut classic = ClassicGroup::new(Arc::clone(&self.id));
         if !members.is_empty() {
             classic.adopt(turn.now, generation, members);
-            // They have to gather, so that somebody leads. Without a leader in its record they have to
-            // after a crash too.
+            // The members must rebalance to elect a leader. The record has no leader, so they also
+            // rebalance after a crash.
             draft.add(classic.record(), None);
             draft.rebalances = true;
         }
@@ -160,10 +162,11 @@ fn may_downgrade(turn: &Turn<'_>, members: usize) -> bool {
     turn.settings.consumer.downgrade && members <= turn.settings.classic.members_max
 }
 
-/// The members of a classic group as those of the other protocol.
+/// Converts the members of a classic group to the consumer protocol.
 ///
 /// # Errors
-/// Why that cannot be.
+///
+/// The reason why the group cannot be upgraded.
 fn converted(classic: &ClassicGroup, turn: &Turn<'_>) -> Result<Vec<Converted>, &'static str> {
     if !turn.settings.consumer.upgrade {
         return Err("online upgrade is disabled");
@@ -186,7 +189,7 @@ fn converted(classic: &ClassicGroup, turn: &Turn<'_>) -> Result<Vec<Converted>, 
             "an unsupported custom assignor is in use. Please refer to the documentation or switch \
              to a default assignor before re-attempting the upgrade",
         )?;
-        // A leader may have assigned something twice.
+        // A leader may have assigned a partition twice.
         has.retain(|partition| taken.insert(*partition));
         let subscription = Subscription {
             instance_id: member.instance_id.clone(),

@@ -1,9 +1,9 @@
-//! Changes of a group's members on their way into the log.
+//! Batches membership changes into appends.
 //!
-//! They are made in memory at once, and their records go into one append. Until that is durable,
-//! answers wait, and whoever asks the group something waits behind them; what has to be changed then
-//! is one append again. So a group has one append under way, and members that come at the same time
-//! cost little more than one. If the log does not take an append, its changes are undone.
+//! Changes are applied in memory immediately, and their records go into one append. Responses are
+//! held until that append is durable. Requests that arrive meanwhile are queued, and their changes
+//! form the next append. A group therefore has one such append in flight, and many simultaneous
+//! members cost little more than one. If an append fails, its changes are undone.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,28 +15,28 @@ use super::{
     AppendFailure, CoordinatorRecord, GroupError, ReplyId, Request, Response, consumer, streams,
 };
 
-/// Bytes of records after which a draft is appended and others wait for the next.
+/// Record bytes at which a draft is full. Further requests wait for the next draft.
 const DRAFT_BYTES: usize = 256 << 10;
 
-/// What takes back a change.
+/// The inverse of a change.
 #[derive(Clone, Debug)]
 pub(super) enum Undo {
     Consumer(consumer::Change),
     Streams(streams::Change),
-    /// The group was of another kind.
+    /// Restores the group as it was before a protocol conversion.
     Kind(Box<Kind>),
 }
 
-/// What members have changed, and are to be told.
+/// Changes that are not yet appended, and the responses that depend on them.
 #[derive(Debug, Default)]
 pub(super) struct Draft {
     records: Vec<CoordinatorRecord>,
     bytes: usize,
     pub(super) undo: Vec<Undo>,
     pub(super) answers: Vec<(ReplyId, Response)>,
-    /// The members have to gather for the classic protocol when this is durable.
+    /// Start a classic rebalance once the draft is durable.
     pub(super) rebalances: bool,
-    /// It converts the group for the first request that waits behind it.
+    /// The draft converts the group's protocol on behalf of the first held request.
     pub(super) converts: bool,
 }
 
@@ -51,27 +51,27 @@ impl Draft {
         self.records.len()
     }
 
-    /// Whether no more should come into the same append.
+    /// Whether further changes should go into the next append.
     pub(super) fn is_full(&self) -> bool {
         self.bytes >= DRAFT_BYTES
     }
 }
 
-/// An append under way, and who waits for it.
+/// A draft whose append is in flight, and the requests that wait for it.
 #[derive(Debug)]
 pub(super) struct Changing {
     pub(super) undo: Vec<Undo>,
     answers: Vec<(ReplyId, Response)>,
     rebalances: bool,
     converts: bool,
-    /// Requests that came meanwhile.
+    /// Requests that arrived during the append.
     held: VecDeque<(Request, ReplyId)>,
-    /// It takes too long: nobody waits for it any more.
+    /// The append has timed out, and all waiting requests have been rejected.
     is_late: bool,
 }
 
 impl Group {
-    /// Does something that may change the members. If it fails, nothing has changed.
+    /// Runs `change`, and rolls back its effects on the group and the draft if it fails.
     pub(super) fn attempt<T, E>(
         &mut self,
         turn: &mut Turn<'_>,
@@ -88,7 +88,7 @@ impl Group {
         result
     }
 
-    /// Takes changes back.
+    /// Rolls back changes, newest first.
     fn take_back(&mut self, turn: &mut Turn<'_>, undo: Vec<Undo>) {
         if undo.is_empty() {
             return;
@@ -96,7 +96,7 @@ impl Group {
         self.kind.stop_timers(turn);
         undo.into_iter().rev().for_each(|undo| self.kind.undo(undo));
         self.kind.start_timers(turn);
-        // A classic group had sent everybody who waited away.
+        // The conversion rejected the classic group's waiting requests, so rebalance.
         if let Kind::Classic(group) = &mut self.kind
             && !group.members.is_empty()
         {
@@ -104,8 +104,8 @@ impl Group {
         }
     }
 
-    /// Appends a draft, or answers at once if nothing has changed; answers the requests that can go
-    /// on at once.
+    /// Appends a draft, or responds immediately if it has no records. Returns the `held` requests
+    /// if they need not wait for an append.
     pub(super) fn submit(
         &mut self,
         turn: &mut Turn<'_>,
@@ -123,20 +123,21 @@ impl Group {
         VecDeque::new()
     }
 
-    /// A draft is durable, or never will be; answers who waited behind it.
+    /// Handles the result of a draft's append. Returns the requests that were held during the
+    /// append.
     pub(super) fn submitted(
         &mut self,
         turn: &mut Turn<'_>,
         result: Result<(), AppendFailure>,
     ) -> VecDeque<(Request, ReplyId)> {
         let mut changing = *self.changing.take().expect("an append ends once");
-        // Served again, the request would cause the same append, and a full log refuses that at once.
+        // Fail the request: a retry would repeat the append, which a full log rejects at once.
         if let (Err(failure), true) = (result, changing.converts)
             && let Some((request, reply)) = changing.held.pop_front()
         {
             changing.answers.push((reply, request.refused(failure.of_group())));
         }
-        // One of several requests may be too large, and the others are not to blame.
+        // If several requests shared an oversized append, let them retry: one may be the cause.
         let is_shared = changing.answers.len() > 1;
         for (reply, response) in changing.answers {
             let response = match result {
@@ -155,7 +156,7 @@ impl Group {
         {
             group.prepare_rebalance(turn);
         } else if changing.is_late {
-            // Heartbeats were refused meanwhile, so that no session was renewed.
+            // Heartbeats were rejected meanwhile, so no session was renewed.
             self.kind.start_timers(turn);
         }
         changing.held
@@ -163,7 +164,7 @@ impl Group {
 }
 
 impl Changing {
-    /// Lets a request wait until the log has taken what is before it, unless that takes too long.
+    /// Queues a request until the append completes, or rejects it if the append has timed out.
     pub(super) fn hold(&mut self, turn: &mut Turn<'_>, request: Request, reply: ReplyId) {
         match self.is_late {
             false => self.held.push_back((request, reply)),
@@ -171,7 +172,8 @@ impl Changing {
         }
     }
 
-    /// Refuses everybody who waits. What becomes durable nevertheless is true from then on.
+    /// Rejects all waiting requests. The changes still take effect if the append becomes durable
+    /// later.
     pub(super) fn refuse(
         &mut self,
         error: GroupError,

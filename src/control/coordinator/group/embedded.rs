@@ -1,4 +1,5 @@
-//! What consumers of the classic protocol put into the opaque bytes of JoinGroup and SyncGroup.
+//! The consumer protocol that classic consumers embed in the opaque bytes of `JoinGroup` and
+//! `SyncGroup`.
 
 use std::collections::BTreeSet;
 
@@ -11,10 +12,10 @@ use crate::protocol::messages::consumer_protocol::{
 use crate::protocol::{Array, DecodeError, Message as _, Writer};
 use crate::types::{CollectTree as _, PartitionIndex, TopicPartition};
 
-/// The newest version; later ones begin as it does.
+/// The newest known version. Later versions start with the same fields.
 const VERSION_MAX: i16 = 3;
 
-/// What a consumer wants and has.
+/// A classic consumer's subscribed topics and owned partitions.
 #[derive(Debug)]
 pub(super) struct Subscription<'a> {
     pub(super) version: i16,
@@ -36,14 +37,14 @@ impl<'a> Subscription<'a> {
         })
     }
 
-    /// What it has, of topics that exist.
+    /// The owned partitions, omitting topics that do not exist.
     pub(super) fn owned(&self, image: &Image) -> Partitions {
         existing(self.owned, image)
     }
 }
 
-/// What a leader has assigned, of topics that exist; none if an assignor of the client's own has
-/// written something beside it.
+/// Decodes a leader's assignment, omitting topics that do not exist. Returns `None` if a custom
+/// assignor has added user data.
 pub(super) fn assigned(
     assignment: &[u8],
     image: &Image,
@@ -66,7 +67,7 @@ fn existing(topics: Array<'_, Named<'_>>, image: &Image) -> Partitions {
     partitions.collect_tree()
 }
 
-/// The assignment of partitions, for a consumer whose metadata has `version`.
+/// Encodes an assignment in the `version` of the consumer's subscription.
 pub(super) fn assignment(partitions: &Partitions, version: i16, image: &Image) -> Vec<u8> {
     let mut topics: Vec<(&str, Vec<i32>)> = Vec::new();
     for TopicPartition { topic, partition } in partitions {

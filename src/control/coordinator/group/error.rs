@@ -1,68 +1,67 @@
-/// Why a group, or a part of a request to it, is refused. Each is the Kafka code of the same name.
+/// Errors for a group request or a part of it. Each maps to the Kafka error code of the same name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum GroupError {
-    /// The partition that holds the groups is still being read.
+    /// The coordinator is still loading its partition.
     CoordinatorLoadInProgress,
     /// The records could not be appended; the same request may succeed later.
     CoordinatorNotAvailable,
     /// Another broker coordinates the group.
     NotCoordinator,
-    /// The group's name is empty where a group has members.
+    /// The group id is empty in a membership request.
     InvalidGroupId,
     GroupIdNotFound,
     /// The group has members.
     NonEmptyGroup,
     /// The group is full (`group.max.size`).
     GroupMaxSizeReached,
-    /// Somebody in the group subscribes to the topic.
+    /// A member of the group subscribes to the topic.
     GroupSubscribedToTopic,
-    /// The group is in another generation.
+    /// The request's generation is not the group's current one.
     IllegalGeneration,
-    /// The member shares no protocol, or not the protocol type, with the group.
+    /// The member's protocol type differs from the group's, or they have no protocol in common.
     InconsistentGroupProtocol,
-    /// The session timeout is out of the limits.
+    /// The session timeout is outside the allowed range.
     InvalidSessionTimeout,
-    /// A member has to join under the id that the response names (KIP-394).
+    /// The member must rejoin with the member id in the response (KIP-394).
     MemberIdRequired,
     UnknownMemberId,
     /// Another member took over the instance id (KIP-345).
     FencedInstanceId,
-    /// The member is in another epoch: it has to give up all it has, and join again.
+    /// The member's epoch is invalid: it must give up its partitions and rejoin.
     FencedMemberEpoch,
-    /// The member commits or fetches offsets in an epoch that is not its own any more.
+    /// The member commits or fetches offsets with an outdated epoch.
     StaleMemberEpoch,
-    /// Another member has the instance id, and has not left.
+    /// The instance id belongs to another member that has not left.
     UnreleasedInstanceId,
-    /// No assignor has that name (`group.consumer.assignors`).
+    /// The assignor is not in `group.consumer.assignors`.
     UnsupportedAssignor,
-    /// The regular expression cannot be understood, or is too large.
+    /// The regular expression is invalid or too large.
     InvalidRegularExpression,
-    /// The topology of a streams group can never work.
+    /// The topology of a streams group is invalid.
     StreamsInvalidTopology,
-    /// The request needs a newer version: the member's protocol is not in this one.
+    /// The request version is too old for the member's group protocol.
     UnsupportedVersion,
-    /// The group rebalances: join again.
+    /// The group is rebalancing: the member must rejoin.
     RebalanceInProgress,
-    /// The text beside an offset is longer than `offset.metadata.max.bytes`.
+    /// An offset's metadata is longer than `offset.metadata.max.bytes`.
     OffsetMetadataTooLarge,
-    /// All the offsets of one commit do not fit a batch.
+    /// The offsets of one commit do not fit into a batch.
     InvalidCommitOffsetSize,
     /// A newer epoch of the transactional producer exists.
     InvalidProducerEpoch,
     /// The group's partition is not part of an open transaction of the producer.
     InvalidTxnState,
-    /// The request contradicts itself or what the group can do.
+    /// The request is inconsistent, or asks for something that the group does not support.
     InvalidRequest,
-    /// The records of the group do not fit a batch; nothing that a client can mend.
+    /// The group's records do not fit into a batch. The client cannot fix this.
     UnknownServerError,
 }
 
-/// A refusal with what a person is told.
+/// An error code with a human-readable message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Refused {
-    /// Why.
     pub error: GroupError,
-    /// The same in words, as Kafka's coordinator says it where it says something.
+    /// The error message, in the wording of Kafka's coordinator if that has one.
     pub message: String,
 }
 

@@ -1,4 +1,4 @@
-//! Offsets are forgotten when nobody can want them any more, then groups without any.
+//! Deletes expired offsets, and then the groups that have none left.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -13,25 +13,26 @@ use super::turn::Turn;
 use super::{CoordinatorRecord, GroupState};
 use crate::types::{PartitionIndex, Timestamp};
 
-/// Offsets looked at, and groups, before others get their turn.
+/// Offsets and groups scanned per turn before yielding to other work.
 const ITEMS_PER_TURN: usize = 1000;
-/// Tombstones of an append: far below what a batch may have, which would refuse them for ever.
+/// Tombstone bytes per append. Far below the batch size limit, because an oversized append would be
+/// rejected on every retry.
 const TOMBSTONE_BYTES: usize = 64 << 10;
 
-/// From when on the retention counts.
+/// The start of an offset's retention period.
 enum Since {
-    /// The group became empty.
+    /// The time at which the group became empty.
     Empty(Timestamp),
     Commit,
 }
 
 impl Group {
-    /// From when on offsets count as unused; none while they are used.
+    /// When the retention period starts. `None` while the group's offsets cannot expire.
     fn unused_since(&self) -> Option<Since> {
         let Kind::Classic(group) = &self.kind else { return Some(Since::Commit) };
         match (group.state, &group.protocol_type) {
             (_, None) => Some(Since::Commit),
-            // Records of version 0 and 1 do not say when.
+            // Records of versions 0 and 1 have no state timestamp.
             (GroupState::Empty, _) => {
                 Some(group.state_timestamp.map_or(Since::Commit, Since::Empty))
             }
@@ -42,7 +43,7 @@ impl Group {
         }
     }
 
-    /// The offsets to forget at present, and whether that are all.
+    /// Returns the expired offsets, and whether they are all of the group's offsets.
     fn expired(
         &self,
         now: Timestamp,
@@ -75,7 +76,7 @@ impl Group {
     }
 }
 
-/// Tombstones to be appended, in as many appends as their size needs.
+/// Collects tombstones and splits them into appends of bounded size.
 #[derive(Debug, Default)]
 pub(super) struct Tombstones {
     changes: Vec<OffsetChange>,
@@ -85,7 +86,7 @@ pub(super) struct Tombstones {
 }
 
 impl Tombstones {
-    /// Forgets offsets of a group.
+    /// Adds tombstones for offsets.
     pub(super) fn offsets(&mut self, turn: &mut Turn<'_>, changes: Vec<OffsetChange>) {
         for change in changes {
             self.bytes += change.group.len() + change.topic.len() + RECORD_BYTES;
@@ -94,7 +95,7 @@ impl Tombstones {
         }
     }
 
-    /// Forgets a group, of which nothing else is left.
+    /// Adds the tombstones of a group that has no offsets left.
     fn group(&mut self, turn: &mut Turn<'_>, group: &mut Group) {
         group.deleting = true;
         self.bytes += group.id.len() + RECORD_BYTES;
@@ -116,15 +117,15 @@ impl Tombstones {
         }
     }
 
-    /// What is left to be appended, of offsets alone.
+    /// Returns the offset tombstones that are not yet appended. No group may have been added.
     pub(super) fn into_changes(self) -> Vec<OffsetChange> {
         assert!(self.groups.is_empty(), "only offsets were forgotten");
         self.changes
     }
 }
 
-/// Forgets what is over, beginning behind the group `after`. Returns where to go on; none if all
-/// groups have been looked at.
+/// Deletes expired offsets and groups, starting after the group `after`. Returns the group to
+/// resume after, or `None` if the scan is complete.
 pub(super) fn expire(
     groups: &mut BTreeMap<Arc<str>, Group>,
     turn: &mut Turn<'_>,
@@ -153,7 +154,7 @@ pub(super) fn expire(
     next
 }
 
-/// Forgets the offsets that `places` names of each group.
+/// Deletes from each group the offsets that `places` selects.
 pub(super) fn forget(
     groups: &mut BTreeMap<Arc<str>, Group>,
     turn: &mut Turn<'_>,

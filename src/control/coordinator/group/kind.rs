@@ -1,4 +1,4 @@
-//! A group: committed offsets, and members that speak one of three protocols.
+//! A group: its committed offsets, and its members in one of three protocols.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use super::streams::{self, STREAMS, StreamsGroup};
 use super::turn::Turn;
 use super::{CoordinatorRecord, GroupState, ListedGroup};
 
-/// The protocol that a group's members speak. A group without members is of the kind of its last
-/// ones; one that only has offsets is classic.
+/// A group's protocol and membership state. An empty group keeps the protocol of its last members.
+/// A group that only has offsets is classic.
 #[derive(Clone, Debug)]
 pub(super) enum Kind {
     Classic(ClassicGroup),
@@ -25,12 +25,13 @@ pub(super) struct Group {
     pub(super) id: Arc<str>,
     pub(super) offsets: Offsets,
     pub(super) kind: Kind,
-    /// Changes of members under way, but for those that the classic protocol makes by itself.
+    /// The membership changes being appended. The classic protocol's own appends are not tracked
+    /// here.
     pub(super) changing: Option<Box<Changing>>,
-    /// The records that forget the group are under way.
+    /// The group's tombstones are being appended.
     pub(super) deleting: bool,
-    /// Offsets were committed. As in Kafka the group exists from then on, until it is deleted or the
-    /// search for expired offsets finds none, also when its last offset is deleted.
+    /// Offsets have been committed. As in Kafka, the group then exists even after its last offset
+    /// is deleted, until the group is deleted or the expiration scan finds it without offsets.
     pub(super) committed: bool,
 }
 
@@ -46,12 +47,12 @@ impl Group {
         }
     }
 
-    /// The group's record is gone. Offsets that are still there make a group of their own.
+    /// Call after the group's record is deleted. The group lives on only if it still has offsets.
     pub(super) fn forgotten(&mut self) {
         self.committed = self.offsets.any_durable();
     }
 
-    /// The group if its members speak the classic protocol.
+    /// The membership state, if this is a classic group.
     pub(super) fn classic(&mut self) -> Option<&mut ClassicGroup> {
         match &mut self.kind {
             Kind::Classic(group) => Some(group),
@@ -59,12 +60,12 @@ impl Group {
         }
     }
 
-    /// Whether anybody but its own requests under way may know of the group.
+    /// Whether clients can see the group. A group that only has changes in flight is hidden.
     pub(super) fn is_visible(&self) -> bool {
         self.committed || self.shown_kind().exists()
     }
 
-    /// Whether nothing would be lost without the group, and nothing is under way for it.
+    /// Whether the group can be dropped from memory: it has no state and nothing in flight.
     pub(super) fn is_vacant(&self) -> bool {
         let is_busy = match &self.kind {
             Kind::Classic(group) => group.held.is_some(),
@@ -78,7 +79,7 @@ impl Group {
             && !self.kind.exists()
     }
 
-    /// The members as the log has them.
+    /// The membership state without the changes that are still being appended.
     pub(super) fn shown_kind(&self) -> Cow<'_, Kind> {
         let Some(changing) = &self.changing else { return Cow::Borrowed(&self.kind) };
         let mut kind = self.kind.clone();
@@ -99,7 +100,7 @@ impl Group {
 }
 
 impl Kind {
-    /// Whether it is more than a name for offsets.
+    /// Whether the group has state of its own, as opposed to only committed offsets.
     pub(super) fn exists(&self) -> bool {
         match self {
             Self::Classic(group) => group.exists(),
@@ -108,7 +109,7 @@ impl Kind {
         }
     }
 
-    /// Whether nobody is in the group, or about to join it.
+    /// Whether the group has neither members nor pending member ids.
     pub(super) fn is_unused(&self) -> bool {
         match self {
             Self::Classic(group) => group.state == GroupState::Empty && group.pending.is_empty(),
@@ -133,7 +134,8 @@ impl Kind {
         }
     }
 
-    /// Whether a member subscribes to the topic; yes if that cannot be known of consumers.
+    /// Whether any member subscribes to the topic. True if the members are consumers whose
+    /// subscriptions are unknown.
     pub(super) fn is_subscribed(&self, topic: &str) -> bool {
         match self {
             Self::Classic(group) => group.is_subscribed(topic),
@@ -142,7 +144,7 @@ impl Kind {
         }
     }
 
-    /// The records that forget a group without members.
+    /// The tombstones that delete the group.
     pub(super) fn tombstones(&self, id: &str) -> Vec<CoordinatorRecord> {
         match self {
             Self::Classic(_) => vec![classic::group_tombstone(id)],
@@ -151,7 +153,7 @@ impl Kind {
         }
     }
 
-    /// The sessions of all members begin anew.
+    /// Restarts the session timers of all members.
     pub(super) fn start_timers(&self, turn: &mut Turn<'_>) {
         match self {
             Self::Classic(group) => group.start_timers(turn),
@@ -160,7 +162,7 @@ impl Kind {
         }
     }
 
-    /// Nothing becomes due for members any more.
+    /// Cancels all timers of the group.
     pub(super) fn stop_timers(&mut self, turn: &mut Turn<'_>) {
         match self {
             Self::Classic(group) => group.stop_timers(turn),
@@ -169,10 +171,10 @@ impl Kind {
         }
     }
 
-    /// Becomes what the record of a classic group says, or its tombstone.
+    /// Replays a classic group's record, or its tombstone if `value` is `None`.
     pub(super) fn replay_classic(&mut self, id: &Arc<str>, value: Option<RecordedGroup>) {
         match (value, &self) {
-            // Whatever the group is by now, its later records say.
+            // The group has been converted: a classic tombstone does not affect it.
             (None, Self::Consumer(_) | Self::Streams(_)) => {}
             (value, _) => {
                 let mut group = ClassicGroup::new(Arc::clone(id));
@@ -182,7 +184,7 @@ impl Kind {
         }
     }
 
-    /// Takes over what a record of the consumer protocol says.
+    /// Replays a record of a consumer group.
     pub(super) fn replay_consumer(&mut self, id: &Arc<str>, change: consumer::Change) {
         if !matches!(self, Self::Consumer(_)) {
             if change.is_tombstone() {
@@ -193,7 +195,7 @@ impl Kind {
         self.undo(Undo::Consumer(change));
     }
 
-    /// The same of a streams group.
+    /// Replays a record of a streams group.
     pub(super) fn replay_streams(&mut self, id: &Arc<str>, change: streams::Change) {
         if !matches!(self, Self::Streams(_)) {
             if change.is_tombstone() {

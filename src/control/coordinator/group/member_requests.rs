@@ -1,4 +1,4 @@
-//! What members ask their group, of either protocol.
+//! Dispatches the requests of group members, for all protocols.
 
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
@@ -18,8 +18,8 @@ use super::{
 use crate::types::Now;
 
 impl Groups {
-    /// Serves a request of a member. Groups of the consumer protocol, and those that become one, take
-    /// it with all others that come before the log has taken it.
+    /// Serves a member's request. While the group's changes are being appended, requests are queued
+    /// and then served together in one draft.
     pub(super) fn serve_member(
         &mut self,
         now: Now,
@@ -98,7 +98,7 @@ impl Groups {
         }
     }
 
-    /// What members have changed is durable, or never will be.
+    /// Handles the append result of a group's draft, then serves the held requests.
     pub(super) fn members_changed(
         &mut self,
         now: Now,
@@ -112,7 +112,7 @@ impl Groups {
         self.serve_members(now, id, held, out);
     }
 
-    /// Serves a member of a group of the classic protocol, or of one that does not exist.
+    /// Serves a member's request to a classic or nonexistent group.
     pub(super) fn serve_classic(
         &mut self,
         now: Now,
@@ -187,8 +187,9 @@ impl Groups {
 }
 
 impl Group {
-    /// Answers a member; the answer counts when the draft is durable. None if the group speaks the
-    /// classic protocol, or will when the draft is durable, and the request has to come again.
+    /// Builds the response to a member's request, to be sent once the draft is durable. Returns
+    /// `None` if the group is classic, or is converted to classic by the draft; the caller must
+    /// then serve the request again.
     fn answer_member(
         &mut self,
         turn: &mut Turn<'_>,
@@ -241,7 +242,7 @@ impl Group {
         }
     }
 
-    /// Does what is due for members of the consumer protocol.
+    /// Handles an expired timer of a consumer group.
     pub(super) fn consumer_due(&mut self, turn: &mut Turn<'_>, timer: &Timer) {
         let Kind::Consumer(consumer) = &mut self.kind else { return };
         let mut draft = Draft::default();
@@ -259,7 +260,7 @@ impl Group {
         draft: &mut Draft,
         request: &ConsumerHeartbeatRequest,
     ) -> Result<ConsumerHeartbeat, Refused> {
-        // Before anything changes: who is refused must not make a classic group gather.
+        // Validate before converting: a rejected request must not make a classic group rebalance.
         let consumer = match &self.kind {
             Kind::Consumer(consumer) => Some(consumer),
             Kind::Classic(_) | Kind::Streams(_) => None,
@@ -319,7 +320,7 @@ impl Group {
         }
     }
 
-    /// Does what is due for a streams group or one of its members.
+    /// Handles an expired timer of a streams group.
     pub(super) fn streams_due(&mut self, turn: &mut Turn<'_>, timer: &Timer) {
         let Kind::Streams(streams) = &mut self.kind else { return };
         let mut draft = Draft::default();
@@ -330,7 +331,7 @@ impl Group {
         self.submit(turn, draft, VecDeque::new());
     }
 
-    /// Takes members out of a group of the consumer protocol, which may be classic without them.
+    /// Removes members from a consumer group, and downgrades it if only classic members remain.
     fn expel(&mut self, turn: &mut Turn<'_>, draft: &mut Draft, ids: &BTreeSet<Arc<str>>) {
         if ids.is_empty() || self.downgrade_without(turn, draft, ids) {
             return;
@@ -340,7 +341,7 @@ impl Group {
         }
     }
 
-    /// LeaveGroup in a group of the consumer protocol.
+    /// Handles `LeaveGroup` for a consumer group.
     fn leave_consumer(
         &mut self,
         turn: &mut Turn<'_>,
@@ -360,7 +361,7 @@ impl Group {
     }
 }
 
-/// What somebody is told who asks a streams group in words of the classic protocol.
+/// The error response to a classic protocol request for a streams group.
 fn refuse_classic(request: &Request) -> Response {
     match request {
         Request::Join(_) => {
@@ -381,7 +382,7 @@ fn unknown_members(request: &LeaveRequest) -> Vec<Left> {
     unknown.collect()
 }
 
-/// What is wrong when the group of a member is not there.
+/// The error for a member's request to a group that does not exist.
 fn missing_member(group: &str) -> GroupError {
     match group {
         "" => GroupError::InvalidGroupId,

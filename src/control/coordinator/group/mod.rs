@@ -1,11 +1,10 @@
 //! The groups of one partition of `__consumer_offsets`: members, assignments and committed offsets.
-//! A pure state machine: requests, finished appends, metadata and time go in, answers and records to
-//! append come out. The members of a group speak one of three protocols, see `classic`, `consumer` and
-//! `streams`.
+//! A pure state machine: its inputs are requests, append results, metadata and time; its outputs
+//! are responses and records to append. Each group uses one of three protocols: see `classic`,
+//! `consumer` and `streams`.
 //!
-//! What was answered is durable, what is shown is durable: commits, assignments and replaced
-//! members become visible in [`Groups::appended`], not before. Replaying the records gives the
-//! same groups again.
+//! Clients see only durable state: commits, assignments and replaced members become visible in
+//! [`Groups::appended`], not before. Replaying the records restores the same groups.
 
 mod append;
 mod classic;
@@ -74,36 +73,34 @@ use crate::prng::Prng;
 use crate::protocol::DecodeError;
 use crate::types::{Instant, Now, Uuid};
 
-/// What is left to do is to go on as soon as others have had their turn.
+/// Timer delay that resumes unfinished work in the next turn, after other work has run.
 const NEXT_TURN: Duration = Duration::from_nanos(1);
-/// Timers that fire in one turn before others get theirs.
+/// Maximum timers fired per turn before yielding to other work.
 const TIMERS_PER_TURN: usize = 1000;
 
-/// What a group wants done.
+/// An action that the host must perform.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// Answer a request. Each is answered once.
+    /// Send a response. Each request gets exactly one.
     Respond {
-        /// The request.
         reply: ReplyId,
-        /// The answer.
         response: Response,
     },
-    /// Append records as one batch, and report by [`Groups::appended`] when that is durable.
+    /// Append the records as one batch, and report the result to [`Groups::appended`].
     /// [`Groups::producer_of`] says whether the batch is transactional.
     Append {
         id: AppendId,
-        /// The records, at least one.
+        /// Never empty.
         records: Vec<CoordinatorRecord>,
     },
 }
 
 /// The groups of one partition of `__consumer_offsets`.
 ///
-/// Its life: [`Groups::new`], [`Groups::replay`] for each record of the partition,
-/// [`Groups::loaded`]; then requests, appends and ticks; at the end [`Groups::unload`]. Until it is
-/// loaded, requests are answered with [`GroupError::CoordinatorLoadInProgress`], except heartbeats,
-/// which are fine: members shall not leave for a moment's reading.
+/// Call [`Groups::new`], then [`Groups::replay`] for each record of the partition, then
+/// [`Groups::loaded`]. Requests, append results and ticks follow, and finally [`Groups::unload`].
+/// During loading, requests fail with [`GroupError::CoordinatorLoadInProgress`]. Classic heartbeats
+/// succeed, so that a short load does not make members leave.
 #[derive(Debug)]
 pub struct Groups {
     settings: Settings,
@@ -114,12 +111,12 @@ pub struct Groups {
     timers: Timers,
     appends: Appends,
     pending: PendingIndex,
-    /// The last group that the running search for expired offsets has looked at.
+    /// The last group visited by the expiration scan in progress.
     expired_until: Option<Arc<str>>,
 }
 
 impl Groups {
-    /// No groups yet. Member ids come from `prng`.
+    /// Creates a coordinator without groups. `prng` generates member ids.
     pub fn new(settings: Settings, image: Arc<Image>, prng: Prng) -> Self {
         let topics_since = image.at.index;
         Self {
@@ -135,14 +132,16 @@ impl Groups {
         }
     }
 
-    /// Takes a record that the partition holds, in the order of the log. Records of kinds that are
-    /// not known here are passed over, as a tombstone of what is not there.
+    /// Replays a record of the partition; call in log order. Ignores unknown record types and
+    /// tombstones of keys that do not exist.
     ///
     /// # Errors
-    /// When the record is damaged. Nothing has changed then; Kafka's broker logs it and goes on.
+    ///
+    /// The record is damaged. No state changes then; Kafka's broker logs the error and continues.
     ///
     /// # Panics
-    /// When the groups are loaded already.
+    ///
+    /// If the groups are already loaded.
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), DecodeError> {
         assert!(!self.is_loaded, "records are replayed first");
         match records::decode(key, value)? {
@@ -173,7 +172,7 @@ impl Groups {
         Ok(())
     }
 
-    /// A record of a group's members was replayed: it may have been the last that spoke of them.
+    /// Cleans up after replaying a membership record, which may have deleted the group.
     fn members_replayed(&mut self, id: &Arc<str>) {
         let group = self.group(id);
         if !group.kind.exists() {
@@ -186,8 +185,7 @@ impl Groups {
         self.groups.entry(Arc::clone(id)).or_insert_with(|| Group::new(Arc::clone(id)))
     }
 
-    /// All of the partition has been replayed: requests are served from now on, and the sessions
-    /// of all members begin anew.
+    /// Ends the replay: starts serving requests, and restarts the sessions of all members.
     pub fn loaded(&mut self, now: Now, out: &mut Vec<Effect>) {
         self.is_loaded = true;
         let (groups, mut turn) = self.split(now, out);
@@ -203,10 +201,11 @@ impl Groups {
         turn.set_timer(Timer::Expiration, interval);
     }
 
-    /// Serves a request. It is answered at once, or later by whatever call completes it.
+    /// Serves a request. The response is emitted now, or by the later call that completes the
+    /// request.
     ///
-    /// The caller has checked that the topics of commits exist, and found their names where the
-    /// client sent ids.
+    /// The caller must have checked that the topics of a commit exist, and resolved topic ids to
+    /// names.
     pub fn handle(&mut self, now: Now, request: Request, reply: ReplyId, out: &mut Vec<Effect>) {
         if self.is_loaded {
             return self.serve(now, request, reply, out);
@@ -218,11 +217,12 @@ impl Groups {
         out.push(Effect::Respond { reply, response });
     }
 
-    /// An append is durable, or will never be.
+    /// Reports that an append is durable or has failed.
     ///
     /// # Panics
-    /// When there is no such append, or one before it has neither succeeded nor failed while this
-    /// one succeeded: the log is durable in its order. A failure may come early.
+    ///
+    /// If the append is unknown, or if it succeeded while an earlier one is still in flight.
+    /// Successes must be reported in log order; a failure may be reported early.
     pub fn appended(
         &mut self,
         now: Now,
@@ -243,8 +243,8 @@ impl Groups {
         self.finish(now, purpose, result, out);
     }
 
-    /// The cluster has changed; `topics_created` says whether there are new topics. Members learn of
-    /// it by their next heartbeats.
+    /// Installs a new image; `topics_created` says whether it has new topics. Groups react to it on
+    /// their members' next heartbeats.
     pub fn metadata_changed(&mut self, image: &Arc<Image>, topics_created: bool) {
         self.cluster.image = Arc::clone(image);
         if topics_created {
@@ -252,15 +252,16 @@ impl Groups {
         }
     }
 
-    /// Settings have changed.
+    /// Replaces the settings.
     pub fn configure(&mut self, settings: Settings) {
         self.settings = settings;
     }
 
-    /// Topics were deleted from the cluster: their offsets are forgotten.
+    /// Deletes the offsets of deleted topics.
     ///
     /// # Panics
-    /// When the groups are not loaded.
+    ///
+    /// If the groups are not loaded.
     pub fn topics_deleted(&mut self, now: Now, names: &[&str], out: &mut Vec<Effect>) {
         assert!(self.is_loaded, "what is not read yet cannot be forgotten");
         let (groups, mut turn) = self.split(now, out);
@@ -269,12 +270,13 @@ impl Groups {
         });
     }
 
-    /// Forgets the offsets of topics that do not exist: a broker may have ended after a topic was
-    /// deleted and before its offsets were. `exists` is asked for a name, and the id under which
-    /// the offset was committed, zero where it was not known.
+    /// Deletes the offsets of topics that no longer exist: a broker may have stopped between
+    /// deleting a topic and deleting its offsets. `exists` receives the topic name and the topic id
+    /// of the commit (zero if unknown).
     ///
     /// # Panics
-    /// When the groups are not loaded.
+    ///
+    /// If the groups are not loaded.
     pub fn forget_missing_topics(
         &mut self,
         now: Now,
@@ -290,29 +292,29 @@ impl Groups {
         });
     }
 
-    /// When to call [`Groups::tick`]; none if there is nothing to wait for.
+    /// When to call [`Groups::tick`] next; `None` if no timer is set.
     pub fn deadline(&self) -> Option<Instant> {
         let late = self.appends.deadline(self.settings.offsets.commit_timeout);
         [self.timers.next(), late].into_iter().flatten().min()
     }
 
-    /// Does what is due: sessions end, rebalances complete, offsets expire, and who waits too long
-    /// for an append is told so. When much is due, some is left and the deadline has passed
-    /// already.
+    /// Expires sessions and offsets, completes rebalances, and fails requests whose append has
+    /// timed out. The work per call is bounded; if some remains, the next deadline is already in
+    /// the past.
     pub fn tick(&mut self, now: Now, out: &mut Vec<Effect>) {
         self.answer_late(now, out);
         for _ in 0..TIMERS_PER_TURN {
             let Some(timer) = self.timers.take_due(now.instant) else { return };
             self.fire(now, &timer, out);
-            // Each matches names for up to a millisecond, and others want to be served between them.
+            // A resolve step can take a millisecond, so yield to other work after each.
             if matches!(timer, Timer::Resolve(_)) {
                 return;
             }
         }
     }
 
-    /// Another broker takes over, or this one stops: answers everybody who waits with
-    /// [`GroupError::NotCoordinator`]. Appends under way need no report any more.
+    /// Call when another broker takes over or this one stops. Responds to all waiting requests with
+    /// [`GroupError::NotCoordinator`]. Appends in flight need not be reported any more.
     pub fn unload(self, out: &mut Vec<Effect>) {
         serve::refuse_waiting(self.groups, self.appends, GroupError::NotCoordinator, out);
     }

@@ -1,21 +1,20 @@
-//! The committed offsets of one group: what is durable, what is pending in open transactions, and
-//! how many writes are in flight. Of several commits of a partition, the last in the log wins.
+//! The committed offsets of one group: durable values, values pending in open transactions, and the
+//! number of writes in flight. If a partition has several commits, the last in the log wins.
 
 use std::collections::BTreeMap;
 
 use crate::planted::{Bug, planted};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, Uuid};
 
-/// A committed offset.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Committed {
     pub(super) offset: Offset,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) metadata: String,
     pub(super) commit_timestamp: Timestamp,
-    /// When to forget it, if a client of old said so.
+    /// Explicit expiry time, which only old clients set.
     pub(super) expire_timestamp: Option<Timestamp>,
-    /// The topic's id, zero where it was not known.
+    /// Zero if the topic's id was unknown.
     pub(super) topic_id: Uuid,
 }
 
@@ -23,14 +22,14 @@ pub(super) struct Committed {
 #[derive(Debug)]
 struct PendingOffset {
     producer: ProducerId,
-    /// None once a later record of the log has taken effect.
+    /// `None` once a later record in the log has superseded this commit.
     value: Option<Committed>,
 }
 
 #[derive(Debug, Default)]
 struct Slot {
     durable: Option<Committed>,
-    /// In the order of the log, at most one for each producer.
+    /// In log order, at most one per producer.
     pending: Vec<PendingOffset>,
     writes: usize,
     /// How many of `writes` are transactional.
@@ -38,7 +37,8 @@ struct Slot {
 }
 
 impl Slot {
-    /// Shows `value`, whose record follows those of the first `older` pending offsets.
+    /// Makes `value` the visible offset. It supersedes the first `older` pending offsets, which
+    /// precede it in the log.
     fn show(&mut self, value: Committed, older: usize) {
         self.durable = Some(value);
         if !planted(Bug::OlderCommitWins) {
@@ -54,7 +54,7 @@ pub(super) struct Offsets {
 }
 
 impl Offsets {
-    /// Whether nothing is committed and nothing under way.
+    /// Whether no offset is committed, pending or being written.
     pub(super) fn is_empty(&self) -> bool {
         self.topics.is_empty()
     }
@@ -68,7 +68,7 @@ impl Offsets {
         self.find(topic, partition)?.durable.as_ref()
     }
 
-    /// Whether there is something to forget, now or when what is under way has ended.
+    /// Whether the partition has an offset that is committed, pending or being written.
     pub(super) fn may_hold(&self, topic: &str, partition: PartitionIndex) -> bool {
         self.topics.get(topic).is_some_and(|partitions| partitions.contains_key(&partition))
     }
@@ -84,14 +84,14 @@ impl Offsets {
         slot.is_some_and(|slot| slot.transactional_writes > 0 || !slot.pending.is_empty())
     }
 
-    /// Every place that holds an offset, or will when what is under way has ended.
+    /// Every partition with an offset that is committed, pending or being written.
     pub(super) fn places(&self) -> impl Iterator<Item = (&str, PartitionIndex)> {
         self.topics.iter().flat_map(|(topic, partitions)| {
             partitions.keys().map(move |partition| (topic.as_str(), *partition))
         })
     }
 
-    /// The same of one topic.
+    /// Like [`Self::places`], for one topic.
     pub(super) fn places_of(&self, topic: &str) -> Vec<(String, PartitionIndex)> {
         let partitions = self.topics.get(topic).into_iter().flat_map(BTreeMap::keys);
         partitions.map(|partition| (topic.to_owned(), *partition)).collect()
@@ -115,14 +115,14 @@ impl Offsets {
         })
     }
 
-    /// A write has been asked for.
+    /// Registers a write in flight.
     pub(super) fn begin(&mut self, topic: &str, partition: PartitionIndex, transactional: bool) {
         let slot = self.slot(topic, partition);
         slot.writes += 1;
         slot.transactional_writes += usize::from(transactional);
     }
 
-    /// A write has succeeded or failed.
+    /// Unregisters a write that has succeeded or failed.
     pub(super) fn end(&mut self, topic: &str, partition: PartitionIndex, transactional: bool) {
         let slot = self.slot(topic, partition);
         slot.writes = slot.writes.checked_sub(1).expect("the write was begun");
@@ -130,7 +130,7 @@ impl Offsets {
         self.drop_if_empty(topic, partition);
     }
 
-    /// Applies a record outside of transactions. A tombstone removes pending offsets too.
+    /// Applies a non-transactional record. A tombstone also removes pending offsets.
     pub(super) fn set(&mut self, topic: &str, partition: PartitionIndex, value: Option<Committed>) {
         let slot = self.slot(topic, partition);
         match value {
@@ -156,7 +156,7 @@ impl Offsets {
         pending.push(PendingOffset { producer, value: Some(value) });
     }
 
-    /// Applies the marker of `producer`.
+    /// Applies the commit or abort marker of `producer`.
     pub(super) fn end_transaction(
         &mut self,
         topic: &str,

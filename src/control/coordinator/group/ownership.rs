@@ -1,26 +1,27 @@
-//! The way of one member from what it has to what it is to have: it gives up first, and gets what
-//! others have given up. Consumers have partitions, members of streams groups tasks.
+//! Reconciles a member's current assignment with its target. The member first revokes the items
+//! that it must give up, then receives the items that other members have released. Items are
+//! partitions in consumer groups and tasks in streams groups.
 
 use crate::types::CollectTree as _;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a member has, each with the epoch in which it got it.
+/// A member's items, each with the epoch in which it was assigned.
 pub(super) type Owned<T> = BTreeMap<T, i32>;
 
-/// What a member waits for.
+/// A member's reconciliation state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum MemberState {
-    /// For nothing: it has what it is to have.
+    /// The member owns its target assignment.
     #[default]
     Stable,
-    /// It has to give something up before it comes into the next epoch.
+    /// The member must revoke items before it advances to the next epoch.
     Revoking,
-    /// Others have to give up what it is to have.
+    /// The member waits for other members to release items of its target.
     Waiting,
 }
 
 impl MemberState {
-    /// The number in records. Kafka calls them stable, unrevoked, unreleased.
+    /// The state's code in records. Kafka names the states stable, unrevoked and unreleased.
     pub(super) fn number(self) -> i8 {
         match self {
             Self::Stable => 0,
@@ -38,15 +39,16 @@ impl MemberState {
     }
 }
 
-/// What a member has.
+/// A member's current assignment and epoch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Ownership<T> {
     pub(super) epoch: i32,
-    /// The epoch before the last step: the answer that named the present one may have been lost.
+    /// The epoch before the last step. Kept because the response with the current epoch may have
+    /// been lost.
     pub(super) previous_epoch: i32,
     pub(super) state: MemberState,
     pub(super) assigned: Owned<T>,
-    /// What it was told to give up and may still use.
+    /// Items that the member was asked to revoke and may still be using.
     pub(super) revoking: Owned<T>,
 }
 
@@ -62,22 +64,22 @@ impl<T> Default for Ownership<T> {
     }
 }
 
-/// What a member's next step depends on.
+/// The inputs of a member's next reconciliation step.
 pub(super) struct Step<'a, T> {
     pub(super) target_epoch: i32,
     pub(super) target: &'a BTreeSet<T>,
-    /// Whether the member wants it.
+    /// Whether the member subscribes to an item.
     pub(super) wants: &'a dyn Fn(&T) -> bool,
-    /// Whether it wants other things since this heartbeat.
+    /// Set if this heartbeat changed the member's subscription.
     pub(super) changed: bool,
-    /// What the member says it has; none where it says nothing.
+    /// The items that the member reports as owned; `None` if the heartbeat omits them.
     pub(super) reported: Option<&'a BTreeSet<T>>,
-    /// Whether nobody else has it.
+    /// Whether an item has no other owner.
     pub(super) is_free: &'a dyn Fn(&T) -> bool,
 }
 
 impl<T: Ord> Step<'_, T> {
-    /// Whether the member may still use some of this.
+    /// Whether the member may still be using any of `owned`.
     fn still_has(&self, owned: &Owned<T>) -> bool {
         let has = |reported: &BTreeSet<T>| owned.keys().any(|it| reported.contains(it));
         !owned.is_empty() && self.reported.is_none_or(has)
@@ -85,12 +87,12 @@ impl<T: Ord> Step<'_, T> {
 }
 
 impl<T: Ord + Clone> Ownership<T> {
-    /// All that nobody else may have.
+    /// All items that the member holds, assigned or being revoked.
     pub(super) fn all(&self) -> impl Iterator<Item = &T> {
         self.assigned.keys().chain(self.revoking.keys())
     }
 
-    /// Since when the member has something.
+    /// The epoch in which an item was assigned to the member.
     pub(super) fn since(&self, it: &T) -> Option<i32> {
         self.assigned.get(it).or_else(|| self.revoking.get(it)).copied()
     }
@@ -99,7 +101,7 @@ impl<T: Ord + Clone> Ownership<T> {
         self.state == MemberState::Stable && self.epoch == target_epoch
     }
 
-    /// The member after a heartbeat.
+    /// Computes the member's state after a heartbeat.
     pub(super) fn next(&self, step: &Step<'_, T>) -> Self {
         match self.state {
             MemberState::Stable if self.epoch != step.target_epoch => self.advance(step),
@@ -133,7 +135,8 @@ impl<T: Ord + Clone> Ownership<T> {
         }
     }
 
-    /// Gives up what the member does not want any more, without waiting for the next assignment.
+    /// Revokes items that the member no longer subscribes to, without waiting for the next target
+    /// assignment.
     fn shrink(&self, step: &Step<'_, T>) -> Self {
         let mut next = self.clone();
         let unwanted = next.assigned.extract_if(.., |it, _| !(step.wants)(it));

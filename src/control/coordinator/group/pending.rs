@@ -11,16 +11,16 @@ use crate::planted::{Bug, planted};
 use crate::protocol::DecodeError;
 use crate::types::{PartitionIndex, ProducerId};
 
-/// Above this much memory for pending offsets, transactional commits are refused with an error that
-/// clients retry. The transaction timeout frees the memory.
+/// Memory limit for pending offsets. Above it, transactional commits fail with a retriable error.
+/// Transaction timeouts eventually free the memory.
 const PENDING_BYTES_MAX: usize = 16 << 20;
-/// Memory of a pending offset, without its names and its metadata.
+/// Estimated memory of a pending offset, excluding its names and metadata.
 const ENTRY_BYTES: usize = 256;
 
 /// Group, topic and partition.
 type OffsetKey = (Arc<str>, String, PartitionIndex);
 
-/// The offsets that each open transaction has written, with the memory of each.
+/// The offsets that each open transaction has written, each with its size in bytes.
 #[derive(Debug, Default)]
 pub(super) struct PendingIndex {
     by_producer: BTreeMap<ProducerId, BTreeMap<OffsetKey, usize>>,
@@ -55,10 +55,12 @@ impl Groups {
     /// Like [`Groups::replay`], for a record of a transactional batch.
     ///
     /// # Errors
-    /// When the record is damaged. Nothing has changed then.
+    ///
+    /// The record is damaged. No state changes then.
     ///
     /// # Panics
-    /// When the groups are loaded already.
+    ///
+    /// If the groups are already loaded.
     pub fn replay_in_transaction(
         &mut self,
         producer: ProducerId,
@@ -76,8 +78,8 @@ impl Groups {
         Ok(())
     }
 
-    /// Applies a durable marker, during the replay or afterwards. Markers, replayed records and
-    /// successful appends have to be reported in the order of the log.
+    /// Applies a durable marker, during or after the replay. Markers, replayed records and
+    /// successful appends must be reported in log order.
     pub fn end_transaction(&mut self, producer: ProducerId, committed: bool) {
         let committed = committed || planted(Bug::CommitAbortedOffsets);
         for (id, topic, partition) in self.pending.remove(producer) {

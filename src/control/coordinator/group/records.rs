@@ -1,6 +1,6 @@
-//! What the partition of `__consumer_offsets` holds, as bytes and as values. The formats are
-//! Kafka's (`schema/kafka/group_records.txt`): a key starts with the record's type, a value with
-//! its version.
+//! Encodes and decodes the records of `__consumer_offsets`. The formats are Kafka's
+//! (`schema/kafka/group_records.txt`): a key starts with the record's type, a value with its
+//! version.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -16,22 +16,22 @@ use crate::protocol::messages::group_records::{
 use crate::protocol::{DecodeError, Message as _};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
-/// What a record says.
+/// A decoded record.
 #[derive(Debug)]
 pub(super) enum Replayed {
-    /// An offset was committed or forgotten.
+    /// An offset commit, or its tombstone.
     Offset {
         group: Arc<str>,
         topic: String,
         partition: PartitionIndex,
         value: Option<Committed>,
     },
-    /// A group is like this, or gone.
+    /// The full state of a classic group, or its tombstone.
     Group {
         group: Arc<str>,
         value: Option<RecordedGroup>,
     },
-    /// A group of the consumer protocol has changed.
+    /// A change to a consumer group.
     Consumer {
         group: Arc<str>,
         change: consumer::Change,
@@ -40,11 +40,10 @@ pub(super) enum Replayed {
         group: Arc<str>,
         change: streams::Change,
     },
-    /// Something that nothing here writes.
+    /// A record type that this coordinator does not use.
     Other,
 }
 
-/// Reads a record.
 pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Replayed, DecodeError> {
     let (kind, key) = prefix(key)?;
     let value = value.map(prefix).transpose()?;
@@ -86,7 +85,7 @@ fn committed(version: i16, bytes: &[u8]) -> Result<Committed, DecodeError> {
     })
 }
 
-/// Reads a value, if there is one.
+/// Decodes a record's value; a tombstone yields `None`.
 pub(super) fn read<T>(
     value: Option<(i16, &[u8])>,
     read: impl FnOnce(&[u8], i16) -> Result<T, DecodeError>,
@@ -94,22 +93,22 @@ pub(super) fn read<T>(
     value.map(|(version, bytes)| read(bytes, version)).transpose()
 }
 
-/// A time as records have it, none for -1.
+/// Converts a record's timestamp; -1 becomes `None`.
 pub(super) fn timestamp(millis: i64) -> Option<Timestamp> {
     Some(Timestamp::new(millis)).filter(|timestamp| *timestamp != Timestamp::NONE)
 }
 
-/// A duration as records have it.
+/// Converts a record's milliseconds to a duration; negative values become zero.
 pub(super) fn millis(number: i32) -> Duration {
     Duration::from_millis(u64::try_from(number).unwrap_or_default())
 }
 
-/// The same the other way.
+/// Converts a duration to a record's milliseconds, saturating at `i32::MAX`.
 pub(super) fn as_millis(timeout: Duration) -> i32 {
     i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX)
 }
 
-/// The record of a committed offset, or the tombstone.
+/// The record of a committed offset, or its tombstone if `value` is `None`.
 pub(super) fn offset_record(
     group: &str,
     topic: &str,
@@ -128,7 +127,7 @@ pub(super) fn offset_record(
                 expire_timestamp: committed.expire_timestamp.unwrap_or(Timestamp::NONE).get(),
                 topic_id: committed.topic_id,
             };
-            // Only version 1 says when to forget, and only version 4 has the topic's id.
+            // Only version 1 has the expiry time, and only version 4 has the topic id.
             let version = match (committed.expire_timestamp, committed.topic_id.halves()) {
                 (Some(_), _) => 1,
                 (None, (0, 0)) => 3,

@@ -4,7 +4,7 @@ use super::{
 };
 
 impl Request {
-    /// The group of a request that members make.
+    /// The group id of a member's request. Panics for other requests.
     pub(super) fn member_of(&self) -> &str {
         match self {
             Self::Join(request) => &request.group,
@@ -17,7 +17,7 @@ impl Request {
         }
     }
 
-    /// The answer that refuses all that is asked for.
+    /// Builds the response that fails every part of the request with `error`.
     pub fn refused(self, error: GroupError) -> Response {
         match self {
             Self::Join(request) => {
@@ -58,7 +58,7 @@ impl Request {
 }
 
 impl Response {
-    /// The answer to the same request if it had been refused.
+    /// Replaces this response with an error response to the same request.
     pub(super) fn instead(self, error: GroupError) -> Self {
         match self {
             Self::Join(answer) => {
@@ -76,14 +76,14 @@ impl Response {
 }
 
 impl From<GroupError> for Refused {
-    /// A refusal without words.
+    /// Wraps an error code with an empty message.
     fn from(error: GroupError) -> Self {
         Self::new(error, String::new())
     }
 }
 
 impl CommitRequest {
-    /// The same answer for each partition.
+    /// Builds a response with the same `result` for every partition.
     pub(super) fn answered(&self, result: Result<(), GroupError>) -> Vec<CommittedTopic> {
         let topics = self.topics.iter().map(|topic| CommittedTopic {
             name: topic.name.clone(),
@@ -95,7 +95,7 @@ impl CommitRequest {
 }
 
 impl DescribedGroup {
-    /// What is said of a group that cannot be described.
+    /// The placeholder description of a group that cannot be described.
     pub(super) fn without_group(group: String, error: GroupError, message: Option<String>) -> Self {
         Self {
             group,

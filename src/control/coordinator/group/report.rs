@@ -1,23 +1,23 @@
-//! What those learn who watch the groups.
+//! Snapshots of groups for monitoring.
 
 use std::sync::Arc;
 
 use super::{GroupState, Groups};
 use crate::types::{Offset, PartitionIndex};
 
-/// A group.
+/// Snapshot of one group.
 #[derive(Clone, Debug)]
 pub struct GroupReport {
     pub id: Arc<str>,
     pub state: GroupState,
     pub members: usize,
-    /// What it has committed, by topic.
+    /// Committed offsets by topic.
     pub committed: Vec<(String, Vec<(PartitionIndex, Offset)>)>,
 }
 
 impl Groups {
-    /// All groups by their ids; with the offsets of the first, as long as these are not more than
-    /// `offsets_max` together.
+    /// Reports all groups in id order. Includes at most `offsets_max` offsets in total, taken from
+    /// the first groups.
     pub fn report(&self, offsets_max: usize) -> Vec<GroupReport> {
         let mut left = offsets_max;
         let visible = self.groups.values().filter(|group| group.is_visible());

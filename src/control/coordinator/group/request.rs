@@ -5,7 +5,7 @@ use super::StreamsHeartbeatRequest;
 use super::TransactionalProducer;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicPartition, Uuid};
 
-/// What may be asked about the groups of one partition of `__consumer_offsets`.
+/// A request to the coordinator of one partition of `__consumer_offsets`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Request {
     Join(JoinRequest),
@@ -16,156 +16,148 @@ pub enum Request {
     StreamsHeartbeat(Box<StreamsHeartbeatRequest>),
     /// OffsetCommit.
     Commit(CommitRequest),
-    /// TxnOffsetCommit, answered like OffsetCommit. The caller has verified that this partition is
-    /// part of the producer's transaction.
+    /// `TxnOffsetCommit`, with the same response as `OffsetCommit`. The caller has verified that
+    /// this partition is part of the producer's transaction.
     CommitInTransaction(CommitRequest, TransactionalProducer),
-    /// OffsetFetch, for those of its groups that live here.
+    /// `OffsetFetch`, limited to this coordinator's groups.
     Fetch(FetchRequest),
     DeleteOffsets(DeleteOffsetsRequest),
-    /// DescribeGroups, for those groups that live here.
+    /// `DescribeGroups`, limited to this coordinator's groups.
     Describe {
-        /// The groups, answered in this order.
         groups: Vec<String>,
     },
-    /// ConsumerGroupDescribe, for those groups that live here.
+    /// `ConsumerGroupDescribe`, limited to this coordinator's groups.
     DescribeConsumers {
-        /// The groups, answered in this order.
         groups: Vec<String>,
     },
-    /// StreamsGroupDescribe, for those groups that live here.
+    /// `StreamsGroupDescribe`, limited to this coordinator's groups.
     DescribeStreams {
-        /// The groups, answered in this order.
         groups: Vec<String>,
     },
     List(ListRequest),
-    /// DeleteGroups, for those groups that live here.
+    /// `DeleteGroups`, limited to this coordinator's groups.
     Delete {
-        /// The groups, answered in this order.
         groups: Vec<String>,
     },
 }
 
-/// Joins a group, or its next generation.
+/// `JoinGroup`: joins a group, or rejoins it for the next generation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JoinRequest {
     pub group: String,
-    /// The member; empty for one that has no id yet.
+    /// Empty if the member has no id yet.
     pub member_id: String,
-    /// The lasting name of a static member (KIP-345).
+    /// Set for a static member (KIP-345).
     pub instance_id: Option<String>,
-    /// The header's client id.
+    /// The client id from the request header.
     pub client_id: String,
-    /// The client's address as Kafka shows it: a slash and the IP address.
+    /// The client's address in Kafka's format: a slash and the IP address.
     pub client_host: String,
-    /// How long the member may be silent.
+    /// How long the member may go without a heartbeat.
     pub session_timeout: Duration,
-    /// How long a rebalance waits for the member: that of the request, in version 0 the session's.
+    /// How long a rebalance waits for the member. In version 0 this is the session timeout.
     pub rebalance_timeout: Duration,
-    /// What kind of group: `consumer`, `connect`.
+    /// The kind of group, such as `consumer` or `connect`.
     pub protocol_type: String,
-    /// Name and metadata of each protocol that the member knows, the preferred one first.
+    /// Name and metadata of each protocol that the member supports, in order of preference.
     pub protocols: Vec<(String, Arc<[u8]>)>,
-    /// Why it joins, for the logs (version 8).
+    /// The reason for joining, for logging (version 8).
     pub reason: Option<String>,
-    /// Whether the client takes a member id first and joins with it (version 4, KIP-394).
+    /// Whether the client can be sent a member id first and rejoin with it (version 4, KIP-394).
     pub takes_member_id: bool,
-    /// Whether the client knows to keep the assignment (version 9, KIP-814).
+    /// Whether the client supports skipping the assignment as leader (version 9, KIP-814).
     pub can_skip_assignment: bool,
 }
 
-/// Asks for the assignment; the leader's request brings it.
+/// `SyncGroup`: fetches the member's assignment. The leader's request carries all assignments.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SyncRequest {
     pub group: String,
     /// The generation that the member joined.
     pub generation: i32,
     pub member_id: String,
-    /// Its lasting name, if it has one.
+    /// Set for a static member.
     pub instance_id: Option<String>,
-    /// What the member believes the group's protocol type to be; none before version 5.
+    /// The protocol type that the member expects; `None` before version 5.
     pub protocol_type: Option<String>,
-    /// What it believes the chosen protocol to be; none before version 5.
+    /// The protocol that the member expects; `None` before version 5.
     pub protocol: Option<String>,
-    /// Member and assignment, from the leader.
+    /// Member ids and their assignments. Only the leader sends them.
     pub assignments: Vec<(String, Arc<[u8]>)>,
 }
 
-/// Keeps a member in its group.
+/// `Heartbeat`: renews a member's session.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HeartbeatRequest {
     pub group: String,
-    /// The generation that the member is in.
     pub generation: i32,
     pub member_id: String,
-    /// Its lasting name, if it has one.
+    /// Set for a static member.
     pub instance_id: Option<String>,
 }
 
-/// Takes members out of a group. Before version 3 of the API there is one, without a name.
+/// `LeaveGroup`: removes members from a group. Before version 3, the request has exactly one member
+/// and no instance id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LeaveRequest {
     pub group: String,
-    /// Who leaves, answered in this order.
     pub members: Vec<LeavingMember>,
 }
 
-/// A member that leaves or is sent away.
+/// A member that leaves, or that an admin client removes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LeavingMember {
-    /// The member; may be empty when it has a lasting name.
+    /// May be empty if `instance_id` is set.
     pub member_id: String,
-    /// Its lasting name, if it has one.
+    /// Set for a static member.
     pub instance_id: Option<String>,
-    /// Why, for the logs (version 5).
+    /// The reason for leaving, for logging (version 5).
     pub reason: Option<String>,
 }
 
-/// Joins a group of the consumer protocol, stays in it, or leaves it (KIP-848). What is none has not
-/// changed since the last heartbeat.
+/// `ConsumerGroupHeartbeat` (KIP-848): joins a group, renews the session, or leaves. Fields that
+/// are `None` have not changed since the last heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConsumerHeartbeatRequest {
     pub group: String,
-    /// The member; may be empty when it joins in version 0.
+    /// May be empty when a member joins with version 0.
     pub member_id: String,
-    /// The epoch that the member is in; 0 to join, -1 to leave, -2 to leave for a while as a static
-    /// member.
+    /// The member's epoch; 0 to join, -1 to leave, -2 to leave temporarily as a static member.
     pub epoch: i32,
-    /// The lasting name of a static member.
+    /// Set for a static member.
     pub instance_id: Option<String>,
-    /// Where the client is.
     pub rack_id: Option<String>,
-    /// The header's client id.
+    /// The client id from the request header.
     pub client_id: String,
-    /// The client's address as Kafka shows it: a slash and the IP address.
+    /// The client's address in Kafka's format: a slash and the IP address.
     pub client_host: String,
-    /// How long the member may take to give up partitions.
+    /// How long the member may take to revoke partitions.
     pub rebalance_timeout: Option<Duration>,
-    /// The topics it wants, by name.
+    /// Names of the subscribed topics.
     pub topics: Option<Vec<String>>,
-    /// The topics it wants, by a regular expression of RE2 (version 1); empty for none.
+    /// RE2 expression for subscribed topics (version 1); an empty string clears it.
     pub expression: Option<String>,
-    /// The assignor it would like.
+    /// The member's preferred server-side assignor.
     pub assignor: Option<String>,
     pub owned: Option<Vec<TopicPartition>>,
-    /// Whether clients make their member ids themselves (version 1).
+    /// Whether the client generates its own member id (version 1).
     pub makes_member_id: bool,
 }
 
-/// Commits offsets.
+/// `OffsetCommit` or `TxnOffsetCommit`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CommitRequest {
     pub group: String,
-    /// The generation or epoch that the member is in; -1 from somebody who is no member.
+    /// The member's generation or epoch; -1 if the client is not a member.
     pub generation: i32,
-    /// Whether the client knows of epochs (version 9).
+    /// Whether the request version supports member epochs (version 9).
     pub knows_epochs: bool,
-    /// The member, empty from somebody who is none.
+    /// Empty if the client is not a member.
     pub member_id: String,
-    /// Its lasting name, if it has one.
+    /// Set for a static member.
     pub instance_id: Option<String>,
-    /// How long to keep the offsets (version 2 to 4); none for as long as the broker keeps them.
+    /// How long to keep the offsets (versions 2 to 4); `None` for the broker's default.
     pub retention: Option<Duration>,
-    /// The offsets by topic, answered in this order.
     pub topics: Vec<CommitTopic>,
 }
 
@@ -176,14 +168,12 @@ impl CommitRequest {
     }
 }
 
-/// A topic's offsets to commit. Names and ids were looked up and exist.
+/// The offsets to commit for one topic. The caller has checked that the topic exists.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CommitTopic {
-    /// The topic's name.
     pub name: String,
-    /// Its id; zero from a client that named the topic (before version 10).
+    /// Zero if the client identified the topic by name (before version 10).
     pub id: Uuid,
-    /// The offsets.
     pub partitions: Vec<CommitPartition>,
 }
 
@@ -195,55 +185,53 @@ pub struct CommitPartition {
     pub offset: Offset,
     /// The leader epoch of the last consumed record, or unknown.
     pub leader_epoch: LeaderEpoch,
-    /// The client's note.
+    /// Opaque text that the client stores with the offset.
     pub metadata: Option<String>,
 }
 
-/// Reads committed offsets.
+/// `OffsetFetch`: reads committed offsets.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchRequest {
-    /// The groups, answered in this order.
     pub groups: Vec<FetchGroup>,
-    /// Whether to refuse offsets that an open transaction may change (KIP-447).
+    /// Whether to withhold offsets that an open transaction may change (KIP-447).
     pub require_stable: bool,
 }
 
-/// A group whose offsets are read.
+/// The part of an `OffsetFetch` request for one group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchGroup {
     pub group: String,
-    /// The member that asks (version 9): none or empty from somebody who is no member.
+    /// The requesting member (version 9); `None` or empty if the client is not a member.
     pub member_id: Option<String>,
-    /// The member's epoch (version 9); -1 from somebody who is no member.
+    /// The member's epoch (version 9); -1 if the client is not a member.
     pub member_epoch: i32,
-    /// The topics; none for all that have offsets.
+    /// `None` requests all topics that have offsets.
     pub topics: Option<Vec<FetchTopic>>,
 }
 
-/// A topic whose offsets are read.
+/// The part of an `OffsetFetch` request for one topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchTopic {
-    /// The topic's name.
     pub name: String,
-    /// Its id; zero from a client that named the topic (before version 10). Offsets that were
-    /// committed under another id are not shown to one that gave an id.
+    /// Zero if the client identified the topic by name (before version 10). Otherwise offsets
+    /// committed under a different topic id are hidden.
     pub id: Uuid,
     pub partitions: Vec<PartitionIndex>,
 }
 
-/// Forgets offsets of topics to which nobody in the group subscribes (KIP-496).
+/// `OffsetDelete`: deletes offsets of topics that no member subscribes to (KIP-496).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeleteOffsetsRequest {
     pub group: String,
-    /// Topic and partitions, answered in this order.
+    /// Topic names and their partitions.
     pub topics: Vec<(String, Vec<PartitionIndex>)>,
 }
 
-/// Lists groups.
+/// The filters of a `ListGroups` request.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ListRequest {
-    /// Names of the states wanted, in any case; empty for all.
+    /// State names to include, case-insensitive; empty for all.
     pub states: Vec<String>,
-    /// Names of the types wanted, in any case; empty for all.
+    /// Group types to include, case-insensitive; empty for all.
     pub types: Vec<String>,
 }

@@ -5,112 +5,108 @@ use super::{DescribedStreamsGroup, GroupError, Refused, StreamsHeartbeat};
 use crate::config::Assignor;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicPartition, Uuid};
 
-/// The answer to a [`super::Request`] of the same name.
+/// The response to the [`super::Request`] variant of the same name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Response {
     Join(Result<Joined, JoinRefused>),
     Sync(Result<Synced, GroupError>),
     Heartbeat(Result<(), GroupError>),
-    /// To LeaveGroup, each member in the order of the request; before version 3 of the API the
-    /// only member's error is the response's.
+    /// `LeaveGroup` results in request order. Before version 3, the single member's error becomes
+    /// the top-level error.
     Leave(Result<Vec<Left>, GroupError>),
     ConsumerHeartbeat(Result<ConsumerHeartbeat, Refused>),
     StreamsHeartbeat(Result<Box<StreamsHeartbeat>, Refused>),
-    /// To OffsetCommit, topics and partitions in the order of the request.
+    /// `OffsetCommit` results in request order.
     Commit(Vec<CommittedTopic>),
-    /// To OffsetFetch, groups in the order of the request.
+    /// `OffsetFetch` results in request order.
     Fetch(Vec<FetchedGroup>),
-    /// To OffsetDelete, topics and partitions in the order of the request.
+    /// `OffsetDelete` results in request order.
     DeleteOffsets(Result<Vec<DeletedOffsets>, GroupError>),
-    /// To DescribeGroups, in the order of the request.
+    /// `DescribeGroups` results in request order.
     Describe(Vec<DescribedGroup>),
-    /// To ConsumerGroupDescribe, in the order of the request.
+    /// `ConsumerGroupDescribe` results in request order.
     DescribeConsumers(Vec<(String, Result<DescribedConsumerGroup, Refused>)>),
-    /// To StreamsGroupDescribe, in the order of the request.
+    /// `StreamsGroupDescribe` results in request order.
     DescribeStreams(Vec<(String, Result<DescribedStreamsGroup, Refused>)>),
     List(Result<Vec<ListedGroup>, GroupError>),
-    /// To DeleteGroups, in the order of the request.
+    /// `DeleteGroups` results in request order.
     Delete(Vec<(String, Result<(), GroupError>)>),
 }
 
-/// A member is in a new generation.
+/// A successful `JoinGroup` response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Joined {
     pub generation: i32,
-    /// The group's protocol type.
     pub protocol_type: Option<String>,
     /// The chosen protocol.
     pub protocol: Option<String>,
     /// The leader's member id.
     pub leader: String,
     pub member_id: String,
-    /// For a leader: the assignment stays, it brings none (KIP-814).
+    /// Tells the leader that the assignment is unchanged and need not be computed (KIP-814).
     pub skip_assignment: bool,
-    /// For a leader: who is to be assigned what.
+    /// The members to compute an assignment for. Empty except for the leader.
     pub members: Vec<JoinedMember>,
 }
 
-/// What a leader learns of a member.
+/// A member as listed in the leader's `JoinGroup` response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JoinedMember {
     pub member_id: String,
-    /// Its lasting name, if it has one.
+    /// Set for a static member.
     pub instance_id: Option<String>,
-    /// Its metadata for the chosen protocol.
+    /// The member's metadata for the chosen protocol.
     pub metadata: Arc<[u8]>,
 }
 
-/// A member is not in the group, or has to ask again.
+/// A failed `JoinGroup` response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JoinRefused {
-    /// Why.
     pub error: GroupError,
-    /// The id to join with if one was missing, else that of the request. The generation of such a
-    /// response is -1, its leader empty.
+    /// The newly assigned id for `MemberIdRequired`, otherwise the id from the request. On the
+    /// wire, a failed response has generation -1 and an empty leader.
     pub member_id: String,
 }
 
-/// A member's assignment.
+/// A successful `SyncGroup` response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Synced {
-    /// The group's protocol type.
     pub protocol_type: Option<String>,
     /// The chosen protocol.
     pub protocol: Option<String>,
-    /// What the leader assigned; empty if it left this member out.
+    /// The leader's assignment for this member; empty if the leader omitted the member.
     pub assignment: Arc<[u8]>,
 }
 
-/// A member that left, or could not.
+/// The `LeaveGroup` result for one member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Left {
-    /// The member id of the request.
+    /// Echoed from the request.
     pub member_id: String,
-    /// The lasting name of the request.
+    /// Echoed from the request.
     pub instance_id: Option<String>,
     pub result: Result<(), GroupError>,
 }
 
-/// A member is in its group, or has left it.
+/// A successful `ConsumerGroupHeartbeat` response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConsumerHeartbeat {
     pub member_id: String,
-    /// The epoch to come back with; that of the request when it left.
+    /// The epoch for the next heartbeat, or the request's epoch if the member left.
     pub epoch: i32,
-    /// When to come back; zero when it left.
+    /// Time until the next heartbeat; zero if the member left.
     pub heartbeat_interval: Duration,
-    /// Everything that the member is to have; none if that is as before.
+    /// The member's full assignment; `None` if it is unchanged.
     pub assignment: Option<Vec<TopicPartition>>,
 }
 
-/// What became of a topic's commits.
+/// The `OffsetCommit` results for one topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CommittedTopic {
-    /// The name of the request.
+    /// Echoed from the request.
     pub name: String,
-    /// The id of the request.
+    /// Echoed from the request.
     pub id: Uuid,
-    /// Each partition: committed, or why not.
     pub partitions: Vec<(PartitionIndex, Result<(), GroupError>)>,
 }
 
@@ -118,18 +114,17 @@ pub struct CommittedTopic {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchedGroup {
     pub group: String,
-    /// Its offsets. A group that does not exist has none, which is no error.
+    /// A group that does not exist yields no offsets rather than an error.
     pub topics: Result<Vec<FetchedTopic>, GroupError>,
 }
 
 /// A topic's committed offsets.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchedTopic {
-    /// The topic's name.
     pub name: String,
-    /// The id of the request, zero if all topics were asked for.
+    /// Echoed from the request; zero if the request was for all topics.
     pub id: Uuid,
-    /// In the order of the request, all: by number.
+    /// In request order, or by partition index if the request was for all topics.
     pub partitions: Vec<FetchedPartition>,
 }
 
@@ -137,132 +132,127 @@ pub struct FetchedTopic {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchedPartition {
     pub partition: PartitionIndex,
-    /// The next offset to consume; none if nothing is committed (-1 on the wire).
+    /// The next offset to consume; `None` if nothing is committed (-1 on the wire).
     pub offset: Option<Offset>,
     /// The leader epoch of the last consumed record, or unknown.
     pub leader_epoch: LeaderEpoch,
-    /// The client's note, empty if there is none.
+    /// The text that the client stored with the offset; empty if there is none.
     pub metadata: String,
-    /// The offset is withheld: a stable one was asked for, and an open transaction may change it.
+    /// The offset is withheld, because the request requires stable offsets and an open transaction
+    /// may change this one.
     pub is_unstable: bool,
 }
 
-/// What became of a topic's offsets that were to be forgotten.
+/// The `OffsetDelete` results for one topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeletedOffsets {
-    /// The topic's name.
     pub name: String,
-    /// Each partition: forgotten (or never committed), or why not.
+    /// `Ok` also for a partition that had no committed offset.
     pub partitions: Vec<(PartitionIndex, Result<(), GroupError>)>,
 }
 
-/// A group, described.
+/// The `DescribeGroups` result for one group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DescribedGroup {
     pub group: String,
-    /// [`GroupError::GroupIdNotFound`] and a dead group when there is none: an error with
-    /// `message` from version 6 of the API on, before that a dead group without an error.
+    /// [`GroupError::GroupIdNotFound`] if the group does not exist. Clients get that error and
+    /// `message` from version 6 on; older versions get the state `Dead` without an error.
     pub error: Option<GroupError>,
-    /// What to tell a person about the error (version 6).
+    /// The error message (version 6).
     pub message: Option<String>,
     pub state: GroupState,
-    /// Its protocol type, empty if it never had a member.
+    /// Empty if the group never had a member.
     pub protocol_type: String,
     /// The chosen protocol, empty unless the group is stable.
     pub protocol: String,
-    /// Its members by member id.
+    /// Sorted by member id.
     pub members: Vec<DescribedMember>,
 }
 
-/// A member, described.
+/// A member in a `DescribeGroups` result.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DescribedMember {
     pub member_id: String,
-    /// Its lasting name, if it has one.
+    /// Set for a static member.
     pub instance_id: Option<String>,
     pub client_id: String,
-    /// Its address.
     pub client_host: String,
-    /// Its metadata for the chosen protocol; empty unless the group is stable.
+    /// The member's metadata for the chosen protocol; empty unless the group is stable.
     pub metadata: Arc<[u8]>,
-    /// Its assignment; empty unless the group is stable.
+    /// Empty unless the group is stable.
     pub assignment: Arc<[u8]>,
 }
 
-/// A group of the consumer protocol, described.
+/// The `ConsumerGroupDescribe` result for one group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DescribedConsumerGroup {
     pub state: GroupState,
-    /// How often members and topics have changed.
+    /// The group epoch, which increases when members or their topics change.
     pub epoch: i32,
-    /// The epoch that partitions were last assigned for.
+    /// The group epoch for which the target assignment was computed.
     pub target_epoch: i32,
     pub assignor: Assignor,
-    /// Its members by member id.
+    /// Sorted by member id.
     pub members: Vec<DescribedConsumer>,
 }
 
-/// A member of such a group, described.
+/// A member in a `ConsumerGroupDescribe` result.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DescribedConsumer {
     pub member_id: String,
-    /// Its lasting name, if it has one.
+    /// Set for a static member.
     pub instance_id: Option<String>,
-    /// Where the client is.
     pub rack_id: Option<String>,
     pub epoch: i32,
     pub client_id: String,
-    /// Its address.
     pub client_host: String,
-    /// The topics it wants by name.
+    /// The topics that the member subscribes to by name.
     pub topics: Vec<String>,
-    /// The regular expression of others, empty for none.
+    /// The subscribed regular expression; empty if there is none.
     pub expression: String,
-    /// What it has, or has not given up yet.
+    /// The current assignment, including partitions that are still being revoked.
     pub assigned: Vec<AssignedTopic>,
     pub target: Vec<AssignedTopic>,
-    /// Whether it speaks the classic protocol.
+    /// Whether the member uses the classic protocol.
     pub is_classic: bool,
 }
 
-/// Partitions of a topic that a member has.
+/// The partitions of one topic in a member's assignment.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AssignedTopic {
-    /// The topic's id.
     pub id: Uuid,
     pub name: String,
-    /// The numbers of the partitions, as responses have them.
+    /// Partition indexes, as plain integers for the response.
     pub partitions: Vec<i32>,
 }
 
-/// A group in a list.
+/// A group in a `ListGroups` response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListedGroup {
     pub group: String,
-    /// Its protocol type, empty if it never had a member.
+    /// Empty if the group never had a member.
     pub protocol_type: String,
     pub state: GroupState,
-    /// The protocol that its members speak, as Kafka spells a group's type: `classic`, `consumer`,
-    /// `streams`.
+    /// The group type in Kafka's spelling: `classic`, `consumer` or `streams`.
     pub kind: &'static str,
 }
 
-/// What a group is doing.
+/// A group's state, as reported to clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum GroupState {
-    /// It has no members; it may have offsets.
+    /// The group has no members, but may have offsets.
     Empty,
-    /// Members gather for the next generation.
+    /// Members are joining for the next generation.
     PreparingRebalance,
-    /// All have joined; the leader's assignment is not durable yet.
+    /// All members have joined; the leader's assignment is not durable yet.
     CompletingRebalance,
     /// Each member has its assignment.
     Stable,
-    /// Where the broker assigns: it has to do that anew.
+    /// Consumer and streams groups: the broker has yet to compute a new target assignment.
     Assigning,
-    /// Where the broker assigns: members have to give something up, or wait for that.
+    /// Consumer and streams groups: some members have not yet reached their target assignment.
     Reconciling,
-    /// Of a streams group: topics that it needs are not as they have to be.
+    /// Streams groups: required topics are missing or have the wrong partition count.
     NotReady,
     Dead,
 }

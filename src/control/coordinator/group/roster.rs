@@ -1,5 +1,5 @@
-//! The members of a group to which the broker assigns: what each has said of itself, what it is to
-//! have, and what it has on the way there. Consumers have partitions, members of streams groups tasks.
+//! The members of a group whose assignment the broker computes: each member's metadata, target
+//! assignment and current assignment. Consumer groups assign partitions, streams groups tasks.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,18 +11,18 @@ use super::turn::Turn;
 use super::{CommitRequest, CommitTopic, GroupError, GroupState, Refused};
 use crate::types::{PartitionIndex, Timestamp};
 
-/// The epoch of a new group. No record says so until it changes.
+/// The epoch of a new group. It is implicit: only later epochs are written to the log.
 pub(super) const FIRST_EPOCH: i32 = 1;
 
-/// The group's epoch that the target assignment is for.
+/// The group epoch for which the target assignment was computed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct TargetEpoch {
     pub(super) epoch: i32,
-    /// When it was computed; none where that was not.
+    /// When the assignment was computed; `None` if unknown or adopted from a classic group.
     pub(super) timestamp: Option<Timestamp>,
 }
 
-/// `M` is what a member says of itself, `T` what it can have.
+/// The members of a group. `M` is a member's metadata, `T` the assigned item (partition or task).
 #[derive(Clone, Debug)]
 pub(super) struct Roster<M, T> {
     pub(super) members: BTreeMap<Arc<str>, Arc<M>>,
@@ -43,7 +43,7 @@ impl<M, T> Default for Roster<M, T> {
 }
 
 impl<M, T: Ord + Clone> Roster<M, T> {
-    /// Whether the log says anything of members.
+    /// Whether any membership record exists.
     pub(super) fn exists(&self) -> bool {
         self.targeted.is_some()
             || !self.members.is_empty()
@@ -88,18 +88,18 @@ impl<M, T: Ord + Clone> Roster<M, T> {
         }
     }
 
-    /// Whether the last assignment was only a moment ago.
+    /// Whether the last target assignment was computed less than `interval` ago.
     pub(super) fn has_just_assigned(&self, now: Timestamp, interval: Duration) -> bool {
         let last = self.targeted.and_then(|epoch| epoch.timestamp);
         last.is_some_and(|last| {
-            // The clock of a broker before this one may have been ahead.
+            // The previous coordinator's clock may have been ahead.
             let (now, last) = (now.get(), last.get());
             now >= last && now < last.saturating_add(interval.as_millis() as i64)
         })
     }
 
-    /// Whether a heartbeat is in the member's present epoch. The answer that named it may have been
-    /// lost: then the member has nothing that it should not have.
+    /// Validates a heartbeat's epoch. Also accepts the previous epoch, in case a response was lost,
+    /// if `has_no_more` confirms that the member owns nothing outside its assignment.
     pub(super) fn check_epoch(
         &self,
         kind: &str,
@@ -121,8 +121,8 @@ impl<M, T: Ord + Clone> Roster<M, T> {
         Err(Refused::new(GroupError::FencedMemberEpoch, message))
     }
 
-    /// Whether a member's commit counts: one in its present epoch, or of what it has had since the
-    /// epoch that it names (KIP-1251). `of` answers what a partition belongs to.
+    /// Accepts a commit in the member's current epoch, or in an older epoch if the member has owned
+    /// all committed partitions since then (KIP-1251). `of` maps a partition to its assigned item.
     pub(super) fn check_commit(
         &self,
         request: &CommitRequest,
@@ -142,8 +142,9 @@ impl<M, T: Ord + Clone> Roster<M, T> {
         }
     }
 
-    /// Whether somebody may read offsets: a member in its present epoch, or who is no member. While
-    /// changes are under way, a member may not have been told of the last one.
+    /// Allows an offset fetch from a non-member, or from a member in its current epoch. While
+    /// changes are being appended, also accepts the previous epoch: the member may not know the new
+    /// one yet.
     pub(super) fn check_fetch(
         &self,
         id: Option<&str>,
@@ -161,8 +162,8 @@ impl<M, T: Ord + Clone> Roster<M, T> {
         }
     }
 
-    /// The sessions of all members begin anew, and their time to give something up; `times` says how
-    /// long both are.
+    /// Restarts the session timers of all members, and the progress timers of revoking members.
+    /// `times` returns a member's session timeout and rebalance timeout.
     pub(super) fn start_timers(
         &self,
         turn: &mut Turn<'_>,
@@ -178,13 +179,13 @@ impl<M, T: Ord + Clone> Roster<M, T> {
         }
     }
 
-    /// Nothing becomes due for members any more.
+    /// Cancels the timers of all members.
     pub(super) fn stop_timers(&self, turn: &mut Turn<'_>, group: &Arc<str>) {
         self.members.keys().for_each(|id| turn.forget_member(group, id));
     }
 }
 
-/// Sets or removes a value; answers the one before.
+/// Inserts or removes a value, and returns the previous one.
 pub(super) fn put<T>(
     map: &mut BTreeMap<Arc<str>, T>,
     key: &Arc<str>,

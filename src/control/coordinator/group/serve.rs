@@ -1,4 +1,4 @@
-//! From requests, timers and finished appends to groups.
+//! Dispatches requests, timers and append results to groups.
 
 use core::time::Duration;
 use std::borrow::Cow;
@@ -20,11 +20,11 @@ use super::{
 use crate::planted::{Bug, planted};
 use crate::types::Now;
 
-/// How long what is due for a member waits while the group's changes are on their way into the log.
+/// How long a timer is postponed while the group's changes are being appended.
 const CHANGING_WAIT: Duration = Duration::from_millis(100);
 
 impl Groups {
-    /// The groups, and apart from them all that they may use.
+    /// Borrows the groups separately from the shared state that they use.
     pub(super) fn split<'a>(
         &'a mut self,
         now: Now,
@@ -34,7 +34,8 @@ impl Groups {
         (groups, Turn { now, settings, cluster, prng, timers, appends, out })
     }
 
-    /// The group if it is there and not about to be forgotten.
+    /// Looks up a group. Fails with `missing` if it does not exist, and with a retriable error if
+    /// it is being deleted.
     pub(super) fn find<'a>(
         &'a mut self,
         now: Now,
@@ -193,7 +194,7 @@ impl Groups {
         described.collect()
     }
 
-    /// The members of a group that others may know of, as the log has them.
+    /// The durable membership state of a group, if clients can see the group.
     fn visible(&self, id: &str) -> Option<Cow<'_, Kind>> {
         self.groups.get(id).filter(|group| group.is_visible()).map(Group::shown_kind)
     }
@@ -227,7 +228,8 @@ impl Groups {
         }
     }
 
-    /// Does what an append was for, now that it is durable, or tells who waits that it failed.
+    /// Completes the operation that caused an append, or reports the failure to the waiting
+    /// requests.
     pub(super) fn finish(
         &mut self,
         now: Now,
@@ -244,7 +246,7 @@ impl Groups {
             }
             Purpose::DeleteGroups { reply, groups: ids, mut results } => {
                 for (id, answer) in &mut results {
-                    // Tombstones that did not fit this append were in one that failed.
+                    // Offsets remain if an earlier append with part of the tombstones failed.
                     let holds = groups.get(&**id).is_some_and(|group| !group.offsets.is_empty());
                     if result.is_ok() && answer.is_ok() && holds {
                         *answer = Err(GroupError::CoordinatorNotAvailable);
@@ -255,7 +257,7 @@ impl Groups {
                 self.end_deletion(now, &ids, result, out);
             }
             Purpose::Assign { group, generation, assignments } => {
-                // The group may be one of the consumer protocol by now.
+                // The group may have been converted to the consumer protocol meanwhile.
                 if let Some(group) = groups.get_mut(&group).and_then(Group::classic) {
                     group.assigned(&mut turn, generation, &assignments, result);
                 }
@@ -274,8 +276,8 @@ impl Groups {
         }
     }
 
-    /// Tells who has waited too long for an append that it may come to nothing, as Kafka does. What
-    /// becomes durable nevertheless is true from then on.
+    /// Fails the requests whose append has timed out, as Kafka does. The append still takes effect
+    /// if it becomes durable later.
     pub(super) fn answer_late(&mut self, now: Now, out: &mut Vec<Effect>) {
         let timeout = self.settings.offsets.commit_timeout;
         while let Some(append) = self.appends.take_late(now.instant, timeout) {
@@ -302,7 +304,7 @@ impl Groups {
             let (groups, mut turn) = self.split(now, out);
             let group = groups.get_mut(id).expect("deleted once at a time");
             group.deleting = false;
-            // Offsets that were committed meanwhile make a group of their own.
+            // Offsets that were committed during the deletion keep the group alive.
             if result.is_ok() {
                 group.kind.stop_timers(&mut turn);
                 group.kind = Kind::Classic(ClassicGroup::new(Arc::clone(id)));
@@ -332,7 +334,7 @@ impl Groups {
         }
         let (groups, mut turn) = self.split(now, out);
         let group = groups.get_mut(id).expect("timers end with their group");
-        // Heartbeats wait too while something is on its way into the log.
+        // Postpone the timer: heartbeats are also held while changes are being appended.
         if group.changing.is_some() {
             return turn.set_timer(timer.clone(), CHANGING_WAIT);
         }
@@ -360,7 +362,7 @@ impl Groups {
     }
 }
 
-/// Answers everybody who waits with an error.
+/// Responds to all waiting requests with `error`.
 pub(super) fn refuse_waiting(
     groups: BTreeMap<Arc<str>, Group>,
     appends: Appends,

@@ -3,26 +3,23 @@ use std::sync::Arc;
 
 use crate::config::{ClassicGroups, ConsumerGroups, GroupSettings, OffsetSettings, StreamsGroups};
 
-/// The settings for groups.
+/// The settings of the group coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Settings {
-    /// Of groups of the classic protocol.
     pub classic: ClassicGroups,
-    /// Of groups of the consumer protocol.
     pub consumer: Arc<ConsumerGroups>,
     pub streams: StreamsGroups,
-    /// What may differ from group to group.
+    /// Settings that can be overridden per group.
     pub groups: SettingsOfGroups,
-    /// Of committed offsets.
     pub offsets: OffsetSettings,
 }
 
-/// What the broker says, and groups that have settings of their own.
+/// The broker's default group settings, and the per-group overrides.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SettingsOfGroups {
-    /// For all others.
+    /// For groups without an entry in `own`.
     pub defaults: GroupSettings,
-    /// By the group's name.
+    /// Keyed by group id.
     pub own: Arc<BTreeMap<String, GroupSettings>>,
 }
 

@@ -3,25 +3,25 @@ use std::sync::Arc;
 
 use crate::types::Instant;
 
-/// What may become due.
+/// Identifies a timer. The fields are the group id and, where present, the member id.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Timer {
-    /// Offsets and groups to forget are looked for.
+    /// Scan for expired offsets and groups.
     Expiration,
-    /// A group's members have had their time to join.
+    /// A group's rebalance timeout or initial rebalance delay.
     Join(Arc<str>),
-    /// A group's members have had their time to sync.
+    /// The deadline for a classic group's members to send `SyncGroup`.
     Sync(Arc<str>),
-    /// A member was silent for its session, or did not come back with the id it was given.
+    /// A member's session timeout, or the deadline to join with a newly assigned member id.
     Member(Arc<str>, Arc<str>),
-    /// A member of a group of the consumer protocol has had its time for the next step: to give up
-    /// partitions, to join again, or to ask for its assignment.
+    /// The deadline for the next step of a member of a consumer or streams group: to revoke
+    /// partitions or tasks, to rejoin, or to send `SyncGroup`.
     Progress(Arc<str>, Arc<str>),
-    /// A group's regular expressions are being resolved.
+    /// Continue resolving a group's regular expressions.
     Resolve(Arc<str>),
 }
 
-/// Each timer's instant, and all in the order in which they become due.
+/// The running timers, indexed both by timer and by deadline.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
     instants: BTreeMap<Timer, Instant>,

@@ -1,4 +1,4 @@
-//! What a group needs of its surroundings while it is told something.
+//! The coordinator state that a group may use while it handles one input.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ impl Turn<'_> {
         self.out.push(Effect::Respond { reply, response });
     }
 
-    /// Answers who waits for an append that has ended.
+    /// Responds to the request, if any, that waits for a completed append.
     pub(super) fn answer(&mut self, purpose: &mut Purpose, result: Result<(), AppendFailure>) {
         if let Some((reply, response)) = purpose.answer(result) {
             self.respond(reply, response);
@@ -36,13 +36,13 @@ impl Turn<'_> {
         self.timers.set(timer, self.now.instant.after(wait));
     }
 
-    /// Nothing becomes due for a member any more.
+    /// Cancels a member's timers.
     pub(super) fn forget_member(&mut self, group: &Arc<str>, id: &Arc<str>) {
         self.timers.cancel(&Timer::Member(Arc::clone(group), Arc::clone(id)));
         self.timers.cancel(&Timer::Progress(Arc::clone(group), Arc::clone(id)));
     }
 
-    /// Asks for an append of a group's record, if there is one, behind those of offsets.
+    /// Requests one append with the records of the offset `changes`, followed by `others`.
     pub(super) fn append(
         &mut self,
         changes: Vec<OffsetChange>,

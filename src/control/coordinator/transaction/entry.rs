@@ -1,4 +1,4 @@
-//! One transactional id: its state, and everything that waits for a commit, a marker or the clock.
+//! One transactional id: its state, its waiting requests, its outstanding markers and its timers.
 
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
@@ -24,17 +24,18 @@ const COMMIT_WAIT: Duration = Duration::from_secs(5);
 /// The first pause after a failed record or marker. It doubles with each further failure.
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
 const RETRY_DOUBLINGS_MAX: u8 = 5;
-/// Memory of an id in the maps of the coordinator, beside the entry and the id's text.
+/// Estimated overhead of an id in the coordinator's maps, in addition to the entry and the id's
+/// text.
 const INDEX_BYTES: usize = 160;
-/// Partitions take about this many times their size in a record.
+/// Ratio of the partitions' size in memory to their size in a record.
 const PARTITION_MEMORY_FACTOR: usize = 8;
 
-/// What an entry sees of its coordinator during one call.
+/// The coordinator state that an entry may use during one call.
 pub(super) struct TransactionTurn<'a> {
     pub(super) now: Now,
     pub(super) settings: &'a TransactionSettings,
     pub(super) image: &'a Image,
-    /// Whether transactions may get more partitions.
+    /// Whether the memory limit allows adding partitions to transactions.
     pub(super) has_memory: bool,
     pub(super) out: &'a mut Vec<TransactionEffect>,
 }
@@ -45,7 +46,7 @@ impl TransactionTurn<'_> {
     }
 }
 
-/// A request that met [`Obstacle::Busy`].
+/// A request that was deferred with [`Obstacle::Busy`].
 #[derive(Debug)]
 struct DeferredRequest {
     reply: ReplyId,
@@ -62,8 +63,8 @@ struct HeldResponse {
     until: Instant,
 }
 
-/// An EndTxn that has decided an outcome. Its retry waits for that record only: on a full device the
-/// transaction cannot complete, although it is committed.
+/// An `EndTxn` that decided a transaction's outcome. A retry waits only for the record of that
+/// decision, because on a full device a committed transaction may be unable to complete.
 #[derive(Clone, Copy, Debug)]
 struct Decision {
     request: (TransactionalProducer, bool, TransactionProtocol),
@@ -90,8 +91,9 @@ pub(super) struct TransactionEntry {
     pub(super) id: Arc<str>,
     /// The newest state, which may not be committed yet.
     pub(super) metadata: TransactionMetadata,
-    /// The id and epoch that the latest InitProducerId replaced at their owner's request (KIP-360).
-    /// Records have no field for it, so a retry across a restart is fenced, as in Kafka.
+    /// The id and epoch that the latest `InitProducerId` replaced at the producer's own request
+    /// (KIP-360). Records have no field for this, so a retry after a restart is fenced, as in
+    /// Kafka.
     pub(super) renewed: Option<TransactionalProducer>,
     /// Counts the changes of `metadata`.
     revision: u64,
@@ -106,15 +108,15 @@ pub(super) struct TransactionEntry {
     decision: Option<Box<Decision>>,
     /// When the open transaction times out, or the idle id expires.
     expires: Option<Instant>,
-    /// From when the id may expire early, if it stays idle.
+    /// The earliest time at which the idle id may be expired early to free memory.
     expendable_from: Instant,
-    /// After a failure, no record or marker is sent until then.
+    /// After a failure, no record or marker is sent before this time.
     paused_until: Option<Instant>,
     failures: u8,
 }
 
 impl TransactionEntry {
-    /// An entry whose state is committed.
+    /// Creates an entry whose state is already committed.
     pub(super) fn new(id: Arc<str>, metadata: TransactionMetadata) -> Self {
         Self {
             id,
@@ -155,7 +157,8 @@ impl TransactionEntry {
         self.metadata.status == TransactionStatus::Dead && self.committed_revision < self.revision
     }
 
-    /// None while the id has an open or ending transaction, or a pending request.
+    /// The id's rank for early expiry. `None` while it has an open or ending transaction, or a
+    /// pending request.
     pub(super) fn idle_age(&self) -> Option<IdleAge> {
         let is_idle = self.metadata.status.is_idle()
             && self.deferred.is_empty()
@@ -164,7 +167,8 @@ impl TransactionEntry {
         is_idle.then_some((self.expendable_from, self.metadata.updated))
     }
 
-    /// When the entry needs a tick. A new state needs one at the end of this turn.
+    /// When the entry needs its next tick. A state that is not yet appended needs one at the end of
+    /// this turn.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let append = (self.appended_revision < self.revision).then_some(Instant::new(0));
         let deadlines = [
@@ -176,7 +180,7 @@ impl TransactionEntry {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Starts the clock of a replayed state, less the time that it has run before.
+    /// Starts the timeout of a replayed state, minus the time that has already passed.
     pub(super) fn loaded(&mut self, turn: &TransactionTurn<'_>) {
         let age = |now: Timestamp, since: Timestamp| millis(now.get().saturating_sub(since.get()));
         let elapsed = match self.metadata.status {
@@ -189,7 +193,8 @@ impl TransactionEntry {
         }
     }
 
-    /// Deadlines are rounded up to the interval at which Kafka would look for them.
+    /// Sets the transaction timeout or id expiry. Deadlines are rounded up to the interval at which
+    /// Kafka checks them.
     fn start_clock(&mut self, turn: &TransactionTurn<'_>, elapsed: Duration) {
         let settings = turn.settings;
         let limit = match self.metadata.status {
@@ -221,7 +226,8 @@ impl TransactionEntry {
         self.revision += 1;
     }
 
-    /// An unused producer id. If none is at hand, the host is asked for one.
+    /// Takes an unused producer id. If there is none, requests one from the host and returns
+    /// `Busy`.
     pub(super) fn take_producer_id(
         &mut self,
         turn: &mut TransactionTurn<'_>,
@@ -243,7 +249,7 @@ impl TransactionEntry {
         self.spare = SpareProducerId::Granted(id);
     }
 
-    /// Takes a request. Requests that change the state are decided in the order of their arrival.
+    /// Serves or defers a request. Requests that change the state are decided in order of arrival.
     pub(super) fn handle(
         &mut self,
         turn: &mut TransactionTurn<'_>,
@@ -261,11 +267,11 @@ impl TransactionEntry {
         }
     }
 
-    /// What an EndTxn was granted, if `request` repeats it and its decision is committed.
+    /// If `request` retries an `EndTxn` whose decision is committed, returns the same result again.
     fn repeated_decision(&self, request: &ProducerRequest) -> Option<TransactionalProducer> {
         let ProducerRequest::End { producer, commit, protocol } = *request else { return None };
         let decision = self.decision.as_ref()?;
-        // The revision after a decision completes it.
+        // Allow one later revision: the one that completes the transaction.
         let is_latest = self.revision <= decision.revision + 1;
         let is_committed = self.committed_revision >= decision.revision;
         (decision.request == (producer, commit, protocol) && is_committed && is_latest)
@@ -306,7 +312,7 @@ impl TransactionEntry {
         true
     }
 
-    /// Does everything that the latest input has made possible.
+    /// Sends the markers and serves the deferred requests that the latest input has unblocked.
     pub(super) fn advance(&mut self, turn: &mut TransactionTurn<'_>) {
         if self.metadata.status.is_ending() && self.committed_revision == self.revision {
             self.send_markers(turn);
@@ -390,7 +396,8 @@ impl TransactionEntry {
         }
     }
 
-    /// The state is never rolled back: it is appended again, and clients retry until it is committed.
+    /// Handles a failed append. The state is never rolled back: it is appended again, and clients
+    /// retry until it is committed.
     pub(super) fn append_failed(
         &mut self,
         turn: &mut TransactionTurn<'_>,
@@ -422,14 +429,15 @@ impl TransactionEntry {
         }
     }
 
-    /// Forgets an idle id. Its tombstone is appended at the end of the turn.
+    /// Expires an idle id. Its tombstone is appended at the end of the turn.
     pub(super) fn expire(&mut self, turn: &mut TransactionTurn<'_>) {
         (self.metadata, self.renewed) = (TransactionMetadata::dead(), None);
         self.enter(turn, TransactionStatus::Dead);
         turn.notice(TransactionNotice::IdExpired);
     }
 
-    /// The state for DescribeTransactions: of an ending transaction, the partitions without a marker.
+    /// The state for `DescribeTransactions`. An ending transaction lists only the partitions that
+    /// still lack a marker.
     pub(super) fn describe(&self) -> TransactionMetadata {
         let mut described = self.metadata.clone();
         if let Some(markers) = &self.markers {

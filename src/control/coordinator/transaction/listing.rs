@@ -1,5 +1,5 @@
-//! ListTransactions. A listing visits a few ids in each turn, so that neither many ids nor a costly
-//! pattern keep other requests waiting.
+//! `ListTransactions`. A listing visits a few ids per turn, so that many ids or a costly pattern do
+//! not stall other requests.
 
 use core::ops::Bound;
 use std::collections::BTreeSet;
@@ -13,15 +13,15 @@ use super::{
 use crate::coordinator::ReplyId;
 use crate::types::{ProducerId, Timestamp};
 
-/// Bytes of ids that a listing visits in one turn.
+/// Total length of the ids that a listing visits per turn.
 const BYTES_PER_TURN: usize = 4 << 10;
 
-/// Which ids to list. A filter that is absent lets all ids pass.
+/// Selects the ids to list. A field that is `None` matches all ids.
 #[derive(Debug, Default)]
 pub struct TransactionFilter {
     pub statuses: Option<BTreeSet<TransactionStatus>>,
     pub producer_ids: Option<BTreeSet<ProducerId>>,
-    /// As in Kafka, this also passes ids whose latest transaction has ended.
+    /// As in Kafka, this also matches ids whose latest transaction has ended.
     pub started_before: Option<Timestamp>,
     pub pattern: Option<Regex>,
 }

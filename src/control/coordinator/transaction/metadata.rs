@@ -12,7 +12,7 @@ use crate::protocol::messages::transaction_records::{
 use crate::protocol::{Array, DecodeError, Message as _};
 use crate::types::{PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
 
-/// Kafka's states, in the order of their numbers in a record.
+/// Kafka's transaction states, in the order of their codes in a record.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum TransactionStatus {
     Empty,
@@ -23,7 +23,7 @@ pub enum TransactionStatus {
     CompleteAbort,
     /// The id does not exist: its record is a tombstone.
     Dead,
-    /// Only a name that filters may use: fencing goes to `PrepareAbort` in one step.
+    /// Exists only as a name for filters: fencing goes directly to `PrepareAbort`.
     PrepareEpochFence,
 }
 
@@ -58,19 +58,19 @@ impl TransactionStatus {
     }
 }
 
-/// A partition as records name it.
+/// A partition identified by topic name, as in records.
 pub type PartitionName = (Arc<str>, PartitionIndex);
 
 /// The partitions of a transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TransactionPartitions {
     topics: BTreeMap<Arc<str>, BTreeSet<PartitionIndex>>,
-    /// An upper bound of their size in a record.
+    /// Upper bound of the partitions' size in a record.
     encoded_bytes: usize,
 }
 
 impl TransactionPartitions {
-    /// The two length prefixes and the tagged fields of a topic in a record.
+    /// Per-topic overhead in a record: two length prefixes and the tagged fields.
     const TOPIC_BYTES: usize = 8;
 
     pub(super) fn insert(&mut self, (topic, partition): PartitionName) {
@@ -96,7 +96,7 @@ impl TransactionPartitions {
         self.encoded_bytes
     }
 
-    /// Each topic with the numbers of its partitions.
+    /// Each topic with its partition indexes.
     pub fn by_topic(&self) -> Vec<(&str, Vec<i32>)> {
         let topics = self.topics.iter();
         topics.map(|(topic, all)| (&**topic, all.iter().map(|it| it.get()).collect())).collect()
@@ -111,12 +111,12 @@ impl FromIterator<PartitionName> for TransactionPartitions {
     }
 }
 
-/// What the log says about a transactional id.
+/// The persistent state of a transactional id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransactionMetadata {
-    /// While a transaction ends, this is the id and epoch of its markers.
+    /// While a transaction is ending, this is the id and epoch that its markers carry.
     pub producer: TransactionalProducer,
-    /// The producer id whose epochs ran out before this one, or -1.
+    /// The previous producer id, which was replaced when its epochs ran out, or -1.
     pub(super) previous_producer_id: ProducerId,
     /// The producer id that takes over when the markers are written, or -1.
     pub(super) next_producer_id: ProducerId,
@@ -146,8 +146,8 @@ impl TransactionMetadata {
         }
     }
 
-    /// The record of this state. Values have version 1 from level 1 of `transaction.version` on, and
-    /// whenever version 0 would lose the protocol and the next producer id.
+    /// Encodes this state as a record. Uses value version 1 if `transaction.version` is at least 1,
+    /// or if version 0 would lose the protocol and the next producer id.
     pub(super) fn record(&self, transactional_id: &str, feature_level: i16) -> CoordinatorRecord {
         let key = TransactionLogKey { transactional_id };
         let key = framing::encode(TransactionLogKey::TYPE, &key, 0);
@@ -177,10 +177,12 @@ impl TransactionMetadata {
         CoordinatorRecord { key, value: Some(framing::encode(version, &value, version)) }
     }
 
-    /// The transactional id and state in a record; none for a record of an unknown type.
+    /// Decodes a record into a transactional id and its state. Returns `None` for an unknown record
+    /// type.
     ///
     /// # Errors
-    /// The record is damaged, or of an unknown version.
+    ///
+    /// The record is damaged or has an unknown version.
     pub fn decode<'a>(
         key: &'a [u8],
         value: Option<&[u8]>,

@@ -1,9 +1,10 @@
-//! The transactional ids of one partition of `__transaction_state`. A pure state machine: requests,
-//! finished appends, written markers and time go in; responses, records and markers come out.
+//! The transactional ids of one partition of `__transaction_state`. A pure state machine: its
+//! inputs are requests, append results, marker results and time; its outputs are responses, records
+//! and markers.
 //!
-//! A request changes the state of its id at once, and the state is appended at the end of the turn, so
-//! that all changes of a turn cost one record and no append waits for an earlier one. Producers and
-//! partitions learn nothing of a state before its record is committed.
+//! A request changes its id's state immediately, and the state is appended at the end of the turn.
+//! An id's changes in one turn therefore cost one record, and no append waits for an earlier one.
+//! Producers and partitions see a state only after its record is committed.
 
 mod entry;
 mod listing;
@@ -33,22 +34,22 @@ pub use self::request::{
 };
 pub use self::shortage::IdShortage;
 
-/// Ids that get a tick in one turn.
+/// Maximum entries that are ticked per turn.
 const TICKS_PER_TURN: usize = 1000;
-/// Listings in progress; further ones are refused, and their clients retry.
+/// Maximum concurrent listings. Further requests are rejected, and their clients retry.
 const LISTINGS_MAX: usize = 64;
 
-/// Names a marker in flight.
+/// Identifies a marker in flight.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MarkerId {
     pub transactional_id: Arc<str>,
     pub partition: PartitionName,
 }
 
-/// What the coordinator asks its host to do.
+/// An action that the host must perform.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TransactionEffect {
-    /// Answer a request. Each is answered once.
+    /// Send a response. Each request gets exactly one.
     Respond {
         reply: ReplyId,
         response: TransactionResponse,
@@ -57,7 +58,7 @@ pub enum TransactionEffect {
     Append {
         id: AppendId,
         record: CoordinatorRecord,
-        /// The record ends an open transaction, so it has to find room on a full device too.
+        /// The record ends an open transaction, so it must be accepted even on a full device.
         is_decision: bool,
     },
     /// Have a partition's leader append a marker, and report to [`Transactions::marker_answered`].
@@ -68,7 +69,8 @@ pub enum TransactionEffect {
         committed: bool,
         protocol: TransactionProtocol,
     },
-    /// Get an unused producer id for this transactional id: [`Transactions::producer_id_allocated`].
+    /// Allocate a producer id for this transactional id, and report it to
+    /// [`Transactions::producer_id_allocated`].
     AllocateProducerId(Arc<str>),
     Notice(TransactionNotice),
 }
@@ -90,13 +92,13 @@ pub enum TransactionNotice {
         timeout_ms: i32,
     },
     IdExpired,
-    /// Follows `IdExpired` if the id made room for a new one.
+    /// Follows `IdExpired` if the id was expired to make room for a new one.
     IdExpiredEarly,
     /// A request was refused because the coordinator's memory is used up.
     MemoryFull,
 }
 
-/// What a coordinator holds.
+/// Counts of a coordinator's ids, transactions and memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct TransactionCensus {
     pub ids: usize,
@@ -155,8 +157,8 @@ pub struct Transactions {
 }
 
 impl Transactions {
-    /// New ids may fill three quarters of `memory_bytes_max`, so that known ids can still have
-    /// transactions. Everything in the log is loaded, whatever the bound.
+    /// New ids may use up to three quarters of `memory_bytes_max`; the rest is left for the
+    /// transactions of existing ids. Loading the log ignores the limit.
     pub fn new(settings: TransactionSettings, image: Arc<Image>, memory_bytes_max: usize) -> Self {
         Self {
             settings,
@@ -173,13 +175,15 @@ impl Transactions {
         }
     }
 
-    /// Takes the next record of the log. Records of unknown types are skipped.
+    /// Replays the next record of the log. Records of unknown types are skipped.
     ///
     /// # Errors
+    ///
     /// The record is damaged; nothing has changed.
     ///
     /// # Panics
-    /// When the coordinator is loaded already.
+    ///
+    /// If the coordinator is already loaded.
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), DecodeError> {
         assert!(!self.is_loaded, "records are replayed first");
         let Some((id, metadata)) = TransactionMetadata::decode(key, value)? else { return Ok(()) };
@@ -202,8 +206,8 @@ impl Transactions {
         }
     }
 
-    /// The whole log has been replayed: starts the clocks, and resumes the markers of transactions
-    /// whose outcome is decided.
+    /// Ends the replay: starts the timeouts, and resumes writing the markers of transactions whose
+    /// outcome is decided.
     pub fn loaded(&mut self, now: Now, out: &mut Vec<TransactionEffect>) {
         self.is_loaded = true;
         let ids: Vec<Arc<str>> = self.entries.keys().cloned().collect();
@@ -212,7 +216,7 @@ impl Transactions {
         }
     }
 
-    /// Gives an input to an entry, if it exists, and keeps the deadlines and the census in step.
+    /// Runs `input` on an entry, if it exists, and updates the deadlines and the census.
     fn update(
         &mut self,
         now: Now,
@@ -238,7 +242,8 @@ impl Transactions {
         }
     }
 
-    /// Serves a request. It is answered at once, or by the later call that completes it.
+    /// Serves a request. The response is emitted now, or by the later call that completes the
+    /// request.
     pub fn handle(
         &mut self,
         now: Now,
@@ -296,10 +301,11 @@ impl Transactions {
         Ok(())
     }
 
-    /// An append is committed, or has failed.
+    /// Reports that an append is committed or has failed.
     ///
     /// # Panics
-    /// When there is no such append.
+    ///
+    /// If the append is unknown.
     pub fn appended(
         &mut self,
         now: Now,
@@ -317,7 +323,8 @@ impl Transactions {
         });
     }
 
-    /// A partition has answered a marker. Unless it `is_done`, the marker is sent again after a pause.
+    /// Reports the result of writing a marker. If `is_done` is false, the marker is resent after a
+    /// pause.
     pub fn marker_answered(
         &mut self,
         now: Now,
@@ -385,8 +392,8 @@ impl Transactions {
         self.census
     }
 
-    /// Another broker takes over, or this one stops: refuses all waiting requests. Appends and markers
-    /// in flight need no report.
+    /// Call when another broker takes over or this one stops. Rejects all waiting requests. Appends
+    /// and markers in flight need not be reported any more.
     pub fn unload(self, out: &mut Vec<TransactionEffect>) {
         let waiting = self.entries.values().flat_map(|entry| entry.waiting());
         let waiting = waiting.chain(self.listings.iter().map(|listing| listing.reply));

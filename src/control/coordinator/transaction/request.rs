@@ -12,7 +12,8 @@ use crate::types::TopicPartition;
 /// The longest id that the key of a record can hold.
 const ID_BYTES_MAX: usize = i16::MAX as usize;
 
-/// The rules that a request follows. The version of the request decides, not the cluster.
+/// The transaction protocol of a request. It depends on the request's version, not on the cluster's
+/// feature level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TransactionProtocol {
     /// The client adds partitions before it writes, and keeps its epoch across transactions.
@@ -22,7 +23,8 @@ pub enum TransactionProtocol {
 }
 
 impl TransactionProtocol {
-    /// The protocol of a request of an API that has [`Self::V2`] from `v2_from` on.
+    /// The protocol of a request `version`, for an API that uses [`Self::V2`] from version
+    /// `v2_from`.
     pub fn of_version(version: i16, v2_from: i16) -> Self {
         if version >= v2_from { Self::V2 } else { Self::V1 }
     }
@@ -36,7 +38,7 @@ impl TransactionProtocol {
     }
 }
 
-/// What a producer, or a partition on its behalf, asks about one transactional id.
+/// A request about one transactional id, from a producer or from a partition on its behalf.
 #[derive(Clone, Debug)]
 pub enum ProducerRequest {
     /// InitProducerId: fences earlier producers and aborts their transaction.
@@ -59,7 +61,7 @@ pub enum ProducerRequest {
 
 #[derive(Clone, Debug)]
 pub enum TransactionRequest {
-    /// Answered by [`TransactionResponse::Granted`].
+    /// On success, the response is [`TransactionResponse::Granted`].
     Producer(Arc<str>, ProducerRequest),
     Describe(Arc<str>),
     List(Arc<TransactionFilter>),
@@ -67,7 +69,8 @@ pub enum TransactionRequest {
 }
 
 impl TransactionRequest {
-    /// The transactional id that selects the coordinator; none if all coordinators are asked.
+    /// The transactional id that selects the coordinator; `None` if the request goes to all
+    /// coordinators.
     pub fn transactional_id(&self) -> Option<&str> {
         match self {
             Self::Producer(id, _) | Self::Describe(id) => Some(id),
@@ -75,9 +78,10 @@ impl TransactionRequest {
         }
     }
 
-    /// Checks what does not depend on any state.
+    /// Validates the fields that do not depend on the coordinator's state.
     ///
     /// # Errors
+    ///
     /// The id or the timeout is invalid.
     pub fn check(&self, settings: &TransactionSettings) -> Result<(), TransactionError> {
         if self.transactional_id().is_some_and(|id| id.is_empty() || id.len() > ID_BYTES_MAX) {
@@ -96,7 +100,7 @@ impl TransactionRequest {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TransactionResponse {
-    /// The request is done; the producer continues with this id and epoch.
+    /// The request succeeded; the producer continues with this id and epoch.
     Granted(TransactionalProducer),
     Described(Box<TransactionMetadata>),
     Listed(Vec<ListedTransaction>),
@@ -109,10 +113,12 @@ impl TransactionResponse {
     /// The result of a [`ProducerRequest`].
     ///
     /// # Errors
-    /// Why the request was refused.
+    ///
+    /// The request was rejected.
     ///
     /// # Panics
-    /// When this is the response to another request.
+    ///
+    /// If this is the response to another kind of request.
     pub fn granted(self) -> Result<TransactionalProducer, TransactionError> {
         match self {
             Self::Granted(producer) => Ok(producer),
@@ -122,12 +128,11 @@ impl TransactionResponse {
     }
 }
 
-/// Why a request is refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TransactionError {
     Loading,
     NotCoordinator,
-    /// The partition that is to be verified is not led here.
+    /// This broker does not lead the partition that is to be verified.
     NotLeader,
     /// The state cannot be stored now. The request may still take effect.
     Unavailable,
@@ -137,7 +142,7 @@ pub enum TransactionError {
     InvalidId,
     /// The timeout is not positive, or above `transaction.max.timeout.ms`.
     InvalidTimeout,
-    /// There is no such transactional id to describe.
+    /// The transactional id to describe does not exist.
     NotFound,
     /// The transactional id is unknown, has expired, or belongs to another producer id.
     UnknownProducer,

@@ -1,5 +1,5 @@
-//! Room for new transactional ids once their memory is used up: the ids that have been idle the longest
-//! expire early. An application that takes a new id for each transaction then does not lock out all others.
+//! Makes room for new transactional ids when memory is exhausted, by expiring the longest-idle ids
+//! early. An application that uses a new id for each transaction thus cannot lock out all others.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -7,20 +7,20 @@ use std::sync::Arc;
 use super::{TransactionEffect, TransactionNotice, Transactions};
 use crate::types::{Instant, Now, Timestamp};
 
-/// One scan of all ids selects one in this many, so that an expiry costs that many visits on average.
+/// A scan of all ids selects the oldest 1/16 of them, so an expiry costs 16 visits on average.
 const SCAN_SHARE: usize = 16;
 /// The pause after a scan that found no idle id.
 const SCAN_PAUSE: Duration = Duration::from_secs(1);
-/// Ids that one request may expire. More are due only after a start with less memory.
+/// Maximum ids that one request may expire. More are needed only after a restart with less memory.
 const EXPIRIES_MAX: usize = 1000;
 /// A shortage is over after this time without an early expiry or a refusal.
 const SHORTAGE_GAP: Duration = Duration::from_secs(3600);
 
-/// Orders idle ids, oldest first: when an id may expire early, then its last change. The first is
-/// equal for all ids that were old enough when they were loaded.
+/// Sort key for idle ids, oldest first: the earliest time for an early expiry, then the last
+/// update. The first field is equal for all ids that were already old enough when they were loaded.
 pub(super) type IdleAge = (Instant, Timestamp);
 
-/// What the lack of memory for ids has caused since the current shortage began.
+/// Counters since the start of the current shortage of memory for ids.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct IdShortage {
     pub expired_early: u64,
@@ -30,11 +30,11 @@ pub struct IdShortage {
 
 #[derive(Debug, Default)]
 pub(super) struct ShortageState {
-    /// The oldest idle ids at the latest scan, oldest last. Ids that became idle since are younger, so
-    /// requests need not maintain an index. An id whose age has changed is skipped.
+    /// The oldest idle ids found by the latest scan, oldest last. Ids that became idle later are
+    /// younger, so requests need not maintain an index. An id whose age has changed is skipped.
     oldest: Vec<(IdleAge, Arc<str>)>,
     scan_paused_until: Option<Instant>,
-    /// The latest shortage, and when it is over.
+    /// The counters of the latest shortage, and the time at which it ends.
     latest: Option<(IdShortage, Instant)>,
 }
 
@@ -51,8 +51,8 @@ impl ShortageState {
 }
 
 impl Transactions {
-    /// Returns whether a new id fits, after expiring old ones if needed. An expired id counts as free
-    /// before its tombstone is committed, as long as the whole bound holds.
+    /// Expires old ids if needed, and returns whether a new id fits. An expired id's memory counts
+    /// as free before its tombstone is committed, provided that the total stays below the limit.
     pub(super) fn make_room(&mut self, now: Now, out: &mut Vec<TransactionEffect>) -> bool {
         for _ in 0..EXPIRIES_MAX {
             let census = self.census;
@@ -72,7 +72,7 @@ impl Transactions {
         false
     }
 
-    /// The id that has been idle the longest, if that is long enough.
+    /// Takes the longest-idle id, if it has been idle long enough to expire early.
     fn take_oldest_idle(&mut self, now: Instant) -> Option<Arc<str>> {
         loop {
             if self.shortage.oldest.is_empty() {

@@ -12,12 +12,13 @@ use crate::metadata::Image;
 use crate::planted::{Bug, planted};
 use crate::types::{ProducerEpoch, ProducerId, Timestamp, TopicPartition};
 
-/// The last epoch that a producer gets: the one above it is for the markers that fence it.
+/// The highest epoch that a producer gets. The next one is reserved for the markers that fence it.
 const EPOCH_MAX: ProducerEpoch = ProducerEpoch::new(i16::MAX - 1);
-/// With the longest id, a record of this many bytes of partitions fits the smallest segment.
+/// Maximum encoded size of a transaction's partitions. Even with the longest id, the record then
+/// fits into the smallest segment.
 const PARTITIONS_BYTES_MAX: usize = 900 << 10;
 
-/// Why a request is not granted now.
+/// The reason why a request cannot be granted now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Obstacle {
     Refused(TransactionError),
@@ -70,7 +71,7 @@ impl TransactionEntry {
         Ok(())
     }
 
-    /// Whether the end of the latest transaction replaced this id and epoch.
+    /// Whether `producer` is the id and epoch that ending the latest transaction replaced.
     fn was_ended_for(&self, producer: TransactionalProducer) -> bool {
         let current = self.metadata.producer;
         let before = match current.epoch.get() {
@@ -91,7 +92,7 @@ impl TransactionEntry {
         expected: Option<TransactionalProducer>,
     ) -> Result<(), Obstacle> {
         let (current, status) = (self.metadata.producer, self.metadata.status);
-        // The producer's epoch has been raised for it already, and the producer does not know.
+        // A retry: the epoch was already bumped for this producer, which missed the new one.
         let is_retry =
             expected.is_some_and(|it| self.renewed == Some(it) || self.was_ended_for(it));
         if status != Dead && !is_retry && expected.is_some_and(|expected| expected != current) {
@@ -161,7 +162,8 @@ impl TransactionEntry {
         Ok(())
     }
 
-    /// Never waits for the end of a transaction: a late batch of it would join the next one.
+    /// Checks that the open transaction includes the partition. Never waits for an ending
+    /// transaction, because a late batch of that transaction would then join the next one.
     fn verify(
         &self,
         producer: TransactionalProducer,
@@ -192,9 +194,9 @@ impl TransactionEntry {
             _ if status == Ongoing => self.prepare(turn, commit, protocol),
             V1 if status == outcome => Ok(()),
             V2 if is_retry && status == outcome => Ok(()),
-            // The coordinator has aborted. Kafka Streams survives only this error (KAFKA-20785).
+            // The coordinator aborted. Kafka Streams recovers only from this error (KAFKA-20785).
             V2 if is_retry && status == CompleteAbort => Err(TransactionError::Fenced.into()),
-            // The client cannot know whether a write of it is still on its way: fence that write.
+            // The client cannot know whether one of its writes is still in flight: fence it.
             V2 if !is_retry && !commit => self.prepare(turn, commit, protocol),
             _ => Err(TransactionError::InvalidState.into()),
         }
@@ -222,7 +224,7 @@ impl TransactionEntry {
         Ok(())
     }
 
-    /// Every partition has its marker.
+    /// Completes the transaction once every partition has its marker.
     pub(super) fn complete(&mut self, turn: &mut TransactionTurn<'_>) {
         let metadata = &mut self.metadata;
         let next = std::mem::replace(&mut metadata.next_producer_id, ProducerId::NONE);
@@ -241,8 +243,9 @@ fn first_epoch(id: ProducerId) -> TransactionalProducer {
     TransactionalProducer { id, epoch: ProducerEpoch::new(0) }
 }
 
-/// The sender's image may be newer than this one. A partition joins a transaction only once it is known
-/// here, so that a name that is unknown at the end means a deleted topic.
+/// Resolves a partition's topic name. Fails with a retriable error if the partition is unknown,
+/// since the sender's image may be newer. Only known partitions join a transaction, so a name that
+/// is unknown when the transaction ends belongs to a deleted topic.
 fn name_of(image: &Image, id: TopicPartition) -> Result<PartitionName, TransactionError> {
     let topic = image.partition(id).and(image.topic(id.topic));
     topic.map(|topic| (topic.name.clone(), id.partition)).ok_or(TransactionError::Unavailable)

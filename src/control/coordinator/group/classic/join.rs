@@ -15,16 +15,16 @@ use crate::coordinator::group::{
 };
 use crate::types::Uuid;
 
-/// How long a new member's JoinGroup may wait: it sends no heartbeats yet, so nothing else would
-/// tell that its client is gone. Kafka has the same five minutes.
+/// How long a new member's `JoinGroup` may wait, as in Kafka. New members send no heartbeats, so
+/// only this timeout detects that the client is gone.
 const NEW_MEMBER_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Characters of a client id or lasting name in a member id. Both can fill a string of the
-/// protocol, and the id has to fit one too.
+/// Maximum characters of the client id or instance id that are copied into a member id. Either
+/// could fill a protocol string by itself, and the member id must fit into one too.
 const MEMBER_ID_PREFIX_CHARACTERS: usize = 255;
 
 impl JoinRequest {
-    /// Looks at what needs no group.
+    /// Validates the fields that do not depend on the group's state.
     pub(crate) fn check(&self, settings: &Settings) -> Result<(), GroupError> {
         let limits = settings.classic.session_timeout_min..=settings.classic.session_timeout_max;
         if self.group.is_empty() {
@@ -36,7 +36,7 @@ impl JoinRequest {
         Ok(())
     }
 
-    /// Whether a group can begin with this member.
+    /// Whether the request names a protocol type and a protocol, as a group's first member must.
     pub(crate) fn has_protocols(&self) -> bool {
         !self.protocol_type.is_empty() && !self.protocols.is_empty()
     }
@@ -59,8 +59,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether the group has room (`group.max.size`). While members gather, those who came first
-    /// are kept, so a group that has become too large shrinks at its next rebalance.
+    /// Whether the group has room for the member (`group.max.size`). During a rebalance the first
+    /// members to join are kept, so an oversized group shrinks at its next rebalance.
     fn has_room(&self, settings: &Settings, member_id: &str) -> bool {
         let most = settings.classic.members_max;
         let member = self.members.get(member_id);
@@ -130,8 +130,8 @@ impl ClassicGroup {
         let leads = self.is_leader(id);
         let known = self.members.get(id).is_some_and(|member| member.matches(request));
         let answer = match self.state {
-            // Who says the same again has missed the answer. A leader of a stable group, however,
-            // wants a new assignment: topics may have changed.
+            // An identical request means that the member missed the response. The leader of a
+            // stable group, however, rejoins to get a new assignment: topics may have changed.
             GroupState::CompletingRebalance if known => Some(self.joined(id, leads)),
             GroupState::Stable if known && !leads => Some(self.joined(id, false)),
             _ => None,
@@ -145,15 +145,16 @@ impl ClassicGroup {
         }
     }
 
-    /// Lets a member's JoinGroup wait. One that waited before has been given up by its client.
+    /// Parks a member's `JoinGroup`. An earlier parked request is rejected: its client has
+    /// abandoned it.
     fn await_join(&mut self, turn: &mut Turn<'_>, id: &str, request: &JoinRequest, reply: ReplyId) {
         if let Some(before) = self.members.join(id, request, reply) {
             refuse(turn, before, GroupError::RebalanceInProgress, id);
         }
     }
 
-    /// A static member is back under a new id. In a stable group whose protocol stays, all keep
-    /// what they are assigned: only the record changes.
+    /// Handles a static member that rejoins under a new member id. If the group is stable and keeps
+    /// its protocol, no rebalance is needed: only the group's record changes.
     fn join_replacing(
         &mut self,
         turn: &mut Turn<'_>,
@@ -184,8 +185,8 @@ impl ClassicGroup {
         turn.append(Vec::new(), vec![record], Purpose::Replace(Box::new(replacement)));
     }
 
-    /// The record of a replacement is durable, or not. Returns the requests that waited for that,
-    /// and this one if the group has moved on meanwhile.
+    /// Handles the append result of a replacement's record. Returns the `JoinGroup` requests to
+    /// retry: the ones held during the append, and this one if the group has changed meanwhile.
     pub(crate) fn replaced(
         &mut self,
         turn: &mut Turn<'_>,
@@ -223,13 +224,13 @@ impl ClassicGroup {
         if request.can_skip_assignment {
             return Joined { skip_assignment: led, ..self.joined(new, led) };
         }
-        // An older client that is told it leads brings an assignment. So it is told the old id, and
-        // follows (KIP-814).
+        // An older client sends an assignment if it is named as leader. Report the old id as the
+        // leader, so that the client acts as a follower (KIP-814).
         let leader = if led { old.as_ref().to_owned() } else { self.joined(new, false).leader };
         Joined { leader, ..self.joined(new, false) }
     }
 
-    /// Puts a new id in the place of an old one, whose client is told that it is fenced.
+    /// Replaces the member id `old` by `new`, and fences the pending requests of `old`.
     fn replace_member(
         &mut self,
         turn: &mut Turn<'_>,

@@ -1,5 +1,5 @@
-//! The members of a group, with what is counted over them: who waits for the next generation, who
-//! knows which protocol, who has which lasting name.
+//! The members of a classic group, with an index by instance id and counts of the joining members
+//! and of each protocol's supporters.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,6 @@ use crate::coordinator::group::{GroupError, JoinRequest, ReplyId};
 /// Name and metadata of each protocol, the preferred one first.
 pub(crate) type Protocols = Vec<(String, Arc<[u8]>)>;
 
-/// A member of a group.
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
     pub(crate) id: Arc<str>,
@@ -20,9 +19,9 @@ pub(crate) struct Member {
     pub(crate) session_timeout: Duration,
     pub(crate) rebalance_timeout: Duration,
     pub(crate) assignment: Arc<[u8]>,
-    /// It has not been in a generation yet, so it sends no heartbeats.
+    /// The member has not been part of a generation yet, so it sends no heartbeats.
     pub(crate) is_new: bool,
-    /// Its SyncGroup waits for the leader's.
+    /// The member's `SyncGroup`, if it is waiting for the leader's assignment.
     pub(crate) sync: Option<ReplyId>,
     pub(crate) protocols: Protocols,
     join: Option<ReplyId>,
@@ -45,7 +44,7 @@ impl Member {
         }
     }
 
-    /// A member of whom a record says which protocols it knows; all else is empty.
+    /// Creates a member from a record's protocols. All other fields are empty.
     pub(crate) fn recorded(protocols: &Protocols) -> Self {
         Self {
             id: Arc::from(""),
@@ -62,24 +61,24 @@ impl Member {
         }
     }
 
-    /// Its metadata for a protocol, empty if it does not know it.
+    /// The member's metadata for a protocol; empty if the member does not support it.
     pub(crate) fn metadata(&self, protocol: Option<&str>) -> Arc<[u8]> {
         let known = self.protocols.iter().find(|(name, _)| Some(name.as_str()) == protocol);
         known.map(|(_, metadata)| metadata.clone()).unwrap_or_default()
     }
 
-    /// Whether a request says what is known already.
+    /// Whether the request has the member's current protocols and metadata.
     pub(crate) fn matches(&self, request: &JoinRequest) -> bool {
         self.protocols == distinct(&request.protocols)
     }
 
-    /// Whether its JoinGroup waits for the next generation.
+    /// Whether the member's `JoinGroup` is waiting for the next generation.
     pub(crate) fn is_joining(&self) -> bool {
         self.join.is_some()
     }
 }
 
-/// The protocols without those that were named before, as Kafka reads the list.
+/// Removes duplicate protocols, keeping the first of each name as Kafka does.
 fn distinct(protocols: &Protocols) -> Protocols {
     let mut seen = BTreeSet::new();
     protocols.iter().filter(|(name, _)| seen.insert(name)).cloned().collect()
@@ -89,7 +88,7 @@ fn distinct(protocols: &Protocols) -> Protocols {
 pub(crate) struct Members {
     by_id: BTreeMap<Arc<str>, Member>,
     by_instance: BTreeMap<String, Arc<str>>,
-    /// How many members know each protocol.
+    /// The number of members that support each protocol.
     supported: BTreeMap<String, usize>,
     joining: usize,
 }
@@ -127,7 +126,7 @@ impl Members {
         self.by_instance.get(instance_id)
     }
 
-    /// Whether there is such a member and its lasting name, if given, is still its own.
+    /// Checks that the member exists and still owns `instance_id`, if one is given.
     pub(crate) fn check(&self, id: &str, instance_id: Option<&str>) -> Result<(), GroupError> {
         if let Some(instance_id) = instance_id {
             match self.with_instance(instance_id) {
@@ -169,8 +168,8 @@ impl Members {
         Some(member)
     }
 
-    /// Takes over what a member's new JoinGroup says, and lets that wait. Returns the request that
-    /// waited before.
+    /// Updates a member from its new `JoinGroup` and parks that request. Returns the previously
+    /// parked request, if any.
     pub(crate) fn join(
         &mut self,
         id: &str,
@@ -186,27 +185,27 @@ impl Members {
         before
     }
 
-    /// The waiting JoinGroup of a member, to be answered.
+    /// Takes a member's parked `JoinGroup`. The caller must respond to it.
     pub(crate) fn take_join(&mut self, id: &str) -> Option<ReplyId> {
         let reply = self.by_id.get_mut(id)?.join.take();
         self.joining -= usize::from(reply.is_some());
         reply
     }
 
-    /// Whether somebody with these protocols can be of the group.
+    /// Whether all members support at least one of `protocols`.
     pub(crate) fn supports(&self, protocols: &Protocols) -> bool {
         let count = |name| self.supported.get(name).copied().unwrap_or_default();
         protocols.iter().any(|(name, _)| count(name) == self.len())
     }
 
-    /// The protocol that all know and most prefer, of equals the first by name; none if there are
-    /// no members.
+    /// The protocol that all members support and most of them prefer, with ties broken by name.
+    /// `None` if there are no members.
     pub(crate) fn voted_protocol(&self) -> Option<String> {
         let mut votes = BTreeMap::<&str, usize>::new();
         for member in self.iter() {
             let mut names = member.protocols.iter().map(|(name, _)| name.as_str());
             let vote = names.find(|name| self.supported[*name] == self.len());
-            // Members of a record know one protocol each; a broken record may mix them.
+            // Loaded members support one protocol each; a corrupt record may have none in common.
             if let Some(vote) = vote {
                 *votes.entry(vote).or_default() += 1;
             }
@@ -215,7 +214,7 @@ impl Members {
         votes.into_iter().find(|(_, count)| *count == most).map(|(name, _)| name.to_owned())
     }
 
-    /// The longest time that a member may take to join again.
+    /// The largest rebalance timeout of any member.
     pub(crate) fn rebalance_timeout(&self) -> Duration {
         self.iter().map(|member| member.rebalance_timeout).max().unwrap_or_default()
     }

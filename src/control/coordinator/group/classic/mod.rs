@@ -1,5 +1,5 @@
-//! The members of a group that speak the classic protocol: they gather for a generation, and their
-//! leader assigns.
+//! Groups of the classic protocol: members join for each generation, and their leader computes the
+//! assignment.
 
 mod describe;
 mod join;
@@ -28,14 +28,14 @@ use crate::types::{Now, Timestamp};
 /// The protocol type of consumers, whose metadata the broker can read.
 pub(super) const CONSUMER: &str = "consumer";
 
-/// The first gathering of a group's members, which waits for more to come.
+/// The initial rebalance delay of a previously empty group, which waits for more members to join.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Gathering {
-    /// The wait that is running.
+    /// Length of the current wait.
     pub(super) delay: Duration,
-    /// How long it may still be prolonged.
+    /// How much longer the delay may be extended.
     pub(super) remaining: Duration,
-    /// Somebody came during this wait.
+    /// A member joined during the current wait.
     pub(super) grew: bool,
 }
 
@@ -43,7 +43,7 @@ pub(super) struct Gathering {
 pub(super) struct ClassicGroup {
     pub(super) id: Arc<str>,
     pub(super) state: GroupState,
-    /// Only in `PreparingRebalance`, when the group was empty before.
+    /// Set only in `PreparingRebalance`, if the group was empty before.
     pub(super) gathering: Option<Gathering>,
     pub(super) state_timestamp: Option<Timestamp>,
     pub(super) generation: i32,
@@ -51,19 +51,19 @@ pub(super) struct ClassicGroup {
     pub(super) protocol: Option<String>,
     pub(super) leader: Option<Arc<str>>,
     pub(crate) members: Members,
-    /// Ids that were given out and have not been joined with (KIP-394).
+    /// Member ids that were handed out but not yet used to join (KIP-394).
     pub(super) pending: BTreeSet<Arc<str>>,
-    /// Members of this generation who have not asked for their assignment.
+    /// Members of this generation that have not yet sent `SyncGroup`.
     pub(super) unsynced: BTreeSet<Arc<str>>,
-    /// The generation whose assignment is on its way into the log. The leader's may come again, but
-    /// what members are told is what the log has: the first.
+    /// The generation whose assignment is being appended. A repeated `SyncGroup` of the leader does
+    /// not replace that assignment, so that members receive the one in the log.
     pub(super) assigning: Option<i32>,
-    /// The topics that consumers of this generation subscribe to; none if that cannot be known.
+    /// The topics that this generation's consumers subscribe to; `None` if unknown.
     pub(super) subscribed: Option<BTreeSet<String>>,
-    /// The log has a record of the group, or is to get one.
+    /// The group has a record in the log, or one is being appended.
     pub(super) recorded: bool,
-    /// While a replacement of a static member is under way: others that wait for its end. Each
-    /// record holds all members, so the next one has to know what became of this one.
+    /// While a static member's replacement is being appended: the other replacements, which wait
+    /// for it. Each record lists all members, so the next record depends on this one's outcome.
     pub(super) held: Option<Vec<(JoinRequest, ReplyId)>>,
 }
 
@@ -88,7 +88,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Becomes what the log says.
+    /// Restores the group's state from its record.
     pub(super) fn restore(&mut self, recorded: RecordedGroup) {
         let state = match recorded.members.is_empty() {
             true => GroupState::Empty,
@@ -105,7 +105,7 @@ impl ClassicGroup {
         self.recorded = true;
     }
 
-    /// Takes over the members of a group of the consumer protocol, each with what it is to have.
+    /// Takes over the members of a consumer protocol group, with their assignments.
     pub(super) fn adopt(&mut self, now: Now, generation: i32, members: Vec<Member>) {
         members.into_iter().for_each(|member| self.members.add(member));
         self.state = GroupState::Stable;
@@ -117,7 +117,8 @@ impl ClassicGroup {
         self.recorded = true;
     }
 
-    /// The group becomes one of the consumer protocol: who waits for others is told to come again.
+    /// Prepares the conversion to the consumer protocol: stops the timers and makes waiting members
+    /// rejoin.
     pub(super) fn dissolve(&mut self, turn: &mut Turn<'_>) {
         self.stop_timers(turn);
         self.refuse_waiting(GroupError::RebalanceInProgress, &mut |reply, response| {
@@ -128,7 +129,7 @@ impl ClassicGroup {
         self.unsynced.clear();
     }
 
-    /// Answers everybody who waits with an error.
+    /// Responds to all waiting requests with `error`.
     pub(super) fn refuse_waiting(
         &mut self,
         error: GroupError,
@@ -151,19 +152,19 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether its members have to gather after a start: they are more than they may be by now, or
-    /// nobody leads, because the group spoke the consumer protocol just before.
+    /// Whether the group must rebalance after loading: it exceeds `members_max`, or it has no
+    /// leader because it was just converted from the consumer protocol.
     pub(super) fn has_to_gather(&self, members_max: usize) -> bool {
         let is_led = self.members.is_empty() || self.leader.is_some();
         self.members.len() > members_max || !is_led
     }
 
-    /// The sessions of all members begin anew.
+    /// Restarts the session timers of all members.
     pub(super) fn start_timers(&self, turn: &mut Turn<'_>) {
         self.members.iter().for_each(|member| self.expect_heartbeat(turn, &member.id));
     }
 
-    /// Nothing becomes due any more.
+    /// Cancels all timers of the group.
     pub(super) fn stop_timers(&self, turn: &mut Turn<'_>) {
         turn.timers.cancel(&Timer::Join(self.id.clone()));
         turn.timers.cancel(&Timer::Sync(self.id.clone()));
@@ -176,7 +177,7 @@ impl ClassicGroup {
         self.state_timestamp = Some(turn.now.timestamp);
     }
 
-    /// Whether it is more than a name for offsets.
+    /// Whether the group has state of its own, as opposed to only committed offsets.
     pub(super) fn exists(&self) -> bool {
         self.recorded || self.state != GroupState::Empty || !self.pending.is_empty()
     }
@@ -189,7 +190,8 @@ impl ClassicGroup {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 
-    /// Whether a member subscribes to the topic; yes if that cannot be known of consumers.
+    /// Whether any member subscribes to the topic. True if the members are consumers whose
+    /// subscriptions are unknown.
     pub(super) fn is_subscribed(&self, topic: &str) -> bool {
         self.subscribed.as_ref().map_or(self.of_consumers(), |topics| topics.contains(topic))
     }
@@ -206,12 +208,13 @@ impl ClassicGroup {
         Some(topics)
     }
 
-    /// Whether a commit counts: a member's in its generation, anybody's while there are no members.
+    /// Accepts an offset commit from a member of the current generation, or from any client if the
+    /// group is empty.
     pub(super) fn check_commit(&self, request: &CommitRequest) -> Result<(), GroupError> {
         let member_id = request.member_id.as_str();
         let instance_id = request.instance_id.as_deref();
         let is_empty = self.state == GroupState::Empty;
-        // A consumer that assigns itself, or a tool, commits to groups without members.
+        // Manually assigned consumers and admin tools commit to empty groups.
         if request.generation < 0 && is_empty {
             return Ok(());
         }
@@ -235,8 +238,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Takes a member or a pending id out. Whoever waits for an answer is told that the member is
-    /// gone, so that a client that still lives joins again.
+    /// Removes a member or a pending member id. Its waiting requests get `UnknownMemberId`, so that
+    /// a client that is still running rejoins.
     pub(super) fn remove(&mut self, turn: &mut Turn<'_>, member_id: &str) {
         self.answer_join(turn, member_id, |_| Err((GroupError::UnknownMemberId, String::new())));
         self.answer_sync(turn, member_id, Err(GroupError::UnknownMemberId));
@@ -251,7 +254,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers a member's JoinGroup, if one waits: with the generation, or an error and an id.
+    /// Responds to a member's parked `JoinGroup`, if any, with the generation or with an error and
+    /// a member id.
     pub(super) fn answer_join(
         &mut self,
         turn: &mut Turn<'_>,
@@ -265,7 +269,8 @@ impl ClassicGroup {
         }
     }
 
-    /// What a member is told of the present generation; the leader about all members.
+    /// Builds a member's `JoinGroup` response for the current generation. `with_members` adds the
+    /// member list, which only the leader gets.
     pub(super) fn joined(&self, member_id: &str, with_members: bool) -> Joined {
         let members = self.members.iter().filter(|_| with_members);
         Joined {

@@ -1,4 +1,4 @@
-//! From one generation to the next: members gather, a leader and a protocol are chosen.
+//! Rebalances: members rejoin, then the next generation's leader and protocol are chosen.
 
 use super::records::group_record;
 use super::{ClassicGroup, Gathering};
@@ -9,7 +9,7 @@ use crate::coordinator::group::{GroupError, GroupState};
 use crate::types::CollectTree as _;
 
 impl ClassicGroup {
-    /// The members or what they want have changed: begins a rebalance, or goes on with one.
+    /// Starts or continues a rebalance after the members or their subscriptions have changed.
     pub(super) fn rebalance(&mut self, turn: &mut Turn<'_>) {
         match self.state {
             GroupState::PreparingRebalance => self.try_complete_join(turn),
@@ -26,7 +26,7 @@ impl ClassicGroup {
         let was_empty = self.state == GroupState::Empty;
         self.enter(turn, GroupState::PreparingRebalance);
         if was_empty {
-            // More members will come soon: one rebalance for all of them.
+            // Wait for more members, so that one rebalance covers them all.
             let delay = turn.settings.classic.initial_rebalance_delay;
             let remaining = self.members.rebalance_timeout().saturating_sub(delay);
             self.gathering = Some(Gathering { delay, remaining, grew: false });
@@ -49,7 +49,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The time to join is over, or a wait of the first gathering.
+    /// Handles the expiry of the rebalance timeout, or of one step of the initial rebalance delay.
     pub(crate) fn join_timed_out(&mut self, turn: &mut Turn<'_>) {
         match &mut self.gathering {
             Some(gathering) if gathering.grew && !gathering.remaining.is_zero() => {
@@ -64,7 +64,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Begins the next generation with those who joined, and with static members who may be back.
+    /// Starts the next generation with the members that have joined. Static members stay even if
+    /// they have not joined, because they may return.
     pub(super) fn complete_join(&mut self, turn: &mut Turn<'_>) {
         turn.timers.cancel(&Timer::Join(self.id.clone()));
         let members = self.members.iter();
@@ -79,12 +80,13 @@ impl ClassicGroup {
             self.enter(turn, GroupState::CompletingRebalance);
             self.announce_generation(turn);
         } else {
-            // Static members alone, none of them back: until their sessions end.
+            // Only absent static members remain: wait until they return or their sessions expire.
             turn.set_timer(Timer::Join(self.id.clone()), self.members.rebalance_timeout());
         }
     }
 
-    /// Keeps a leader who joined, else takes another who did. Whether there is one.
+    /// Keeps the leader if it has rejoined, or else picks a member that has. Returns false if no
+    /// member has joined.
     fn elect_leader(&mut self) -> bool {
         let leader = self.leader.as_deref().and_then(|id| self.members.get(id));
         if leader.is_some_and(|leader| leader.is_joining()) {

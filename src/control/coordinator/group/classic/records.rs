@@ -1,4 +1,4 @@
-//! The record of a group of the classic protocol: all of its members in one.
+//! The log record of a classic group. One record holds all members.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use crate::protocol::messages::group_records::{
 use crate::protocol::{DecodeError, Message as _};
 use crate::types::Timestamp;
 
-/// The version of group values that Kafka 4 writes; the newer one adds nothing but tags.
+/// The group value version that Kafka 4 writes. The next version only adds tagged fields.
 const GROUP_VERSION: i16 = 3;
 
-/// A group as its record has it.
+/// The decoded value of a group's record.
 #[derive(Debug)]
 pub(crate) struct RecordedGroup {
     pub(crate) protocol_type: Option<String>,
@@ -26,12 +26,12 @@ pub(crate) struct RecordedGroup {
     pub(crate) members: Members,
 }
 
-/// Reads the value of a group's record.
+/// Decodes the value of a group's record.
 pub(crate) fn recorded_group(version: i16, bytes: &[u8]) -> Result<RecordedGroup, DecodeError> {
     let value = GroupMetadataValue::decode(bytes, version)?;
     let mut members = Members::default();
     for recorded in value.members {
-        // A broken record may name a member twice: the last one counts.
+        // A corrupt record may list a member twice: the last entry wins.
         members.remove(recorded.member_id);
         members.add(recorded_member(&recorded, value.protocol.unwrap_or_default()));
     }
@@ -47,7 +47,7 @@ pub(crate) fn recorded_group(version: i16, bytes: &[u8]) -> Result<RecordedGroup
 
 fn recorded_member(recorded: &MemberMetadata<'_>, protocol: &str) -> Member {
     let session_timeout = millis(recorded.session_timeout);
-    // Records of version 0 know the session alone.
+    // Version 0 records have no rebalance timeout.
     let rebalance_timeout = match recorded.rebalance_timeout {
         -1 => session_timeout,
         timeout => millis(timeout),
@@ -104,7 +104,7 @@ pub(super) fn group_record(
     CoordinatorRecord { value, ..group_tombstone(&group.id) }
 }
 
-/// The record that forgets a group.
+/// The tombstone that deletes a group's record.
 pub(crate) fn group_tombstone(group: &str) -> CoordinatorRecord {
     let key = encode(GroupMetadataKey::TYPE, &GroupMetadataKey { group }, 0);
     CoordinatorRecord { key, value: None }

@@ -1,4 +1,4 @@
-//! Members stay by heartbeats, leave by LeaveGroup, or are gone when their session ends.
+//! Member sessions: heartbeats, `LeaveGroup` and session expiry.
 
 use super::ClassicGroup;
 use super::members::Member;
@@ -42,7 +42,7 @@ impl ClassicGroup {
         member_id: &str,
         instance_id: Option<&str>,
     ) -> Result<(), GroupError> {
-        // An administrator sends static members away by their lasting names alone.
+        // Admin clients remove static members by instance id alone.
         let owner = instance_id.and_then(|name| self.members.with_instance(name)).cloned();
         let member_id = match owner {
             Some(owner) if member_id.is_empty() => owner,
@@ -64,11 +64,11 @@ impl ClassicGroup {
         }
     }
 
-    /// A member was silent for its session, or did not come back with the id it was given.
+    /// Handles the session timeout of a member, or of a member id that was never used to join.
     pub(crate) fn session_ended(&mut self, turn: &mut Turn<'_>, member_id: &str) {
         let waits = |member: &Member| {
-            // Who waits for an answer cannot send heartbeats; the answer begins a session. New
-            // members have a time of their own.
+            // A member that waits for a response cannot send heartbeats; the response restarts its
+            // session. New members have a separate timeout.
             !member.is_new && (member.is_joining() || member.sync.is_some())
         };
         if self.members.get(member_id).is_some_and(waits) {
@@ -77,7 +77,7 @@ impl ClassicGroup {
         let was_pending = self.pending.contains(member_id);
         self.remove(turn, member_id);
         match self.state {
-            // Also out of the first gathering, as Kafka does it.
+            // As in Kafka, this also ends the initial rebalance delay.
             GroupState::PreparingRebalance if self.all_joined() => self.complete_join(turn),
             GroupState::PreparingRebalance => {}
             _ if was_pending => {}

@@ -1,4 +1,5 @@
-//! SyncGroup: the leader brings the assignment, all take theirs when it is durable.
+//! `SyncGroup`: the leader sends the assignment, and each member receives its part once the
+//! assignment is durable.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,7 +47,7 @@ impl ClassicGroup {
     }
 
     fn await_sync(&mut self, turn: &mut Turn<'_>, request: SyncRequest, reply: ReplyId) {
-        // One that waited before has been given up by its client.
+        // Reject an earlier parked request: its client has abandoned it.
         self.answer_sync(turn, &request.member_id, Err(GroupError::RebalanceInProgress));
         let member = self.members.get_mut(&request.member_id).expect("the member was checked");
         member.sync = Some(reply);
@@ -66,7 +67,7 @@ impl ClassicGroup {
         turn.append(Vec::new(), vec![record], Purpose::Assign { group, generation, assignments });
     }
 
-    /// The record of an assignment is durable, or not.
+    /// Handles the append result of an assignment's record.
     pub(crate) fn assigned(
         &mut self,
         turn: &mut Turn<'_>,
@@ -94,8 +95,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers everybody who waits for an assignment. Their sessions begin anew: waiting, they sent
-    /// no heartbeats.
+    /// Responds to all parked `SyncGroup` requests and restarts the members' sessions, because they
+    /// sent no heartbeats while waiting.
     pub(super) fn answer_syncs(&mut self, turn: &mut Turn<'_>, result: Result<(), GroupError>) {
         let waiting = self.members.iter().filter(|member| member.sync.is_some());
         let waiting: Vec<_> = waiting.map(|member| member.id.clone()).collect();
@@ -105,7 +106,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers a member's SyncGroup, if one waits: with its assignment, or an error.
+    /// Responds to a member's parked `SyncGroup`, if any, with its assignment or an error.
     pub(super) fn answer_sync(
         &mut self,
         turn: &mut Turn<'_>,
@@ -128,14 +129,14 @@ impl ClassicGroup {
         })
     }
 
-    /// A member has asked for its assignment, or will not.
+    /// Stops waiting for a member's `SyncGroup`, because it has arrived or the member is gone.
     pub(super) fn synced(&mut self, turn: &mut Turn<'_>, member_id: &str) {
         if self.unsynced.remove(member_id) && self.unsynced.is_empty() {
             turn.timers.cancel(&Timer::Sync(self.id.clone()));
         }
     }
 
-    /// The time to ask for the assignment is over: who did not is gone.
+    /// Removes the members that did not send `SyncGroup` in time, and starts a rebalance.
     pub(crate) fn sync_timed_out(&mut self, turn: &mut Turn<'_>) {
         let missing = core::mem::take(&mut self.unsynced);
         assert!(!missing.is_empty(), "the timer runs while somebody is missing");

@@ -1,4 +1,4 @@
-//! When the members' partitions are assigned anew, and to whom.
+//! Decides when a group's target assignment is recomputed, and runs the assignor.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use crate::metadata::Image;
 use crate::types::Uuid;
 
 impl ConsumerGroup {
-    /// Begins a new epoch when `wanted`, or when the topics that the group wants are not what they
-    /// were: created, deleted, or larger.
+    /// Bumps the group epoch if `wanted` is set, or if a subscribed topic was created, deleted or
+    /// given more partitions.
     pub(super) fn follow_metadata(&mut self, turn: &Turn<'_>, draft: &mut Draft, wanted: bool) {
         let image = &turn.cluster.image;
         if !wanted && self.compared_with == Some(image.at) {
@@ -29,8 +29,8 @@ impl ConsumerGroup {
         self.compared_with = Some(image.at);
     }
 
-    /// Decides what each member is to have, unless that was done for the present epoch or a moment
-    /// ago.
+    /// Computes the target assignment, unless it is up to date with the group epoch or the
+    /// assignment interval has not yet passed.
     pub(super) fn assign_if_due(&mut self, turn: &Turn<'_>, draft: &mut Draft) {
         if self.roster.target_epoch() >= self.epoch() {
             return;
@@ -51,7 +51,7 @@ impl ConsumerGroup {
         self.change(draft, Change::TargetEpoch(Some(TargetEpoch { epoch, timestamp })));
     }
 
-    /// The assignor that most members want, of equals the one that the broker prefers.
+    /// The assignor that most members request. Ties go to the earliest in `known`.
     pub(crate) fn assignor(&self, known: &[Assignor]) -> Assignor {
         let votes = |assignor: &Assignor| {
             self.roster
@@ -64,7 +64,8 @@ impl ConsumerGroup {
         *best.expect("a broker has an assignor")
     }
 
-    /// Who wants what, and has what. Members with the same interests are looked at as one.
+    /// Builds the assignor's input: subscriptions and current targets. Members with identical
+    /// subscriptions share one `interest` index.
     fn assignment(&self, image: &Image) -> Assignment {
         let mut interests = BTreeMap::<(&_, &_), usize>::new();
         let mut topics = BTreeMap::<Uuid, WantedTopic>::new();

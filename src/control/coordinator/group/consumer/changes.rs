@@ -1,4 +1,4 @@
-//! What changes a group: each is a record, and each can be undone.
+//! Changes to a consumer group. Each change corresponds to one record and can be undone.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::coordinator::group::draft::{Draft, Undo};
 use crate::coordinator::group::roster::{TargetEpoch, put};
 use crate::types::CollectTree as _;
 
-/// A new value, or none for what is gone.
+/// A new value for one part of the group's state; `None` deletes it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Change {
     Epoch(Option<GroupEpoch>),
@@ -34,18 +34,18 @@ impl Change {
 }
 
 impl ConsumerGroup {
-    /// Makes a change whose record is to be appended with the draft.
+    /// Applies a change, and adds its record and its undo step to the draft.
     pub(crate) fn change(&mut self, draft: &mut Draft, change: Change) {
         let record = records::record(&self.id, &change);
         let undo = self.apply(change);
         draft.add(record, Some(Undo::Consumer(undo)));
     }
 
-    /// Makes a change, and answers the one that undoes it.
+    /// Applies a change and returns its inverse.
     pub(crate) fn apply(&mut self, change: Change) -> Change {
         match change {
             Change::Epoch(value) => {
-                // An epoch that is taken back may have been for new metadata.
+                // A rolled-back epoch may have covered new metadata, so compare again.
                 self.compared_with = None;
                 Change::Epoch(core::mem::replace(&mut self.epoch, value))
             }
@@ -74,8 +74,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// The records that forget the group and its members, in the order in which Kafka's coordinator
-    /// wants to read them.
+    /// The tombstones that delete the group and its members, in the order that Kafka's coordinator
+    /// expects.
     pub(crate) fn tombstones(&self) -> Vec<CoordinatorRecord> {
         let members = || self.roster.members.keys().cloned();
         let expressions = self.expressions.keys().cloned();
@@ -89,11 +89,11 @@ impl ConsumerGroup {
         changes.map(|change| records::record(&self.id, &change)).collect()
     }
 
-    /// Takes over the members of a classic group, in the epoch that was their generation. What they
-    /// have may be of other topics and members than there are by now, so the next epoch follows at
-    /// once: the hash 0 is that of no topics.
+    /// Takes over the members of a classic group, using its generation as the epoch. Their
+    /// assignment may be outdated, so the metadata hash is set to 0 (no topics), which makes the
+    /// next heartbeat bump the epoch.
     pub(crate) fn adopt(&mut self, draft: &mut Draft, generation: i32, members: Vec<Converted>) {
-        // 0 is what a member says that joins.
+        // Epoch 0 is reserved for joining members.
         let generation = generation.max(1);
         let (mut targets, mut ownerships) = (Vec::new(), Vec::new());
         for (id, subscription, has) in members {

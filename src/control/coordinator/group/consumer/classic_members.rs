@@ -1,7 +1,7 @@
-//! Members of the group whose clients speak the classic protocol. They join, sync and send
-//! heartbeats as ever, but nobody waits for the others: a JoinGroup is answered with the member's
-//! epoch as generation, a SyncGroup with what the member has. A heartbeat tells them to join again
-//! when there is a next step to do.
+//! Members of a consumer group whose clients use the classic protocol. They send `JoinGroup`,
+//! `SyncGroup` and `Heartbeat` as usual, but never wait for other members. `JoinGroup` returns the
+//! member's epoch as the generation, and `SyncGroup` returns its current assignment. A heartbeat
+//! response makes the member rejoin when its next reconciliation step is ready.
 
 use std::sync::Arc;
 
@@ -17,7 +17,8 @@ use crate::coordinator::group::{
 use crate::types::Uuid;
 
 impl ConsumerGroup {
-    /// JoinGroup: answers at once. Without an id the client is given one first.
+    /// Handles `JoinGroup` without waiting for other members. A client without a member id is given
+    /// one first.
     pub(crate) fn join(
         &mut self,
         turn: &mut Turn<'_>,
@@ -76,7 +77,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// Whether all members that speak the classic protocol share one of the request's protocols.
+    /// Whether the request is from a consumer and has a protocol that all classic members support.
     pub(crate) fn takes(&self, request: &JoinRequest) -> bool {
         let classic: Vec<_> =
             self.roster.members.values().filter_map(|it| it.classic.as_ref()).collect();
@@ -105,7 +106,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// SyncGroup: what the member has.
+    /// Handles `SyncGroup`: returns the member's current assignment.
     pub(crate) fn sync(
         &self,
         turn: &mut Turn<'_>,
@@ -121,7 +122,7 @@ impl ConsumerGroup {
             return Err(GroupError::InconsistentGroupProtocol);
         }
         let ownership = self.roster.ownership(&id);
-        // Who has to give something up has joined already, and joins again when that is done.
+        // A revoking member has already rejoined, and rejoins again after revoking.
         if self.roster.target_epoch() > ownership.epoch && ownership.state != MemberState::Revoking
         {
             self.expect_join(turn, &id);
@@ -138,7 +139,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// Heartbeat: whether the member has to join again.
+    /// Handles `Heartbeat`. Returns `RebalanceInProgress` if the member must rejoin.
     pub(crate) fn beat(
         &self,
         turn: &mut Turn<'_>,
@@ -175,7 +176,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// The member is told to join again, and has its rebalance timeout for that.
+    /// Gives the member its rebalance timeout to rejoin, unless that timer is already running.
     fn expect_join(&self, turn: &mut Turn<'_>, id: &Arc<str>) {
         let timer = self.progress(id);
         if !turn.timers.is_set(&timer) {
@@ -183,7 +184,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether others still have something that the member is to have.
+    /// Whether other members still own part of this member's target assignment.
     fn is_waiting(&self, id: &str) -> bool {
         let ownership = self.roster.ownership(id);
         let target = self.roster.target(id);
@@ -191,7 +192,7 @@ impl ConsumerGroup {
         missing.into_iter().any(|it| self.counts.owners.contains_key(it))
     }
 
-    /// The member as one of a classic group, assigned what it is to have.
+    /// Converts the member for a classic group, with its target as its assignment.
     pub(crate) fn as_classic(
         &self,
         turn: &Turn<'_>,

@@ -1,4 +1,4 @@
-//! What is counted over a group's members, so that no heartbeat has to look at all of them.
+//! Indexes and counts over a group's members, so that a heartbeat need not scan all of them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,13 +8,13 @@ use crate::types::TopicPartition;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Counts {
-    /// Who has which lasting name.
+    /// Member id by instance id.
     pub(super) instances: BTreeMap<String, Arc<str>>,
-    /// Who has each partition, or still has to give it up.
+    /// The owner of each partition, including partitions that are still being revoked.
     pub(super) owners: BTreeMap<TopicPartition, Arc<str>>,
-    /// How many members name each topic, and how many expressions match it.
+    /// For each topic: the members that subscribe by name plus the expressions that match it.
     pub(super) topics: BTreeMap<String, usize>,
-    /// How many members subscribe by each expression.
+    /// The number of members that subscribe with each expression.
     pub(super) expressions: BTreeMap<Arc<str>, usize>,
 }
 

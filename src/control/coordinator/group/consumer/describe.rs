@@ -19,7 +19,7 @@ impl ConsumerGroup {
     ) -> DescribedConsumerGroup {
         let members = self.roster.members.iter().map(|(id, member)| {
             let ownership = self.roster.ownership(id);
-            // It answers for what it has not given up yet.
+            // Partitions that are still being revoked count as assigned.
             let mut assigned = heartbeat::partitions(&ownership.assigned);
             assigned.extend(ownership.revoking.keys());
             DescribedConsumer {

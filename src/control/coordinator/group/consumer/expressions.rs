@@ -1,8 +1,8 @@
-//! Subscriptions by regular expression: the syntax is RE2's, and a topic's whole name has to match.
+//! Subscriptions by regular expression. The syntax is RE2's, and the whole topic name must match.
 //!
-//! All expressions of a group are resolved from one image, some topics in a turn, so that neither many
-//! topics nor many or costly expressions keep others waiting. What they match is part of the group's
-//! records until the next time.
+//! All expressions of a group are resolved against one image, a few topics per turn, so that many
+//! topics or costly expressions do not stall other requests. The matches are stored in the group's
+//! records until the next resolution.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -19,12 +19,13 @@ use crate::coordinator::re2::whole;
 use crate::metadata::Image;
 use crate::types::Timestamp;
 
-/// Names matched in a turn. The worst expression takes a millisecond for the longest name.
+/// Topic names matched per turn. The costliest expression takes 1 ms on the longest name.
 const MATCHES_PER_TURN: usize = 32;
-/// Topics may come and go, and members bring other expressions, more often than this.
+/// Minimum time between resolutions, however often topics or subscriptions change.
 const INTERVAL_MIN: Duration = Duration::from_secs(10);
 
-/// Expressions that are being resolved, one after the other: each takes memory, and time to compile.
+/// A resolution in progress. Expressions are handled one at a time, because each takes memory and
+/// time to compile.
 #[derive(Clone, Debug)]
 pub(super) struct Resolution {
     image: Arc<Image>,
@@ -34,20 +35,21 @@ pub(super) struct Resolution {
     resolved: Vec<(Arc<str>, BTreeSet<String>)>,
 }
 
-/// The expression that names are matched with at present.
+/// The expression that is currently being matched.
 #[derive(Clone, Debug)]
 struct Present {
     expression: Arc<str>,
     compiled: Regex,
     topics: BTreeSet<String>,
-    /// The last topic that has been looked at.
+    /// The last topic name that was matched against the expression.
     last: Arc<str>,
 }
 
-/// Whether a client may subscribe by this.
+/// Validates a subscription's regular expression.
 ///
 /// # Errors
-/// [`GroupError::InvalidRegularExpression`] with what is wrong.
+///
+/// [`GroupError::InvalidRegularExpression`], with a message that describes the problem.
 pub(super) fn check(expression: &str) -> Result<(), Refused> {
     whole(expression).map(drop).map_err(|problem| {
         let message = format!(
@@ -58,14 +60,14 @@ pub(super) fn check(expression: &str) -> Result<(), Refused> {
 }
 
 impl ConsumerGroup {
-    /// Begins to resolve the group's expressions, if there is a reason to.
+    /// Starts resolving the group's expressions if their matches are missing or outdated.
     pub(super) fn resolve_if_due(&mut self, turn: &mut Turn<'_>) {
         if self.counts.expressions.is_empty() || self.resolution.is_some() {
             return;
         }
         let last = self.expressions.values().next();
         let age = last.map(|last| turn.now.timestamp.get().saturating_sub(last.timestamp.get()));
-        // The clock of a broker before this one may have been ahead.
+        // A negative age is possible: the previous coordinator's clock may have been ahead.
         let is_older =
             |interval: Duration| age.is_none_or(|age| age < 0 || age > interval.as_millis() as i64);
         let is_due = self.counts.expressions.len() != self.expressions.len()
@@ -84,7 +86,7 @@ impl ConsumerGroup {
         turn.set_timer(Timer::Resolve(Arc::clone(&self.id)), NEXT_TURN);
     }
 
-    /// Goes on with it; answers whether all is known.
+    /// Continues the resolution. Returns true once all expressions are resolved.
     pub(crate) fn resolve(&mut self, turn: &mut Turn<'_>) -> bool {
         let Some(resolution) = &mut self.resolution else { return false };
         let is_done = resolution.go_on();
@@ -94,18 +96,19 @@ impl ConsumerGroup {
         is_done
     }
 
-    /// Takes over what was resolved. Members get partitions of it by their next heartbeats.
+    /// Stores the result of the resolution. Members get the new partitions with their next
+    /// heartbeats.
     pub(crate) fn take_resolved(&mut self, turn: &Turn<'_>, draft: &mut Draft) {
         let Some(resolution) = self.resolution.take() else { return };
         let version = resolution.image.at.index;
         let mut differs = false;
         for (expression, topics) in resolution.resolved {
-            // Nobody may want it any more.
+            // The expression may have lost its last subscriber meanwhile.
             if !self.counts.expressions.contains_key(&expression) {
                 continue;
             }
             let before = self.expressions.get(&expression);
-            // What its members had by another one is free then, even if this one matches nothing.
+            // A new expression counts even without matches: it frees its members' old partitions.
             differs |= before.is_none_or(|before| before.topics != topics);
             let resolved = Resolved { topics, version, timestamp: resolution.started };
             self.change(draft, Change::Expression(expression, Some(Arc::new(resolved))));
@@ -115,11 +118,11 @@ impl ConsumerGroup {
 }
 
 impl Resolution {
-    /// Matches some names; answers whether all expressions are resolved.
+    /// Matches the next few topic names. Returns true once all expressions are resolved.
     fn go_on(&mut self) -> bool {
         if self.present.is_none() {
             let Some(expression) = self.waiting.pop() else { return true };
-            // What a record of an earlier version has may not be accepted any more.
+            // An expression recorded by an earlier release may no longer be valid.
             let Ok(compiled) = whole(&expression) else { return self.waiting.is_empty() };
             let (topics, last) = (BTreeSet::new(), Arc::from(""));
             self.present = Some(Present { expression, compiled, topics, last });

@@ -1,4 +1,5 @@
-//! ConsumerGroupHeartbeat, but for leaving: who the member is, what it wants, what it gets.
+//! `ConsumerGroupHeartbeat`, except for leaving: identifies the member, updates its subscription
+//! and reconciles its assignment.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,20 +19,20 @@ use crate::coordinator::group::{
 use crate::planted::{Bug, planted};
 use crate::types::{CollectTree as _, TopicPartition, Uuid};
 
-/// Expressions of one group. Each keeps the names of all topics that it matches.
+/// Maximum expressions per group. Each one stores the names of all topics that it matches.
 const EXPRESSIONS_MAX: usize = 100;
 
-/// What a member's new subscription means for the group.
+/// The effect of a member's new subscription on the group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Interest {
-    /// It wants other topics.
+    /// The member's subscription has changed.
     pub(super) changed: bool,
-    /// It is known which ones, so that they can be assigned.
+    /// The subscription has changed and its topics are already known, so they can be assigned.
     pub(super) is_known: bool,
 }
 
 impl ConsumerHeartbeatRequest {
-    /// Looks at what needs no group.
+    /// Validates the fields that do not depend on the group's state.
     pub(crate) fn check(&self, settings: &Settings) -> Result<(), Refused> {
         let invalid =
             |message: &str| Err(Refused::new(GroupError::InvalidRequest, message.to_owned()));
@@ -78,8 +79,8 @@ impl ConsumerHeartbeatRequest {
         Err(Refused::new(GroupError::UnsupportedAssignor, message))
     }
 
-    /// Whether it says all that a member can say: so it does when it joins, and when it does not
-    /// know whether the last answer was lost.
+    /// Whether this is a full heartbeat with all fields set. A member sends one when it joins, or
+    /// when the last response may have been lost.
     fn is_full(&self) -> bool {
         let has_topics = self.topics.is_some() || self.expression.is_some();
         self.epoch == 0 || (self.rebalance_timeout.is_some() && has_topics && self.owned.is_some())
@@ -87,7 +88,7 @@ impl ConsumerHeartbeatRequest {
 }
 
 impl ConsumerGroup {
-    /// Whether a member may subscribe by its expression; the group, if it is there, may know it.
+    /// Validates the request's regular expression, unless the group already uses it.
     pub(crate) fn check_expression(
         group: Option<&Self>,
         request: &ConsumerHeartbeatRequest,
@@ -143,8 +144,8 @@ impl ConsumerGroup {
         Timer::Member(Arc::clone(&self.id), Arc::clone(id))
     }
 
-    /// The time that a member has to give up partitions, or with the classic protocol to join
-    /// again and to ask for its assignment.
+    /// The timer within which a member must revoke partitions or, with the classic protocol, rejoin
+    /// and send `SyncGroup`.
     pub(super) fn progress(&self, id: &Arc<str>) -> Timer {
         Timer::Progress(Arc::clone(&self.id), Arc::clone(id))
     }
@@ -159,7 +160,8 @@ impl ConsumerGroup {
         Err(Refused::new(GroupError::GroupMaxSizeReached, message))
     }
 
-    /// Whether the member is who it says. One that comes back under another id takes its place.
+    /// Validates the member's identity and epoch. A static member that returns under a new member
+    /// id replaces its old entry.
     fn admit(
         &mut self,
         turn: &mut Turn<'_>,
@@ -179,7 +181,7 @@ impl ConsumerGroup {
             None if joins => Ok(()),
             Some(owner) if joins => {
                 let is_classic = self.roster.member(&owner).is_some_and(|it| it.classic.is_some());
-                // Kafka refuses the owner itself too, whose first answer may have been lost.
+                // Unlike Kafka, admit the owner itself: its first response may have been lost.
                 let may_replace =
                     owner == *id || is_classic || self.roster.ownership(&owner).epoch == AWAY_EPOCH;
                 if !may_replace {
@@ -199,7 +201,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether a lasting name is the member's.
+    /// Checks that the instance id `name` belongs to the member `id`.
     pub(super) fn check_instance(&self, id: &str, name: &str) -> Result<(), Refused> {
         let Some(owner) = self.with_instance(name) else {
             let message = format!("Instance id {name} is unknown.");
@@ -220,7 +222,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// Puts a new id in the place of a static member's, which keeps what it has.
+    /// Gives a static member a new member id. The member keeps its assignment.
     pub(super) fn replace(
         &mut self,
         turn: &mut Turn<'_>,
@@ -239,7 +241,7 @@ impl ConsumerGroup {
         self.change(draft, Change::Ownership(new.clone(), Some(Arc::new(ownership))));
     }
 
-    /// What a member wants: what a heartbeat leaves out is as before.
+    /// The member's subscription after the heartbeat. Omitted fields keep their previous values.
     fn subscription_after(&self, id: &str, request: &ConsumerHeartbeatRequest) -> Subscription {
         let before = self.roster.member(id).map(|before| (**before).clone()).unwrap_or_default();
         let topics = request.topics.as_ref().map(|topics| topics.iter().cloned().collect_tree());
@@ -260,7 +262,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Takes over what a member wants.
+    /// Stores a member's new subscription.
     pub(super) fn subscribe(
         &mut self,
         turn: &mut Turn<'_>,
@@ -289,7 +291,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Forgets what an expression matched when nobody subscribes by it any more.
+    /// Deletes an expression's matches if no member subscribes with it any more.
     pub(super) fn forget_expression(&mut self, draft: &mut Draft, expression: Option<&Arc<str>>) {
         let unused = expression.filter(|it| !self.counts.expressions.contains_key(*it));
         if let Some(expression) = unused.filter(|it| self.expressions.contains_key(*it)) {
@@ -297,7 +299,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// A member's next step towards what it is to have.
+    /// Moves a member one step towards its target assignment.
     pub(super) fn reconcile(
         &mut self,
         turn: &mut Turn<'_>,
@@ -330,7 +332,7 @@ impl ConsumerGroup {
         if after == *before {
             return;
         }
-        // Members that speak the classic protocol have to join again in time, see there.
+        // For classic members, `classic_members.rs` manages the progress timer.
         if member.classic.is_none() {
             match after.state {
                 MemberState::Revoking => {
@@ -348,7 +350,7 @@ impl ConsumerGroup {
     }
 }
 
-/// What is assigned, without the epochs.
+/// The owned partitions without their epochs.
 pub(super) fn partitions(owned: &Owned) -> Partitions {
     owned.keys().copied().collect_tree()
 }

@@ -1,4 +1,4 @@
-//! Members leave, or are gone.
+//! Removes members that leave or time out.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::coordinator::group::{GroupError, LeavingMember, Refused};
 use crate::types::CollectTree as _;
 
 impl ConsumerGroup {
-    /// The member of an id, whose lasting name, if given, is its own.
+    /// Looks up a member by id, and checks that it owns `instance_id` if one is given.
     pub(crate) fn identify(
         &self,
         id: &str,
@@ -24,7 +24,7 @@ impl ConsumerGroup {
         member.map(|(id, _)| Arc::clone(id)).ok_or_else(|| Refused::unknown_member(&self.id, id))
     }
 
-    /// The member that a LeaveGroup names, perhaps by its lasting name alone.
+    /// Looks up the member that a `LeaveGroup` names, possibly by instance id alone.
     pub(crate) fn identify_leaving(&self, member: &LeavingMember) -> Result<Arc<str>, GroupError> {
         let instance_id = member.instance_id.as_deref();
         match instance_id.and_then(|name| self.with_instance(name)) {
@@ -33,11 +33,12 @@ impl ConsumerGroup {
         }
     }
 
-    /// A static member leaves for a while: its partitions wait for it until its session ends.
+    /// Handles a static member's temporary leave. Its partitions stay reserved until its session
+    /// expires.
     pub(crate) fn go_away(&mut self, turn: &mut Turn<'_>, draft: &mut Draft, id: &Arc<str>) {
         turn.timers.cancel(&self.progress(id));
         let before = self.roster.ownership(id);
-        // Whoever comes back under its name has them from the beginning.
+        // Reset the assignment epochs to 0 for the member that returns with this instance id.
         let assigned: Owned =
             before.assigned.keys().map(|partition| (*partition, 0)).collect_tree();
         let (epoch, revoking) = (AWAY_EPOCH, Owned::new());
@@ -45,7 +46,7 @@ impl ConsumerGroup {
         self.change(draft, Change::Ownership(Arc::clone(id), Some(Arc::new(after))));
     }
 
-    /// Takes members out; the others are assigned what they had.
+    /// Removes members and bumps the group epoch, so that their partitions are reassigned.
     pub(crate) fn expel(
         &mut self,
         turn: &mut Turn<'_>,
@@ -62,7 +63,7 @@ impl ConsumerGroup {
         self.follow_metadata(turn, draft, !ids.is_empty());
     }
 
-    /// The sessions of all members begin anew, and their time to do the next step.
+    /// Restarts the session and progress timers of all members.
     pub(crate) fn start_timers(&self, turn: &mut Turn<'_>) {
         let session = turn.settings.of(&self.id).consumer.session_timeout;
         self.roster.start_timers(turn, &self.id, |member| {
@@ -71,14 +72,14 @@ impl ConsumerGroup {
         });
     }
 
-    /// Nothing becomes due any more.
+    /// Cancels all timers of the group and any running resolution.
     pub(crate) fn stop_timers(&mut self, turn: &mut Turn<'_>) {
         self.resolution = None;
         turn.timers.cancel(&Timer::Resolve(Arc::clone(&self.id)));
         self.roster.stop_timers(turn, &self.id);
     }
 
-    /// Forgets a member, in the order in which Kafka's coordinator wants to read it.
+    /// Deletes a member's records, in the order that Kafka's coordinator expects.
     pub(super) fn remove(&mut self, draft: &mut Draft, id: &Arc<str>) {
         self.change(draft, Change::Ownership(Arc::clone(id), None));
         self.change(draft, Change::Target(Arc::clone(id), None));

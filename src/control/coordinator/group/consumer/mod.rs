@@ -1,8 +1,8 @@
-//! The members of a group that speak the consumer protocol (KIP-848): the broker assigns, and each
-//! member follows by its heartbeats.
+//! Groups of the consumer protocol (KIP-848): the broker computes the assignment, and each member
+//! converges on it through heartbeats.
 //!
-//! The state is what its records say, and nothing changes it but a [`Change`], which is a record. A
-//! change gives back what undoes it, for the case that the log does not take the record.
+//! The group's state mirrors its records and is modified only by a [`Change`], which is one record.
+//! Applying a change returns its inverse, in case the append fails.
 
 mod assignment;
 mod assignors;
@@ -30,17 +30,17 @@ use crate::config::Assignor;
 use crate::metadata::LogIndex;
 use crate::types::{Timestamp, TopicPartition};
 
-/// The epoch by which a member leaves.
+/// The epoch that a member sends to leave the group.
 pub(super) const LEAVE_EPOCH: i32 = -1;
-/// The epoch by which a static member leaves for a while, and its epoch until it is back.
+/// The epoch that a static member sends to leave temporarily, and keeps until it returns.
 pub(super) const AWAY_EPOCH: i32 = -2;
 
 pub(super) type Partitions = BTreeSet<TopicPartition>;
-/// Partitions, each with the epoch in which the member got it.
+/// Partitions, each with the epoch in which it was assigned to the member.
 type Owned = ownership::Owned<TopicPartition>;
 type Ownership = ownership::Ownership<TopicPartition>;
 
-/// What a member that speaks the classic protocol has said of itself.
+/// The `JoinGroup` fields of a member that uses the classic protocol.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ClassicMember {
     pub(super) session_timeout: Duration,
@@ -48,7 +48,7 @@ pub(super) struct ClassicMember {
     pub(super) protocols: Vec<(String, Arc<[u8]>)>,
 }
 
-/// What a member has said of itself.
+/// A member's subscription and client details, as the member reported them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Subscription {
     pub(super) instance_id: Option<String>,
@@ -57,10 +57,10 @@ pub(super) struct Subscription {
     pub(super) client_host: String,
     pub(super) rebalance_timeout: Duration,
     pub(super) topics: Arc<BTreeSet<String>>,
-    /// The pattern of others; never empty.
+    /// Regular expression for further topics; never an empty string.
     pub(super) expression: Option<Arc<str>>,
     pub(super) assignor: Option<Assignor>,
-    /// None for a member of the consumer protocol.
+    /// `None` for a member that uses the consumer protocol.
     pub(super) classic: Option<ClassicMember>,
 }
 
@@ -68,12 +68,12 @@ pub(super) struct Subscription {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Resolved {
     pub(super) topics: BTreeSet<String>,
-    /// The metadata that was looked at.
+    /// Index of the image that the expression was matched against.
     pub(super) version: u64,
     pub(super) timestamp: Timestamp,
 }
 
-/// How often the members have changed, and what the topics were then.
+/// The group epoch, and the hash of the subscribed topics at that epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct GroupEpoch {
     pub(super) epoch: i32,
@@ -87,7 +87,7 @@ pub(super) struct ConsumerGroup {
     pub(super) roster: Roster<Subscription, TopicPartition>,
     expressions: BTreeMap<Arc<str>, Arc<Resolved>>,
     counts: Counts,
-    /// The metadata that the group's hash was last compared with.
+    /// The image against which the group's metadata hash was last checked.
     compared_with: Option<LogIndex>,
     resolution: Option<Resolution>,
 }
@@ -109,17 +109,17 @@ impl ConsumerGroup {
         self.epoch.map_or(FIRST_EPOCH, |epoch| epoch.epoch)
     }
 
-    /// Whether the log says anything of it. Of a compacted log any record may be the first.
+    /// Whether the group has any record. In a compacted log, a record of any type may come first.
     pub(super) fn exists(&self) -> bool {
         self.epoch.is_some() || self.roster.exists() || !self.expressions.is_empty()
     }
 
-    /// The member that has a lasting name.
+    /// The member id that owns an instance id.
     pub(super) fn with_instance(&self, instance_id: &str) -> Option<&Arc<str>> {
         self.counts.instances.get(instance_id)
     }
 
-    /// Whether a member wants a topic, by name or by expression.
+    /// Whether any member subscribes to the topic, by name or by expression.
     pub(super) fn is_subscribed(&self, topic: &str) -> bool {
         self.counts.topics.contains_key(topic)
     }

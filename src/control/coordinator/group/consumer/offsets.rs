@@ -1,4 +1,4 @@
-//! Which members may commit and read offsets.
+//! Decides which clients may commit and fetch a consumer group's offsets.
 
 use super::ConsumerGroup;
 use crate::coordinator::group::{CommitRequest, GroupError};
@@ -6,8 +6,8 @@ use crate::metadata::Image;
 use crate::types::{TopicPartition, Uuid};
 
 impl ConsumerGroup {
-    /// Whether a commit counts: a member's, see [`super::Roster::check_commit`], or anybody's while
-    /// there are no members.
+    /// Accepts an offset commit from a member (see [`super::Roster::check_commit`]), or from any
+    /// client if the group is empty.
     pub(crate) fn check_commit(
         &self,
         image: &Image,
@@ -29,7 +29,7 @@ impl ConsumerGroup {
         result.map_err(|error| self.in_words_of(id, error))
     }
 
-    /// Whether somebody may read offsets.
+    /// Checks whether the client may fetch offsets.
     pub(crate) fn check_fetch(
         &self,
         id: Option<&str>,
@@ -40,7 +40,7 @@ impl ConsumerGroup {
         result.map_err(|error| self.in_words_of(id.unwrap_or_default(), error))
     }
 
-    /// The classic protocol has another error for a member that is in another epoch.
+    /// Translates a stale epoch error into the classic protocol's equivalent for classic members.
     fn in_words_of(&self, id: &str, error: GroupError) -> GroupError {
         let is_classic = self.roster.member(id).is_some_and(|member| member.classic.is_some());
         match error {

@@ -58,7 +58,8 @@ pub(super) fn record(group_id: &str, change: &Change) -> CoordinatorRecord {
     }
 }
 
-/// The change that a record of a type makes, and to which group; none for other types.
+/// Decodes a record of type `kind` into a group id and a change. Returns `None` if the type is not
+/// one of the consumer protocol.
 pub(crate) fn decode(
     kind: i16,
     key: &[u8],
@@ -206,7 +207,7 @@ fn read_ownership(bytes: &[u8], version: i16) -> Result<Ownership, DecodeError> 
     let value = ConsumerGroupCurrentMemberAssignmentValue::decode(bytes, version)?;
     let owned = |topics: Array<'_, TopicPartitions<'_>>| {
         let owned = topics.iter().flat_map(|topic| {
-            // Records of before 4.2 do not say since when (KIP-1251).
+            // Records from before Kafka 4.2 have no assignment epochs (KIP-1251).
             let epochs: Vec<i32> = topic.assignment_epochs.iter().flatten().collect();
             let epoch =
                 move |place: usize| epochs.get(place).copied().unwrap_or(value.member_epoch);
@@ -243,7 +244,7 @@ fn read_resolved(bytes: &[u8], version: i16) -> Result<Resolved, DecodeError> {
     })
 }
 
-/// A topic's id, some of its partitions, and a number for each.
+/// A topic id, some of its partitions, and the assignment epoch of each.
 type OfTopic = (Uuid, Vec<i32>, Vec<i32>);
 
 fn by_topic(partitions: impl Iterator<Item = (TopicPartition, i32)>) -> Vec<OfTopic> {

@@ -1,4 +1,4 @@
-//! When tasks are assigned anew: the members have changed, or the topics.
+//! Recomputes the task assignment when members or topics change.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::coordinator::group::turn::Turn;
 use crate::coordinator::group::{GroupError, Refused};
 
 impl StreamsGroup {
-    /// The topology against the topics that there are.
+    /// Resolves the topology against the existing topics. The result is cached per image.
     pub(super) fn configure(&mut self, turn: &Turn<'_>) -> Result<Arc<Configuration>, Refused> {
         let image = &turn.cluster.image;
         if let Some((at, configuration)) = &self.configured
@@ -18,7 +18,7 @@ impl StreamsGroup {
         {
             return Ok(Arc::clone(configuration));
         }
-        // It may be missing in a damaged log: then who joins brings it.
+        // A damaged log may lack the topology. A rejoining member sends it again.
         let topology = self.topology.as_ref().ok_or_else(|| {
             let message = "The group has lost its topology. The member must rejoin.".to_owned();
             Refused::new(GroupError::FencedMemberEpoch, message)
@@ -30,7 +30,7 @@ impl StreamsGroup {
         Ok(configuration)
     }
 
-    /// Begins a new epoch when a member has changed, or what tasks are assigned by.
+    /// Bumps the group epoch if a member or another input of the assignment has changed.
     pub(super) fn follow(
         &mut self,
         turn: &Turn<'_>,
@@ -51,19 +51,19 @@ impl StreamsGroup {
         }
     }
 
-    /// The members of a new group have had their time to come.
+    /// Computes the first assignment when the initial rebalance delay ends.
     pub(crate) fn gathered(&mut self, turn: &Turn<'_>, draft: &mut Draft) {
         if self.roster.is_empty() {
             return;
         }
-        // What is wrong with the topology, members are told by their heartbeats.
+        // Members learn of topology errors from their heartbeat responses.
         let Ok(configuration) = self.configure(turn) else { return };
         self.follow(turn, draft, &configuration, false);
         self.assign_if_due(turn, draft, &configuration);
     }
 
-    /// Decides what each member is to have, unless that was done for the present epoch. Answers why it
-    /// is too early.
+    /// Computes the target assignment, unless it is up to date with the group epoch. Returns a
+    /// status message if the assignment is delayed.
     pub(super) fn assign_if_due(
         &mut self,
         turn: &Turn<'_>,

@@ -1,6 +1,6 @@
-//! Who is to have which tasks. Each task stays where it is as long as nobody has more than a fair share,
-//! else it goes to where a copy of its state is, else to who has least. Copies are kept by other
-//! processes than the one that does the work.
+//! The sticky task assignor. An active task stays with its owner unless the owner has reached its
+//! fair share. Otherwise it goes to a member with a standby copy, or else to the least loaded
+//! member. A standby never runs in the same process as its active task.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,12 +8,12 @@ use std::sync::Arc;
 use super::{Role, Task, TaskId};
 use crate::types::CollectTree as _;
 
-/// A member to assign to.
+/// A member as the assignor sees it.
 #[derive(Clone, Debug)]
 pub(super) struct Assignee<'a> {
-    /// Its process, whose threads have a directory in common.
+    /// The member's process id. Threads of one process share a state directory.
     pub(super) process: &'a str,
-    /// What it is to have at present.
+    /// The member's current target assignment.
     pub(super) has: Arc<BTreeSet<Task>>,
 }
 
@@ -22,11 +22,11 @@ pub(super) struct Assignee<'a> {
 pub(super) struct Part<'a> {
     pub(super) subtopology: &'a Arc<str>,
     pub(super) tasks: i32,
-    /// Whether its tasks have a state, of which there can be copies.
+    /// Whether the tasks have state, and can therefore have standbys.
     pub(super) is_stateful: bool,
 }
 
-/// What is to be assigned, and to whom.
+/// The input of the assignor.
 #[derive(Clone, Debug)]
 pub(super) struct Work<'a> {
     pub(super) members: Vec<Assignee<'a>>,
@@ -34,7 +34,7 @@ pub(super) struct Work<'a> {
     pub(super) standby_replicas: usize,
 }
 
-/// What each member is to have, in the order of the members.
+/// Returns each member's target tasks, in the order of `work.members`.
 pub(super) fn assign(work: &Work<'_>) -> Vec<BTreeSet<Task>> {
     if work.members.is_empty() {
         return Vec::new();
@@ -55,7 +55,7 @@ impl Work<'_> {
         tasks.collect()
     }
 
-    /// Who has each task at present.
+    /// The members that currently hold each task in `role`.
     fn holders(&self, role: Role) -> BTreeMap<&TaskId, Vec<usize>> {
         let mut holders = BTreeMap::<&TaskId, Vec<usize>>::new();
         for (member, assignee) in self.members.iter().enumerate() {
@@ -67,8 +67,8 @@ impl Work<'_> {
     }
 }
 
-/// How many tasks a member may keep. Who has that many takes no part any more, so that the rest is shared
-/// evenly too.
+/// The fair share of tasks per member. A member that reaches it drops out of the calculation, so
+/// that the remaining tasks are also spread evenly.
 #[derive(Clone, Copy, Debug)]
 struct Share {
     tasks: usize,
@@ -80,7 +80,7 @@ impl Share {
         self.tasks.div_ceil(self.members.max(1))
     }
 
-    /// A member has so many now.
+    /// Records that a member now has `count` tasks.
     fn took(&mut self, count: usize) {
         if count == self.size() {
             self.tasks = self.tasks.saturating_sub(count);
@@ -91,25 +91,25 @@ impl Share {
 
 #[derive(Debug, Default)]
 struct Process {
-    /// Its threads, each with the number of its tasks in front.
+    /// The process's threads as (task count, member index), least loaded first.
     members: BTreeSet<(usize, usize)>,
     tasks: BTreeSet<TaskId>,
 }
 
 impl Process {
-    /// Tasks for each thread, in parts of a million.
+    /// Tasks per thread, scaled by one million.
     fn load(&self) -> usize {
         self.tasks.len() * 1_000_000 / self.members.len()
     }
 }
 
-/// What has been assigned so far.
+/// The assignment under construction.
 struct Distribution {
     assigned: Vec<BTreeSet<Task>>,
     /// The process of each member.
     process_of: Vec<usize>,
     processes: Vec<Process>,
-    /// All processes by their loads.
+    /// All processes as (load, process index), least loaded first.
     by_load: BTreeSet<(usize, usize)>,
 }
 
@@ -135,7 +135,7 @@ impl Distribution {
         self.assigned[member].len()
     }
 
-    /// Whether a member's process has nothing of a task yet.
+    /// Whether the member's process has neither the active task nor a standby of it.
     fn lacks(&self, member: usize, task: &TaskId) -> bool {
         !self.processes[self.process_of[member]].tasks.contains(task)
     }
@@ -151,8 +151,8 @@ impl Distribution {
         self.assigned[member].insert(Task { role, id });
     }
 
-    /// Gives a task to the thread that has least, of the process that has least and nothing of it;
-    /// answers whether there is one.
+    /// Gives a task to the least loaded thread of the least loaded process that does not have the
+    /// task yet. Returns false if there is no such process.
     fn give_to_least(&mut self, role: Role, id: TaskId) -> bool {
         let mut places = self.by_load.iter().map(|(_, place)| &self.processes[*place]);
         let process = places.find(|process| !process.tasks.contains(&id));
@@ -164,7 +164,7 @@ impl Distribution {
     fn assign_active(&mut self, work: &Work<'_>) {
         let mut tasks = work.tasks(|_| true);
         let mut share = Share { tasks: tasks.len(), members: work.members.len() };
-        // What one member has of several parts, it keeps of all or none.
+        // Sort by partition, so that a member keeps a partition's tasks across subtopologies.
         tasks.sort_by_key(|task| task.partition);
         for holders in [work.holders(Role::Active), work.holders(Role::Standby)] {
             tasks.retain(|task| {
@@ -216,7 +216,7 @@ mod tests {
     use super::*;
     use crate::prng::Prng;
 
-    /// An application with threads in processes, which have nothing yet.
+    /// A test application whose threads are spread over processes and start without tasks.
     struct Application {
         parts: Vec<(Arc<str>, i32, bool)>,
         threads: Vec<(String, Arc<BTreeSet<Task>>)>,
@@ -254,7 +254,7 @@ mod tests {
             assigned
         }
 
-        /// Each task has one member that does the work, and its copies are elsewhere.
+        /// Asserts that each task has one active owner, and its standbys in other processes.
         fn check(&self, assigned: &[BTreeSet<Task>]) {
             let processes: BTreeSet<&String> = self.threads.iter().map(|it| &it.0).collect();
             for (subtopology, tasks, is_stateful) in &self.parts {
@@ -290,7 +290,7 @@ mod tests {
             let first = application.assign();
             application.check(&first);
             assert_eq!(application.assign(), first, "nothing has changed since");
-            // Another process comes: nothing moves but what it gets.
+            // When a process joins, the only tasks that move are the ones it receives.
             application.copies = 0;
             let before = application.assign();
             application.threads.push(("new".to_owned(), Arc::default()));

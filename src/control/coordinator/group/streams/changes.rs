@@ -1,4 +1,4 @@
-//! What changes a group: each is a record, and each can be undone.
+//! Changes to a streams group. Each change corresponds to one record and can be undone.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use crate::coordinator::group::draft::{Draft, Undo};
 use crate::coordinator::group::roster::{TargetEpoch, put};
 use crate::types::CollectTree as _;
 
-/// A new value, or none for what is gone.
+/// A new value for one part of the group's state; `None` deletes it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Change {
     Epoch(Option<GroupEpoch>),
@@ -34,14 +34,14 @@ impl Change {
 }
 
 impl StreamsGroup {
-    /// Makes a change whose record is to be appended with the draft.
+    /// Applies a change, and adds its record and its undo step to the draft.
     pub(super) fn change(&mut self, draft: &mut Draft, change: Change) {
         let record = records::record(&self.id, &change);
         let undo = self.apply(change);
         draft.add(record, Some(Undo::Streams(undo)));
     }
 
-    /// Makes a change, and answers the one that undoes it.
+    /// Applies a change and returns its inverse.
     pub(crate) fn apply(&mut self, change: Change) -> Change {
         match change {
             Change::Epoch(value) => Change::Epoch(core::mem::replace(&mut self.epoch, value)),
@@ -72,8 +72,8 @@ impl StreamsGroup {
         }
     }
 
-    /// The records that forget the group and its members, in the order in which Kafka's coordinator
-    /// wants to read them.
+    /// The tombstones that delete the group and its members, in the order that Kafka's coordinator
+    /// expects.
     pub(crate) fn tombstones(&self) -> Vec<CoordinatorRecord> {
         let members = || self.roster.members.keys().cloned();
         let changes = members()

@@ -1,5 +1,5 @@
-//! An application's topology against the topics that there are: how many tasks each part has, how many
-//! partitions the application's own topics get, and which of these are missing.
+//! Resolves an application's topology against the existing topics: the task count of each
+//! subtopology, the partition count of each internal topic, and which internal topics are missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,39 +10,41 @@ use crate::coordinator::group::{GroupError, Refused};
 use crate::metadata::Image;
 use crate::types::CollectTree as _;
 
-/// Names that are told of many.
+/// Maximum topic names listed in a status message.
 const NAMES_SHOWN: usize = 3;
-/// Tasks of one application. A record has those of a member, and each assignment looks at all.
+/// Maximum tasks per application. One record lists all tasks of a member, and each assignment scans
+/// all tasks.
 const TASKS_MAX: i64 = 100_000;
 
-/// A topology with its numbers.
+/// A topology's resolved task and partition counts.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Configuration {
-    /// How many tasks each subtopology has; nothing while that cannot be known.
+    /// Task count of each subtopology; empty while the counts cannot be determined.
     pub(super) tasks: BTreeMap<Arc<str>, i32>,
-    /// How many partitions the application's own topics have, or get.
+    /// Actual or planned partition count of each internal topic.
     pub(super) partitions: BTreeMap<String, i32>,
-    /// Those to be created.
+    /// Internal topics that must be created.
     pub(super) missing: Vec<InternalTopic>,
-    /// What stands for all of its topics, in the group's record.
+    /// Hash of all topics of the topology, stored in the group's record.
     pub(super) metadata_hash: i64,
-    /// Why there can be no tasks yet, for people too.
+    /// The status code and message if tasks cannot be assigned yet.
     pub(super) problem: Option<(StreamsStatus, String)>,
 }
 
-/// Why there is no configuration.
+/// The reason why a topology cannot be resolved.
 enum Fault {
-    /// There are other topics than the application needs, which may change.
+    /// The existing topics do not fit the topology. This may be temporary.
     Topics(StreamsStatus, String),
-    /// It can never work.
+    /// The topology itself is invalid.
     Topology(String),
 }
 
 impl Configuration {
-    /// Finds out what a topology needs.
+    /// Resolves a topology against the image.
     ///
     /// # Errors
-    /// The topology can never work.
+    ///
+    /// The topology is invalid.
     pub(super) fn of(topology: &Topology, image: &Image) -> Result<Self, Refused> {
         match Numbers::decide(topology, image).and_then(Numbers::configuration) {
             Ok(configuration) => Ok(configuration),
@@ -55,7 +57,7 @@ impl Configuration {
         }
     }
 
-    /// Whether there are tasks to assign.
+    /// Whether tasks can be assigned.
     pub(super) fn is_ready(&self) -> bool {
         self.problem.is_none()
     }
@@ -66,13 +68,13 @@ impl Configuration {
     }
 }
 
-/// The numbers of partitions of topics.
+/// Derives the partition counts of a topology's topics.
 struct Numbers<'a> {
     topology: &'a Topology,
     image: &'a Image,
-    /// The application's own topics that say how many they want.
+    /// Repartition topics with an explicit partition count.
     fixed: BTreeSet<&'a String>,
-    /// Of all of the application's own topics.
+    /// Partition counts of all repartition topics.
     decided: BTreeMap<&'a String, i32>,
 }
 
@@ -103,13 +105,13 @@ impl<'a> Numbers<'a> {
         Ok(numbers)
     }
 
-    /// What a topic has, or will have.
+    /// A topic's actual partition count, or else its planned one.
     fn of(&self, topic: &String) -> Option<i32> {
         let present = self.image.topic_named(topic).map(|topic| topic.partitions.len() as i32);
         present.or_else(|| self.decided.get(topic).copied())
     }
 
-    /// The most partitions of what a subtopology reads: it has as many tasks.
+    /// A subtopology's task count: the largest partition count of its input topics.
     fn of_subtopology(&self, id: &str, subtopology: &Subtopology) -> Result<i32, Fault> {
         subtopology
             .read()
@@ -118,8 +120,9 @@ impl<'a> Numbers<'a> {
             .ok_or_else(|| Fault::Topology(format!("Subtopology {id} reads no topic.")))
     }
 
-    /// Repartition topics that do not say get as many partitions as what is written to them comes
-    /// from. That may be other such topics, so it is looked at again while anything becomes known.
+    /// Derives partition counts for repartition topics without an explicit count: each gets the
+    /// largest count among its writer's inputs. Those inputs may be repartition topics too, so the
+    /// loop repeats while it makes progress.
     fn of_repartition_topics(&self) -> Result<BTreeMap<&'a String, i32>, Fault> {
         let all = || self.topology.subtopologies.values();
         let sources = || all().flat_map(|subtopology| &subtopology.repartition_sources);
@@ -163,7 +166,7 @@ impl<'a> Numbers<'a> {
         }
     }
 
-    /// The number that all topics of a group have to have.
+    /// The partition count that all topics of a copartition group must have.
     fn of_copartition_group(&self, group: &BTreeSet<&'a String>) -> Result<i32, Fault> {
         let counts = group.iter().filter_map(|name| Some((*name, self.of(name)?)));
         let (internal, external): (BTreeMap<&String, i32>, BTreeMap<&String, i32>) =
@@ -171,7 +174,7 @@ impl<'a> Numbers<'a> {
         let fixed = internal.iter().filter(|(name, _)| self.fixed.contains(*name));
         let fixed: BTreeMap<&String, i32> =
             fixed.map(|(name, count)| (*name, *count)).collect_tree();
-        // Others have to follow those that cannot change.
+        // Counts that cannot change take precedence: external topics, then fixed ones.
         let leading = [&external, &fixed, &internal].into_iter().find(|it| !it.is_empty());
         let Some(leading) = leading else { return Ok(0) };
         let count = leading.values().copied().max().expect("it is not empty");
@@ -228,7 +231,7 @@ impl<'a> Numbers<'a> {
                 "The application has {tasks} tasks, and {TASKS_MAX} are possible."
             )));
         }
-        // Two parts may use one topic.
+        // Two subtopologies may use the same topic.
         configuration.missing.sort_by(|one, other| one.name.cmp(&other.name));
         configuration.missing.dedup_by(|one, other| one.name == other.name);
         if !configuration.missing.is_empty() {

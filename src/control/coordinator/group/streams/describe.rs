@@ -43,7 +43,7 @@ impl StreamsGroup {
     }
 }
 
-/// A topology in the order in which it is shown, with the numbers of partitions if all is there.
+/// Prepares a topology for display: sorts its topics and, if all exist, fills in partition counts.
 fn numbered(topology: &Arc<Topology>, image: &Image) -> Topology {
     let configuration = Configuration::of(topology, image).unwrap_or_default();
     let mut topology = (**topology).clone();

@@ -1,4 +1,4 @@
-//! Where the members' processes can be asked for their state, for each other and for their clients.
+//! Endpoints for interactive queries: which process serves the state of which partitions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use super::{EndpointPartitions, Ownership, Role, StreamsGroup, Subtopology};
 use crate::metadata::Image;
 
 impl StreamsGroup {
-    /// Where processes can be asked, and for what. Their threads are told of as one.
+    /// Lists each endpoint with its partitions. Threads that share an endpoint are merged.
     pub(super) fn endpoints(&self, image: &Image) -> Vec<EndpointPartitions> {
         let mut endpoints = BTreeMap::<&(String, u16), Vec<Arc<Ownership>>>::new();
         for (id, member) in &self.roster.members {

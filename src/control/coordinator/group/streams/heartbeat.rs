@@ -1,4 +1,5 @@
-//! StreamsGroupHeartbeat, but for leaving: who the member is, what its application needs, what it gets.
+//! `StreamsGroupHeartbeat`, except for leaving: identifies the member, resolves the topology and
+//! reconciles the member's tasks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use crate::planted::{Bug, planted};
 use crate::types::CollectTree as _;
 
 impl StreamsHeartbeatRequest {
-    /// Looks at what needs no group.
+    /// Validates the fields that do not depend on the group's state.
     pub(crate) fn check(&self) -> Result<(), Refused> {
         let joins = self.epoch == 0;
         let topology = self.topology.as_ref();
@@ -60,7 +61,7 @@ impl StreamsHeartbeatRequest {
         }
     }
 
-    /// The tasks that the member says it has; none where it says nothing.
+    /// The tasks that the member reports as owned; `None` if the request omits them.
     fn tasks(&self) -> Option<impl Iterator<Item = Task>> {
         let lists = [
             (Role::Active, self.active.as_ref()?),
@@ -100,7 +101,7 @@ impl StreamsGroup {
         if let Some(reason) = self.assign_if_due(turn, draft, &configuration) {
             statuses.push((StreamsStatus::AssignmentDelayed, reason.to_owned()));
         }
-        // Of more than it has the group need not know.
+        // Ignore reported tasks that the member does not own.
         let reported: Option<BTreeSet<Task>> = request
             .tasks()
             .map(|tasks| tasks.filter(|task| before.since(task).is_some()).collect_tree());
@@ -119,8 +120,8 @@ impl StreamsGroup {
         if has_new && self.roster.members[&id].endpoint.is_some() {
             self.endpoint_epoch += 1;
         }
-        // The answer that told it may have been lost. Kafka's coordinator does not tell it again, and
-        // puts who was to give up something out after the rebalance timeout.
+        // Resend the tasks if they differ, because a response may have been lost. Kafka does not,
+        // and removes a member that missed a revocation after the rebalance timeout.
         let differs = reported.is_some_and(|has| !has.iter().eq(after.assigned.keys()));
         let knows_endpoints = self.endpoint_epoch == request.endpoint_epoch;
         Ok(StreamsHeartbeat {
@@ -135,7 +136,7 @@ impl StreamsGroup {
         })
     }
 
-    /// Whether the member may be in the group, and is who it says.
+    /// Validates membership, group size, topology and member epoch.
     fn admit(
         &self,
         turn: &Turn<'_>,
@@ -163,8 +164,8 @@ impl StreamsGroup {
         })
     }
 
-    /// Takes over what a member says of itself; what a heartbeat leaves out is as before. Answers
-    /// whether that is anything new.
+    /// Updates the member's profile from a heartbeat; omitted fields keep their previous values.
+    /// Returns true if the profile changed.
     fn take_profile(
         &mut self,
         draft: &mut Draft,
@@ -191,7 +192,8 @@ impl StreamsGroup {
         true
     }
 
-    /// Takes over the first topology. Who has an older one is told so.
+    /// Adopts the request's topology if the group has none. Returns a `StaleTopology` status if the
+    /// member's topology is older than the group's.
     fn take_topology(
         &mut self,
         draft: &mut Draft,
@@ -212,7 +214,7 @@ impl StreamsGroup {
         stale.into_iter().collect()
     }
 
-    /// A member's next step towards what it is to have.
+    /// Moves a member one step towards its target assignment.
     fn reconcile(
         &mut self,
         turn: &mut Turn<'_>,
@@ -248,7 +250,7 @@ impl StreamsGroup {
     }
 }
 
-/// Whether all tasks that a member says it has exist, if that is known.
+/// Checks that all tasks reported by the member exist. Skipped while the topology is not ready.
 fn check_tasks(
     configuration: &Configuration,
     request: &StreamsHeartbeatRequest,

@@ -1,4 +1,4 @@
-//! Members leave, or are gone.
+//! Removes members that leave or time out.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::coordinator::group::draft::Draft;
 use crate::coordinator::group::turn::Turn;
 
 impl StreamsGroup {
-    /// A member leaves by its heartbeat, and may want all others to end.
+    /// Handles a leaving member's heartbeat, which may also request an application shutdown.
     pub(crate) fn leave(
         &mut self,
         turn: &mut Turn<'_>,
@@ -36,8 +36,8 @@ impl StreamsGroup {
         })
     }
 
-    /// Takes a member out, in the order in which Kafka's coordinator wants to read it; the others are
-    /// assigned what it had.
+    /// Deletes a member's records in the order that Kafka's coordinator expects, and bumps the
+    /// group epoch so that its tasks are reassigned.
     pub(crate) fn expel(&mut self, turn: &mut Turn<'_>, draft: &mut Draft, id: &Arc<str>) {
         turn.forget_member(&self.id, id);
         let member = self.roster.member(id).expect("timers end with their member");
@@ -52,13 +52,13 @@ impl StreamsGroup {
         self.change(draft, Change::Epoch(Some(next)));
     }
 
-    /// The sessions of all members begin anew, and their time to give up tasks.
+    /// Restarts the session and progress timers of all members.
     pub(crate) fn start_timers(&self, turn: &mut Turn<'_>) {
         let session = turn.settings.of(&self.id).streams.members.session_timeout;
         self.roster.start_timers(turn, &self.id, |member| (session, member.rebalance_timeout));
     }
 
-    /// Nothing becomes due any more.
+    /// Cancels all timers of the group.
     pub(crate) fn stop_timers(&self, turn: &mut Turn<'_>) {
         turn.timers.cancel(&self.gathering());
         self.roster.stop_timers(turn, &self.id);

@@ -1,8 +1,8 @@
-//! Streams groups (KIP-1071): the members are the threads of a Kafka Streams application. They say what
-//! the application consists of; the broker has the topics made that it needs for itself, and assigns its
-//! tasks. Each member follows by its heartbeats, as consumers do.
+//! Streams groups (KIP-1071), whose members are the threads of a Kafka Streams application. The
+//! members send the application's topology; the broker creates its internal topics and assigns its
+//! tasks. Members converge on the assignment through heartbeats, as consumers do.
 //!
-//! The state is what its records say, and nothing changes it but a [`Change`], which is a record.
+//! The group's state mirrors its records and is modified only by a [`Change`], which is one record.
 
 mod assignment;
 mod assignor;
@@ -37,12 +37,12 @@ use super::roster::{FIRST_EPOCH, Roster};
 use super::timers::Timer;
 use crate::metadata::LogIndex;
 
-/// The protocol type and the kind of these groups.
+/// The protocol type and group type of streams groups.
 pub(super) const STREAMS: &str = "streams";
 
 type Ownership = ownership::Ownership<Task>;
 
-/// What a member has said of itself.
+/// A member's metadata, as the member reported it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Profile {
     rack_id: Option<String>,
@@ -55,14 +55,14 @@ pub(super) struct Profile {
     client_tags: BTreeMap<String, String>,
 }
 
-/// How often members and topics have changed, and what tasks were assigned for.
+/// The group epoch, and the assignment's inputs at that epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct GroupEpoch {
     epoch: i32,
     metadata_hash: i64,
-    /// The topology whose topics were all there; -1 for none.
+    /// Epoch of the topology if all of its topics existed, otherwise -1.
     ready_epoch: i32,
-    /// Standby copies of each task; none where no record says so.
+    /// Standby replicas per task; `None` if the record does not have the setting.
     standby_replicas: Option<u32>,
 }
 
@@ -71,15 +71,15 @@ pub(super) struct StreamsGroup {
     id: Arc<str>,
     epoch: Option<GroupEpoch>,
     topology: Option<Arc<Topology>>,
-    /// Which subtopology reads each topic.
+    /// The subtopology that reads each topic.
     readers: Arc<BTreeMap<String, Arc<str>>>,
     pub(super) roster: Roster<Profile, Task>,
     holders: Holders,
-    /// The topology against the topics of an image.
+    /// The resolved topology, cached with the index of the image that it was resolved against.
     configured: Option<(LogIndex, Arc<Configuration>)>,
-    /// The member that wants all to end.
+    /// The member that requested an application shutdown.
     shutdown_by: Option<Arc<str>>,
-    /// How often it has changed where members with an endpoint are, and what they have.
+    /// Increases whenever a member with an endpoint joins, leaves or gets different tasks.
     endpoint_epoch: i32,
 }
 
@@ -102,17 +102,17 @@ impl StreamsGroup {
         self.epoch.map_or(FIRST_EPOCH, |epoch| epoch.epoch)
     }
 
-    /// Whether the log says anything of it. Of a compacted log any record may be the first.
+    /// Whether the group has any record. In a compacted log, a record of any type may come first.
     pub(super) fn exists(&self) -> bool {
         self.epoch.is_some() || self.topology.is_some() || self.roster.exists()
     }
 
-    /// Whether a member reads a topic.
+    /// Whether the group has members and its topology reads the topic.
     pub(super) fn is_subscribed(&self, topic: &str) -> bool {
         !self.roster.is_empty() && self.readers.contains_key(topic)
     }
 
-    /// A new group waits for more members before it assigns tasks.
+    /// The timer of the initial rebalance delay, during which a new group assigns no tasks.
     fn gathering(&self) -> Timer {
         Timer::Join(Arc::clone(&self.id))
     }

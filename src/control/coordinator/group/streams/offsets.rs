@@ -1,11 +1,11 @@
-//! Which members may commit offsets.
+//! Decides which clients may commit a streams group's offsets.
 
 use super::{Role, StreamsGroup, Task};
 use crate::coordinator::group::{CommitRequest, GroupError};
 
 impl StreamsGroup {
-    /// Whether a commit counts: a member's, see [`super::Roster::check_commit`], or anybody's while
-    /// there are no members.
+    /// Accepts an offset commit from a member (see [`super::Roster::check_commit`]), or from any
+    /// client if the group is empty.
     pub(crate) fn check_commit(&self, request: &CommitRequest) -> Result<(), GroupError> {
         if request.generation < 0 && self.roster.is_empty() {
             return Ok(());

@@ -24,7 +24,7 @@ use crate::protocol::messages::group_records::{
 use crate::protocol::{Array, DecodeError, Message as _};
 use crate::types::{CollectTree as _, Timestamp};
 
-/// The one setting that assignments depend on.
+/// The only setting that affects assignments.
 const STANDBY_REPLICAS: &str = "num.standby.replicas";
 
 pub(super) fn record(group_id: &str, change: &Change) -> CoordinatorRecord {
@@ -62,7 +62,8 @@ pub(super) fn record(group_id: &str, change: &Change) -> CoordinatorRecord {
     }
 }
 
-/// The change that a record of a type makes, and to which group; none for other types.
+/// Decodes a record of type `kind` into a group id and a change. Returns `None` if the type is not
+/// one of streams groups.
 pub(crate) fn decode(
     kind: i16,
     key: &[u8],
@@ -205,7 +206,7 @@ fn read_target(bytes: &[u8], version: i16) -> Result<BTreeSet<Task>, DecodeError
     Ok(tasks.collect_tree())
 }
 
-/// A subtopology, some of its tasks, and the epoch of each.
+/// A subtopology id, some of its task partitions, and the assignment epoch of each.
 type WithEpochs = (Arc<str>, Vec<i32>, Vec<i32>);
 
 fn with_epochs(tasks: &Owned<Task>, role: Role) -> Vec<WithEpochs> {
@@ -257,7 +258,7 @@ fn read_ownership(bytes: &[u8], version: i16) -> Result<Ownership, DecodeError> 
         let tasks = lists.into_iter().flat_map(|(role, lists): (_, Array<'_, TaskIds<'_>>)| {
             lists.iter().flat_map(move |of| {
                 let subtopology = Arc::from(of.subtopology_id);
-                // Kafka notes since when a member has a task only of those that do the work.
+                // Kafka records assignment epochs only for active tasks.
                 let epochs: Vec<i32> = of.assignment_epochs.iter().flatten().collect();
                 of.partitions.iter().enumerate().map(move |(place, partition)| {
                     let epoch = epochs.get(place).copied().unwrap_or(value.member_epoch);

@@ -1,29 +1,28 @@
-//! Tasks: each does the work of a subtopology for the partitions of one number.
+//! Tasks. A task runs one subtopology on one partition index of its input topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Ownership;
 
-/// What a task is to the member that has it.
+/// The role in which a member holds a task.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Role {
-    /// It does the work.
+    /// The member processes the task's records.
     Active,
-    /// It keeps a copy of the state.
+    /// The member keeps a copy of the task's state.
     Standby,
-    /// It gathers the state, to take over.
+    /// The member restores the task's state in order to take it over.
     Warmup,
 }
 
-/// Which task.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct TaskId {
     pub(crate) subtopology: Arc<str>,
     pub(crate) partition: i32,
 }
 
-/// A task of a member.
+/// A task and the role in which a member holds it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Task {
     pub(crate) role: Role,
@@ -40,23 +39,20 @@ impl Task {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SubtopologyTasks {
     pub subtopology: Arc<str>,
-    /// The numbers of the tasks, which are those of partitions.
+    /// The partition index of each task.
     pub partitions: Vec<i32>,
 }
 
-/// The tasks of a member.
+/// A member's tasks, by role.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MemberTasks {
-    /// Those that do the work.
     pub active: Vec<SubtopologyTasks>,
-    /// Those that keep a copy of the state.
     pub standby: Vec<SubtopologyTasks>,
-    /// Those that gather the state, to take over.
     pub warmup: Vec<SubtopologyTasks>,
 }
 
 impl<'a> FromIterator<&'a Task> for MemberTasks {
-    /// Tasks come in their order.
+    /// The tasks must be sorted.
     fn from_iter<I: IntoIterator<Item = &'a Task>>(tasks: I) -> Self {
         let mut all = Self::default();
         for Task { role, id } in tasks {
@@ -75,7 +71,7 @@ impl<'a> FromIterator<&'a Task> for MemberTasks {
     }
 }
 
-/// Who has each task, or still has to give it up.
+/// The members that hold each task, including tasks that are still being revoked.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Holders {
     members: BTreeMap<TaskId, BTreeSet<(Arc<str>, Role)>>,
@@ -102,9 +98,9 @@ impl Holders {
         }
     }
 
-    /// Whether a member may have a task: nobody else does its work, and no other thread of the same
-    /// process has anything of it, for they share a directory. `shares` says of a member whether it is
-    /// such a thread.
+    /// Whether member `id` may take a task. An active task can have only one owner, and threads of
+    /// one process cannot hold the same task in any role, because they share a state directory.
+    /// `shares` returns whether another member is in the same process.
     pub(super) fn is_free(&self, task: &Task, id: &str, shares: impl Fn(&str) -> bool) -> bool {
         let holders = self.members.get(&task.id).into_iter().flatten();
         let mut others = holders.filter(|(holder, _)| **holder != *id);

@@ -1,5 +1,5 @@
-//! What a Kafka Streams application consists of, as far as the broker has to know: its threads bring it
-//! when they join.
+//! The topology of a Kafka Streams application, as far as the broker needs it. Members send it when
+//! they join.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,67 +7,67 @@ use std::sync::Arc;
 use crate::coordinator::group::{GroupError, Refused};
 use crate::types::CollectTree as _;
 
-/// Parts of one application: the numbers of partitions of one may follow from those of another, so
-/// time goes with the square.
+/// Maximum subtopologies per application. Partition counts can depend on other subtopologies, so
+/// resolving them takes quadratic time.
 const SUBTOPOLOGIES_MAX: usize = 1000;
-/// Times that an application names a topic. Each heartbeat after a change of the cluster looks at all.
+/// Maximum topic references per topology. The first heartbeat after a metadata change scans all of
+/// them.
 const TOPICS_MAX: usize = 10_000;
 
-/// An application.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Topology {
-    /// Counts its versions.
+    /// Version of the topology.
     pub epoch: i32,
-    /// Parts that only have topics in common, by their ids.
+    /// Keyed by subtopology id.
     pub subtopologies: BTreeMap<Arc<str>, Subtopology>,
 }
 
-/// A part of an application.
+/// A part of a topology that is connected to the other parts only through topics.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Subtopology {
-    /// The topics that it reads, except for those that the application makes.
+    /// Input topics, excluding repartition topics.
     pub sources: Vec<String>,
-    /// Patterns of others.
+    /// Regular expressions for further input topics.
     pub source_expressions: Vec<String>,
-    /// The topics that hold its state.
+    /// The topics that back the subtopology's state stores.
     pub changelogs: Vec<InternalTopic>,
-    /// The topics of the application that it writes to.
+    /// Repartition topics that the subtopology writes.
     pub repartition_sinks: Vec<String>,
-    /// Those that it reads.
+    /// Repartition topics that the subtopology reads.
     pub repartition_sources: Vec<InternalTopic>,
-    /// Topics of which a task needs the same partitions.
+    /// Sets of topics that must have the same partition count.
     pub copartition_groups: Vec<CopartitionGroup>,
 }
 
-/// A topic that an application needs for itself.
+/// A changelog or repartition topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct InternalTopic {
     pub name: String,
-    /// How many partitions it has; 0 where that follows from others.
+    /// Partition count; 0 to derive it from other topics.
     pub partitions: i32,
-    /// How many replicas; 0 for the default.
+    /// 0 for the default.
     pub replication_factor: i16,
     pub settings: Vec<(String, String)>,
 }
 
-/// Topics by their places in the lists of their subtopology.
+/// A set of copartitioned topics, given as indexes into the lists of their [`Subtopology`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct CopartitionGroup {
-    /// In `sources`.
+    /// Indexes into the subtopology's `sources`.
     pub sources: Vec<i16>,
-    /// In `source_expressions`.
+    /// Indexes into the subtopology's `source_expressions`.
     pub source_expressions: Vec<i16>,
-    /// In `repartition_sources`.
+    /// Indexes into the subtopology's `repartition_sources`.
     pub repartition_sources: Vec<i16>,
 }
 
 impl Subtopology {
-    /// The topics that it reads.
+    /// All input topics, including repartition topics.
     pub(super) fn read(&self) -> impl Iterator<Item = &String> {
         self.sources.iter().chain(self.repartition_sources.iter().map(|topic| &topic.name))
     }
 
-    /// How often it names a topic.
+    /// The number of topic references in the subtopology.
     fn topics_named(&self) -> usize {
         let groups = self.copartition_groups.iter();
         let copartitioned = groups.map(|it| 1 + it.sources.len() + it.repartition_sources.len());
@@ -75,12 +75,13 @@ impl Subtopology {
         self.read().count() + written + copartitioned.sum::<usize>()
     }
 
-    /// The topics that the application needs for itself.
+    /// The subtopology's repartition source topics and changelog topics.
     pub(super) fn internal(&self) -> impl Iterator<Item = &InternalTopic> {
         self.repartition_sources.iter().chain(&self.changelogs)
     }
 
-    /// The topics of a group. A broken record may name places that are not there.
+    /// The topics of a copartition group. Skips out-of-range indexes, which a corrupt record may
+    /// have.
     pub(super) fn copartitioned(&self, group: &CopartitionGroup) -> BTreeSet<&String> {
         let sources = group.sources.iter().filter_map(|at| self.sources.get(place(*at)));
         let internal = group.repartition_sources.iter();
@@ -97,7 +98,7 @@ impl Topology {
         all.collect_tree()
     }
 
-    /// Which subtopology reads each topic.
+    /// Maps each input topic to the subtopology that reads it.
     pub(super) fn readers(&self) -> BTreeMap<String, Arc<str>> {
         let all = self.subtopologies.iter().flat_map(|(id, subtopology)| {
             subtopology.read().map(|topic| (topic.clone(), Arc::clone(id)))
@@ -105,7 +106,7 @@ impl Topology {
         all.collect_tree()
     }
 
-    /// Looks at what needs no topics.
+    /// Validates the parts of the topology that do not depend on existing topics.
     pub(super) fn check(&self) -> Result<(), Refused> {
         let invalid = |message| Err(Refused::new(GroupError::StreamsInvalidTopology, message));
         let all = self.subtopologies.values();
@@ -142,7 +143,7 @@ impl Topology {
     }
 }
 
-/// A place in a list; one behind all if it is negative.
+/// Converts a list index. A negative index becomes `usize::MAX`, which is out of range.
 fn place(at: i16) -> usize {
     usize::try_from(at).unwrap_or(usize::MAX)
 }

@@ -1,5 +1,5 @@
-//! The ways in which the broker assigns partitions to members. They are functions: who wants which
-//! topics, and who has what, give who is to have what.
+//! Server-side partition assignors. Each is a pure function from the subscriptions and the current
+//! assignment to the target assignment.
 
 mod range;
 #[cfg(test)]
@@ -13,23 +13,23 @@ use super::Partitions;
 use crate::config::Assignor;
 use crate::types::{PartitionIndex, TopicPartition, Uuid};
 
-/// A member to assign to.
+/// A member as an assignor sees it.
 #[derive(Clone, Debug)]
 pub(super) struct Assignee {
-    /// Its id; members come by id.
+    /// The member id. Members are sorted by it.
     pub(super) id: Arc<str>,
     pub(super) instance_id: Option<String>,
-    /// The group of members with the same interests that it belongs to.
+    /// Index of the member's subscription. Members with identical subscriptions share an index.
     pub(super) interest: usize,
-    /// What it is to have at present.
+    /// The member's current target assignment.
     pub(super) has: Arc<Partitions>,
 }
 
-/// A topic that somebody wants.
+/// A topic with at least one subscriber.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct WantedTopic {
     pub(super) partitions: i32,
-    /// The interests that include it, ascending.
+    /// The `interest` indexes of the subscriptions that include the topic, in ascending order.
     pub(super) interests: Vec<usize>,
 }
 
@@ -39,7 +39,7 @@ impl WantedTopic {
     }
 }
 
-/// What is assigned to whom.
+/// The input of an assignor.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Assignment {
     pub(super) members: Vec<Assignee>,
@@ -47,7 +47,7 @@ pub(super) struct Assignment {
 }
 
 impl Assignment {
-    /// What each member is to have, in the order of the members.
+    /// Runs the assignor. Returns each member's target partitions, in the order of `members`.
     pub(super) fn by(&self, assignor: Assignor) -> Vec<Partitions> {
         match assignor {
             Assignor::Uniform => uniform::assign(self),

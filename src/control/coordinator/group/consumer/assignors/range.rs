@@ -1,13 +1,13 @@
-//! Each topic's partitions in order, a range for each member that wants it. Members with the same
-//! interests get the same numbers of all topics that have as many partitions, which joins of streams
-//! need.
+//! The range assignor: gives each subscriber a contiguous range of each topic's partitions. Members
+//! with identical subscriptions get the same partition numbers in all topics of equal size, which
+//! stream joins require.
 
 use super::{Assignment, Partitions, partitions_of};
 
 pub(super) fn assign(assignment: &Assignment) -> Vec<Partitions> {
     let members = &assignment.members;
     let mut assigned = vec![Partitions::new(); members.len()];
-    // Static members first: they keep their place when they come back under another id.
+    // Sort static members by instance id, so they keep their range when their member id changes.
     let mut order: Vec<usize> = (0..members.len()).collect();
     order.sort_by_key(|index| {
         let member = &members[*index];

@@ -1,7 +1,7 @@
 use super::*;
 use crate::prng::Prng;
 
-/// A group with random interests, and what a random one like it had before.
+/// Generates a group with random subscriptions and a random previous assignment.
 fn random(prng: &mut Prng, interests: usize) -> Assignment {
     let mut topics = BTreeMap::new();
     for id in 0..1 + prng.below(4) {
@@ -15,7 +15,7 @@ fn random(prng: &mut Prng, interests: usize) -> Assignment {
     let all = topics.iter().flat_map(|(id, topic)| partitions_of(*id, topic.partitions + 2));
     let mut before = vec![Partitions::new(); 1 + prng.below(6) as usize];
     for partition in all {
-        // Some have nobody yet, and some members are gone.
+        // An out-of-range owner models a new partition or a member that has left.
         let owner = prng.below(before.len() as u64 + 2) as usize;
         before.get_mut(owner).map(|has| has.insert(partition));
     }
@@ -26,7 +26,7 @@ fn random(prng: &mut Prng, interests: usize) -> Assignment {
         has: Arc::new(has),
     });
     let members: Vec<Assignee> = members.collect();
-    // Interests are those of members.
+    // Drop the subscriptions that no member has.
     for topic in topics.values_mut() {
         topic.interests.retain(|interest| members.iter().any(|it| it.interest == *interest));
     }
@@ -42,7 +42,7 @@ fn wants(assignment: &Assignment, member: usize, partition: &TopicPartition) -> 
     })
 }
 
-/// Every partition that somebody wants has one member that wants it.
+/// Asserts that every subscribed partition is assigned to exactly one of its subscribers.
 fn check_complete(assignment: &Assignment, assigned: &[Partitions]) {
     let mut owners = BTreeMap::new();
     for (member, has) in assigned.iter().enumerate() {
@@ -70,7 +70,7 @@ fn uniform_assignments_are_even_and_move_no_more_than_that_needs() {
         let sizes: Vec<usize> = assigned.iter().map(Partitions::len).collect();
         let (least, most) = (sizes.iter().min().unwrap(), sizes.iter().max().unwrap());
         assert!(most - least <= 1, "{sizes:?}");
-        // What a member had and wants it loses only if it had more than its share.
+        // A member loses subscribed partitions only if it had more than its share.
         for (index, member) in assignment.members.iter().enumerate() {
             let valid = member.has.iter().filter(|it| wants(&assignment, index, it));
             let (valid, kept) = (valid.count(), member.has.intersection(&assigned[index]).count());

@@ -1,26 +1,26 @@
-//! As many partitions for each member as for the others, and as few moves as that needs.
+//! The uniform assignor: gives all members equally many partitions, with as few moves as possible.
 //!
-//! Topics that the same members want are one class: within a class any of its members may have any
-//! partition, so a class is balanced by moves from who has most to who has least. With a single
-//! class, where all members want the same, that is exact. Where classes overlap, one may unbalance
-//! another, so they are looked at in turn until none changes.
+//! Topics with the same set of subscribers form a class. Any member of a class may own any of its
+//! partitions, so a class is balanced by moving partitions from the most loaded to the least loaded
+//! member. With a single class the result is exact. Overlapping classes can unbalance each other,
+//! so they are balanced in rounds until nothing moves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Assignment, Partitions, partitions_of};
 use crate::types::{CollectTree as _, TopicPartition, Uuid};
 
-/// Overlapping classes are looked at so many times: each time about halves what is left.
+/// Maximum balancing rounds for overlapping classes. Each round roughly halves the imbalance.
 const ROUNDS_MAX: usize = 16;
 
-/// Topics that the same members want.
+/// Topics that have the same set of subscribers.
 #[derive(Debug, Default)]
 struct Class {
     members: Vec<usize>,
     partitions: usize,
-    /// What nobody has.
+    /// Unassigned partitions.
     free: Vec<TopicPartition>,
-    /// What each member has of it.
+    /// Assigned partitions, by member index.
     taken: BTreeMap<usize, Vec<TopicPartition>>,
 }
 
@@ -30,7 +30,7 @@ pub(super) fn assign(assignment: &Assignment) -> Vec<Partitions> {
     for class in &classes {
         class.taken.iter().for_each(|(member, taken)| loads[*member] += taken.len());
     }
-    // Those who have little choice are served first.
+    // Fill the most constrained classes first: those with the most partitions per member.
     classes.sort_by(|one, other| {
         let (one_share, other_share) =
             (one.partitions * other.members.len(), other.partitions * one.members.len());
@@ -50,7 +50,8 @@ pub(super) fn assign(assignment: &Assignment) -> Vec<Partitions> {
     assigned
 }
 
-/// The classes with what each member keeps of them.
+/// Groups the topics into classes. Members keep the current partitions that they still subscribe
+/// to.
 fn classes(assignment: &Assignment) -> Vec<Class> {
     let mut places = BTreeMap::<&[usize], usize>::new();
     let mut classes: Vec<Class> = Vec::new();
@@ -86,7 +87,7 @@ fn classes(assignment: &Assignment) -> Vec<Class> {
 }
 
 impl Class {
-    /// Gives what nobody has to whoever has least.
+    /// Gives each unassigned partition to the least loaded member.
     fn fill(&mut self, loads: &mut [usize]) {
         let mut members: BTreeSet<(usize, usize)> =
             self.members.iter().map(|member| (loads[*member], *member)).collect_tree();
@@ -98,8 +99,8 @@ impl Class {
         }
     }
 
-    /// Moves partitions from who has most to who has least, until that changes nothing; answers how
-    /// many.
+    /// Moves partitions from the most loaded to the least loaded member until their loads differ by
+    /// at most one. Returns the number of moves.
     fn balance(&mut self, loads: &mut [usize]) -> usize {
         let load = |member: usize, loads: &[usize]| (loads[member], member);
         let mut all: BTreeSet<_> = self.members.iter().map(|it| load(*it, loads)).collect_tree();
