@@ -1,4 +1,5 @@
-//! BeginQuorumEpoch and EndQuorumEpoch: a leader tells the voters that it begins and ends.
+//! `BeginQuorumEpoch` and `EndQuorumEpoch`: a leader announces the start and the end of its
+//! leadership to the voters.
 
 use core::cmp::Reverse;
 
@@ -13,7 +14,7 @@ use crate::protocol::{Array, Call, CallResult, ErrorCode};
 use crate::types::NodeId;
 
 impl Quorum {
-    /// Announces the leader to the voters that do not fetch.
+    /// Sends `BeginQuorumEpoch` to the voters that have not fetched recently.
     pub(super) fn announce_epoch(&mut self) {
         use begin::{LeaderEndpoint, PartitionData, TopicData};
         let Some(leadership) = self.leadership() else { return };
@@ -70,7 +71,8 @@ impl Quorum {
         }
     }
 
-    /// Gives the leadership up, and asks the voters with the longest logs to stand first.
+    /// Gives up the leadership, and asks the voters with the longest logs to run for election
+    /// first.
     pub(super) fn resign(&mut self, reason: &str) {
         use end::{LeaderEndpoint, PartitionData, ReplicaInfo, TopicData};
         let Some(leadership) = self.leadership() else { return };
@@ -113,7 +115,8 @@ impl Quorum {
     election_response!(respond_to_begin, begin::BeginQuorumEpochResponse);
     election_response!(respond_to_end, end::EndQuorumEpochResponse);
 
-    /// Enters the epoch of a leader that speaks for itself, or says why not.
+    /// Validates a leader's announcement and enters its epoch. Returns the error code for the
+    /// response.
     fn accept_leader(&mut self, epoch: i32, leader: NodeId) -> ErrorCode {
         if let Err(error) = self.check_epoch(epoch) {
             return error;

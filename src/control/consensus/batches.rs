@@ -12,7 +12,7 @@ use crate::record::{
 };
 use crate::types::{LeaderEpoch, NodeId, Offset, Timestamp};
 
-/// Far below the 8 MiB that Kafka reads at a time.
+/// Target size of a snapshot's batches, well below the 8 MiB that Kafka reads at a time.
 const SNAPSHOT_BATCH_BYTES: usize = 1 << 20;
 
 pub(super) type ControlRecord = (ControlKind, Vec<u8>);
@@ -131,14 +131,14 @@ fn visit_records(
     Some(())
 }
 
-/// The control records of an intact batch, as far as they matter.
+/// The control records of an intact batch that the quorum acts on.
 #[derive(Default)]
 pub(super) struct BatchControls {
     pub(super) voters: Option<VoterSet>,
     has_footer: bool,
 }
 
-/// Checks a batch from a peer or from the disk; `None` if it is damaged.
+/// Validates a batch from a peer or from disk. Returns `None` if it is damaged.
 pub(super) fn inspect(batch: &Batch<'_>) -> Option<BatchControls> {
     if !batch.checksum_holds() || batch.header().last_offset_delta < 0 {
         return None;
@@ -172,7 +172,8 @@ pub(super) struct SnapshotContent {
 }
 
 impl SnapshotContent {
-    /// `timestamp` is that of the last batch that the snapshot contains.
+    /// Encodes the snapshot file. `timestamp` is the time of the last batch that the snapshot
+    /// covers.
     pub(super) fn encode(&self, epoch: i32, timestamp: Timestamp) -> Vec<u8> {
         let header =
             SnapshotHeaderRecord { version: 0, last_contained_log_timestamp: timestamp.get() };
@@ -193,7 +194,7 @@ impl SnapshotContent {
         out.control(&[footer]).bytes
     }
 
-    /// `None` if the file is damaged or incomplete.
+    /// Decodes a snapshot file. Returns `None` if it is damaged or incomplete.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (mut content, mut batches) = (Self::default(), Batches::new(bytes));
         let (mut next, mut has_footer) = (Offset::ZERO, false);

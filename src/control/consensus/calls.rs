@@ -8,10 +8,12 @@ use super::{Quorum, QuorumEvent, QuorumPhase};
 use crate::protocol::{Call, CallFailure, CallResult, ErrorCode, Response};
 use crate::types::{Address, Instant, NodeId, Now};
 
-/// The back-off doubles this often. It stays short, since it adds to the time of a failover.
+/// Maximum number of times that the back-off doubles. Kept low, because the back-off adds to the
+/// failover time.
 const BACKOFF_DOUBLINGS_MAX: u32 = 3;
 
-/// Calls that the peer may hold for long have their own connections.
+/// Selects one of several connections to a peer, so that a long-running call does not block other
+/// kinds of calls.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum QuorumLane {
     Fetch,
@@ -22,7 +24,7 @@ pub(super) enum QuorumLane {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum CallPurpose {
-    /// Asks a configured controller for its cluster.
+    /// Asks a configured controller which cluster it belongs to.
     Introduction,
     /// A fetch that only looks for the leader.
     Seek,
@@ -31,9 +33,9 @@ pub(super) enum CallPurpose {
     Vote(NodeId),
     BeginEpoch,
     EndEpoch,
-    /// Asks whether another process runs as the voter with this node's id.
+    /// Checks whether another process is running as the voter with this node's id.
     ProbeNamesake(ReplicaKey),
-    /// Asks whether a voter can be reached at the address that it gave.
+    /// Checks whether a voter is reachable at the address that it reported.
     ProbeVoter(ReplicaKey),
     AddSelf,
     RemoveNamesake,
@@ -57,7 +59,8 @@ impl CallPurpose {
 pub(super) struct SentCall {
     pub(super) purpose: CallPurpose,
     pub(super) address: Address,
-    /// Cleared when the role changes: then the response counts only for its epoch and leader.
+    /// Cleared when this node's role changes. Only the epoch and leader in the response are used
+    /// then.
     pub(super) is_current: bool,
 }
 
@@ -74,7 +77,7 @@ pub(super) struct QuorumCalls {
     last_token: u64,
     in_flight: BTreeMap<u64, SentCall>,
     backoffs: Vec<CallBackoff>,
-    /// Why each controller was of no help in finding the leader.
+    /// For each controller, the reason why it could not provide the leader.
     pub(super) problems: BTreeMap<Address, String>,
 }
 
@@ -93,7 +96,8 @@ impl QuorumCalls {
     }
 }
 
-/// A response that cannot be decoded is from a peer that does not speak the protocol.
+/// Decodes a call's response. A malformed response means that the peer does not support the
+/// protocol.
 pub(super) fn decoded<'a, M: Response<'a>>(result: CallResult<'a>) -> Result<M, CallFailure> {
     result?.decode().map_err(|_| CallFailure::Unsupported)
 }
@@ -169,8 +173,8 @@ impl Quorum {
         self.settings.retry_backoff.max(Duration::from_millis(1))
     }
 
-    /// Every call is followed by a back-off unless its handler says otherwise. A connection that
-    /// was closed is opened again at once, which shows whether the peer is dead.
+    /// Applies the default back-off after a call; the call's handler may override it. A closed
+    /// connection is first retried immediately, to find out whether the peer is dead.
     fn back_off(&mut self, call: &SentCall, is_closed: bool) {
         let backoff = self.calls.backoff_of(call.purpose, &call.address);
         let attempts = backoff.map_or(0, |index| self.calls.backoffs[index].attempts);
@@ -182,7 +186,7 @@ impl Quorum {
         );
     }
 
-    /// Takes the result of a [`super::QuorumEvent::Call`].
+    /// Handles the result of a [`super::QuorumEvent::Call`].
     pub fn answered(&mut self, now: Now, token: u64, result: CallResult<'_>) {
         self.begin_input(now);
         let Some(call) = self.calls.in_flight.remove(&token) else { return };

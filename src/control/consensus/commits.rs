@@ -1,4 +1,4 @@
-//! Hands committed records to the host, and bounds the log by snapshots.
+//! Delivers committed records to the host, and bounds the log's size with snapshots.
 
 use core::time::Duration;
 
@@ -10,12 +10,12 @@ use crate::planted::{Bug, planted};
 use crate::record::Batch;
 use crate::types::{Instant, Now, Offset};
 
-/// Batches are given together up to this size, since the host builds an image for each event.
+/// Size up to which batches are merged into one event, because the host builds an image per event.
 const EVENT_BYTES: usize = 1 << 20;
 const MARK_INTERVAL: Duration = Duration::from_millis(250);
 const SNAPSHOT_REMINDER: Duration = Duration::from_secs(1);
-/// A log that is longer than this and than twice its snapshot gets a new one. So the time of a
-/// start depends on the size of the metadata, and not on their history.
+/// A new snapshot is requested once the log exceeds both this size and twice the last snapshot's
+/// size. Startup time then depends on the size of the metadata, not on its history.
 const REPLAY_BYTES: usize = 512 << 10;
 
 #[derive(Debug)]
@@ -27,14 +27,14 @@ pub(super) struct SnapshotFile {
 #[derive(Debug, Default)]
 pub(super) struct CommitProgress {
     pub(super) high_watermark: Option<i64>,
-    /// The end of the records that the host has, or gets with `loaded`.
+    /// End offset of the records delivered to the host, including those waiting in `loaded`.
     pub(super) delivered: i64,
-    /// The records of the snapshot at the log's start, until that snapshot is durable.
+    /// The records of the snapshot at the log's start, held back until that snapshot is durable.
     loaded: Option<Vec<Vec<u8>>>,
     /// The offset in the file `metadata-committed-offset`.
     pub(super) marked: i64,
     mark_at: Instant,
-    /// The latest snapshot, unless that is the one at offset 0, which is never replicated.
+    /// The latest snapshot. Excludes the snapshot at offset 0, which is never replicated.
     pub(super) snapshot: Option<SnapshotFile>,
     writing: Option<SnapshotFile>,
     bytes_since_snapshot: u64,
@@ -97,7 +97,7 @@ impl Quorum {
             self.events.push_back(QuorumEvent::Committed { end: Offset::new(end), epoch, records });
         }
         drop(batches);
-        // A node that took damage to a voter change for a torn write would count an old majority.
+        // Mark voter changes at once: one mistaken for a torn write would revive the old majority.
         let unmarked = self.commits.marked + 1..=self.commits.delivered;
         let has_voters = self.log.voter_sets().iter().any(|(end, _)| unmarked.contains(end));
         if has_voters || !unmarked.is_empty() && self.is_due(self.commits.mark_at) {
@@ -137,9 +137,11 @@ impl Quorum {
         self.commits.bytes_since_snapshot = since.map(|logged| logged.bytes.len() as u64).sum();
     }
 
-    /// Stores the host's state as of an event that it was given. The log knows the epoch at `end`.
+    /// Writes a snapshot of the host's state at `end`, the end offset of a delivered event. The
+    /// epoch is taken from the log.
     ///
     /// # Panics
+    ///
     /// If `end` is not the end of a committed batch.
     pub fn write_snapshot(&mut self, now: Now, end: Offset, _epoch: i32, records: Vec<Vec<u8>>) {
         self.begin_input(now);
@@ -158,8 +160,8 @@ impl Quorum {
         self.commits.writing = Some(SnapshotFile { id: last.point, bytes });
     }
 
-    /// The log is kept from the previous snapshot on: for followers that lag a little, and for a
-    /// start that finds the latest snapshot damaged.
+    /// Trims the log after a snapshot is written. The log since the previous snapshot is kept, for
+    /// slightly lagging followers and in case startup finds the latest snapshot damaged.
     pub(super) fn snapshot_written(&mut self) {
         let written = self.commits.writing.take().expect("a snapshot was being written");
         if written.id.end <= self.commits.snapshot_end() {
@@ -187,7 +189,7 @@ impl Quorum {
         self.schedule_snapshot();
     }
 
-    /// Takes over the snapshot at the start of the log.
+    /// Adopts the snapshot at the start of the log.
     pub(super) fn start_from_snapshot(&mut self, bytes: Vec<u8>, records: Vec<Vec<u8>>) {
         let id = self.log.start();
         if id.end > 0 {

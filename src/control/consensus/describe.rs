@@ -78,7 +78,7 @@ impl Quorum {
         self.respond(to, &DescribeQuorumResponse { topics, nodes, ..Default::default() });
     }
 
-    /// Names the controllers that DescribeCluster lists besides the voters.
+    /// Sets the controllers that `DescribeCluster` lists in addition to the voters.
     pub fn set_registered_controllers<'a>(
         &mut self,
         controllers: impl Iterator<Item = (NodeId, &'a [Endpoint])>,
@@ -87,9 +87,10 @@ impl Quorum {
         self.registered_controllers = located.collect();
     }
 
-    /// A node without a cluster responds with an empty cluster id and with itself as the only
-    /// node. Its directory id stands in place of the rack, to tell two nodes with one id apart.
-    /// If it has data, it adds an error, so that no other node founds the cluster.
+    /// Serves `DescribeCluster`. A node without a cluster responds with an empty cluster id and
+    /// lists only itself. It puts its directory id in the rack field, so that two nodes with the
+    /// same id can be distinguished. If it has data, it also sets an error, so that no other node
+    /// founds the cluster.
     pub(super) fn describe_cluster(&mut self, to: QuorumRequest, request: DescribeClusterRequest) {
         let is_new = matches!(self.phase, QuorumPhase::Discovering(_));
         let admitted = match request.endpoint_type {

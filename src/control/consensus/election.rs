@@ -14,7 +14,7 @@ use crate::protocol::messages::vote::{self, VoteRequest, VoteResponse};
 use crate::protocol::{Array, Call, CallResult, ErrorCode};
 use crate::types::{Address, CollectTree as _, Instant, NodeId};
 
-/// The turns for which a voter holds back after it has granted a pre-vote.
+/// Retry back-off steps for which a voter delays its own candidacy after granting a pre-vote.
 const DEFERENCE_TURNS: u32 = 5;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -69,7 +69,7 @@ impl Quorum {
         self.after(timeout + extra)
     }
 
-    /// This node's place among the voters that may succeed the leader.
+    /// This node's position, by node id, among the voters that may succeed the leader.
     pub(super) fn rank(&self) -> u32 {
         let nodes = self.voters().keys().map(|key| key.node);
         nodes
@@ -77,8 +77,8 @@ impl Quorum {
             .count() as u32
     }
 
-    /// Voters that lose their leader at the same moment take turns, so that they do not split the
-    /// vote.
+    /// The election time for the given position. Voters that lose their leader at the same moment
+    /// are staggered, so that they do not split the vote.
     pub(super) fn turn_at(&self, turn: u32) -> Instant {
         let delay = self.retry_step() * turn;
         self.now.instant.after(delay.min(self.settings.election_backoff_max))
@@ -88,14 +88,14 @@ impl Quorum {
         self.enter(QuorumRole::Unattached(self.turn_at(self.rank())));
     }
 
-    /// Takes over the epoch and the leader that a peer names, if they are news. A leader that
-    /// this node has lost is followed again only when that leader itself responds.
+    /// Adopts the epoch and leader that a peer reports, if they are new to this node. After losing
+    /// contact with a leader, this node follows it again only when that leader itself responds.
     pub(super) fn observe(&mut self, epoch: i32, leader: i32, address: Option<Address>) {
         if epoch < self.election.epoch {
             return;
         }
         if epoch > self.election.epoch {
-            // A candidate that cannot win must not keep the others from standing.
+            // A candidate that cannot win must not keep postponing this node's candidacy.
             let election_at = match self.role {
                 QuorumRole::Unattached(at) => at.max(self.turn_at(DEFERENCE_TURNS)),
                 _ => self.election_deadline(),
@@ -118,8 +118,9 @@ impl Quorum {
         }
     }
 
-    /// A voter whose removal may be uncommitted still stands: its log may be the only one that can
-    /// win. An empty log does not show yet whether the quorum is a static one.
+    /// Whether this node may run for election. A voter whose removal may be uncommitted still runs,
+    /// because its log may be the only one that can win. A node with an empty log does not run,
+    /// because it cannot know yet whether the quorum is static.
     fn may_stand(&self) -> bool {
         let own = self.own.key;
         let is_voter = match self.log.voter_sets() {
@@ -164,7 +165,7 @@ impl Quorum {
             let granted: Vec<_> = granted.map(|key| key.node).collect();
             return self.become_leader(&granted);
         }
-        // A pre-vote is asked again: the voter may not have noticed the loss of the leader yet.
+        // Retry rejected pre-votes: the voter may not have noticed the loss of the leader yet.
         let settled = if is_pre_vote { VoteAnswer::Granted } else { VoteAnswer::Rejected };
         let open = self.other_voters(|key| ballot.answer(key) < Some(settled));
         if self.is_due(ballot.ends_at) {
@@ -223,7 +224,7 @@ impl Quorum {
             let is_granted = partition.vote_granted && partition.error_code == 0;
             answer = if is_granted { VoteAnswer::Granted } else { VoteAnswer::Rejected };
         }
-        // The response does not say whether it is to a pre-vote or a vote.
+        // Ignore calls from an earlier role: pre-vote and vote responses look the same.
         if (call.is_current || planted(Bug::QuorumCountsPreVotes))
             && let QuorumRole::Prospective(ballot) | QuorumRole::Candidate(ballot) = &mut self.role
         {
@@ -233,7 +234,8 @@ impl Quorum {
         }
     }
 
-    /// A split vote is repeated soon, instead of after the election timeout.
+    /// If the vote is split, schedules a new election soon instead of waiting for the election
+    /// timeout.
     fn end_split_vote(&mut self) {
         let QuorumRole::Candidate(ballot) = &self.role else { return };
         let can_win = |side| {

@@ -16,7 +16,8 @@ use crate::protocol::{Array, ErrorCode, Records};
 use crate::types::Instant;
 
 const RESPONSE_BYTES_MAX: i32 = 8 << 20;
-/// More epochs than a voter can plausibly have lost elections in before it was removed.
+/// Maximum lead of a fetcher's epoch that the leader catches up with. A voter cannot plausibly lose
+/// more elections than this before it is removed.
 const EPOCH_LEAD_MAX: i32 = 1000;
 
 #[derive(Debug)]
@@ -24,7 +25,7 @@ pub(super) struct ReplicaFetch {
     pub(super) request: QuorumRequest,
     epoch: i32,
     from: LogPoint,
-    /// As the replica knows it (KIP-1166).
+    /// The high watermark that the replica already knows (KIP-1166).
     high_watermark: i64,
     bytes_max: usize,
     expires_at: Instant,
@@ -80,9 +81,10 @@ impl Quorum {
         }
     }
 
-    /// An observer can have the epoch of an election that no present voter has heard of. It could
-    /// never follow again, so the leader has itself elected above that epoch. A replica with
-    /// records that this leader should have, and has not, is from another history and is ignored.
+    /// Adopts a fetcher's higher epoch, which triggers an election above it. An observer can have
+    /// the epoch of an election that no current voter knows of, and could otherwise never follow
+    /// again. A replica with records that this leader wrongly lacks is from another history and is
+    /// ignored.
     fn catch_up_with_epoch(&mut self, fetch: &ReplicaFetch, high_watermark: i64) {
         let is_ahead = (1..=EPOCH_LEAD_MAX).contains(&(fetch.epoch - self.election.epoch));
         let is_of_history = fetch.from <= self.log.last() && high_watermark <= self.log.end();
@@ -107,7 +109,8 @@ impl Quorum {
         }
     }
 
-    /// Records go to the followers while the leader's own sync is in flight.
+    /// Responds to the parked fetches that have new data or have expired. Records are sent without
+    /// waiting for the leader's own sync.
     pub(super) fn answer_parked_fetches(&mut self) {
         let (now, end) = (self.now.instant, self.log.end());
         let Some(leadership) = self.leadership_mut() else { return };
@@ -165,7 +168,7 @@ impl Quorum {
         self.respond(fetch.request, &response);
     }
 
-    /// The size of the snapshot, and the part that is asked for.
+    /// Returns the snapshot's total size and the requested chunk.
     fn snapshot_part(
         &mut self,
         request: &FetchSnapshotRequest<'_>,

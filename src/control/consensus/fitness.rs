@@ -1,5 +1,5 @@
-//! What the metadata say about this node as a voter. The quorum does not read records, so its host
-//! tells it.
+//! Whether the committed metadata allows this node to vote and lead. The quorum does not decode
+//! metadata records, so the host supplies these facts.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,13 @@ use crate::types::{NodeId, Offset};
 /// Facts from the committed metadata.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct VoterFitness {
-    /// The end of the records from which the facts are taken.
+    /// End offset of the records that these facts are based on.
     pub end: Offset,
-    /// A level of the cluster that this release does not support, such as `share.version=1`.
+    /// A feature level of the cluster that this release does not support, such as
+    /// `share.version=1`.
     pub lacking_feature: Option<(String, i16)>,
-    /// Whether each registered controller is a Millstream node. `None` if this node may make itself
-    /// a voter under any leader.
+    /// Whether each registered controller is a Millstream node. `None` if this node may add itself
+    /// as a voter under any leader.
     pub is_millstream: Option<BTreeMap<NodeId, bool>>,
 }
 
@@ -35,14 +36,14 @@ impl Quorum {
         self.changed();
     }
 
-    /// Whether this node supports every feature level that it has seen committed. After a start it
-    /// may learn of one only as the leader, and then resigns.
+    /// Whether this node supports every feature level that it has seen committed. After a restart
+    /// it may discover an unsupported level only once it leads; it then resigns.
     pub fn is_fit_to_lead(&self) -> bool {
         self.fitness.as_ref().is_none_or(|it| it.lacking_feature.is_none())
     }
 
-    /// Whether this node may change the voters for itself. A Kafka quorum has not asked for another
-    /// voter, and would lose its majority when a node that was only tried out stops.
+    /// Whether this node may add itself to the voters. By default it does not join a quorum led by
+    /// Kafka: that quorum could lose its majority when a node that was only being tried out stops.
     pub(super) fn may_add_itself(&mut self) -> bool {
         let Some(fitness) = &self.fitness else { return true };
         if fitness.end.get() < self.commits.delivered || !self.is_fit_to_lead() {

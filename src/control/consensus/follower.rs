@@ -1,4 +1,5 @@
-//! Voters and observers that do not lead: finding the leader, and copying its log and snapshots.
+//! The follower side of voters and observers: finding the leader, and replicating its log and
+//! snapshots.
 
 use core::time::Duration;
 
@@ -27,7 +28,7 @@ const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
 pub(super) struct LeaderContact {
     pub(super) address: Address,
     expires_at: Instant,
-    /// Set once the leader has answered. From then on pre-votes are rejected.
+    /// Set once the leader has responded. From then on, this node rejects pre-votes.
     pub(super) has_fetched: bool,
     /// Whether the log in memory has reached the high watermark of the last response.
     pub(super) is_caught_up: bool,
@@ -52,7 +53,8 @@ impl Quorum {
         self.enter(QuorumRole::Follower(contact));
     }
 
-    /// The offset of a fetch acknowledges the log before it.
+    /// Whether a fetch may be sent. Its offset acknowledges all earlier records, so they must be
+    /// durable.
     fn may_fetch(&self) -> bool {
         (self.storage.is_settled() || planted(Bug::QuorumFetchesUnsynced))
             && !self.standing.may_be_copy
@@ -76,7 +78,7 @@ impl Quorum {
         }
     }
 
-    /// Asks all known controllers at once, so that a silent one delays nothing.
+    /// Asks all known controllers for the leader in parallel, so that a silent one causes no delay.
     pub(super) fn seek_leader(&mut self) {
         if self.leader_id() >= 0 {
             return;
@@ -90,7 +92,7 @@ impl Quorum {
         let mut addresses = self.configured_addresses();
         addresses.extend(self.other_voters(|_| true).into_iter().map(|(_, address)| address));
         addresses.extend(self.standing.last_leader.clone());
-        // These are names, and only a call to the name itself strikes one off.
+        // Rivals are tracked by name, so only a call to that name, not to its IPs, clears one.
         addresses.extend(self.standing.possible_rivals.iter().cloned());
         for address in addresses {
             if self.can_call(CallPurpose::Seek, &address) {
@@ -156,7 +158,8 @@ impl Quorum {
         Call::new(17..=18, &request)
     }
 
-    /// `is_final` says that the peer certainly does not lead: it said so, or nothing listens.
+    /// Records a failed fetch. `is_final` means that the peer certainly does not lead: it said so,
+    /// or it refused the connection.
     fn fetch_failed(&mut self, call: &SentCall, problem: String, is_final: bool) {
         self.calls.problems.insert(call.address.clone(), problem);
         self.standing.possible_rivals.retain(|at| *at != call.address);
@@ -243,7 +246,8 @@ impl Quorum {
         (epoch >= 0).then(|| self.log.end_of_epoch(epoch).end.min(end_offset))
     }
 
-    /// Only a controller that was emptied or restored, and then led alone, can respond like this.
+    /// Whether the response contradicts this node's committed records or its known leader. Only a
+    /// controller that was emptied or restored, and then led alone, can respond like this.
     fn contradicts_history(&self, leader: NodeId, partition: &fetch::PartitionData<'_>) -> bool {
         let snapshot = Some(partition.snapshot_id.end_offset).filter(|end| *end >= 0);
         let end = self.divergence(partition).or(snapshot);
@@ -251,7 +255,7 @@ impl Quorum {
             || self.election.leader.is_some_and(|known| known != leader)
     }
 
-    /// Returns false if the response cannot be used.
+    /// Applies a fetch response to the log. Returns false if the response is unusable.
     fn copy_from_leader(&mut self, partition: &fetch::PartitionData<'_>) -> bool {
         let fetch::SnapshotId { end_offset: end, epoch } = partition.snapshot_id;
         let (mut download, mut is_caught_up) = (None, false);
@@ -266,7 +270,7 @@ impl Quorum {
             }
             download = Some(SnapshotFile { id: LogPoint { epoch, end }, bytes: Vec::new() });
         } else {
-            // Kafka cuts the last batch of a response off at the size limit.
+            // Kafka truncates the last batch of a response at the size limit.
             let mut batches = Batches::new(partition.records.unwrap_or_default().bytes());
             batches.clone().take(1).for_each(|first| self.compare_clocks(&first));
             if !batches.all(|batch| self.append_batch(&batch)) {
@@ -283,7 +287,8 @@ impl Quorum {
         true
     }
 
-    /// A follower that has caught up gets each batch right after the leader has stamped it.
+    /// Warns of clock skew. A caught-up follower receives each batch right after the leader
+    /// timestamps it, so the timestamp shows the leader's clock.
     fn compare_clocks(&mut self, batch: &Batch<'_>) {
         let QuorumRole::Follower(contact) = &self.role else { return };
         let (header, epoch) = (batch.header(), self.election.epoch);
@@ -322,7 +327,8 @@ impl Quorum {
         Call::new(0..=1, &request)
     }
 
-    /// A refusal ends the download. The fetch that follows finds out what has changed.
+    /// Handles a `FetchSnapshot` response. An error ends the download; the next fetch finds out
+    /// what has changed.
     pub(super) fn snapshot_part_answered(&mut self, call: &SentCall, result: CallResult<'_>) {
         let response = match decoded::<FetchSnapshotResponse<'_>>(result) {
             Ok(response) => response,

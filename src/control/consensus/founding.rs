@@ -1,7 +1,8 @@
-//! A node with an empty directory finds its cluster, or founds it, without a format step.
+//! Lets a node with an empty directory join or found its cluster, without a format step.
 //!
-//! A node founds only if its settings name it, every other named controller says that it is empty,
-//! and none has a lower id. A majority would not do: emptied disks could found a second cluster.
+//! A node founds a cluster only if its settings list it, all other listed controllers report that
+//! they are empty, and none has a lower id. A majority is not enough: nodes with emptied disks
+//! could found a second cluster.
 
 mod names;
 
@@ -26,13 +27,13 @@ use crate::types::{Address, ClusterId, Now, Uuid};
 
 const SETTINGS: &str = "controller.quorum.voters, controller.quorum.bootstrap.servers or --join";
 
-/// The last word of a configured controller.
+/// The latest result of asking a configured controller for its cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Introduction {
     Empty(ReplicaKey),
-    /// It has the data of a standalone broker, and is about to found a cluster with them.
+    /// The node has a standalone broker's data, and is about to found a cluster with that data.
     Standalone(ReplicaKey),
-    /// It is starting or stopping.
+    /// The node is starting or stopping.
     Busy,
     Member(ClusterId),
     /// A member of another cluster, with that cluster's id if it is known.
@@ -49,7 +50,7 @@ pub(super) struct FoundingState {
     is_forbidden: bool,
     answers: BTreeMap<Address, Introduction>,
     names: ServerNames,
-    /// Set once a controller of this node's cluster has answered in this run.
+    /// Set once a controller of this node's cluster has responded since startup.
     pub(super) has_met_cluster: bool,
 }
 
@@ -58,20 +59,20 @@ impl FoundingState {
         Self { inherited, ..Self::default() }
     }
 
-    /// Whether the node may tell others that it has nothing, on which they may found a cluster.
+    /// Whether this node may report itself as empty, which allows other nodes to found a cluster.
     pub(super) fn is_blank(&self) -> bool {
         self.inherited.is_none() && !self.is_forbidden
     }
 }
 
 impl Quorum {
-    /// Says that the node has data of a cluster. If its metadata log is missing, it fetches the
-    /// log or fails, but never founds an empty cluster. Call this before any input.
+    /// Declares that the node already has data of a cluster. If its metadata log is missing, it
+    /// fetches the log or fails, but never founds an empty cluster. Call this before any input.
     pub fn forbid_founding(&mut self) {
         self.founding.is_forbidden = true;
     }
 
-    /// Whether an address is this node's, as far as that shows without the network.
+    /// Whether an address is this node's own, judging by the settings alone.
     fn is_own(&self, address: &Address) -> bool {
         let bound = self.settings.controller_listeners.iter().map(|listener| &listener.endpoint);
         self.own.endpoints.iter().chain(bound).any(|at| {
@@ -80,7 +81,7 @@ impl Quorum {
         })
     }
 
-    /// The controllers in the settings that are not known to be this node.
+    /// The configured controllers, except the entries known to be this node.
     pub(super) fn configured_peers(&self) -> Vec<Address> {
         let is_own = |node| self.settings.is_controller && node == self.own.key.node;
         let voters = self.settings.voters.iter().filter(|(node, _)| !is_own(*node));
@@ -96,8 +97,8 @@ impl Quorum {
             || self.founding.answers.values().any(|answer| own.contains(answer))
     }
 
-    /// Whether the only bootstrap server may be this node under a name that does not lead here.
-    /// Earlier releases ran with such a file.
+    /// Whether the only bootstrap server may be this node, under a name that does not reach it.
+    /// Earlier releases accepted such a configuration.
     fn may_be_only_server(&self) -> bool {
         let [server] = &self.settings.bootstrap_servers[..] else { return false };
         let bound = self.settings.controller_listeners.iter().map(|listener| &listener.endpoint);
@@ -109,7 +110,7 @@ impl Quorum {
             && self.own.endpoints.iter().chain(bound).any(|at| [0, server.port].contains(&at.port))
     }
 
-    /// Asks the configured controllers for their cluster.
+    /// Asks the configured controllers which cluster they belong to.
     pub(super) fn introduce(&mut self) {
         let request =
             DescribeClusterRequest { endpoint_type: CONTROLLER_ENDPOINTS, ..Default::default() };
@@ -144,7 +145,7 @@ impl Quorum {
         if !response.cluster_id.is_empty() {
             let id = ClusterId::parse(response.cluster_id)
                 .ok_or_else(|| format!("its cluster id does not have {}", ClusterId::EXPECTED))?;
-            // Earlier releases ignored a hand-made `CLUSTER_ID`, so their clusters have another id.
+            // Earlier releases ignored a non-UUID `CLUSTER_ID`, so their clusters have another id.
             let wanted = self.settings.cluster_id.filter(ClusterId::is_uuid);
             let is_own = self.cluster_id.or(wanted).is_none_or(|own| own == id);
             return Ok(if is_own {
@@ -195,7 +196,8 @@ impl Quorum {
         }
     }
 
-    /// Whether the settings point to another cluster, rather than to one node that has gone astray.
+    /// Whether all configured controllers belong to another cluster, as opposed to a single stray
+    /// node.
     pub(super) fn is_among_strangers(&self) -> bool {
         let peers = self.configured_peers();
         let is_stranger =
@@ -242,7 +244,7 @@ impl Quorum {
                      cluster, start with an empty directory"
                 ));
             }
-            // The broker has clients, so it does not wait for controllers that are down.
+            // The broker has clients to serve, so do not wait for controllers that are down.
             let are_asked = answers.iter().all(|it| it.is_some_and(|it| *it != Introduction::Busy));
             if are_asked && (self.is_named_in_settings() || self.may_be_only_server()) {
                 return self.settle_on(None);
@@ -303,14 +305,14 @@ impl Quorum {
         ));
     }
 
-    /// Joins the cluster `existing`, or founds one. The id is stored first: a crash after that
-    /// leaves an empty node with an id, which decides again.
+    /// Joins the cluster `existing`, or founds one if it is `None`. The cluster id is stored first:
+    /// a crash after that leaves an empty node with an id, which repeats the decision.
     fn settle_on(&mut self, existing: Option<ClusterId>) {
         let QuorumPhase::Discovering(found) = &mut self.phase else { return };
         let (found, is_founder) = (core::mem::take(found), existing.is_none());
         if self.cluster_id.is_some() {
             self.begin_log(*found, is_founder);
-            // The log may have been deleted under a directory id that is still a voter's.
+            // The log may have been deleted while this directory id is still a voter.
             if !is_founder && self.settings.is_controller {
                 self.begin_repair();
             }
@@ -323,7 +325,7 @@ impl Quorum {
         self.events.push_back(QuorumEvent::ClusterId(id));
     }
 
-    /// The id of [`QuorumEvent::ClusterId`] and the directory id are durable.
+    /// Call once the id from [`QuorumEvent::ClusterId`] and the directory id are durable.
     pub fn cluster_id_stored(&mut self, now: Now) {
         self.begin_input(now);
         if let QuorumPhase::StoringClusterId { found, is_founder } = &mut self.phase {
@@ -332,7 +334,8 @@ impl Quorum {
         }
     }
 
-    /// The rename of the first snapshot founds the cluster.
+    /// Opens the log. A founder also writes the first snapshot; renaming that file creates the
+    /// cluster.
     fn begin_log(&mut self, found: QuorumRecovery, is_founder: bool) {
         self.adopt(found);
         let (node, cluster) = (self.own.key.node, self.cluster_text());

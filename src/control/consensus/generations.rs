@@ -1,16 +1,18 @@
 //! Keeps a recovered quorum apart from the one that it replaces.
 //!
 //! A recovery raises the epoch by [`EPOCH_LEAP`], so the new quorum fences every request of the old
-//! one. An old controller sees the leap in the response, and ends. A broker follows the new leader,
+//! one. An old controller sees the jump in a response and exits. A broker follows the new leader,
 //! whose snapshot replaces its log.
 
 use super::Quorum;
 use super::recovery::QuorumRecovery;
 use crate::types::{Address, Offset};
 
-/// Elections raise the epoch by one, so no quorum gets half this far while one of its nodes is down.
+/// The amount by which a recovery raises the epoch. Elections raise it by one, so no quorum
+/// advances by even half of this while one of its nodes is down.
 pub(super) const EPOCH_LEAP: i32 = 1 << 23;
-/// A recovery continues the log at the next multiple of this offset, which appends never reach.
+/// A recovery continues the log at the next multiple of this offset, which ordinary appends never
+/// reach.
 const OFFSET_LEAP: i64 = 1 << 40;
 
 const REJOIN: &str = "millstream cluster recover --rejoin --execute --data";
@@ -34,7 +36,7 @@ impl Quorum {
         is_recovery_point(self.log.end()) && self.voters().is_only(self.own.key)
     }
 
-    /// Why a recovered node must not start with its settings.
+    /// The error message if this node was recovered but its settings do not allow it to start.
     pub(super) fn objection_to_recovery(&self, found: &QuorumRecovery) -> Option<String> {
         let is_only = found.log.voters_at(i64::MAX).is_some_and(|it| it.is_only(self.own.key));
         (is_only && is_recovery_point(found.log.end()) && !self.settings.is_controller).then(|| {
@@ -47,8 +49,9 @@ impl Quorum {
         })
     }
 
-    /// Ends a controller whose log is older than the recovery that a response shows. Only responses
-    /// count: any client can send a request with a wild epoch.
+    /// Fails this controller, and returns true, if a response's epoch shows that the quorum was
+    /// recovered without it. Only responses count, because any client can send a request with an
+    /// arbitrary epoch.
     pub(super) fn ends_as_superseded(&mut self, peer: &Address, epoch: i32) -> bool {
         let has_leapt = epoch.saturating_sub(self.election.epoch) >= EPOCH_LEAP / 2;
         let is_superseded = has_leapt && self.settings.is_controller && self.log.end() > 0;
@@ -63,8 +66,9 @@ impl Quorum {
         is_superseded
     }
 
-    /// Before it first leads, a recovered node asks each configured controller once. A leader in
-    /// an epoch like its own shows that another node was recovered too.
+    /// Fails this node, and returns true, if a response shows a leader in a similar epoch: another
+    /// node was recovered too. A recovered node asks each configured controller once before it
+    /// first leads.
     pub(super) fn ends_as_rival(&mut self, peer: &Address, epoch: i32, leader: i32) -> bool {
         let is_rival = self.standing.possible_rivals.contains(peer)
             && self.election.epoch.saturating_sub(epoch) < EPOCH_LEAP / 2

@@ -26,7 +26,7 @@ use crate::types::{Address, ClusterId, Instant, NodeId, Now, Offset, Uuid};
 /// How long a stopping leader waits for the voters to confirm its resignation.
 const FAREWELL_TIME: Duration = Duration::from_millis(200);
 
-/// The metadata of a standalone broker, which become the first snapshot of its cluster.
+/// The metadata of a standalone broker, which becomes the first snapshot of its cluster.
 #[derive(Clone, Debug)]
 pub struct InheritedImage {
     pub end: Offset,
@@ -65,7 +65,7 @@ pub enum QuorumEvent {
         request: u64,
         frame: Vec<u8>,
     },
-    /// The request gets no response: close its connection.
+    /// The request is malformed and gets no response: close its connection.
     Malformed {
         request: u64,
     },
@@ -73,9 +73,10 @@ pub enum QuorumEvent {
         token: u32,
         op: DiskOp,
     },
-    /// Store this id, then call [`Quorum::cluster_id_stored`]. Nothing is written before.
+    /// Store this id, then call [`Quorum::cluster_id_stored`]. The quorum writes nothing until
+    /// then.
     ClusterId(ClusterId),
-    /// Replaces all records given so far.
+    /// Replaces all records delivered so far.
     Snapshot {
         end: Offset,
         epoch: i32,
@@ -87,9 +88,9 @@ pub enum QuorumEvent {
         epoch: i32,
         records: Vec<Vec<u8>>,
     },
-    /// This node leads, and all of its log has been given as committed.
+    /// This node is the leader, and its whole log has been delivered as committed.
     Elected,
-    /// Records that were appended and not yet committed may or may not be committed later.
+    /// This node no longer leads. Its uncommitted records may or may not be committed later.
     Resigned,
     /// Asks for [`Quorum::write_snapshot`]; repeated until that is called.
     WantsSnapshot,
@@ -99,7 +100,7 @@ pub enum QuorumEvent {
 }
 
 impl Quorum {
-    /// Begins to read the metadata log.
+    /// Creates the quorum and starts reading the metadata log.
     pub fn new(now: Now, config: QuorumConfig) -> Self {
         let QuorumConfig { node, settings, mut endpoints, root, .. } = config;
         let listener = settings.controller_listener_names.first().map_or("", String::as_str);
@@ -108,8 +109,8 @@ impl Quorum {
             endpoints: vec![endpoint(listener, &at.host, at.port)],
             kraft_versions: (0, 0),
         }));
-        // Files with `controller.quorum.voters` rarely advertise the controller listener: the
-        // address in that list is the one that the other voters are known to reach.
+        // Configurations with `controller.quorum.voters` rarely advertise the controller listener.
+        // Use the address in that list, which the other voters are known to reach.
         if let Some(listed) = static_voters.get(node).filter(|_| settings.voters.len() > 1) {
             endpoints.retain(|at| at.name != listener);
             endpoints.insert(0, listed.endpoints[0].clone());
@@ -150,12 +151,12 @@ impl Quorum {
         self.events.pop_front()
     }
 
-    /// When [`Quorum::tick`] has work to do; at once after any input.
+    /// When to call [`Quorum::tick`] next. After any input, the deadline is immediate.
     pub fn deadline(&self) -> Option<Instant> {
         self.wake_at
     }
 
-    /// The leader that this node is or follows.
+    /// The current leader: this node, or the node that it follows.
     pub fn leader(&self) -> Option<(NodeId, Address)> {
         match &self.role {
             QuorumRole::Leader(_) => Some((self.own.key.node, self.own_address()?)),
@@ -169,12 +170,13 @@ impl Quorum {
         self.leadership().is_some_and(|leadership| leadership.is_announced)
     }
 
-    /// Whether the latest set of voters has this node with its present directory.
+    /// Whether the latest voter set contains this node with its current directory id.
     pub fn is_voter(&self) -> bool {
         (self.log.end() > 0 || self.kraft_version() > 0) && self.voters().contains(self.own.key)
     }
 
-    /// Whether all that the leader last knew to be committed has been given to the host.
+    /// Whether all records up to the leader's last reported high watermark have been delivered to
+    /// the host.
     pub fn is_caught_up(&self) -> bool {
         let follows = matches!(&self.role, QuorumRole::Follower(contact) if contact.is_caught_up);
         self.is_leader() || (follows && self.commits.high_watermark <= Some(self.commits.delivered))
@@ -192,7 +194,7 @@ impl Quorum {
         self.voters().keys().map(|key| key.node).collect()
     }
 
-    /// 1 if the log names the voters, 0 in a static quorum.
+    /// 1 if the voters are stored in the log, 0 in a static quorum.
     pub fn kraft_version(&self) -> i16 {
         i16::from(!self.log.voter_sets().is_empty())
     }
@@ -206,7 +208,7 @@ impl Quorum {
         Offset::new(self.log.end())
     }
 
-    /// The first records of a cluster, if Kafka's format step has chosen them.
+    /// The cluster's initial records from Kafka's `storage format`, if any.
     pub fn bootstrap_records(&self) -> &[Vec<u8>] {
         &self.founding.bootstrap_records
     }
@@ -229,7 +231,8 @@ impl Quorum {
         BatchSequence::new(next, self.now.timestamp)
     }
 
-    /// The token is not needed, since one disk request is in flight at a time.
+    /// Handles the result of a disk request. The token is unused, since only one request is in
+    /// flight at a time.
     pub fn disk_answered(&mut self, now: Now, _token: u32, result: DiskResult) {
         self.begin_input(now);
         if !self.storage.is_in_flight() {
@@ -253,7 +256,7 @@ impl Quorum {
         }
     }
 
-    /// Resigns, finishes the writes, and ends with [`QuorumEvent::Stopped`].
+    /// Resigns, finishes pending writes, and then emits [`QuorumEvent::Stopped`].
     pub fn stop(&mut self, now: Now) {
         self.begin_input(now);
         if matches!(self.phase, QuorumPhase::Stopping(_)) {
@@ -273,7 +276,8 @@ impl Quorum {
         self.phase = QuorumPhase::Stopping(until);
     }
 
-    /// Writes and sends what the inputs since the last tick have brought, and acts on timers.
+    /// Issues the writes and calls that result from the inputs since the last tick, and handles
+    /// timers.
     pub fn tick(&mut self, now: Now) {
         while self.wake_at.is_some_and(|at| at <= now.instant) {
             (self.now, self.wake_at) = (now, None);
@@ -324,7 +328,8 @@ impl Quorum {
         }
     }
 
-    /// No peer learns of an epoch or a vote that a power cut could take back.
+    /// Emits a call or response. Holds it while the election state is being stored, so that no peer
+    /// learns of an epoch or vote that a power cut could undo.
     pub(super) fn send(&mut self, message: QuorumEvent) {
         if self.storage.is_storing_election() && !planted(Bug::QuorumVoteNotStored) {
             self.held.push(message);

@@ -1,5 +1,5 @@
-//! A controller looks after its own entry among the voters: it joins, replaces the entry of its
-//! lost disk, reports new endpoints, and abstains while it cannot vouch for its log.
+//! How a controller maintains its own voter entry: it adds itself, replaces the entry of a lost
+//! disk, reports new endpoints, and abstains from voting while its log may be incomplete.
 
 use core::time::Duration;
 
@@ -22,20 +22,22 @@ use crate::types::{Address, Uuid};
 
 #[derive(Debug, Default)]
 pub(super) struct VoterStanding {
-    /// A node that was a voter and is none now was removed on purpose, and does not join again.
+    /// This node has been a voter. If it is not one now, it was removed on purpose and does not add
+    /// itself again.
     pub(super) was_voter: bool,
-    /// Set while the log may lack records that this node has acknowledged. Its vote could elect a
-    /// leader without them.
+    /// Set while the log may lack records that this node has acknowledged. The node must not vote
+    /// then, because it could elect a leader without those records.
     pub(super) needs_repair: bool,
     pub(super) is_restored: bool,
     is_held: bool,
     /// Set until it is known that no other process runs on a copy of this directory.
     pub(super) may_be_copy: bool,
-    /// A voter with this node's id that was not found at its address.
+    /// A voter entry with this node's id that did not respond at its address.
     absent_namesake: Option<ReplicaKey>,
-    /// Marks this process's probes, which may reach it under another of its names.
+    /// Identifies this process's probes, so that it recognizes one that reaches it under another
+    /// name.
     pub(super) probe_id: Uuid,
-    /// Where the leader was last said to be. It need not be a voter that this node knows.
+    /// The last reported address of the leader, which need not be a voter that this node knows.
     pub(super) last_leader: Option<Address>,
     pub(super) reported_epoch: Option<i32>,
     pub(super) clock_warning_epoch: Option<i32>,
@@ -50,7 +52,7 @@ impl VoterStanding {
     }
 }
 
-/// Whether a probe has reached the voter that it was meant for, or why not.
+/// Returns `Ok` if a probe reached the intended voter, or else a description of the failure.
 pub(super) fn probe_outcome(result: CallResult<'_>) -> Result<(), String> {
     let response: VoteResponse<'_> = decoded(result).map_err(|failure| failure.to_string())?;
     let code = metadata_partition!(response).map_or(response.error_code, |at| at.error_code);
@@ -62,22 +64,24 @@ pub(super) fn probe_outcome(result: CallResult<'_>) -> Result<(), String> {
 }
 
 impl Quorum {
-    /// Says that the files come from a backup. Call this before any input.
+    /// Declares that the files were restored from a backup. Call this before any input.
     pub fn distrust_log(&mut self) {
         self.standing.is_restored = true;
     }
 
-    /// While held, a node does not add itself as a new voter. A node whose broker is refused ends, and
-    /// would leave the quorum with an absent voter.
+    /// While held, the node does not add itself as a new voter. Otherwise a node that exits because
+    /// its broker is rejected would leave the quorum with an absent voter.
     pub fn hold_joining(&mut self, is_held: bool) {
         self.standing.is_held = is_held;
     }
 
-    /// One of two voters has to vote, or there is no leader to fetch from. The other has every commit.
+    /// Makes a restored controller abstain until it has caught up, if the other voters have a
+    /// majority without it. With two voters it must vote, or no leader could be elected; this is
+    /// safe because the other voter has every commit.
     pub(super) fn repair_restored_log(&mut self) {
         let peers = self.configured_peers();
         let others_have_majority = match self.voters().others(self.own.key).count() {
-            // The backup may be older than the other voters.
+            // The backup may date from before the other voters joined.
             0 => peers.iter().any(|peer| *peer != peers[0]),
             others => others > 1,
         };
@@ -89,7 +93,8 @@ impl Quorum {
         }
     }
 
-    /// The operator has declared this log to be the cluster's, whatever it lacks.
+    /// Accepts the log after a recovery: the operator has declared it authoritative, even if
+    /// records are missing.
     pub(super) fn trust_recovered_log(&mut self) {
         if core::mem::take(&mut self.standing.needs_repair) {
             self.storage.set_flag(REPAIR_FILE, false);
@@ -104,7 +109,8 @@ impl Quorum {
         self.settings.is_controller && !needs_repair && !may_be_copy && possible_rivals.is_empty()
     }
 
-    /// A pre-vote in epoch 0: it changes nothing, and only `voter` accepts it as its own.
+    /// Builds a probe: a pre-vote in epoch 0, which changes no state and which only `voter`
+    /// accepts.
     pub(super) fn probe_call(&self, voter: ReplicaKey) -> Call {
         let replica_directory_id = self.standing.probe_id;
         let probe =
@@ -117,7 +123,8 @@ impl Quorum {
         self.storage.set_flag(REPAIR_FILE, true);
     }
 
-    /// A voter that starts at another address has moved, or runs on a copy of a voter's disk.
+    /// Sets `may_be_copy` if this voter starts at an address other than its recorded one. It has
+    /// either moved or runs on a copy of a voter's disk.
     pub(super) fn suspect_copy(&mut self) {
         let (voters, own) = (self.voters(), self.own.key);
         let listed = voters.get(own.node).filter(|voter| voter.key == own && !voters.is_only(own));
@@ -185,7 +192,7 @@ impl Quorum {
         }
     }
 
-    /// Whether the entry of this node differs from what the node is now.
+    /// Whether this node's voter entry differs from its current endpoints or supported versions.
     pub(super) fn is_outdated(&self, entry: &QuorumVoter) -> bool {
         let own = &self.own;
         entry.kraft_versions != own.kraft_versions
@@ -281,7 +288,7 @@ impl Quorum {
             _ => decoded::<UpdateRaftVoterResponse<'_>>(result)
                 .map(|response| (response.error_code, unreachable)),
         };
-        // The namesake may be back by the next attempt.
+        // Probe again before the next attempt: the voter with this id may be back by then.
         self.standing.absent_namesake = None;
         let Ok((code, message)) = outcome else { return };
         match error_of(code) {

@@ -1,4 +1,4 @@
-//! The names and the small files of `__cluster_metadata-0`.
+//! File names in `__cluster_metadata-0`, and the formats of its small files.
 
 use super::log::LogPoint;
 use super::voters::ReplicaKey;
@@ -10,13 +10,14 @@ pub const METADATA_TOPIC: &str = "__cluster_metadata";
 pub const METADATA_DIRECTORY: &str = "__cluster_metadata-0";
 pub(super) const METADATA_TOPIC_ID: Uuid = Uuid::from_halves(0, 1);
 
-/// Written by Kafka's format step, beside the directory of the metadata log.
+/// Written by Kafka's `storage format`, next to the directory of the metadata log.
 pub(super) const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
 pub(super) const ELECTION_FILE: &str = "quorum-state";
-/// An offset that was committed and synced here. It tells damage from a torn write. It lies
-/// beside the directory, so that it also exposes a directory that was restored from an old copy.
+/// Holds an offset that was committed and synced on this node, to distinguish damage from a torn
+/// write. The file is outside the metadata directory, so it also detects a directory restored from
+/// an old copy.
 pub(super) const COMMITTED_FILE: &str = "metadata-committed-offset";
-/// Space that is given up when the disk is full.
+/// Reserved space that is released when the disk is full.
 pub(super) const RESERVE_FILE: &str = "reserve";
 /// Exists while this node may lack records that it has acknowledged.
 pub(super) const REPAIR_FILE: &str = "needs-repair";
@@ -25,7 +26,7 @@ pub(super) const VOTER_FILE: &str = "was-voter";
 pub(super) const PARTIAL_SUFFIX: &str = ".part";
 pub(super) const DAMAGED_SUFFIX: &str = ".damaged";
 
-/// Kafka addresses segments and snapshots with 32 bits.
+/// Maximum size of a segment or snapshot: Kafka uses 32-bit file positions.
 pub(super) const FILE_BYTES_MAX: u64 = i32::MAX as u64;
 
 pub(super) fn is_metadata_partition(topic: &str, partition: i32) -> bool {
@@ -51,7 +52,8 @@ pub(super) fn parse_snapshot_name(name: &str) -> Option<LogPoint> {
     (id.epoch >= 0 && snapshot_name(id) == name).then_some(id)
 }
 
-/// Unfinished files, and Kafka's indexes, which our writes would outdate. Kafka rebuilds them.
+/// Whether a file is unfinished or is one of Kafka's indexes, which Millstream's writes would make
+/// stale. Kafka rebuilds its indexes.
 pub(super) fn is_leftover(name: &str) -> bool {
     let endings = [PARTIAL_SUFFIX, ".deleted", "index", ".snapshot", "leader-epoch-checkpoint"];
     endings.iter().any(|ending| name.ends_with(ending))
@@ -61,7 +63,8 @@ pub(super) fn encode_committed(offset: i64) -> Vec<u8> {
     format!("{offset:020} {:08x}\n", crc32c(&offset.to_be_bytes())).into_bytes()
 }
 
-/// The file is overwritten in place, so it may hold anything after a power cut.
+/// Returns `None` if the content is invalid. The file is overwritten in place, so it may hold
+/// anything after a power cut.
 pub(super) fn decode_committed(bytes: &[u8]) -> Option<i64> {
     let offset = str::from_utf8(bytes.get(..20)?).ok()?.parse().ok()?;
     (encode_committed(offset) == bytes).then_some(offset)

@@ -1,4 +1,5 @@
-//! The leader: the progress of the replicas, the commit rule, and the check of its majority.
+//! The leader: tracks the replicas' progress, advances the high watermark, and checks that it still
+//! has a majority.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -15,18 +16,18 @@ use crate::types::{Instant, NodeId};
 
 /// An observer is forgotten after this time without a fetch, as in Kafka.
 pub(super) const OBSERVER_TIMEOUT: Duration = Duration::from_secs(300);
-/// Further observers are served, but not listed.
+/// Maximum replicas that the leader tracks. Further observers are served but not listed.
 const OBSERVERS_MAX: usize = 4096;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct QuorumReplica {
-    /// The offset up to which its log is synced and equal to the leader's.
+    /// The offset up to which the replica's log is synced and matches the leader's.
     pub(super) end: Option<i64>,
     pub(super) heard_at: Instant,
     pub(super) caught_up_at: Option<Instant>,
-    /// The time of its previous fetch, and the leader's end then.
+    /// The time of the replica's previous fetch, and the leader's log end at that time.
     previous_fetch: Option<(Instant, i64)>,
-    /// A replica that repairs its log cannot vote, and names no high watermark.
+    /// False for a replica that is repairing its log: it reports no high watermark and cannot vote.
     pub(super) knows_high_watermark: bool,
 }
 
@@ -37,7 +38,7 @@ pub(super) struct QuorumLeadership {
     since: Instant,
     /// Known once a record of this epoch is committed.
     pub(super) high_watermark: Option<i64>,
-    /// Set once the host has been told.
+    /// Set once `Elected` has been emitted to the host.
     pub(super) is_announced: bool,
     pub(super) replicas: BTreeMap<ReplicaKey, QuorumReplica>,
     pub(super) parked: Vec<ReplicaFetch>,
@@ -83,7 +84,7 @@ impl Quorum {
         assert!(is_appended, "the leader's own batch continues its log");
     }
 
-    /// Ends what waited for this node as leader. The role has changed already.
+    /// Responds to the requests that were waiting on this leader. Call after the role has changed.
     pub(super) fn leave_office(&mut self, leadership: QuorumLeadership) {
         if leadership.is_announced {
             self.events.push_back(QuorumEvent::Resigned);
@@ -96,7 +97,7 @@ impl Quorum {
         }
     }
 
-    /// Notes a fetch of this epoch; `end` is its offset if that is a point of the leader's log.
+    /// Records a fetch in this epoch. `end` is the fetch offset if it matches the leader's log.
     pub(super) fn heard_from(&mut self, key: ReplicaKey, end: Option<i64>, high_watermark: i64) {
         let (now, log_end) = (self.now.instant, self.log.end());
         let voter = self.voters().keys().find(|voter| voter.names(key));
@@ -119,7 +120,8 @@ impl Quorum {
         };
     }
 
-    /// A majority commits an offset only together with a record of this epoch (Raft, 5.4.2).
+    /// Advances the high watermark to the offset that a majority has synced, but only once that
+    /// includes a record of this epoch (Raft, 5.4.2).
     pub(super) fn update_high_watermark(&mut self) {
         let Some(leadership) = self.leadership() else { return };
         let own_end = if planted(Bug::QuorumCommitsUnsynced) {
@@ -189,7 +191,7 @@ impl Quorum {
         if !is_alone && self.is_due(heard_at.after(patience)) && !planted(Bug::QuorumNeverResigns) {
             return Some("a majority of the voters has stopped fetching");
         }
-        // The only voter has no successor, so it waits for a disk that is merely slow.
+        // A sole voter has no successor, so it keeps leading on a disk that is merely slow.
         let is_refused = self.storage.retry_at().is_some();
         let busy_since = self.storage.busy_since().filter(|_| is_refused || !is_alone)?;
         self.is_due(busy_since.after(patience)).then_some("it cannot write the metadata log")

@@ -1,4 +1,4 @@
-//! The metadata log in memory: the batches since a snapshot, and the sets of voters among them.
+//! The metadata log in memory: the batches since a snapshot, and the voter sets that they contain.
 
 use std::collections::VecDeque;
 
@@ -6,8 +6,8 @@ use super::voters::VoterSet;
 use crate::planted::{Bug, planted};
 use crate::record::Batch;
 
-/// An end offset with the epoch of the batch before it. The log with the greater one is the more
-/// recent. Also the id of a snapshot.
+/// An end offset and the epoch of the batch that ends there. The log with the greater point is the
+/// more recent one. Also serves as a snapshot's id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(super) struct LogPoint {
     pub(super) epoch: i32,
@@ -23,7 +23,7 @@ impl LogPoint {
 #[derive(Debug)]
 pub(super) struct LoggedBatch {
     pub(super) point: LogPoint,
-    /// The position of its first byte in its segment.
+    /// The batch's byte position in its segment.
     position: u64,
     pub(super) bytes: Box<[u8]>,
 }
@@ -39,7 +39,7 @@ pub(super) struct MetadataLog {
     /// The end of a snapshot, or zero.
     start: LogPoint,
     batches: VecDeque<LoggedBatch>,
-    /// Each set with the end of its batch or snapshot, oldest first.
+    /// Each voter set with the end offset of its batch or snapshot, oldest first.
     voter_sets: Vec<(i64, VoterSet)>,
 }
 
@@ -69,7 +69,7 @@ impl MetadataLog {
         self.batches.partition_point(|batch| batch.point.end <= offset)
     }
 
-    /// The batches from the one that contains `offset`.
+    /// Iterates over the batches, starting with the one that contains `offset`.
     pub(super) fn since(&self, offset: i64) -> impl Iterator<Item = &LoggedBatch> {
         self.batches.range(self.index_of(offset)..)
     }
@@ -91,7 +91,7 @@ impl MetadataLog {
         self.point_before(self.batches.partition_point(|batch| batch.point.epoch <= epoch))
     }
 
-    /// Whether `batch` can be the next one.
+    /// Whether `batch` is a valid next batch of the log.
     pub(super) fn is_continued_by(&self, batch: &Batch<'_>) -> bool {
         let (last, header) = (self.last(), batch.header());
         header.base_offset.get() == last.end && header.leader_epoch.get() >= last.epoch
@@ -104,7 +104,8 @@ impl MetadataLog {
         self.batches.push_back(LoggedBatch { point, position, bytes: batch.bytes().into() });
     }
 
-    /// Drops the batches that reach beyond `offset`, and returns the position of the first.
+    /// Drops the batches that end after `offset`. Returns the segment position of the first dropped
+    /// batch.
     pub(super) fn truncate(&mut self, offset: i64) -> Option<u64> {
         let index = self.index_of(offset);
         let position = self.batches.get(index)?.position;
@@ -127,7 +128,7 @@ impl MetadataLog {
         &self.voter_sets
     }
 
-    /// The set that is in force in a log that ends at `offset`.
+    /// The voter set in effect at end offset `offset`.
     pub(super) fn voters_at(&self, offset: i64) -> Option<&VoterSet> {
         self.voter_sets.iter().rfind(|(end, _)| *end <= offset).map(|(_, voters)| voters)
     }

@@ -1,8 +1,8 @@
 //! The metadata quorum: Kafka's KRaft protocol (KIP-595, 630, 853, 996) as a state machine that
 //! performs no I/O. Metadata records are opaque values here. See `docs/quorum.md`.
 //!
-//! Inputs change the state and answer requests. [`Quorum::tick`] then does the work that is due in the
-//! current role, and notes the earliest time at which anything else will be.
+//! Inputs update the state and respond to requests. [`Quorum::tick`] then does the work that is due
+//! in the current role, and computes the next deadline.
 
 mod announcements;
 mod batches;
@@ -45,22 +45,22 @@ use crate::trace::Event;
 use crate::types::{Address, ClusterId, Instant, NodeId, Now};
 use voters::{QuorumVoter, VoterSet};
 
-/// How often a lasting problem is reported.
+/// Interval between log messages about a persistent problem.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 enum QuorumPhase {
     Loading(Box<recovery::QuorumRecovery>),
-    /// The directory is empty, and the node asks the configured controllers for their cluster.
+    /// The directory is empty, and the node asks the configured controllers which cluster to join.
     Discovering(Box<recovery::QuorumRecovery>),
     StoringClusterId {
         found: Box<recovery::QuorumRecovery>,
         is_founder: bool,
     },
-    /// The files are brought in line with the state in memory.
+    /// The files are being updated to match the state in memory.
     Preparing,
     Running,
-    /// Waits for the disk, and until this time for the voters to hear of a resignation.
+    /// Waits for pending writes and, until the given time, for the voters to confirm a resignation.
     Stopping(Instant),
     /// Stopped or failed.
     Ended,
@@ -68,7 +68,7 @@ enum QuorumPhase {
 
 #[derive(Debug)]
 enum QuorumRole {
-    /// Looks for a leader. A voter asks for pre-votes from this time on.
+    /// The node looks for a leader. A voter starts a pre-vote at the given time.
     Unattached(Instant),
     Prospective(election::Ballot),
     Candidate(election::Ballot),
@@ -92,7 +92,7 @@ pub struct Quorum {
     role: QuorumRole,
     election: layout::ElectionState,
     log: log::MetadataLog,
-    /// `controller.quorum.voters`, for a log that names no voters (`kraft.version` 0).
+    /// `controller.quorum.voters`, used if the log has no voter set (`kraft.version` 0).
     static_voters: VoterSet,
     /// The controllers in the metadata, voters or not.
     registered_controllers: Vec<(NodeId, Address)>,
@@ -101,7 +101,7 @@ pub struct Quorum {
     calls: calls::QuorumCalls,
     founding: founding::FoundingState,
     standing: joining::VoterStanding,
-    /// `None` under a host that does not read the records.
+    /// `None` if the host does not decode the metadata records.
     fitness: Option<VoterFitness>,
     voter_list: voter_list::VoterListWatch,
     events: VecDeque<QuorumEvent>,
@@ -110,12 +110,13 @@ pub struct Quorum {
 }
 
 impl Quorum {
-    /// The latest set in the log, committed or not.
+    /// The latest voter set in the log, committed or not, or else the static voters.
     fn voters(&self) -> &VoterSet {
         self.log.voter_sets().last().map_or(&self.static_voters, |(_, voters)| voters)
     }
 
-    /// The endpoint of the listener that this node uses between controllers, else the first one.
+    /// Picks the endpoint of this node's first controller listener name, or else the first
+    /// endpoint.
     fn address_among(&self, endpoints: &[Endpoint]) -> Option<Address> {
         let name = self.settings.controller_listener_names.first();
         let at = endpoints.iter().find(|at| Some(&at.name) == name).or(endpoints.first())?;
@@ -134,12 +135,12 @@ impl Quorum {
         self.wake_at = Some(self.wake_at.map_or(at, |earlier| earlier.min(at)));
     }
 
-    /// Makes the current tick, or the next one, look at the state again.
+    /// Makes the current or next tick re-evaluate the state.
     fn changed(&mut self) {
         self.wake(self.now.instant);
     }
 
-    /// Whether `at` has come. If not, the quorum wakes up then.
+    /// Whether `at` has been reached. If not, schedules a wake-up for that time.
     fn is_due(&mut self, at: Instant) -> bool {
         if self.now.instant < at {
             self.wake(at);
@@ -147,7 +148,8 @@ impl Quorum {
         self.now.instant >= at
     }
 
-    /// The time of a new timer. It is always in the future, so that each tick ends.
+    /// Schedules a wake-up after `duration` and returns its time. The time is always in the future,
+    /// so that each tick terminates.
     fn after(&mut self, duration: Duration) -> Instant {
         let at = self.now.instant.after(duration.max(Duration::from_millis(1)));
         self.wake(at);

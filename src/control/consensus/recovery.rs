@@ -1,4 +1,4 @@
-//! Reads `__cluster_metadata-0` at a start, and changes nothing.
+//! Reads `__cluster_metadata-0` at startup without modifying it.
 
 use std::collections::VecDeque;
 
@@ -23,9 +23,9 @@ enum RecoveryRead {
 enum SegmentScan {
     #[default]
     Intact,
-    /// At bytes that are not the next batch.
+    /// The scan stopped at bytes that are not a valid next batch.
     Ended,
-    /// The segments contradict the snapshot: a crash interrupted their replacement by it.
+    /// The segments contradict the snapshot: a crash interrupted the snapshot's installation.
     Replaced,
 }
 
@@ -37,9 +37,9 @@ pub(super) struct QuorumRecovery {
     damaged_segment: Option<String>,
     pub(super) names: Vec<String>,
     pub(super) segments: Vec<i64>,
-    /// Without the damaged ones.
+    /// Excludes the snapshots that were found damaged.
     pub(super) snapshots: Vec<LogPoint>,
-    /// The file of the snapshot at the start of the log, and its records.
+    /// The file content and the records of the snapshot at the start of the log.
     pub(super) snapshot: Option<(Vec<u8>, Vec<Vec<u8>>)>,
     pub(super) log: MetadataLog,
     /// The position of the log's end in its segment, if the segments continue the snapshot.
@@ -47,7 +47,7 @@ pub(super) struct QuorumRecovery {
     pub(super) election: Option<ElectionState>,
     pub(super) committed: i64,
     pub(super) bootstrap_records: Vec<Vec<u8>>,
-    /// The names and contents of files that could not be used to their end.
+    /// Name and content of each file that is wholly or partly unusable.
     pub(super) rejected: Vec<(String, Vec<u8>)>,
 }
 
@@ -64,14 +64,14 @@ impl QuorumRecovery {
         self.rejected.iter().any(|(other, _)| other == name)
     }
 
-    /// Whether nothing shows that this node has ever taken part in a quorum.
+    /// Whether the files show no sign that this node has ever been part of a quorum.
     pub(super) fn is_empty(&self) -> bool {
         let is_marked = self.has(layout::ELECTION_FILE) || self.has(layout::REPAIR_FILE);
         let has_log = self.log.end() > 0 || !self.log.voter_sets().is_empty();
         !is_marked && !has_log && self.damage().is_none()
     }
 
-    /// Describes a loss that a power cut cannot explain.
+    /// Describes any data loss that a power cut cannot explain.
     pub(super) fn damage(&self) -> Option<String> {
         let last = self.log.last();
         if let Some(newest) = self.newest_snapshot
@@ -99,7 +99,7 @@ impl QuorumRecovery {
         }
     }
 
-    /// `None` once everything is read.
+    /// The next disk read; `None` once all files are read.
     pub(super) fn request(&self, root: &FileName) -> Option<DiskOp> {
         let read = *self.reads.front()?;
         let path = Self::path(root, read);
@@ -220,8 +220,8 @@ impl QuorumRecovery {
         if position == bytes.len() as u64 { SegmentScan::Intact } else { SegmentScan::Ended }
     }
 
-    /// The checksum covers neither offset nor epoch. Each epoch begins with a control batch, and
-    /// is in `quorum-state` before it is in the log.
+    /// Checks a batch's offset and epoch, which the checksum does not cover. Each epoch starts with
+    /// a control batch, and is stored in `quorum-state` before it appears in the log.
     fn is_plausible(&self, batch: &Batch<'_>, offset: i64, previous_epoch: Option<i32>) -> bool {
         let (header, epoch) = (batch.header(), batch.header().leader_epoch.get());
         let is_control = header.attributes.is_control();

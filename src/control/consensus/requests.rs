@@ -1,4 +1,4 @@
-//! Requests of other nodes and of tools: dispatch, and the checks that they share.
+//! Dispatches requests from other nodes and from admin tools, and holds their common checks.
 
 use core::cmp::Ordering;
 use core::ops::RangeInclusive;
@@ -9,8 +9,8 @@ use crate::protocol::{ApiKey, Array, DecodeError, ErrorCode, Field, Message, Res
 use crate::protocol::{Writer, write_response};
 use crate::types::{ClusterId, Now};
 
-/// A request may raise the epoch by this much, so that a wild one cannot use all epochs up. A node
-/// that is further behind learns the epoch from a response.
+/// Maximum epoch increase that a request may cause, so that a bogus request cannot exhaust the
+/// epochs. A node that lags further learns the epoch from a response.
 const EPOCH_STEP_MAX: i32 = 1 << 16;
 
 /// A request that has no response yet.
@@ -22,13 +22,14 @@ pub(super) struct QuorumRequest {
     correlation_id: i32,
 }
 
-/// The quorum's messages have room for many topics and partitions, and hold one.
+/// Returns an array's element if it has exactly one. Quorum messages have arrays of topics and
+/// partitions, but always carry just one.
 pub(super) fn only<'a, T: Field<'a>>(array: Array<'a, T>) -> Option<T> {
     array.iter().next().filter(|_| array.len() == 1)
 }
 
-/// Defines `$name`, which responds to Vote, BeginQuorumEpoch or EndQuorumEpoch. Their responses
-/// are distinct types of one shape. An `Err` refuses the request as a whole.
+/// Defines `$name`, which responds to `Vote`, `BeginQuorumEpoch` or `EndQuorumEpoch`. Their
+/// responses are distinct types with the same shape. An `Err` becomes the top-level error.
 macro_rules! election_response {
     ($name:ident, $module:ident :: $response:ident $(, $flag:ident)?) => {
         fn $name(
@@ -63,8 +64,8 @@ macro_rules! election_response {
 }
 pub(super) use election_response;
 
-/// The partition in a request for Vote, BeginQuorumEpoch, EndQuorumEpoch or DescribeQuorum, or in
-/// its response.
+/// Extracts the metadata partition from a request or response of `Vote`, `BeginQuorumEpoch`,
+/// `EndQuorumEpoch` or `DescribeQuorum`.
 macro_rules! metadata_partition {
     ($message:expr) => {
         super::requests::only($message.topics).and_then(|topic| {
@@ -77,7 +78,7 @@ macro_rules! metadata_partition {
 pub(super) use metadata_partition;
 
 impl Quorum {
-    /// What [`Quorum::request`] serves.
+    /// The APIs and versions that [`Quorum::request`] serves.
     pub const APIS: &'static [(ApiKey, RangeInclusive<i16>)] = &[
         (ApiKey::Fetch, 13..=18),
         (ApiKey::Vote, 0..=2),
@@ -91,7 +92,8 @@ impl Quorum {
         (ApiKey::UpdateRaftVoter, 0..=0),
     ];
 
-    /// Takes a request. It ends with one `Respond` or `Malformed`, unless it is abandoned.
+    /// Handles a request. Exactly one `Respond` or `Malformed` event follows, unless the request is
+    /// abandoned.
     pub fn request(
         &mut self,
         now: Now,
@@ -125,7 +127,7 @@ impl Quorum {
         Ok(())
     }
 
-    /// The connection of a request has closed.
+    /// Drops a pending request whose connection has closed.
     pub fn abandon(&mut self, request: u64) {
         self.held.retain(
             |event| !matches!(event, QuorumEvent::Respond { request: id, .. } if *id == request),
@@ -161,7 +163,8 @@ impl Quorum {
         Ok(())
     }
 
-    /// Whether a request for `voter` has reached that voter. Old versions name none.
+    /// Whether this node is the `voter` that a request is addressed to. Old versions name no voter
+    /// and always match.
     pub(super) fn is_addressed(&self, voter: ReplicaKey) -> bool {
         voter.node.get() < 0 || voter.names(self.own.key)
     }

@@ -1,4 +1,4 @@
-//! From the files that a start has found to a running node.
+//! Startup: turns the files found on disk into a running node.
 
 use super::layout::{self, ElectionState};
 use super::recovery::QuorumRecovery;
@@ -28,7 +28,7 @@ impl Quorum {
         }
     }
 
-    /// Why this node must not run on these files.
+    /// The error message if this node must not start with these files.
     fn objection_to(&self, found: &QuorumRecovery) -> Option<String> {
         let (root, directory, own) = (&self.root, &self.storage.directory, self.own.key);
         let voters = found.log.voters_at(i64::MAX).cloned().unwrap_or_default();
@@ -67,7 +67,7 @@ impl Quorum {
         ))
     }
 
-    /// Takes over the state on the disk, and cuts off what cannot be used.
+    /// Adopts the state found on disk, and removes or truncates unusable files.
     pub(super) fn adopt(&mut self, found: QuorumRecovery) {
         let (damage, directory) = (found.damage(), self.storage.directory.clone());
         self.standing.was_voter = found.has(layout::VOTER_FILE);
@@ -116,8 +116,9 @@ impl Quorum {
         self.changed();
     }
 
-    /// A former leader does not lead on: it may have lost records that its followers have, and
-    /// would write others with the same offset and epoch.
+    /// Starts the node without a leader. A former leader does not resume its epoch: it may have
+    /// lost records that its followers have, and would write different ones at the same offset and
+    /// epoch.
     pub(super) fn begin_running(&mut self) {
         self.phase = QuorumPhase::Running;
         if self.election.epoch < self.log.last().epoch {

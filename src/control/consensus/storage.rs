@@ -1,5 +1,5 @@
-//! Writes `__cluster_metadata-0`. One request is in flight at a time, so changes become durable in
-//! the order in which they were made. Appends that wait for their turn share one write and sync.
+//! Writes `__cluster_metadata-0`. Only one disk request is in flight at a time, so changes become
+//! durable in order. Queued appends share one write and sync.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -12,7 +12,7 @@ use crate::planted::{Bug, planted};
 use crate::types::Instant;
 
 const RETRY_AFTER: Duration = Duration::from_millis(100);
-/// The reserve is given up in this many parts, since other writers compete for the space.
+/// The reserve is released in eight steps, because other writers compete for the freed space.
 const RESERVE_PARTS: u64 = 8;
 
 #[derive(Debug)]
@@ -37,11 +37,11 @@ enum StorageStep {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum JobPurpose {
     Election,
-    /// Afterwards the log is durable up to this offset.
+    /// Makes the log durable up to the given offset.
     Log(i64),
-    /// Retried like the two above until it succeeds.
+    /// Retried until it succeeds, like `Election` and `Log`.
     Required,
-    /// A snapshot of this node's own. It is given up on an error.
+    /// Writes a snapshot that this node has made. Abandoned on an error.
     Snapshot,
     Optional,
 }
@@ -63,7 +63,7 @@ pub(super) enum StorageOutcome {
     SnapshotWritten,
     SnapshotFailed(DiskError),
     MarkFailed(DiskError),
-    /// The request will be repeated.
+    /// The disk request failed and will be retried.
     Delayed(DiskError),
     Broken(DiskError),
 }
@@ -72,14 +72,14 @@ pub(super) enum StorageOutcome {
 pub(super) struct QuorumStorage {
     root: FileName,
     pub(super) directory: FileName,
-    /// The base offsets of the segments, as they are once all jobs are done.
+    /// The base offsets that the segments will have once all jobs are done.
     segments: Vec<i64>,
-    /// The length of the last of them.
+    /// The length of the last segment in bytes.
     segment_len: u64,
     snapshots: Vec<LogPoint>,
     synced: i64,
     queue: VecDeque<StorageJob>,
-    /// The job that has begun, and its next step.
+    /// The job in progress, and the index of its next step.
     current: Option<(StorageJob, usize)>,
     begun_at: Instant,
     is_in_flight: bool,
@@ -89,7 +89,7 @@ pub(super) struct QuorumStorage {
     reserve: Option<FileHandle>,
     reserve_bytes: u64,
     reserve_parts_left: u64,
-    /// Set while a part of the reserve is given up before the current step is repeated.
+    /// Set while a part of the reserve is being released so that the current step can be retried.
     is_making_room: bool,
 }
 
@@ -135,7 +135,7 @@ impl QuorumStorage {
         self.purposes().any(|purpose| purpose == JobPurpose::Election)
     }
 
-    /// Whether a power cut would leave the log and the election state as they are in memory.
+    /// Whether the log and the election state in memory are fully durable.
     pub(super) fn is_settled(&self) -> bool {
         !self.purposes().any(JobPurpose::is_required)
     }
@@ -148,7 +148,7 @@ impl QuorumStorage {
         self.current.as_ref().map(|_| self.begun_at)
     }
 
-    /// Set while a refused request waits to be repeated.
+    /// When a failed disk request will be retried, if there is one.
     pub(super) fn retry_at(&self) -> Option<Instant> {
         self.retry_at
     }
@@ -157,7 +157,8 @@ impl QuorumStorage {
         self.queue.push_back(StorageJob { purpose, steps });
     }
 
-    /// The first job of a run. The previous run may have been killed before it synced its names.
+    /// Queues the first jobs after startup. They sync the directories, because the previous run may
+    /// have been killed before doing so.
     pub(super) fn open(&mut self, segments: Vec<i64>, snapshots: Vec<LogPoint>) {
         use StorageStep::{CreateDirectory, FillReserve, OpenReserve, SyncDirectory, SyncRoot};
         (self.segments, self.snapshots) = (segments, snapshots);
@@ -173,7 +174,7 @@ impl QuorumStorage {
         }
     }
 
-    /// Durably creates or removes a file whose existence is its meaning.
+    /// Durably creates or removes an empty marker file.
     pub(super) fn set_flag(&mut self, name: &str, is_set: bool) {
         let name = name.to_owned();
         let step = if is_set {
@@ -218,7 +219,7 @@ impl QuorumStorage {
         position
     }
 
-    /// The last segment goes first, and each durably, so that a power cut leaves no gap.
+    /// Removes the segments from last to first, each durably, so that a power cut leaves no gap.
     fn remove_segments_after(&mut self, offset: i64) -> Vec<StorageStep> {
         let mut steps = Vec::new();
         while let Some(base) = self.segments.pop_if(|base| *base > offset) {
@@ -227,7 +228,7 @@ impl QuorumStorage {
         steps
     }
 
-    /// Ends the log at `end`, which is at `position` of its segment.
+    /// Truncates the log to offset `end`, which is at byte `position` of its segment.
     pub(super) fn truncate(&mut self, end: i64, position: u64) {
         let mut steps = self.remove_segments_after(end);
         let base = *self.segments.last().expect("a segment holds the end of the log");
@@ -266,7 +267,7 @@ impl QuorumStorage {
         self.push(JobPurpose::Snapshot, replace_file(snapshot_name(id), bytes));
     }
 
-    /// Begins a new segment at `end`, and removes the files that a log from `start` does not need.
+    /// Starts a new segment at `end`, and removes the files that only cover offsets before `start`.
     pub(super) fn clean(&mut self, start: i64, end: i64) {
         self.remove_before(start);
         if self.segment_len > 0 {
@@ -351,7 +352,7 @@ impl QuorumStorage {
         let (job, step) = self.current.take().expect("a request was in flight");
         match (&job.steps[step], result) {
             (StorageStep::OpenReserve, Ok(DiskDone::Opened { file, .. })) => {
-                // Also an allocation that fails may have taken space.
+                // Count the reserve as full now: even a failed allocation may take space.
                 (self.reserve, self.reserve_parts_left) = (Some(file), RESERVE_PARTS);
             }
             (StorageStep::OpenMark, Ok(DiskDone::Opened { file, .. })) => self.mark = Some(file),
@@ -368,7 +369,8 @@ impl QuorumStorage {
         None
     }
 
-    /// A snapshot frees the log before it, so it may take half of what is left of the reserve.
+    /// Whether a job may use the reserve although it is not required. A snapshot may use half of
+    /// the remaining reserve, because it frees the log before it.
     fn may_borrow(&self, job: &StorageJob) -> bool {
         let fits = matches!(&job.steps[0], StorageStep::WriteFile(_, bytes) if (bytes.len() as u64) < self.reserve_left() / 2);
         fits && job.purpose == JobPurpose::Snapshot
@@ -390,7 +392,7 @@ impl QuorumStorage {
         }
         let borrows = error == DiskError::Full && self.may_borrow(&job);
         if !job.purpose.is_required() && !borrows {
-            // First of all, since the partial file may hold the space that the next job needs.
+            // Remove the partial file first: it may hold the space that the next job needs.
             if let StorageStep::WriteFile(name, _) = &job.steps[0] {
                 let steps = vec![StorageStep::Remove(name.clone())];
                 self.queue.push_front(StorageJob { purpose: JobPurpose::Optional, steps });
@@ -398,7 +400,7 @@ impl QuorumStorage {
             let is_snapshot = job.purpose == JobPurpose::Snapshot;
             return is_snapshot.then_some(StorageOutcome::SnapshotFailed(error));
         }
-        // The kernel may drop what a failed sync covered, so the write is repeated too.
+        // The kernel may drop dirty pages after a failed sync, so repeat the write too.
         let is_sync = matches!(job.steps[step], StorageStep::SyncSegment);
         self.current = Some((job, step - usize::from(is_sync)));
         match error {

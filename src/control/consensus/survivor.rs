@@ -1,8 +1,9 @@
-//! Makes a quorum of one stopped node, after the majority of the voters is lost for good.
+//! Turns one stopped node into a quorum of its own, after the majority of the voters is permanently
+//! lost.
 //!
-//! One snapshot in Kafka's format is the whole change. It names the survivor as the only voter, and
-//! its epoch and offset lie far above any that the old quorum can reach. `generations.rs` has what
-//! running nodes make of that leap.
+//! The only change is one new snapshot in Kafka's format. It names the survivor as the only voter,
+//! and its epoch and offset are far above any that the old quorum can reach. `generations.rs`
+//! describes how running nodes react to that jump.
 
 use super::batches::{SnapshotContent, collect_values};
 use super::generations::{EPOCH_LEAP, is_recovery_point, next_recovery_point};
@@ -13,7 +14,7 @@ use super::voters::{KRAFT_VERSIONS, QuorumVoter, ReplicaKey, VoterSet};
 use crate::io::{DiskDone, DiskError, DiskOp, DiskResult, FileName};
 use crate::types::{Address, NodeId, Offset, Timestamp, Uuid};
 
-/// Carries out one request, and returns when it is done.
+/// Performs one disk request synchronously.
 pub type BlockingDisk<'a> = &'a mut dyn FnMut(DiskOp) -> DiskResult;
 
 /// The metadata log of a stopped node.
@@ -42,7 +43,8 @@ impl SurvivingLog {
         Ok(Self { root: root.clone(), own: ReplicaKey { node, directory }, found })
     }
 
-    /// Of two logs, that with the higher epoch is the newer one; then the end offset decides.
+    /// The epoch of the last batch. Of two logs, the one with the higher epoch is newer; the end
+    /// offset breaks ties.
     pub fn epoch(&self) -> i32 {
         self.found.log.last().epoch
     }
@@ -51,14 +53,14 @@ impl SurvivingLog {
         Offset::new(self.found.log.end())
     }
 
-    /// The time of the last batch; none if the log ends with a snapshot.
+    /// The timestamp of the last batch; `None` if no batch follows the snapshot.
     pub fn last_timestamp(&self) -> Option<Timestamp> {
         let last = self.found.log.since(self.found.log.end() - 1).next()?;
         Some(last.batch().header().max_timestamp)
     }
 
-    /// The values of the snapshot and of all batches after it. The node may not have learned that
-    /// its last batches were committed, so they count too.
+    /// The record values of the snapshot and of all later batches. Batches not known to be
+    /// committed are included, because the node may not have learned of their commit.
     pub fn records(&self) -> Vec<Vec<u8>> {
         let snapshot = self.found.snapshot.as_ref().filter(|_| self.found.log.start().end > 0);
         let mut records = snapshot.map(|(_, records)| records.clone()).unwrap_or_default();
@@ -70,7 +72,7 @@ impl SurvivingLog {
         self.found.log.voters_at(i64::MAX)
     }
 
-    /// Each voter with its first controller listener; none in a static quorum.
+    /// Each voter with its first controller listener. Empty in a static quorum.
     pub fn voters(&self) -> Vec<(NodeId, Option<Address>)> {
         let entry = |voter: &QuorumVoter| {
             let first = voter.endpoints.first();
@@ -79,7 +81,7 @@ impl SurvivingLog {
         self.voter_set().into_iter().flat_map(VoterSet::iter).map(entry).collect()
     }
 
-    /// Why the log may lack records that this node once had.
+    /// The reason, if any, why the log may lack records that this node once had.
     pub fn damage(&self) -> Option<String> {
         let is_repairing = self.found.has(layout::REPAIR_FILE) && !self.is_just_recovered();
         let repair = || is_repairing.then(|| "its repair from the leader is unfinished".to_owned());
@@ -95,7 +97,7 @@ impl SurvivingLog {
         self.voter_set().is_some_and(|voters| voters.is_only(self.own))
     }
 
-    /// Whether the node can lead without any other, so that there is nothing to recover.
+    /// Whether the node is the only voter and its log is intact, so that no recovery is needed.
     pub fn is_whole_quorum(&self) -> bool {
         self.has_only_own_voter() && self.damage().is_none()
     }
@@ -110,11 +112,13 @@ impl SurvivingLog {
         self.root.join(&format!("before-rejoin.{}", self.end()))
     }
 
-    /// Makes this node the only voter, with `records` as its metadata. The rename of the snapshot
-    /// decides: after a crash the log is unchanged or recovered. The next start removes the old files.
+    /// Makes this node the only voter, with `records` as its metadata. Renaming the snapshot is the
+    /// commit point: after a crash the log is either unchanged or recovered. The next startup
+    /// removes the old files.
     ///
     /// # Errors
-    /// A file cannot be written, or the epochs are used up.
+    ///
+    /// A file cannot be written, or the epochs are exhausted.
     pub fn recover(
         &self,
         records: Vec<Vec<u8>>,
@@ -123,7 +127,7 @@ impl SurvivingLog {
     ) -> Result<(), String> {
         let highest = self.epoch().max(self.found.election.map_or(0, |state| state.epoch));
         let epoch = highest.checked_add(EPOCH_LEAP).filter(|it| *it < i32::MAX - EPOCH_LEAP);
-        // A corrupt snapshot with a higher name would count as damage at the next start.
+        // Go past corrupt snapshots too: a higher one would count as damage at the next startup.
         let names = self.found.names.iter().filter_map(|name| layout::parse_snapshot_name(name));
         let ends = names.map(|id| id.end).chain([self.found.log.end(), self.found.committed]);
         let (Some(epoch), Some(end)) = (epoch, ends.max().and_then(next_recovery_point)) else {
@@ -131,7 +135,7 @@ impl SurvivingLog {
                 "the quorum's epoch {highest} or its offset is too high to be raised"
             ));
         };
-        // The leader corrects its endpoints, which are unknown if the node was not a voter.
+        // The endpoints are unknown if the node was not a voter; it corrects them as leader.
         let listed = self.voter_set().and_then(|voters| voters.get(self.own.node));
         let endpoints = listed.map(|voter| voter.endpoints.clone()).unwrap_or_default();
         let own = QuorumVoter { key: self.own, endpoints, kraft_versions: KRAFT_VERSIONS };
@@ -171,10 +175,11 @@ impl SurvivingLog {
         disk(DiskOp::SyncDirectory { path: self.root.clone() }).map(drop).map_err(failed)
     }
 
-    /// Moves the log away, so that the next start fetches that of the recovered quorum. A start
-    /// after a crash between the two steps reports a damaged log, and fetches it too.
+    /// Moves the log aside, so that the next startup fetches the recovered quorum's log. After a
+    /// crash between the two renames, startup reports a damaged log and also fetches the new one.
     ///
     /// # Errors
+    ///
     /// The directory cannot be renamed.
     pub fn set_aside(&self, disk: BlockingDisk<'_>) -> Result<(), String> {
         let (directory, aside) = (self.root.join(METADATA_DIRECTORY), self.aside_path());

@@ -1,4 +1,5 @@
-//! Quorum machines alone in a simulated world. `QUORUM_SEEDS=FROM..TO` chooses other histories.
+//! Tests of the quorum state machine alone, in a simulated world. `QUORUM_SEEDS=FROM..TO` selects
+//! other random histories.
 
 mod checks;
 mod faults;

@@ -1,5 +1,6 @@
-//! The leader adds, removes and updates voters (KIP-853), one at a time. A set is in force as soon
-//! as it is appended, so the leader never appends one whose majority it does not hear from.
+//! The leader adds, removes and updates voters (KIP-853), one at a time. A voter set takes effect
+//! as soon as it is appended, so the leader appends one only if a majority of the new set is
+//! fetching.
 
 use core::time::Duration;
 
@@ -49,16 +50,16 @@ pub(super) struct PendingVoterChange {
     waits_for_commit: bool,
     received_at: Instant,
     expires_at: Instant,
-    /// Whether the voter has answered at its new address.
+    /// The result of probing the voter at its new address; `None` until the probe completes.
     probe: Option<Result<(), String>>,
-    /// The end of its record, once that is appended.
+    /// End offset of the change's record, once it is appended.
     appended: Option<i64>,
 }
 
 #[derive(Debug)]
 enum ChangeObstacle {
     Refused(ErrorCode, String),
-    /// It may pass before the request expires.
+    /// A temporary obstacle that may clear before the request expires.
     Waiting(String),
 }
 
@@ -151,7 +152,7 @@ impl Quorum {
         match self.leadership_mut() {
             Some(leadership) if checked.is_ok() => {
                 leadership.changes.push(pending);
-                // Replicas that are alive fetch again at once, which `check_available` waits for.
+                // Make live replicas fetch again now: `check_available` waits for new fetches.
                 for fetch in core::mem::take(&mut leadership.parked) {
                     self.answer_fetch(&fetch);
                 }
@@ -187,7 +188,8 @@ impl Quorum {
         }
     }
 
-    /// A leader that has committed nothing in its epoch may not know of a competing change.
+    /// Whether a voter change may start. The previous change and a record of this epoch must be
+    /// committed; otherwise the leader may be unaware of a competing change.
     fn may_change_voters(&self) -> bool {
         self.is_leader()
             && (self.are_voters_committed() || planted(Bug::QuorumOverlapsVoterChanges))
@@ -276,7 +278,8 @@ impl Quorum {
         }
     }
 
-    /// A voter that fetches but cannot be called would be missed only at the next election.
+    /// Probes the voter at its address. Without this check, a voter that fetches but cannot be
+    /// called would go unnoticed until the next election.
     fn check_reachable(
         &mut self,
         voter: &QuorumVoter,

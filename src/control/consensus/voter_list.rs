@@ -1,4 +1,5 @@
-//! The voters are in the log, and a change of the settings does not change them. This says so.
+//! Warns if the settings disagree with the voters in the log. Editing the settings does not change
+//! the voters.
 
 use super::Quorum;
 use super::voters::VoterSet;
@@ -8,9 +9,10 @@ use crate::types::{Instant, NodeId};
 pub(super) struct VoterListWatch {
     /// The voters that were last seen in the log.
     voters: Vec<NodeId>,
-    /// When they are compared with the settings; none once that is done.
+    /// When to compare the voters with the settings; `None` once they have been compared.
     compare_at: Option<Instant>,
-    /// Set if the quorum is new or its voters have changed in this run: more may be about to join.
+    /// Set if the quorum is new or its voters have changed since startup, so that more may be about
+    /// to join.
     is_changing: bool,
 }
 
@@ -24,7 +26,7 @@ impl Quorum {
         self.voter_list = VoterListWatch { voters: self.voter_ids(), compare_at, is_changing };
     }
 
-    /// Warns once for each set of voters that differs from the settings, and lasts.
+    /// Warns once per voter set if the set still differs from the settings after a grace period.
     pub(super) fn watch_voter_list(&mut self) {
         if !self.voters().keys().map(|key| key.node).eq(self.voter_list.voters.iter().copied()) {
             self.note_voters(true);

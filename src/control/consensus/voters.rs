@@ -9,7 +9,8 @@ use crate::types::{Address, NodeId, Uuid};
 /// The levels of `kraft.version` that this node supports.
 pub(super) const KRAFT_VERSIONS: (i16, i16) = (0, 1);
 
-/// One copy of the metadata log. An emptied disk has a new directory id, so it is another replica.
+/// Identifies one copy of the metadata log. An emptied disk gets a new directory id, so it counts
+/// as a different replica.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct ReplicaKey {
     pub(super) node: NodeId,
@@ -22,7 +23,7 @@ impl ReplicaKey {
         Self { node: NodeId::new(node), directory }
     }
 
-    /// Whether this key of a voter stands for `replica`.
+    /// Whether this voter key matches `replica`. A zero directory id matches any directory.
     pub(super) fn names(self, replica: Self) -> bool {
         let is_any = self.directory == Uuid::ZERO || planted(Bug::QuorumIgnoresDirectoryId);
         self.node == replica.node && (is_any || self.directory == replica.directory)
@@ -42,7 +43,7 @@ pub(super) struct QuorumVoter {
     pub(super) kraft_versions: (i16, i16),
 }
 
-/// Voters with distinct node ids, in the order of those ids.
+/// Voters with distinct node ids, sorted by node id.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct VoterSet(Vec<QuorumVoter>);
 
@@ -62,7 +63,7 @@ impl VoterSet {
         self.0.iter().map(|voter| voter.key)
     }
 
-    /// The voters but `replica`.
+    /// All voters except `replica`.
     pub(super) fn others(&self, replica: ReplicaKey) -> impl Iterator<Item = &QuorumVoter> {
         self.0.iter().filter(move |voter| !voter.key.names(replica))
     }
@@ -98,7 +99,7 @@ impl VoterSet {
         values.into_iter().nth_back(self.majority() - 1)
     }
 
-    /// The set with `voter` added, or in place of the entry with its node id.
+    /// A copy of the set with `voter` added, replacing any entry with the same node id.
     pub(super) fn with(&self, voter: QuorumVoter) -> Self {
         Self::new([voter].into_iter().chain(self.0.iter().cloned()))
     }
@@ -118,7 +119,7 @@ pub(super) fn endpoint(name: &str, host: &str, port: u16) -> Endpoint {
     Endpoint { name: name.to_owned(), host: host.to_owned(), port }
 }
 
-/// The address in a response, unless it is none.
+/// Converts a response's host and port. Returns `None` if the host is empty or the port is invalid.
 pub(super) fn address(host: &str, port: i32) -> Option<Address> {
     let port = u16::try_from(port).ok().filter(|_| !host.is_empty())?;
     Some(Address { host: host.to_owned(), port })
@@ -128,7 +129,8 @@ pub(super) fn is_loopback(address: &Address) -> bool {
     matches!(address.host.as_str(), "localhost" | "127.0.0.1" | "::1")
 }
 
-/// Endpoints as a message's structs: each message has its own type for the same three fields.
+/// Converts endpoints to a message's own struct `$kind`. Each message has a separate type with the
+/// same three fields.
 macro_rules! wire_endpoints {
     ($kind:ident, $endpoints:expr) => {
         $endpoints

@@ -1,7 +1,7 @@
-//! A bootstrap server's name may stand for several controllers, as that of a headless service does.
+//! Bootstrap server names that resolve to several controllers, such as a headless service.
 //!
-//! Each of its addresses is asked. No answer shows that the records are complete, so a node founds
-//! through such a name only after its addresses have stayed the same for a while.
+//! The node asks each address of such a name. Nothing proves that the DNS records are complete, so
+//! it founds a cluster only after the addresses have been stable for a while.
 
 use core::net::IpAddr;
 use core::time::Duration;
@@ -12,9 +12,11 @@ use crate::consensus::Quorum;
 use crate::consensus::voters::is_loopback;
 use crate::types::{Address, CollectTree as _, Instant, NodeId, Now};
 
-/// In units of `controller.quorum.fetch.timeout.ms`: 6 s, which outlasts a cache of 5 s.
+/// How long a name's addresses must be stable, in multiples of
+/// `controller.quorum.fetch.timeout.ms`. The default of 6 s outlasts a 5 s DNS cache.
 const STEADY_TIMEOUTS: u32 = 3;
-/// 36 s, for a node that finds fewer nodes than its settings suggest: some caches last 30 s.
+/// The longer wait (36 s by default) of a node that finds fewer nodes than its settings suggest.
+/// Some DNS caches last 30 s.
 const DOUBTFUL_TIMEOUTS: u32 = 18;
 
 #[derive(Debug)]
@@ -25,18 +27,18 @@ struct NameRecords {
     confirmed_at: Instant,
 }
 
-/// What lookups have shown of the names in `controller.quorum.bootstrap.servers`.
+/// The DNS results for the names in `controller.quorum.bootstrap.servers`.
 #[derive(Debug, Default)]
 pub(super) struct ServerNames {
     by_host: BTreeMap<String, NameRecords>,
-    /// When a node with a better claim to found last answered. Behind a load balancer, the next answer
-    /// at its address is another node's.
+    /// When a node with a better claim to found the cluster last responded. Remembered because
+    /// behind a load balancer the next response from the same address may come from another node.
     rival_at: Option<Instant>,
     replication_factor: usize,
 }
 
 impl ServerNames {
-    /// The server itself, unless its name has several addresses.
+    /// The addresses of the server's name if it has several, otherwise the server itself.
     pub(super) fn addresses(&self, server: &Address) -> Vec<Address> {
         let all = self.families(server).concat();
         if all.is_empty() { vec![server.clone()] } else { all }
@@ -53,8 +55,8 @@ impl ServerNames {
 }
 
 impl Quorum {
-    /// Takes the addresses that a lookup has found. The host calls this before it uses them for a call,
-    /// and looks the configured names up regularly while there is no leader.
+    /// Records the result of a DNS lookup. The host calls this before it uses the addresses for a
+    /// call, and resolves the configured names regularly while there is no leader.
     pub fn resolved(&mut self, now: Now, host: &str, mut ips: Vec<IpAddr>) {
         let servers = self.settings.bootstrap_servers.iter().filter(|at| at.host == host);
         let servers: Vec<Address> = servers.cloned().collect();
@@ -76,7 +78,7 @@ impl Quorum {
         names.by_host.insert(host.to_owned(), records);
     }
 
-    /// `default.replication.factor`, as a sign of how many nodes the cluster is going to have.
+    /// Sets `default.replication.factor`, as a hint of how many nodes the cluster will have.
     pub fn set_replication_factor(&mut self, factor: usize) {
         self.founding.names.replication_factor = factor;
     }
@@ -91,8 +93,8 @@ impl Quorum {
         })
     }
 
-    /// Whether each call should have a new connection: all that this node knows is one name with one
-    /// address, which may be a load balancer's.
+    /// Whether each call should open a new connection. True if this node knows only one name with
+    /// one address, which may belong to a load balancer.
     pub fn is_sampling_names(&self) -> bool {
         self.leader_id() < 0
             && self.voters().is_empty()
@@ -103,12 +105,13 @@ impl Quorum {
         !is_loopback(server) && self.founding.names.by_host.contains_key(&server.host)
     }
 
-    /// [`Self::configured_peers`], with each address of a name that has several.
+    /// [`Self::configured_peers`], with multi-address names expanded to their addresses.
     pub(in crate::consensus) fn configured_addresses(&self) -> Vec<Address> {
         self.configured_peers().iter().flat_map(|at| self.server_addresses(at).concat()).collect()
     }
 
-    /// By family. An entry of `controller.quorum.voters` is one node, however many addresses it has.
+    /// A peer's addresses, grouped by IP family. An entry of `controller.quorum.voters` is not
+    /// expanded: it is one node, however many addresses it has.
     fn server_addresses(&self, at: &Address) -> [Vec<Address>; 2] {
         let families = self.founding.names.families(at);
         let is_voter = self.settings.voters.iter().any(|(_, voter)| voter == at);
@@ -118,8 +121,9 @@ impl Quorum {
         }
     }
 
-    /// The addresses that have to answer before this node founds. Nodes with addresses of both families
-    /// often listen on one: the other's silence does not count if as many addresses have answered.
+    /// The addresses that must respond before this node founds a cluster. Dual-stack nodes often
+    /// listen on only one IP family, so a silent family is ignored if the other one has at least as
+    /// many addresses and all have responded.
     pub(super) fn awaited_addresses(&self) -> Vec<Address> {
         let answer = |at: &Address| self.founding.answers.get(at);
         let is_absent = |at: &Address| matches!(answer(at), Some(Introduction::Absent(_)));
@@ -134,7 +138,7 @@ impl Quorum {
         awaited
     }
 
-    /// An address, with the name that it was found under.
+    /// Formats an address together with the name that resolved to it.
     pub(super) fn describe_address(&self, at: &Address) -> String {
         let mut servers = self.settings.bootstrap_servers.iter();
         match servers.find(|it| *it != at && self.founding.names.addresses(it).contains(at)) {
@@ -162,13 +166,14 @@ impl Quorum {
         nodes.collect_tree()
     }
 
-    /// A name that may have more nodes than it shows, and for how long its records have to stay the same.
-    /// Names of one node each, in a list of several nodes, are taken at their word.
+    /// Finds a name that may stand for more nodes than it has shown so far, and returns it with the
+    /// time for which its addresses must be stable. In a list of several nodes, names that each
+    /// lead to one node are trusted.
     fn unsteady_name(&self) -> Option<(Address, Duration)> {
         let mut nodes = self.empty_nodes(&self.configured_addresses());
         nodes.insert(self.own.key.node);
         let names = &self.founding.names;
-        // Two names that lead to one node: one of them may be meant for a node that is not seen.
+        // If two names lead to one node, one of them may be meant for a node not yet seen.
         let listed = self.settings.bootstrap_servers.iter().filter(|at| !is_loopback(at));
         let listed: BTreeSet<&Address> = listed.collect_tree();
         let is_one_hidden = nodes.len() < listed.len();
@@ -186,7 +191,8 @@ impl Quorum {
         server.filter(|_| self.settings.voters.is_empty()).map(|server| (server, wait))
     }
 
-    /// All addresses have answered, and none has a better claim than this node.
+    /// Founds the cluster once the names' addresses are stable. Call when all addresses have
+    /// responded and no node has a better claim.
     pub(super) fn found_when_sure(&mut self) {
         let Some((server, wait)) = self.unsteady_name() else { return self.settle_on(None) };
         self.introduce();

@@ -1,4 +1,5 @@
-//! The invariants of the quorum. Votes and acknowledgements are taken from the wire.
+//! The invariants of the quorum. Votes and acknowledgements are observed in the messages that nodes
+//! send.
 
 use std::collections::BTreeMap;
 
@@ -20,16 +21,16 @@ use crate::types::{ClusterId, Instant, NodeId, Offset, Uuid};
 pub(super) struct QuorumLedger {
     cluster_id: Option<ClusterId>,
     leaders: BTreeMap<i32, NodeId>,
-    /// The run of its node in which each epoch was led.
+    /// The leader of each epoch, and the run of its process (`life`) in which it led.
     lives: BTreeMap<i32, (ReplicaKey, u64)>,
     votes: BTreeMap<(i32, ReplicaKey), NodeId>,
     acknowledged: BTreeMap<(i32, ReplicaKey), i64>,
-    /// The epoch and the checksum of each committed batch, by its end.
+    /// The epoch and checksum of each committed batch, by end offset.
     batches: BTreeMap<i64, (i32, u32)>,
     /// The high watermark that the leader of each epoch has reached.
     commits: BTreeMap<i32, i64>,
     pub(super) voter_sets: BTreeMap<i64, VoterSet>,
-    /// The state of the hosts at each offset.
+    /// The checksum of the hosts' state at each offset.
     checksums: BTreeMap<i64, u32>,
 }
 
@@ -42,7 +43,7 @@ fn durable_end(node: &QuorumNode, quorum: &Quorum) -> i64 {
     quorum.storage.synced().min(node.promises.unsynced.unwrap_or(i64::MAX))
 }
 
-/// The candidacy in a call, unless it is no vote or only a pre-vote.
+/// The candidacy in a `Vote` call; `None` for pre-votes and other calls.
 fn candidacy(call: &Call) -> Option<vote::PartitionData> {
     let (version, body) = (call.api() == ApiKey::Vote).then(|| call.newest())?;
     let request = VoteRequest::decode(body, version).ok()?;
@@ -61,7 +62,8 @@ fn entry_of<T: Copy>(
 }
 
 impl QuorumLedger {
-    /// A node that sets its log aside forgets its votes too, and abstains until it has caught up.
+    /// Clears the votes of a node that sets its log aside. Such a node loses its vote state too,
+    /// and abstains until it has caught up.
     pub(super) fn forget_votes(&mut self, voter: ReplicaKey) {
         self.votes.retain(|(_, key), _| *key != voter);
     }
@@ -180,7 +182,7 @@ impl QuorumLedger {
         }
         let is_needed = now.since(node.run.needed_at) < node.settings.fetch_timeout * 2;
         assert!(is_needed, "a leader without a majority resigns");
-        // Until its state is stored, no peer knows of a leader.
+        // Peers learn of a leader only after its election state is stored.
         if quorum.leadership().is_none() || quorum.storage.is_storing_election() {
             return;
         }
@@ -209,7 +211,7 @@ impl QuorumLedger {
                 true => durable_end(node, quorum) >= end,
                 false => entry_of(&self.acknowledged, epoch, key) >= Some(end),
             };
-            // The tick may have appended a new set after it moved the high watermark.
+            // The tick may have appended a new voter set after advancing the high watermark.
             let sets = [&node.run.voters, quorum.voters()];
             assert!(sets.iter().any(|set| set.has_majority(has_synced)), "a majority has synced");
             self.commits.insert(epoch, end);
@@ -246,7 +248,7 @@ impl QuorumLedger {
         if is_recovery_point(file.id.end) {
             return;
         }
-        // An inherited snapshot lies before all batches.
+        // An inherited snapshot precedes all batches.
         if let Some((end, (epoch, _))) = self.batches.range(..=file.id.end).next_back() {
             assert_eq!(file.id, LogPoint { epoch: *epoch, end: *end }, "snapshots are committed");
         }

@@ -1,5 +1,5 @@
-//! One random history: founding, faults and voter changes, then healing and a power cut for all.
-//! Some end with the loss of the majority, and a recovery.
+//! One random history: founding, faults and voter changes, then healing and a power cut on all
+//! nodes. Some histories end with the loss of the majority and a recovery.
 
 use super::node::{DISK_BYTES, ms};
 use super::world::QuorumWorld;
@@ -15,7 +15,7 @@ pub(super) fn run_history(seed: u64) {
     let controllers = [3, 5, 3, 2, 4, 3, 1][(seed % 7) as usize];
     let mut world = QuorumWorld::new(seed, controllers, usize::from(seed.is_multiple_of(3)));
     world.vary();
-    // A disk that is lost while voters are removed may be one too many.
+    // Change voters or lose disks, not both: together they could cost the majority.
     let changes_voters = world.prng.percent(55);
     for _ in 0..120 {
         for index in 0..world.nodes.len() {
@@ -55,7 +55,7 @@ impl QuorumWorld {
         let (slow, failures) = (self.choose(&[0, 0, 2, 10]), self.choose(&[0, 0, 0, 3000]));
         let snapshot_bytes = self.choose(&[1, 1500, 8000, 100_000]);
         let fetch_bytes_max = self.choose(&[1, 1000, 1 << 20]);
-        // Without a back-off, voters stand at the same moment.
+        // Without a back-off, voters run for election at the same moment.
         let backoff_max = self.choose(&[0, 200]);
         for node in &mut self.nodes {
             (node.disk.faults.slow, node.disk.faults.sync_failures) = (slow, failures);
@@ -120,7 +120,7 @@ impl QuorumWorld {
             node.disk.stop_failing();
             node.run.fuse = None;
         }
-        // Stops and pauses come to their end.
+        // Let pending stops and pauses finish.
         self.run(ms(1800));
         self.start_all();
     }
@@ -175,7 +175,7 @@ impl QuorumWorld {
             .collect();
         if !lengths.is_empty() {
             let start: usize = lengths[..prng.below(lengths.len() as u64) as usize].iter().sum();
-            // The offset, the length, the magic byte, the checksum, a record.
+            // Byte positions in the offset, length, magic byte, checksum and first record.
             let field = [7, 10, 16, 18, HEADER_BYTES][prng.below(5) as usize];
             node.flip(&name, start + field);
         }

@@ -1,4 +1,5 @@
-//! The directory of the metadata log: its cost, its bounds, its damage, and Kafka's forms of it.
+//! Tests of the metadata log's directory: I/O cost, size bounds, damage, and directories written by
+//! Kafka.
 
 use super::node::{ROOT, ms, path_of};
 use super::scenarios::cluster;
@@ -171,7 +172,8 @@ fn a_member_without_its_log_founds_nothing() {
     world.expect_failure(0, "has data of a cluster");
 }
 
-/// Static, `--standalone` with `--no-initial-controllers`, and `--initial-controllers`.
+/// Covers a static quorum, `--standalone` with `--no-initial-controllers`, and
+/// `--initial-controllers`.
 #[test]
 fn formatted_directories_are_accepted() {
     for (seed, initial) in [(1, 0..0), (0, 1..2), (0, 0..3)] {

@@ -1,4 +1,4 @@
-//! A machine of the small world: its disk, its settings, and a host whose state is one checksum.
+//! A simulated node: its disk, its settings, and a host whose whole state is one checksum.
 
 use core::time::Duration;
 
@@ -58,25 +58,25 @@ pub(super) fn settings() -> ClusterSettings {
     }
 }
 
-/// What the host and the checks know of one run of a node.
+/// The state that the host and the checks keep for one run of a node.
 #[derive(Debug, Default)]
 pub(super) struct NodeRun {
     pub(super) applied: LogPoint,
-    /// Of all records up to `applied`.
+    /// Checksum of all records up to `applied`.
     pub(super) checksum: u32,
     pub(super) is_elected: bool,
     pub(super) has_started: bool,
     pub(super) high_watermark: i64,
     pub(super) voters: VoterSet,
     pub(super) snapshot: LogPoint,
-    /// When it was last fetched from, or did not lead.
+    /// The last time that the node received a fetch or was not the leader.
     pub(super) needed_at: Instant,
     pub(super) paused_until: Instant,
-    /// The node crashes after this many more events.
+    /// The number of events left until the node crashes.
     pub(super) fuse: Option<u64>,
 }
 
-/// What the checks know of one disk.
+/// The state that the checks keep for one disk, across restarts.
 #[derive(Debug, Default)]
 pub(super) struct DiskPromises {
     pub(super) epoch: i32,
@@ -85,7 +85,7 @@ pub(super) struct DiskPromises {
     pub(super) unsynced: Option<i64>,
     pub(super) was_voter: bool,
     pub(super) has_rotted: bool,
-    /// From a loss of data until the node has caught up.
+    /// Set from a data loss until the node has caught up.
     pub(super) is_incomplete: bool,
 }
 
@@ -101,9 +101,9 @@ pub(super) struct QuorumNode {
     pub(super) promises: DiskPromises,
     pub(super) quorum: Option<Quorum>,
     pub(super) run: NodeRun,
-    /// Counts starts and ends, so that nothing of one run reaches the next.
+    /// Increases at each start and exit, so that no event of one run reaches the next.
     pub(super) life: u64,
-    /// A machine without power refuses no connection.
+    /// The machine has no power, so connections to it time out instead of being refused.
     pub(super) is_off: bool,
     pub(super) syncs: u64,
     pub(super) messages: Vec<String>,
@@ -165,7 +165,8 @@ impl QuorumNode {
         self.perform(DiskOp::SyncDirectory { path: FileName::new(ROOT) }).unwrap();
     }
 
-    /// Rot takes long enough for the kernel to have written the committed offset back.
+    /// Flips a bit in a file. Also makes the committed offset durable, because bit rot takes longer
+    /// than the kernel's writeback.
     pub(super) fn flip(&mut self, name: &str, position: usize) {
         let mut bytes = self.read(name);
         bytes[position] ^= 1 << (position % 8);

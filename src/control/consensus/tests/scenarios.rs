@@ -23,7 +23,7 @@ pub(super) fn cluster(seed: u64, controllers: usize, brokers: usize) -> QuorumWo
 }
 
 impl QuorumWorld {
-    /// Adds a machine with `--join`, which is not started.
+    /// Adds a node configured with `--join`, without starting it.
     pub(super) fn add_node(&mut self, join: usize) -> usize {
         let mut node = QuorumNode::new(self.nodes.len(), settings(), &mut self.prng);
         node.settings.bootstrap_servers = vec![address_of(join)];
@@ -37,7 +37,8 @@ impl QuorumWorld {
         self.tool_responses.remove(&id).unwrap().unwrap()
     }
 
-    /// The responses to AddRaftVoter and RemoveRaftVoter have one form.
+    /// Requests a voter change and checks the error. `AddRaftVoter` and `RemoveRaftVoter` responses
+    /// have the same format.
     #[track_caller]
     pub(super) fn change(&mut self, call: Call, error: ErrorCode, text: &str) {
         let body = self.ask(self.leader().unwrap(), call);
@@ -360,7 +361,7 @@ fn tools_see_voters_observers_and_the_leader() {
     assert_eq!(response.cluster_id, world.nodes[0].cluster_id.unwrap().as_str());
 }
 
-/// Each request that occurs, with each byte changed in turn, to a leader.
+/// Sends a leader a sample of every request, with each byte corrupted in turn.
 #[test]
 fn damaged_requests_never_panic() {
     let mut world = cluster(0, 3, 0);

@@ -20,13 +20,14 @@ impl QuorumWorld {
         SurvivingLog::read(&FileName::new(ROOT), key.node, key.directory, disk).unwrap()
     }
 
-    /// Runs the command, which gets to make `requests` writes. Returns whether it ended.
+    /// Runs the recovery command, failing its disk requests after the first `requests`. Returns
+    /// true if it completed.
     fn try_recovery(&mut self, index: usize, mut requests: usize) -> bool {
         let (log, now) = (self.surviving_log(index), self.clock(index));
         if log.is_whole_quorum() {
             return true;
         }
-        // The hosts' state is one checksum, which a snapshot has as its first record.
+        // A host's state is one checksum, stored as a snapshot's first record.
         let checksum = log.records().iter().fold(0, |sum: u32, it| sum.rotate_left(5) ^ crc32c(it));
         let node = &mut self.nodes[index];
         let disk = &mut |op| {
@@ -52,7 +53,7 @@ impl QuorumWorld {
         }
     }
 
-    /// `cluster recover --rejoin`.
+    /// Simulates `cluster recover --rejoin`.
     fn rejoin(&mut self, index: usize) {
         let log = self.surviving_log(index);
         let node = &mut self.nodes[index];
@@ -62,7 +63,7 @@ impl QuorumWorld {
         self.start(index);
     }
 
-    /// The end of a random history: one node survives, and the others return in each possible way.
+    /// Ends a random history: one node survives, and each other node returns in a random way.
     pub(super) fn lose_majority(&mut self) {
         let count = self.nodes.iter().filter(|node| node.settings.is_controller).count();
         let survivor = self.prng.below(count as u64) as usize;
@@ -81,7 +82,7 @@ impl QuorumWorld {
             match self.prng.below(3) {
                 0 => self.replace_disk(index),
                 way => {
-                    // An old voter that was alone does not look for other nodes.
+                    // An old sole voter contacts no other node, so it misses the recovery.
                     if way == 1 && !self.surviving_log(index).is_whole_quorum() {
                         self.expect_failure(index, SUPERSEDED);
                     }

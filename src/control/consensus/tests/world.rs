@@ -1,4 +1,4 @@
-//! Quorum machines with simulated disks, a simulated network and one clock.
+//! Quorum nodes with simulated disks, a simulated network and one clock.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +25,7 @@ enum Delivery {
 
 #[derive(Debug)]
 struct OpenCall {
-    /// The node, its life and its token; `None` for a tool.
+    /// The calling node's index, run (`life`) and token; `None` for an admin tool.
     from: Option<(usize, u64, u64)>,
     to: Option<usize>,
     call: Call,
@@ -38,11 +38,11 @@ pub(super) struct QuorumWorld {
     pub(super) prng: Prng,
     pub(super) nodes: Vec<QuorumNode>,
     pub(super) ledger: QuorumLedger,
-    /// Pairs of sender and receiver between which nothing arrives.
+    /// Pairs of sender and receiver whose messages are dropped.
     pub(super) blocked: BTreeSet<(usize, usize)>,
     pub(super) loss_percent: u64,
     pub(super) delay_percent: u64,
-    /// How often a node crashes soon after a vote, an election or a fetched snapshot.
+    /// The probability that a node crashes soon after a vote, an election or a fetched snapshot.
     pub(super) ambush_percent: u64,
     pub(super) tool_responses: BTreeMap<u64, Result<Vec<u8>, CallFailure>>,
     pub(super) ticks: u64,
@@ -54,7 +54,7 @@ pub(super) struct QuorumWorld {
 }
 
 impl QuorumWorld {
-    /// Controllers that all name each other, and brokers after them. None is started.
+    /// Creates controllers that all list each other, followed by brokers. No node is started.
     pub(super) fn new(seed: u64, controllers: usize, brokers: usize) -> Self {
         let mut prng = Prng::new(seed);
         let mut named = settings();
@@ -86,7 +86,7 @@ impl QuorumWorld {
         }
     }
 
-    /// The wall clocks are days apart.
+    /// A node's clock. The wall clocks of different nodes are days apart.
     pub(super) fn clock(&self, index: usize) -> Now {
         let millis = 1_700_000_000_000 + self.now.get() / 1_000_000 - index as u64 * 100_000_000;
         Now::new(self.now, Timestamp::new(millis as i64))
@@ -164,7 +164,7 @@ impl QuorumWorld {
         elected.max_by_key(|index| self.nodes[*index].quorum.as_ref().map(Quorum::epoch))
     }
 
-    /// Appends a batch on each node that believes that it leads.
+    /// Appends a batch on each node that considers itself the leader.
     pub(super) fn append(&mut self) {
         for index in 0..self.nodes.len() {
             if self.nodes[index].run.is_elected {
@@ -203,7 +203,7 @@ impl QuorumWorld {
         id
     }
 
-    /// Sends the request of a tool. The response arrives in `tool_responses`.
+    /// Sends a request as an admin tool. The response arrives in `tool_responses`.
     pub(super) fn submit(&mut self, to: usize, call: Call) -> u64 {
         self.open(None, Some(to), call)
     }
@@ -338,7 +338,7 @@ impl QuorumWorld {
         }
     }
 
-    /// Lets the next thing happen, unless it lies after `limit`.
+    /// Runs the next event. Returns false if no event is due by `limit`.
     fn step(&mut self, limit: Instant) -> bool {
         let deadlines = self.nodes.iter().enumerate().filter_map(|(index, node)| {
             // A turn takes a moment, so that several inputs may share one tick.
@@ -379,7 +379,8 @@ impl QuorumWorld {
         }
     }
 
-    /// Whether the nodes that run agree with a leader, and all that should be voters are.
+    /// Whether all running nodes have caught up with one leader, and all auto-joining controllers
+    /// have become voters.
     pub(super) fn is_settled(&self) -> bool {
         let Some(leader) = self.leader().and_then(|index| self.nodes[index].running()) else {
             return false;

@@ -10,9 +10,9 @@ use crate::types::{Timestamp, Uuid};
 struct NewControllers {
     nodes: Vec<Quorum>,
     millis: u64,
-    /// What a name resolves to, for a node.
+    /// Resolves a name as seen by a given node.
     records: fn(&str, usize) -> &'static str,
-    /// The node that answers at an address, for a number that changes with each connection.
+    /// Picks the node that serves an address, given a number that changes with each connection.
     route: fn(&str, u64) -> Option<usize>,
     founders: Vec<usize>,
 }
