@@ -1,18 +1,20 @@
-//! Replicas that the cluster has forgotten. Restored or recovered controllers lack the newer topics,
-//! partitions and reassignments, and a snapshot of theirs looks like one after a deletion. So a replica is
-//! deleted only if this node has replayed the record that removes it. Otherwise it becomes a stray.
+//! Replicas that the cluster has forgotten. Restored or recovered controllers lack the newest
+//! topics, partitions and reassignments, and their snapshot looks the same as one taken after a
+//! deletion. A replica is therefore deleted only if this node has replayed the record that removes
+//! it. Otherwise it is set aside as a stray.
 //!
-//! That takes two entries of the journal. The first marks the replica, and its shard seals the log. The
-//! second removes it, and the mark turns the deletion into a rename, also after a crash.
+//! Setting a replica aside takes two journal entries. The first marks the replica, and its shard
+//! seals the log. The second removes the replica; the mark turns that deletion into a rename, even
+//! after a crash.
 
 use crate::metadata::{Image, Loader, MetadataRecord};
 use crate::types::{NodeId, TopicPartition, Uuid};
 
-/// Keeps an entry far below its limit.
+/// Maximum stray marks per journal entry, which keeps the entry far below its size limit.
 const MARKS_PER_ENTRY_MAX: usize = 10_000;
 
-/// The local replicas that the loader's image lacks without a removal, in ascending order. `previous` is the
-/// cluster image that was projected last in this run.
+/// The local replicas that are missing from the loader's image although no record removed them, in
+/// ascending order. `previous` is the cluster image last projected since startup.
 pub fn forgotten_replicas(
     node: NodeId,
     local: &Image,
@@ -32,9 +34,9 @@ pub fn forgotten_replicas(
     forgotten
 }
 
-/// The records that mark the `forgotten` replicas in the journal's `term`, and unmark those that the cluster
-/// knows again. The marks of earlier terms go if `are_earlier_done`: no directory or write-ahead log is left
-/// of their replicas.
+/// The records that mark the `forgotten` replicas in the journal's `term`, and unmark replicas that
+/// the cluster knows again. Marks of earlier terms are removed if `are_earlier_done`, which means
+/// that no directory or write-ahead log holds data of their replicas any more.
 pub fn stray_marks(
     local: &Image,
     forgotten: &[TopicPartition],

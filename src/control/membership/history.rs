@@ -1,17 +1,18 @@
-//! Whether a cluster continues the history that a broker has stored. Controllers that were emptied
-//! and given the old cluster id, or restored from a backup, lack topics without having deleted them.
+//! Checks that a cluster continues the history that a broker has stored. Controllers that were
+//! restored from a backup, or emptied and given the old cluster id, lack topics that were never
+//! deleted.
 
 use crate::metadata::Image;
 use crate::types::{NodeId, Uuid};
 
-/// What `cluster` has forgotten, if anything. It has to be current, and without this run's
-/// registration.
+/// Describes the state that `cluster` has forgotten, if any. `cluster` must be up to date, and must
+/// not yet contain this run's registration.
 pub fn forgotten_history(node: NodeId, stored: &Image, cluster: &Image) -> Option<&'static str> {
     let before = stored.brokers.get(&node).filter(|_| stored.is_member)?;
     if let Some(known) = cluster.brokers.get(&node) {
         return (known.epoch < before.epoch).then_some("lacks its last registration");
     }
-    // The operator may have unregistered it.
+    // A missing registration alone is normal: the operator may have unregistered the broker.
     let mut partitions = stored.topics().flat_map(|topic| &topic.partitions);
     let has_replicas = partitions.any(|state| state.log_directory != Uuid::ZERO);
     (has_replicas && stored.topics().all(|topic| cluster.topic(topic.id).is_none()))

@@ -19,49 +19,51 @@ use crate::types::{BrokerEpoch, Instant, Offset, Uuid};
 const RETRY_MIN: Duration = Duration::from_millis(5);
 const RETRY_MAX: Duration = Duration::from_millis(160);
 const FIRST_CALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often a stopping broker asks whether it may end.
+/// Interval at which a stopping broker asks the controller whether it may exit.
 const SHUTDOWN_POLL: Duration = Duration::from_millis(20);
-/// A stopping broker gives its controlled shutdown up when no controller has answered for this long.
+/// How long a stopping broker waits without any controller response before it abandons the
+/// controlled shutdown.
 const SHUTDOWN_SILENCE_MAX: Duration = Duration::from_secs(3);
-/// The first `metadata.version` with registered controllers, and with log directories.
+/// The first `metadata.version` levels with controller registration and with log directories.
 const CONTROLLERS_FROM: i16 = 15;
 const DIRECTORIES_FROM: i16 = 17;
 
-/// What the node knows when it decides on its next call.
+/// The node's state, as input for choosing the next call.
 pub struct NodeFacts<'a> {
     pub cluster: &'a Image,
-    /// The broker's image, once all shards have applied one of this run.
+    /// The broker's image, once all shards have applied an image since startup.
     pub local: Option<&'a Image>,
-    /// The end of the metadata log that all shards have applied.
+    /// The metadata log offset up to which all shards have applied the records.
     pub applied: Offset,
-    /// The disk does not complete the writes of some shard.
+    /// A shard's disk writes are not completing.
     pub is_stalled: bool,
-    /// Whether `cordoned.log.dirs` names a path.
+    /// Whether a path is listed in `cordoned.log.dirs`.
     pub is_cordoned: &'a dyn Fn(&str) -> bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LifecycleNotice {
-    /// The node waits, and nothing is wrong.
+    /// The node is waiting for an expected reason.
     Progress(String),
-    /// The node keeps trying.
+    /// A call has failed, and the node keeps retrying.
     Problem(String),
-    /// The node has to end.
+    /// The node must exit.
     Fatal(String),
 }
 
-/// The content of a heartbeat that the controller has to learn at once when it changes.
+/// The heartbeat fields whose change triggers an immediate heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct HeartbeatNews {
     offline: Vec<Uuid>,
     cordoned: Vec<Uuid>,
     gives_way: bool,
-    /// The applied offset, while an unfencing or a controlled shutdown waits for it.
+    /// The applied offset; set only while an unfencing or a controlled shutdown depends on it.
     awaited: Option<Offset>,
 }
 
-/// A broker whose session has lapsed may have lost its leaderships. Its new session counts once it has
-/// applied what the quorum had committed when that session began.
+/// Progress of catching up after a session has expired. The broker may have lost its leaderships,
+/// so its new session is valid only once it has applied all records that were committed when that
+/// session began.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum CatchUp {
     #[default]
@@ -72,22 +74,23 @@ enum CatchUp {
 
 #[derive(Debug, Default)]
 pub struct Lifecycle {
-    /// The broker that is to register, with the epoch of its previous run.
+    /// The broker to register, with the epoch of its previous run.
     broker: Option<Broker>,
     controller: Option<ControllerNode>,
     is_controller_registered: bool,
     epoch: Option<BrokerEpoch>,
     heartbeat_interval: Duration,
     session_timeout: Duration,
-    /// The call in flight, and when it was made.
+    /// The call in flight, and when it was sent.
     pending: Option<(ApiKey, Instant)>,
     retry_at: Option<Instant>,
     retry_after: Duration,
     heartbeat_at: Instant,
     reported: HeartbeatNews,
-    /// The index of the broker's image whose directories the controller has been told.
+    /// Index of the broker's image whose replica directories were last reported to the controller.
     assigned: Option<u64>,
-    /// The last image in which the controller knew all directories. Only changes since then are searched.
+    /// The last image for which the controller knew all replica directories. Only topics changed
+    /// since then are scanned.
     fully_assigned: Option<Image>,
     refused_since: Option<Instant>,
     has_told_wait: bool,
@@ -99,7 +102,8 @@ pub struct Lifecycle {
 }
 
 impl Lifecycle {
-    /// `broker.epoch` is that of the previous run if it lost nothing that it acknowledged, else -1.
+    /// `broker.epoch` is the previous run's epoch if that run lost no acknowledged records,
+    /// otherwise -1.
     pub fn new(
         broker: Option<Broker>,
         controller: Option<ControllerNode>,
@@ -109,7 +113,8 @@ impl Lifecycle {
         Self { broker, controller, heartbeat_interval, session_timeout, ..Self::default() }
     }
 
-    /// Whether an image has this process's registration, and so everything that earlier runs have seen.
+    /// Whether an image contains this process's registration, and therefore all metadata that
+    /// earlier runs have seen.
     pub fn is_registered_in(&self, image: &Image) -> bool {
         match (&self.broker, &self.controller) {
             (Some(own), _) => {
@@ -122,7 +127,8 @@ impl Lifecycle {
         }
     }
 
-    /// The controller does not fence the broker for its silence before this.
+    /// The time until which the controller will not fence the broker for missed heartbeats. Zero
+    /// while the broker is catching up after an expired session.
     pub fn session_until(&self, applied: Offset) -> Instant {
         match self.catch_up {
             CatchUp::Done => self.session_until,
@@ -131,7 +137,8 @@ impl Lifecycle {
         }
     }
 
-    /// A new controller has no sessions, and may lack what the last one did not commit.
+    /// Resets the back-off and makes a heartbeat due now. A new controller has no sessions, and may
+    /// lack changes that the previous one did not commit.
     pub fn controller_changed(&mut self, now: Instant) {
         (self.retry_at, self.retry_after) = (None, Duration::ZERO);
         self.heartbeat_at = now;
@@ -157,7 +164,7 @@ impl Lifecycle {
         let registers = self.controller.is_some()
             && !self.is_controller_registered
             && version >= CONTROLLERS_FROM;
-        // Operators add a voter as soon as its broker serves. A refusal must not stop the heartbeats.
+        // Register first, so operators can add the voter; after a refusal, heartbeats go first.
         let registers_first = registers && self.retry_after.is_zero();
         if !registers_first && let Some(heartbeat) = self.heartbeat(now, facts) {
             return Some(heartbeat);
@@ -242,7 +249,7 @@ impl Lifecycle {
             .map(|code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError))
         {
             Ok(ErrorCode::NotController | ErrorCode::RequestTimedOut) => return None,
-            // A late registration of a dead predecessor has replaced ours before it was unfenced.
+            // A dead predecessor's late registration replaced this one before it was unfenced.
             Ok(ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered)
                 if self.session_until == Instant::new(0) =>
             {
@@ -258,7 +265,7 @@ impl Lifecycle {
         (self.retry_after == RETRY_MAX).then_some(LifecycleNotice::Problem(problem))
     }
 
-    /// Returns the response's error code.
+    /// Applies a response and returns its error code.
     fn take_response(
         &mut self,
         now: Instant,
@@ -321,13 +328,14 @@ impl Lifecycle {
         }
     }
 
-    /// A call must not keep a broker from its next heartbeat until the session is over.
+    /// The timeout for a call, short enough that the next heartbeat still arrives within the
+    /// session.
     pub fn call_timeout(&self) -> Duration {
         let half = self.session_timeout / 2;
         if self.session_until == Instant::new(0) { half.max(FIRST_CALL_TIMEOUT) } else { half }
     }
 
-    /// When the next call is due, given a controller.
+    /// When the next call is due, assuming that a controller is known.
     pub fn deadline(&self) -> Option<Instant> {
         let due = self.retry_at.or(self.epoch.map(|_| self.heartbeat_at));
         due.filter(|_| self.pending.is_none() && !self.may_stop)
@@ -339,7 +347,7 @@ impl Lifecycle {
         self.heartbeat_at = now;
     }
 
-    /// When the controlled shutdown is over or is given up.
+    /// The time at which the controlled shutdown is complete or is abandoned.
     pub fn shutdown_deadline(&self) -> Option<Instant> {
         let begun = self.stopping_since?;
         let silent = self.last_heartbeat.max(begun).after(SHUTDOWN_SILENCE_MAX);

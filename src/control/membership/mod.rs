@@ -1,5 +1,5 @@
-//! A node's side of its membership in a cluster: it registers, keeps its session, and derives the image
-//! of its broker from the cluster image. Performs no I/O.
+//! A node's side of cluster membership: it registers, maintains its session, and derives its
+//! broker's image from the cluster image. Performs no I/O.
 
 mod forgotten;
 mod history;

@@ -1,5 +1,6 @@
-//! The records that bring a broker's image up to the cluster image. The broker's image also has what no
-//! Kafka record says: the directory of each local replica, moves, and the paths of directories.
+//! Computes the records that update a broker's image to match the cluster image. The broker's image
+//! also holds local state that Kafka's records lack: each local replica's directory, moves between
+//! directories, and directory paths.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,13 +10,14 @@ use crate::metadata::{
 };
 use crate::types::{CollectTree as _, NodeId, PartitionIndex, TopicPartition, Uuid};
 
-/// Removals are an entry of their own: a new topic may have the name of a removed one.
+/// The removal records for topics that the cluster no longer has. They need an entry of their own,
+/// because a new topic may reuse a removed topic's name.
 pub fn removed_topics(
     local: &Image,
     cluster: &Image,
     previous: Option<&Image>,
 ) -> Vec<MetadataRecord> {
-    // The broker's image has no topic that the previous projection lacked.
+    // Checking the previous projection is enough: it has all topics of the broker's image.
     let suspects = previous.unwrap_or(local).topics_changed_from(previous.and(Some(cluster)));
     let ids = suspects.iter().map(|topic| topic.id);
     let gone = ids.filter(|id| local.topic(*id).is_some() && cluster.topic(*id).is_none());
@@ -27,16 +29,16 @@ pub struct Projection<'a> {
     /// The broker's image, without the [`removed_topics`].
     pub local: &'a Image,
     pub cluster: &'a Image,
-    /// The cluster image that was projected last in this run.
+    /// The cluster image last projected since startup.
     pub previous: Option<&'a Image>,
     pub directories: &'a [DirectoryState],
-    /// Offline directories that the operator has taken out of `log.dirs`.
+    /// Offline directories that the operator has removed from `log.dirs`.
     pub abandoned: &'a [Uuid],
     /// Chooses the directory of a new replica.
     pub choose: &'a mut dyn FnMut() -> Uuid,
 }
 
-/// The keys whose values differ, each with its value `after`.
+/// The keys whose values differ, each with its value in `after`.
 fn changes<'m, K: Ord, V: PartialEq>(
     before: Option<&'m BTreeMap<K, V>>,
     after: Option<&'m BTreeMap<K, V>>,
@@ -111,7 +113,7 @@ impl Projection<'_> {
         for (partition, decided) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
             let before = states.next();
             let id = TopicPartition { topic: topic.id, partition };
-            // The write-ahead log may still have entries of a stray with the same id.
+            // Use a new generation: the write-ahead log may still hold entries of a stray.
             let replica_generation = self.local.stray_mark(id).map_or(0, |(_, marked)| marked + 1);
             let new = PartitionState { replica_generation, ..PartitionState::default() };
             let state = self.partition(before.unwrap_or(&new), decided);
@@ -136,7 +138,7 @@ impl Projection<'_> {
             ..decided.clone()
         };
         let is_replica = decided.replicas.contains(&self.node);
-        // A lost copy begins again only where a leader can refill it and no election relies on it.
+        // Recreate a lost replica only if a leader can refill it and no election relies on it.
         let is_replaced = self.abandoned.contains(&before.log_directory)
             && decided.leader.get() >= 0
             && !decided.in_sync_replicas.contains(&self.node)

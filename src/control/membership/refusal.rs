@@ -1,4 +1,4 @@
-//! What a broker does when the controller refuses its registration.
+//! Decides whether a broker waits, retries or exits when the controller rejects its registration.
 
 use core::time::Duration;
 
@@ -6,7 +6,7 @@ use super::LifecycleNotice;
 use crate::metadata::{Broker, Image, add_listeners_advice};
 use crate::protocol::ErrorCode;
 
-/// Added to session timeouts before a wait for the controller is given up.
+/// Grace period added to the session timeout before a node stops waiting for the controller.
 pub(super) const MARGIN: Duration = Duration::from_secs(5);
 
 pub(super) struct RegistrationRefusal<'a> {
@@ -19,8 +19,9 @@ pub(super) struct RegistrationRefusal<'a> {
 }
 
 impl RegistrationRefusal<'_> {
-    /// The session of a killed predecessor has to expire first. A node that is still refused after
-    /// that ends: waiting on, it would take the other node's place during a restart.
+    /// Classifies the refusal. A killed predecessor's session must expire first, so the node waits.
+    /// If it is still refused after that, it exits: otherwise it would take over the other node's
+    /// id when that node restarts.
     pub(super) fn notice(&self) -> LifecycleNotice {
         let id = self.broker.id;
         if self.may_be_restart() {
@@ -40,7 +41,8 @@ impl RegistrationRefusal<'_> {
         if ends { LifecycleNotice::Fatal(text) } else { LifecycleNotice::Problem(text) }
     }
 
-    /// The registered process had this one's disk or addresses, and its session may yet expire.
+    /// Whether this may be a restart: the registered process had the same disk or addresses, and
+    /// its session may not have expired yet.
     fn may_be_restart(&self) -> bool {
         let own = self.broker;
         let is_same = |known: &Broker| {
@@ -52,7 +54,7 @@ impl RegistrationRefusal<'_> {
             && self.cluster.brokers.get(&own.id).is_some_and(is_same)
     }
 
-    /// A cause that waiting does not remove.
+    /// Describes the cause if waiting cannot fix it.
     fn lasting_cause(&self) -> Option<String> {
         let (cluster, own) = (self.cluster, self.broker);
         match self.code {

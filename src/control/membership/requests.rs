@@ -1,4 +1,4 @@
-//! The requests of a node to the active controller.
+//! Builds a node's requests to the active controller.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use crate::protocol::messages::{broker_registration, controller_registration};
 use crate::protocol::{Array, Call, CallResponse};
 use crate::types::{BrokerEpoch, ClusterId, NodeId, Offset, Uuid};
 
-/// Kafka's controller refuses more in one request.
+/// Maximum directory assignments per request; Kafka's controller rejects more.
 const ASSIGNMENTS_MAX: usize = 2250;
 
-/// The listeners and the features of a node, in the types of an API's module.
+/// Converts a node's listeners and features into the message types of the module `$api`.
 macro_rules! described {
     ($api:ident, $node:expr) => {{
         let listeners = $node.endpoints.iter().map(|it| $api::Listener {
@@ -36,7 +36,7 @@ macro_rules! described {
     }};
 }
 
-/// `broker.epoch` is that of the previous run, or -1.
+/// `broker.epoch` is the previous run's epoch, or -1.
 pub(super) fn register_broker(cluster_id: ClusterId, broker: &Broker) -> Call {
     let (listeners, features) = described!(broker_registration, broker);
     let mut directories: Vec<Uuid> = broker.online_directories().collect();
@@ -67,7 +67,8 @@ pub(super) fn register_controller(node: &ControllerNode) -> Call {
     Call::new(0..=0, &request)
 }
 
-/// Reports replicas that are not in the directory that the controller knows; none if there are none.
+/// Builds the request that reports replicas whose directory differs from the controller's record.
+/// Returns `None` if no replica differs.
 pub(super) fn assign_directories(
     node: NodeId,
     epoch: BrokerEpoch,
@@ -110,7 +111,8 @@ pub fn describe_quorum() -> Call {
     Call::new(0..=0, &DescribeQuorumRequest { topics: Array::new(&topics) })
 }
 
-/// The quorum's high watermark in a response to [`describe_quorum`], if its leader has answered.
+/// Extracts the high watermark from a response to [`describe_quorum`]. `None` unless the quorum's
+/// leader responded with one.
 pub fn high_watermark(response: CallResponse<'_>) -> Option<Offset> {
     let response: DescribeQuorumResponse<'_> = response.decode().ok()?;
     let quorum = response.topics.iter().next()?.partitions.iter().next()?;

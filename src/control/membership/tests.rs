@@ -60,7 +60,7 @@ fn records(
     .records()
 }
 
-/// Projects, and returns the directory and the generation of the local replica.
+/// Projects `cluster` onto `local`, and returns the local replica's directory and generation.
 fn project(local: &mut Image, cluster: &Image, chosen: Uuid, abandoned: &[Uuid]) -> (Uuid, u32) {
     *local = with(local, removed_topics(local, cluster, None));
     *local = with(local, records(local, cluster, chosen, abandoned));
@@ -153,7 +153,8 @@ fn answer_in<'a>(
     lifecycle.answered(second(seconds), Ok(response), cluster)
 }
 
-/// The notices of a broker that is refused once a second, each with its second, until it ends.
+/// Refuses a broker's registration once per second until it exits. Returns its notices, each with
+/// its time in seconds.
 fn refusals(cluster: &Image, code: ErrorCode) -> Vec<(u64, LifecycleNotice)> {
     let (it, mut notices) = (&mut lifecycle(), Vec::new());
     let response = BrokerRegistrationResponse { error_code: code.code(), ..Default::default() };

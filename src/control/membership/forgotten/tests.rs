@@ -26,7 +26,8 @@ fn state(replica: i32, partition_epoch: i32) -> PartitionState {
     }
 }
 
-/// A snapshot with one partition for each of these replicas; without any, it lacks the topic.
+/// A snapshot with one partition per entry of `replicas`. If `replicas` is empty, the topic is
+/// absent.
 fn snapshot(replicas: &[i32], partition_epoch: i32) -> Vec<Vec<u8>> {
     let topic = MetadataRecord::Topic { id: TOPIC, name: "t".to_owned() };
     let partitions = (0..).zip(replicas).map(|(index, replica)| MetadataRecord::Partition {
@@ -94,12 +95,12 @@ fn a_replayed_removal_counts_unless_it_is_older_than_the_replica() {
 fn a_mark_outlives_its_replica_and_its_run() {
     let marked = with(&local(), stray_marks(&local(), &[id(1)], 1, true));
     assert_eq!(stray_marks(&marked, &[id(1)], 1, true), []);
-    // The next run has to seal the log again.
+    // After a restart, the log must be sealed again.
     assert_eq!(
         with(&marked, stray_marks(&marked, &[id(1)], 2, true)).stray_mark(id(1)),
         Some((2, 0))
     );
-    // The cluster knows the replica again before it is removed.
+    // The replica reappears in the cluster before it is removed.
     assert_eq!(with(&marked, stray_marks(&marked, &[], 1, false)).stray_mark(id(1)), None);
 
     let removed = projected(&marked, &loaded(&snapshot(&[1], 0)));
