@@ -1,4 +1,5 @@
-//! The state machines that decide: the metadata with its quorum and controller, and the coordinators.
+//! The control plane's state machines: cluster metadata with its quorum and controller, and the
+//! group and transaction coordinators.
 
 pub mod consensus;
 pub mod controller;

@@ -1,11 +1,12 @@
-//! Whether a broker fits its cluster. The response to a registration has no field for a reason, so the
-//! controller and the refused broker both derive it from their images.
+//! Checks whether a broker is compatible with its cluster. A registration response has no field for
+//! a reason, so the controller and the rejected broker each derive the reason from their own image.
 
 use super::{Broker, Image, METADATA_VERSION};
 use crate::config::Endpoint;
 
 impl Image {
-    /// Names a feature whose level in the cluster the broker does not support, and the cure.
+    /// If the broker does not support the cluster's level of a feature, returns a message with the
+    /// fix.
     pub fn unsupported_feature(&self, broker: &Broker) -> Option<String> {
         self.features.keys().chain(broker.features.keys()).find_map(|name| {
             let (min, max) = broker.features.get(name).copied().unwrap_or_default();
@@ -29,8 +30,8 @@ impl Image {
         })
     }
 
-    /// The listeners that a broker lacks although all others have them. Followers could not fetch from
-    /// the broker if one of them is the inter-broker listener.
+    /// The listeners that all other brokers have and this broker lacks. If one of them is the
+    /// inter-broker listener, followers cannot fetch from this broker.
     pub fn lacking_listeners(&self, broker: &Broker) -> Vec<&str> {
         let others = || self.brokers.values().filter(|other| other.id != broker.id);
         let names = others().take(1).flat_map(|first| &first.endpoints).map(|it| it.name.as_str());
@@ -38,7 +39,7 @@ impl Image {
         common.filter(|name| broker.endpoint(name).is_none()).collect()
     }
 
-    /// Names an address that the broker shares with one of the `running` ones, and the cure.
+    /// If the broker shares an address with a `running` broker, returns a message with the fix.
     pub fn shared_address(
         &self,
         broker: &Broker,
@@ -60,7 +61,7 @@ impl Image {
     }
 }
 
-/// The cure for the listeners of [`Image::lacking_listeners`].
+/// The message that explains how to fix the result of [`Image::lacking_listeners`].
 pub fn add_listeners_advice(names: &[&str]) -> String {
     format!(
         "all other brokers have the listener {:.300}, and this one does not: give it their listeners, \

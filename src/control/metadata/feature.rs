@@ -1,19 +1,20 @@
 //! The features that this release supports (KIP-584).
 
-/// A feature that this version knows.
+/// A feature and the range of levels that this release supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Feature {
-    /// Kafka's name for it.
+    /// The feature's name in Kafka.
     pub name: &'static str,
-    /// The lowest level; 0 is off.
+    /// The lowest supported level; 0 means disabled.
     pub level_min: i16,
-    /// The highest, which new clusters have.
+    /// The highest supported level, which new clusters use.
     pub level_max: i16,
 }
 
-/// The features of every broker. Clients choose protocols by them, so only complete ones are here.
+/// The features of every broker. Clients choose protocols by these, so only fully implemented
+/// features are listed.
 ///
-/// The levels of `metadata.version` are those of Kafka 4.3, from 3.3-IV3 to 4.3-IV0.
+/// The levels of `metadata.version` are the same as in Kafka 4.3, from 3.3-IV3 to 4.3-IV0.
 pub const FEATURES: [Feature; 4] = [
     Feature { name: GROUP_VERSION, level_min: 0, level_max: 1 },
     Feature { name: METADATA_VERSION, level_min: 7, level_max: 30 },
@@ -33,24 +34,24 @@ pub fn supported_features() -> Vec<Feature> {
     known_features(true).collect()
 }
 
-/// The features of a node of a cluster, or of a standalone broker.
+/// The features of a cluster node if `is_member` is set, otherwise of a standalone broker.
 pub fn known_features(is_member: bool) -> impl Iterator<Item = Feature> {
     FEATURES.into_iter().chain(CLUSTER_FEATURES.into_iter().filter(move |_| is_member))
 }
 
-/// Groups of the consumer protocol, from level 1 on (KIP-848).
+/// Level 1 enables groups of the consumer protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
 
-/// Streams groups, from level 1 on (KIP-1071).
+/// Level 1 enables streams groups (KIP-1071).
 pub const STREAMS_VERSION: &str = "streams.version";
 
-/// The feature of transactions: level 1 has flexible records, level 2 the protocol of KIP-890.
+/// Level 1 enables flexible transaction records, level 2 the protocol of KIP-890.
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// The feature that decides the versions of metadata records and of requests between brokers.
 pub const METADATA_VERSION: &str = "metadata.version";
-/// The feature of voters that join and leave (KIP-853). The quorum stores its level.
+/// Level 1 lets voters join and leave (KIP-853). The quorum stores this feature's level.
 pub const KRAFT_VERSION: &str = "kraft.version";
-/// The feature of eligible leader replicas (KIP-966).
+/// Level 1 enables eligible leader replicas (KIP-966).
 pub const ELIGIBLE_LEADERS_VERSION: &str = "eligible.leader.replicas.version";
 /// Never finalized: its presence in a registration marks a Millstream node.
 pub const MILLSTREAM_REPLICATION: &str = "millstream.replication";

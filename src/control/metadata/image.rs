@@ -21,22 +21,22 @@ use crate::types::{
 /// The settings of one resource, by name.
 pub(super) type Settings = BTreeMap<String, String>;
 
-/// The resource type of the settings that hold stray marks. Kafka has no such type.
+/// The resource type under which stray marks are stored as settings. Kafka has no such type.
 const STRAY_MARK: i8 = -1;
-/// The partition epoch of a record that removes the last partition of a topic from the broker's image.
+/// Sentinel partition epoch: a record with this epoch removes a topic's last partition from the
+/// broker's image.
 const REMOVED_EPOCH: i32 = -1;
 
-/// The term of the journal in which a replica was marked as a stray, and the replica's generation.
+/// The journal term in which a replica was marked as a stray, and the replica's generation.
 type StrayMark = (u64, u32);
 
-/// A topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Topic {
     pub id: Uuid,
     pub name: Arc<str>,
-    /// Its partitions, by index.
+    /// Indexed by partition number.
     pub partitions: Vec<PartitionState>,
-    /// Its own settings, as given.
+    /// The settings set explicitly on this topic, as unparsed strings.
     pub settings: Arc<Settings>,
 }
 
@@ -48,40 +48,39 @@ impl Topic {
     }
 }
 
-/// The image. Cheap to share, replaced as a whole.
+/// An immutable snapshot of the cluster's metadata. Cheap to share, and replaced as a whole.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Image {
-    /// The last entry applied.
+    /// Position of the last entry applied.
     pub at: LogIndex,
-    /// The cluster's id.
     pub cluster_id: ClusterId,
     /// Set in a cluster image, and in the image of a broker that has joined a cluster.
     pub is_member: bool,
     pub brokers: BTreeMap<NodeId, Broker>,
     pub controllers: BTreeMap<NodeId, ControllerNode>,
-    /// The first producer id that has not been handed out.
+    /// The lowest producer id that has not been allocated.
     pub next_producer_id: ProducerId,
-    /// Topics that were deleted; write-ahead logs may still hold entries of them.
+    /// Ids of deleted topics, whose entries write-ahead logs may still hold.
     pub removed: Arc<BTreeSet<Uuid>>,
-    /// The levels of features.
+    /// The finalized level of each feature.
     pub features: BTreeMap<String, i16>,
-    /// The quotas of everybody who has some.
+    /// The quotas of each entity that has any.
     pub quotas: Arc<BTreeMap<QuotaEntity, Quotas>>,
     topics: TopicTable,
-    /// Settings of everything but topics.
+    /// Settings of all resources except topics, by resource type and name.
     settings: BTreeMap<(i8, String), Arc<Settings>>,
-    /// Replicas whose files are kept when they are removed. Broker's image only.
+    /// Replicas whose files are kept when the replica is removed. Used only in the broker's image.
     strays: Arc<BTreeMap<TopicPartition, StrayMark>>,
-    /// Kafka's records that are only passed on, such as ACLs and credentials. Cluster image only.
+    /// Kafka records that are stored but not interpreted, such as ACLs and credentials. Used only
+    /// in the cluster image.
     pub(super) kept: Arc<BTreeMap<KeptKey, Vec<u8>>>,
 }
 
-/// Why an entry cannot be applied: the log is not the one that this image stands for.
+/// An entry cannot be applied, which means that the log does not belong to this image.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ApplyError {
-    /// The entry.
+    /// Position of the entry.
     pub at: LogIndex,
-    /// What is wrong.
     pub reason: &'static str,
 }
 
@@ -113,7 +112,6 @@ impl Image {
         self.topics.get(self.topics.id_of(name)?)
     }
 
-    /// What is known of a partition.
     pub fn partition(&self, id: TopicPartition) -> Option<&PartitionState> {
         let index = usize::try_from(id.partition.get()).ok()?;
         self.topic(id.topic)?.partitions.get(index)
@@ -150,8 +148,8 @@ impl Image {
         self.topics.names()
     }
 
-    /// The topics that `other` lacks or may have in another state, by name; all without it. This is
-    /// quick if one image descends from the other.
+    /// The topics that `other` lacks or may have in a different state, sorted by name. Returns all
+    /// topics if `other` is `None`. Fast if one image descends from the other.
     pub fn topics_changed_from(&self, other: Option<&Self>) -> Vec<&Arc<Topic>> {
         match other {
             Some(other) => self.topics.not_in(&other.topics).into_values().collect(),
@@ -159,7 +157,7 @@ impl Image {
         }
     }
 
-    /// The topics whose names follow `name`, in that order.
+    /// The topics whose names sort after `name`, in name order.
     pub fn topics_after<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Arc<Topic>> {
         self.topics.starting_at(Bound::Excluded(name))
     }
@@ -168,13 +166,13 @@ impl Image {
         self.topics.len()
     }
 
-    /// The unfenced brokers that clients of a listener can reach, and where.
+    /// The unfenced brokers that have the listener, each with its endpoint.
     pub fn brokers_at(&self, listener: &str) -> impl Iterator<Item = (&Broker, &Endpoint)> {
         let all = self.brokers.values().filter(|broker| !broker.is_fenced);
         all.filter_map(move |broker| Some((broker, broker.endpoint(listener)?)))
     }
 
-    /// Where clients of a listener reach a broker.
+    /// A broker's endpoint for a listener.
     pub fn endpoint(&self, node: NodeId, listener: &str) -> Option<&Endpoint> {
         self.brokers.get(&node)?.endpoint(listener)
     }
@@ -193,7 +191,7 @@ impl Image {
         self.features.get(name).copied().unwrap_or(0)
     }
 
-    /// Whether a registered controller is a Millstream node.
+    /// Whether any registered controller is a Millstream node.
     pub fn has_millstream_controller(&self) -> bool {
         self.controllers.values().any(|node| node.features.contains_key(MILLSTREAM_REPLICATION))
     }
@@ -204,7 +202,7 @@ impl Image {
         directories.any(|it| it.id == state.log_directory && !it.is_online)
     }
 
-    /// How many partitions are in each log directory that has some.
+    /// The number of partitions in each non-empty log directory.
     pub fn partitions_by_directory(&self) -> BTreeMap<Uuid, usize> {
         let mut counts = BTreeMap::new();
         for state in self.topics.unordered().flat_map(|topic| &topic.partitions) {
@@ -213,12 +211,12 @@ impl Image {
         counts
     }
 
-    /// A resource's own settings, other than a topic's.
+    /// The settings set explicitly on a resource. Does not cover topics.
     pub fn settings(&self, resource_type: i8, resource: &str) -> Option<&Arc<Settings>> {
         self.settings.get(&(resource_type, resource.to_owned()))
     }
 
-    /// The resources of a type that have settings of their own, other than topics, by name.
+    /// The names of all resources of a type that have explicit settings. Does not cover topics.
     pub fn resources(&self, resource_type: i8) -> impl Iterator<Item = &str> {
         self.settings_of(resource_type).map(|(resource, _)| resource)
     }
@@ -248,7 +246,7 @@ impl Image {
         self.strays.iter().map(|(id, mark)| (*id, *mark))
     }
 
-    /// The record that sets or removes a mark.
+    /// The record that sets or removes a stray mark.
     pub fn stray_mark_record(id: TopicPartition, mark: Option<StrayMark>) -> MetadataRecord {
         MetadataRecord::Setting {
             resource_type: STRAY_MARK,
@@ -281,10 +279,11 @@ impl Image {
         MetadataRecord::Partition { topic: id.topic, partition: id.partition, state }
     }
 
-    /// The image after an entry.
+    /// Returns the image that results from applying an entry.
     ///
     /// # Errors
-    /// The entry does not follow, or speaks of what does not exist.
+    ///
+    /// The entry is out of sequence, or conflicts with the image.
     pub fn apply(&self, entry: &MetadataEntry) -> Result<Self, ApplyError> {
         let follows = entry.at.index == self.at.index + 1 && entry.at.term >= self.at.term;
         if !follows {
@@ -371,7 +370,8 @@ impl Image {
         self.topics.remove(id);
     }
 
-    /// Takes equal topics from `other`, so that comparing pointers finds the changed ones.
+    /// Reuses the `Arc` of each topic that is equal in `other`, so that a pointer comparison finds
+    /// the changed topics.
     pub(super) fn share_topics(&mut self, other: &Self) {
         for topic in self.topics.unordered_mut() {
             if let Some(same) = other.topic(topic.id).filter(|it| **it == *topic) {
@@ -451,7 +451,8 @@ impl Image {
         }
     }
 
-    /// The image without the removed topics that nothing is left of: those that are not `left`.
+    /// A copy of the image that remembers only the removed topics for which `left` returns true,
+    /// that is, topics that still have data on disk.
     #[must_use]
     pub fn without_traces(&self, left: impl Fn(&Uuid) -> bool) -> Self {
         let mut next = self.clone();
@@ -459,7 +460,7 @@ impl Image {
         next
     }
 
-    /// The records that make this image out of an empty one.
+    /// The records that rebuild this image from an empty one.
     pub fn records(&self) -> Vec<MetadataRecord> {
         let mut records = Vec::from_iter(self.is_member.then_some(MetadataRecord::Joined));
         for broker in self.brokers.values() {
@@ -507,15 +508,16 @@ impl Image {
         records
     }
 
-    /// The bytes of a snapshot.
+    /// Encodes the image as a snapshot.
     pub fn encode_snapshot(&self) -> Vec<u8> {
         encode_snapshot(self.at, self.cluster_id.digest(), &self.records())
     }
 
-    /// The image in a snapshot, with the digest in place of the cluster id.
+    /// Decodes a snapshot. The image's cluster id is only the digest of the real id.
     ///
     /// # Errors
-    /// The bytes are not those that were written, or of a later version.
+    ///
+    /// The snapshot is damaged, or has a newer format version.
     pub fn decode_snapshot(bytes: &[u8]) -> Result<Self, SnapshotFault> {
         let (at, cluster_id, records) = decode_snapshot(bytes)?;
         let mut image = Self::new(cluster_id);

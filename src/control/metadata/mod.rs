@@ -1,5 +1,5 @@
-//! What the cluster consists of: an immutable image, and the records that lead from one image to the
-//! next. Every node that applies the same records has the same image.
+//! The cluster's metadata: an immutable image, and the records that turn one image into the next.
+//! Nodes that apply the same records have the same image.
 
 mod admission;
 mod feature;
@@ -35,10 +35,10 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 pub const IN_SYNC_MIN_SETTING: &str = "min.insync.replicas";
 
-/// Kafka's numbers for kinds of resources (`ConfigResource.Type`).
+/// Kafka's resource type codes (`ConfigResource.Type`).
 pub mod resource_type {
     pub const TOPIC: i8 = 2;
-    /// A broker; the empty name stands for the default of all.
+    /// A broker. The empty resource name selects the default for all brokers.
     pub const BROKER: i8 = 4;
     /// A broker's loggers.
     pub const BROKER_LOGGER: i8 = 8;

@@ -8,38 +8,39 @@ use crate::types::{BrokerEpoch, NodeId, Uuid};
 /// The lowest and the highest level that a node supports, by feature.
 pub type FeatureRanges = BTreeMap<String, (i16, i16)>;
 
-/// Stands for the directory of a replica whose broker has not reported one yet (KIP-858).
+/// Placeholder for the directory of a replica whose broker has not reported one yet (KIP-858).
 pub const UNASSIGNED_DIRECTORY: Uuid = Uuid::from_halves(0, 1);
 
-/// The previous epoch with which a broker registers if it was restored from a backup. Controllers
-/// that do not know this value take it for an unclean stop, like any epoch that does not match.
+/// The previous epoch that a broker sends in its registration after a restore from a backup.
+/// Controllers that do not know this value treat it as an unclean shutdown, like any mismatching
+/// epoch.
 pub const RESTORED_EPOCH: BrokerEpoch = BrokerEpoch::new(-2);
 
 /// A registered broker. The journal stores the fields up to `log_directories`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Broker {
     pub id: NodeId,
-    /// Chosen at random at each start.
+    /// Chosen at random at each startup.
     pub incarnation: Uuid,
     /// Raised at each registration.
     pub epoch: BrokerEpoch,
-    /// Where the clients of each listener reach it.
+    /// The advertised address of each listener.
     pub endpoints: Vec<Endpoint>,
     pub rack: Option<String>,
-    /// In the cluster image: the online ones, without paths.
+    /// In the cluster image, this has only the online directories, without paths.
     pub log_directories: Vec<DirectoryState>,
-    /// A fenced broker leads nothing and is hidden from clients.
+    /// A fenced broker leads no partition and is hidden from clients.
     pub is_fenced: bool,
     pub is_shutting_down: bool,
     pub features: FeatureRanges,
-    /// Kafka's number of the protocol of each endpoint; a missing one is plaintext.
+    /// Kafka's security protocol code for each endpoint; a missing entry means plaintext.
     pub security_protocols: Vec<i16>,
-    /// The directories that take no new replicas; `None` until the broker has reported them.
+    /// The directories that accept no new replicas; `None` until the broker has reported them.
     pub cordoned_directories: Option<Vec<Uuid>>,
 }
 
 impl Broker {
-    /// Where clients of a listener reach this broker, if it has a listener of that name.
+    /// The broker's endpoint for a listener, if it has that listener.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
         self.endpoints.iter().find(|endpoint| endpoint.name == listener)
     }
@@ -62,19 +63,18 @@ impl Broker {
     }
 }
 
-/// What the controller knows of one log directory.
+/// A broker's log directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DirectoryState {
-    /// Its id, from its `meta.properties`.
+    /// The id in the directory's `meta.properties`.
     pub id: Uuid,
-    /// Its path on the broker.
     pub path: String,
-    /// Whether the partitions in it can be served.
+    /// Whether the directory's partitions can be served.
     pub is_online: bool,
 }
 
 impl DirectoryState {
-    /// A directory as the cluster image has it.
+    /// An online directory without a path, as stored in the cluster image.
     pub fn online(id: Uuid) -> Self {
         Self { id, path: String::new(), is_online: true }
     }
@@ -86,7 +86,7 @@ pub struct ControllerNode {
     pub id: NodeId,
     pub incarnation: Uuid,
     pub endpoints: Vec<Endpoint>,
-    /// Kafka's number of the protocol of each endpoint; a missing one is plaintext.
+    /// Kafka's security protocol code for each endpoint; a missing entry means plaintext.
     pub security_protocols: Vec<i16>,
     pub features: FeatureRanges,
 }

@@ -1,15 +1,16 @@
-//! Quotas: how much of the brokers somebody may use (KIP-546).
+//! Client quotas: limits on the broker resources that users, client ids and IP addresses may use
+//! (KIP-546).
 
 use std::collections::BTreeMap;
 
-/// Whom a quota is for: `user`, `client-id` or `ip`, each with a name, or without one for all that
-/// have no quota of their own.
+/// The subject of a quota. Maps `user`, `client-id` or `ip` to a name, or to `None` for the default
+/// that applies to all names without a quota of their own.
 pub type QuotaEntity = BTreeMap<String, Option<String>>;
 
 /// The quotas of one entity, by name.
 pub type Quotas = BTreeMap<String, QuotaValue>;
 
-/// A quota's value; what it counts depends on its name.
+/// A quota's value, stored as the bits of an `f64`. The unit depends on the quota's name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct QuotaValue(u64);
 

@@ -1,4 +1,4 @@
-//! The records of the metadata log, and their bytes (`schema/internal/metadata.fbs`).
+//! The records of the metadata log and their encoding (`schema/internal/metadata.fbs`).
 
 use std::collections::BTreeMap;
 
@@ -13,28 +13,27 @@ use crate::types::{
     BrokerEpoch, CollectTree as _, LeaderEpoch, NodeId, PartitionIndex, ProducerId, Uuid,
 };
 
-/// One thing that the controller decided.
+/// One change to the metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MetadataRecord {
-    /// A topic exists; its partitions follow.
+    /// Creates a topic. Separate records add its partitions.
     Topic {
-        /// Its id, for good.
         id: Uuid,
         name: String,
     },
-    /// A partition is in this state.
+    /// Adds a partition or replaces its state.
     Partition {
         topic: Uuid,
         partition: PartitionIndex,
         state: PartitionState,
     },
-    /// A topic is deleted.
+    /// Deletes a topic.
     TopicRemoval {
         id: Uuid,
     },
-    /// A setting has a value, or none of its own any more.
+    /// Sets a resource's setting, or removes it if `value` is `None`.
     Setting {
-        /// Kafka's number for the kind of resource.
+        /// Kafka's resource type code.
         resource_type: i8,
         /// The resource's name.
         resource: String,
@@ -42,29 +41,26 @@ pub enum MetadataRecord {
         name: String,
         value: Option<String>,
     },
-    /// Producer ids below this one have been handed out.
+    /// Allocates all producer ids below `next`.
     ProducerIds {
-        /// The first free one.
         next: ProducerId,
     },
     Broker(Broker),
-    /// Every partition that this broker leads gets the next leader epoch.
+    /// Bumps the leader epoch of every partition that `leader` leads.
     LeaderEpochs {
-        /// The broker.
         leader: NodeId,
     },
-    /// Somebody's quota has a value, or none any more.
+    /// Sets an entity's quota, or removes it if `value` is `None`.
     Quota {
-        /// Whose.
         entity: QuotaEntity,
         /// The quota's name.
         name: String,
         value: Option<QuotaValue>,
     },
-    /// A feature has this level.
+    /// Sets a feature's level.
     Feature {
         name: String,
-        /// The level; 0 is off.
+        /// 0 disables the feature.
         level: i16,
     },
     /// The broker has joined a cluster.
@@ -77,9 +73,9 @@ pub enum MetadataRecord {
 }
 
 impl MetadataRecord {
-    /// The most bytes that it takes in an entry.
+    /// Upper bound of the record's encoded size in an entry.
     pub fn bytes_max(&self) -> usize {
-        // Tables, ids and numbers, and the lengths and ends of strings.
+        // Overhead of tables, ids and numbers, and of string lengths and terminators.
         const FIXED: usize = 192;
         const QUOTA_PART: usize = 64;
         const DIRECTORY: usize = 64;
@@ -121,7 +117,7 @@ impl MetadataRecord {
 
 pub const NO_LEADER: NodeId = NodeId::new(-1);
 
-/// What the controller knows of one partition. The journal stores the fields up to `move_epoch`.
+/// The metadata of one partition. The journal stores the fields up to `move_epoch`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PartitionState {
     /// The brokers that have a replica, the preferred leader first.
@@ -131,23 +127,24 @@ pub struct PartitionState {
     pub leader: NodeId,
     /// Raised at each change of leader.
     pub leader_epoch: LeaderEpoch,
-    /// Raised at each change at all (KIP-497).
+    /// Raised at every change of the partition's state (KIP-497).
     pub partition_epoch: i32,
-    /// The log directory of this node's replica; zero if it has none, and in the cluster image.
+    /// The log directory of this node's replica. Zero if the node has no replica, and always zero
+    /// in the cluster image.
     pub log_directory: Uuid,
-    /// The one there that it is being moved to.
+    /// The log directory that this node's replica is being moved to.
     pub next_log_directory: Option<Uuid>,
-    /// Raised whenever this node gives its replica up: what it stored before is void.
+    /// Raised whenever this node drops its replica, which invalidates the data stored before.
     pub replica_generation: u32,
     /// Raised whenever a move between this node's log directories begins or ends.
     pub move_epoch: i32,
-    /// The replicas that the running reassignment adds; they are among `replicas`.
+    /// The replicas that the current reassignment adds. They are also in `replicas`.
     pub adding_replicas: Vec<NodeId>,
-    /// The replicas that it removes when it ends.
+    /// The replicas that the current reassignment removes when it completes.
     pub removing_replicas: Vec<NodeId>,
     /// Replicas that are not in sync but have every committed record (KIP-966).
     pub eligible_leaders: Vec<NodeId>,
-    /// The last leader of a partition that has none.
+    /// The last leader, while the partition has no leader.
     pub last_known_eligible: Vec<NodeId>,
     /// The leader was elected uncleanly and has not reported its recovery yet (KIP-704).
     pub is_recovering: bool,
@@ -160,19 +157,19 @@ impl PartitionState {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }
 
-    /// The directory of a broker's replica as the controller knows it; zero if it does not.
+    /// The directory of a broker's replica according to the controller; zero if unknown.
     pub fn directory_of(&self, broker: NodeId) -> Uuid {
         let mut pairs = self.replicas.iter().zip(&self.directories);
         pairs.find(|(replica, _)| **replica == broker).map_or(Uuid::ZERO, |(_, id)| *id)
     }
 }
 
-/// A number in the metadata log, as raft would give it.
+/// A Raft-style position in the metadata log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct LogIndex {
-    /// The term in which it was written.
+    /// The term in which the entry was written.
     pub term: u64,
-    /// Its place; the first is 1.
+    /// The entry's sequence number, starting at 1.
     pub index: u64,
 }
 
@@ -180,7 +177,7 @@ pub struct LogIndex {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MetadataEntry {
     pub at: LogIndex,
-    /// What was decided together.
+    /// Records that are applied atomically.
     pub records: Vec<MetadataRecord>,
 }
 
@@ -368,7 +365,6 @@ fn encode_quota(
 }
 
 impl MetadataEntry {
-    /// Its bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut builder = FlatBufferBuilder::new();
         let records: Vec<_> =
@@ -381,7 +377,7 @@ impl MetadataEntry {
         builder.finished_data().to_vec()
     }
 
-    /// The entry in `bytes`; `None` when it is none.
+    /// Decodes an entry. Returns `None` if `bytes` is not a valid entry.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let entry = flatbuffers::root_with_opts::<format::Entry<'_>>(&OPTIONS, bytes).ok()?;
         let records = entry.records().iter().map(|record| decode_record(&record));
@@ -390,7 +386,7 @@ impl MetadataEntry {
     }
 }
 
-/// The library's own bound on tables is below what a cluster may have.
+/// Verifier limits. The library's default limit on tables is too low for a large cluster.
 const OPTIONS: flatbuffers::VerifierOptions = flatbuffers::VerifierOptions {
     max_depth: 64,
     max_tables: 100_000_000,
@@ -398,20 +394,19 @@ const OPTIONS: flatbuffers::VerifierOptions = flatbuffers::VerifierOptions {
     ignore_missing_null_terminator: false,
 };
 
-/// At the start of a snapshot that has a trailer.
+/// The FlatBuffers file identifier of snapshots that have a trailer.
 const SNAPSHOT_IDENTIFIER: &str = "msMD";
 const TRAILER_MAGIC: u64 = u64::from_le_bytes(*b"msMETsnp");
 const TRAILER_BYTES: usize = size_of::<format::SnapshotTrailer>();
 const CRC_BYTES: usize = 4;
 
-/// Why a snapshot cannot be used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SnapshotFault {
     Damaged,
     Version(UnknownVersion),
 }
 
-/// The bytes of a snapshot that contains everything up to `at`.
+/// Encodes a snapshot that covers all entries up to `at`.
 pub(super) fn encode_snapshot(
     at: LogIndex,
     cluster_id: Uuid,
@@ -434,13 +429,13 @@ pub(super) fn encode_snapshot(
     bytes
 }
 
-/// What stands before a snapshot's trailer, if that is right.
+/// Verifies a snapshot's trailer and returns the bytes before it.
 fn without_trailer(bytes: &[u8]) -> Result<&[u8], SnapshotFault> {
     let (body, trailer) =
         bytes.split_last_chunk::<TRAILER_BYTES>().ok_or(SnapshotFault::Damaged)?;
     let trailer = format::SnapshotTrailer(*trailer);
     if trailer.magic() != TRAILER_MAGIC {
-        // The first releases wrote none.
+        // The first releases wrote neither a trailer nor the identifier.
         let has_lost_it = bytes[4..].starts_with(SNAPSHOT_IDENTIFIER.as_bytes());
         return if has_lost_it { Err(SnapshotFault::Damaged) } else { Ok(bytes) };
     }
@@ -453,7 +448,7 @@ fn without_trailer(bytes: &[u8]) -> Result<&[u8], SnapshotFault> {
     }
 }
 
-/// What a snapshot contains.
+/// Decodes a snapshot into its position, its cluster id digest and its records.
 pub(super) fn decode_snapshot(
     bytes: &[u8],
 ) -> Result<(LogIndex, Uuid, Vec<MetadataRecord>), SnapshotFault> {

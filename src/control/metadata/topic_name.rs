@@ -1,19 +1,19 @@
-//! Which names topics may have.
+//! Validation of topic names.
 
 use core::fmt;
 
-/// The longest name: with a partition's number behind it, a directory's name stays below 255 bytes.
+/// Maximum length of a topic name. With the partition number appended, a directory name stays
+/// within the limit of 255 bytes.
 pub(super) const NAME_BYTES_MAX: usize = 249;
 
-/// Why a name is refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum InvalidTopicName {
     Empty,
-    /// It is `.` or `..`.
+    /// The name is `.` or `..`.
     Dots,
-    /// It is longer than 249 bytes.
+    /// The name is longer than 249 bytes.
     TooLong,
-    /// It has other characters than letters, digits, `.`, `_` and `-`.
+    /// The name has a character other than ASCII letters, digits, `.`, `_` and `-`.
     Character(char),
 }
 
@@ -34,10 +34,11 @@ impl fmt::Display for InvalidTopicName {
     }
 }
 
-/// Checks a topic's name.
+/// Validates a topic name.
 ///
 /// # Errors
-/// Why it cannot be one.
+///
+/// The name is empty, `.` or `..`, too long, or has an illegal character.
 pub fn validate_topic_name(name: &str) -> Result<(), InvalidTopicName> {
     if name.is_empty() {
         return Err(InvalidTopicName::Empty);
@@ -55,8 +56,8 @@ pub fn validate_topic_name(name: &str) -> Result<(), InvalidTopicName> {
     }
 }
 
-/// What a topic is called in metrics, where `.` and `_` are one; of two topics with the same Kafka
-/// refuses the second.
+/// A topic's name in metrics, where `.` and `_` are equivalent. Kafka rejects a new topic whose
+/// metric name equals an existing topic's.
 pub fn name_in_metrics(name: &str) -> String {
     name.replace('.', "_")
 }

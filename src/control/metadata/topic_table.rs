@@ -1,5 +1,5 @@
-//! The topics of an image. Successive images share all that a change has not touched, so a change of one
-//! partition costs nearly the same among ten topics and among ten thousand.
+//! The topics of an image. Successive images share all unchanged data, so changing one partition
+//! costs nearly the same with ten topics as with ten thousand.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -10,8 +10,8 @@ use rpds::RedBlackTreeMapSync;
 use super::Topic;
 use crate::types::{Map, Uuid};
 
-/// A change copies one bucket, and a comparison skips the shared ones. Topic ids are random, so the
-/// buckets are about equal.
+/// Number of buckets. A change copies one bucket, and a comparison skips shared buckets. Topic ids
+/// are random, so the buckets are about equally large.
 const BUCKETS: usize = 64;
 
 type Bucket = Map<Uuid, Arc<Topic>>;
@@ -55,7 +55,7 @@ impl TopicTable {
         self.by_name.keys().map(|name| &**name)
     }
 
-    /// By name.
+    /// Iterates over the topics in name order, starting at the bound `name`.
     pub(super) fn starting_at<'a>(
         &'a self,
         name: Bound<&'a str>,
@@ -72,7 +72,7 @@ impl TopicTable {
         self.buckets.iter_mut().flat_map(|bucket| Arc::make_mut(bucket).values_mut())
     }
 
-    /// The topics that `other` does not share, by name.
+    /// The topics that are not shared by pointer with `other`, keyed by name.
     pub(super) fn not_in(&self, other: &Self) -> BTreeMap<&str, &Arc<Topic>> {
         let mut found = BTreeMap::new();
         for (own, others) in self.buckets.iter().zip(&other.buckets) {

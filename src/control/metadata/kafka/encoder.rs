@@ -18,7 +18,7 @@ pub(super) fn framed<'a>(record_type: u32, version: i16, message: &impl Message<
     writer.into_bytes()
 }
 
-/// Replicas, in-sync, removing, adding, eligible and last known replicas.
+/// The replicas, then the in-sync, removing, adding, eligible and last known eligible replicas.
 fn node_lists(state: &PartitionState) -> [Vec<i32>; 6] {
     let lists = [
         &state.replicas,
@@ -53,7 +53,7 @@ impl RecordEncoder {
         Self { level: image.feature_level(METADATA_VERSION) }
     }
 
-    /// How many of the levels at which a record got a new version are reached.
+    /// Counts how many of `levels` the encoder's level has reached. Each one adds a record version.
     fn reached(self, levels: &[i16]) -> i16 {
         levels.iter().map(|level| i16::from(self.level >= *level)).sum()
     }
@@ -62,7 +62,8 @@ impl RecordEncoder {
         self.reached(&[metadata_level::DIRECTORIES, metadata_level::ELIGIBLE_LEADERS])
     }
 
-    /// Kafka's form of a record; `None` for those that only a broker's journal has.
+    /// Encodes a record in Kafka's format. Returns `None` for records that exist only in a broker's
+    /// journal.
     pub fn record(self, record: &MetadataRecord) -> Option<Vec<u8>> {
         Some(match record {
             MetadataRecord::Topic { id, name } => {
@@ -80,7 +81,7 @@ impl RecordEncoder {
                     wire::ConfigRecord { resource_type, resource_name: resource, name, value };
                 framed(record_type::CONFIG, 0, &record)
             }
-            // Kafka's controller rejects a record that hands out no id.
+            // Kafka's controller rejects a record that allocates no id.
             MetadataRecord::ProducerIds { next } if next.get() == 0 => return None,
             MetadataRecord::ProducerIds { next } => {
                 Self::producer_ids(NodeId::new(-1), BrokerEpoch::new(-1), *next)
@@ -131,8 +132,8 @@ impl RecordEncoder {
         framed(record_type::PARTITION, self.partition_version(), &record)
     }
 
-    /// The difference of two states. Replaying it raises the partition epoch, and the leader epoch
-    /// if that differs.
+    /// Encodes the difference between two states. Replaying it bumps the partition epoch, and also
+    /// the leader epoch if the states differ in it.
     pub fn partition_change(
         self,
         id: TopicPartition,
@@ -194,7 +195,7 @@ impl RecordEncoder {
         framed(record_type::REGISTER_BROKER, version, &record)
     }
 
-    /// The difference of two states of one registration.
+    /// Encodes the difference between two states of one registration.
     pub fn broker_change(self, before: &Broker, after: &Broker) -> Vec<u8> {
         let [old, new] = [before, after].map(|it| Vec::from_iter(it.online_directories()));
         let cordoned = after.cordoned_directories.as_deref();

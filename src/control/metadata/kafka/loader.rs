@@ -9,7 +9,7 @@ use crate::metadata::{Image, KRAFT_VERSION, LogIndex};
 use crate::protocol::messages::metadata_records::{PartitionChangeRecord, RemoveTopicRecord};
 use crate::types::{ClusterId, NodeId, Offset, PartitionIndex, TopicPartition, Uuid};
 
-/// Replays record values. It copies the image and each changed topic only while others share them.
+/// Replays record values. The image and its changed topics are copied only if they are shared.
 #[derive(Clone, Debug)]
 pub struct Loader {
     image: Arc<Image>,
@@ -19,16 +19,17 @@ pub struct Loader {
     removals: ReplayedRemovals,
 }
 
-/// What replayed records have removed. A snapshot cannot tell that from what was never there.
+/// The topics and replicas that replayed records have removed. A snapshot cannot distinguish these
+/// from ones that never existed.
 #[derive(Clone, Debug, Default)]
 struct ReplayedRemovals {
     topics: BTreeSet<Uuid>,
-    /// The last partition epoch that had the replica.
+    /// For each removed replica, the last partition epoch in which it existed.
     replicas: BTreeMap<(TopicPartition, NodeId), i32>,
 }
 
 impl ReplayedRemovals {
-    /// Takes a record before it is applied to `image`.
+    /// Notes any removal in a record. Call before the record is applied to `image`.
     fn note(&mut self, image: &Image, record: FramedRecord<'_>) -> Replayed {
         if record.record_type == record_type::REMOVE_TOPIC {
             self.topics.insert(record.decode::<RemoveTopicRecord>()?.topic_id);
@@ -60,14 +61,14 @@ impl Loader {
             || self.removals.replicas.get(&(id, node)).is_some_and(|last| *last >= partition_epoch)
     }
 
-    /// To be called once the broker has acted on the image.
+    /// Clears the noted removals. Call once the broker has acted on the image.
     pub fn forget_removals(&mut self) {
         if self.transaction.is_none() {
             self.removals = ReplayedRemovals::default();
         }
     }
 
-    /// Its `at` names the end of the last batch that changed it.
+    /// The current image. Its `at` is the end of the last batch that changed it.
     pub fn image(&self) -> &Arc<Image> {
         &self.image
     }
@@ -81,7 +82,7 @@ impl Loader {
         self.transaction.is_some()
     }
 
-    /// Shows the quorum's `kraft.version` among the features.
+    /// Adds the quorum's `kraft.version` to the image's features.
     pub fn set_kraft_version(&mut self, level: i16) {
         for image in [&mut self.image].into_iter().chain(&mut self.transaction) {
             if image.feature_level(KRAFT_VERSION) != level {
@@ -90,10 +91,11 @@ impl Loader {
         }
     }
 
-    /// Replaces the image.
+    /// Replaces the image with a snapshot's content.
     ///
     /// # Errors
-    /// A record cannot be applied. The image stays as it was.
+    ///
+    /// A record cannot be applied. The image is unchanged then.
     pub fn load_snapshot(
         &mut self,
         end: Offset,

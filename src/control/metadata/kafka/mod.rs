@@ -1,4 +1,5 @@
-//! The cluster's metadata log in Kafka's records (`schema/kafka/metadata_records.txt`).
+//! Encodes and replays the cluster's metadata log in Kafka's record formats
+//! (`schema/kafka/metadata_records.txt`).
 
 mod encoder;
 mod loader;
@@ -13,13 +14,13 @@ pub use self::loader::Loader;
 
 /// The first byte of every record.
 const FRAME_VERSION: u32 = 1;
-/// In a `PartitionChangeRecord`: the leader and its epoch stay.
+/// The `leader` value in a `PartitionChangeRecord` that leaves the leader and its epoch unchanged.
 const SAME_LEADER: i32 = -2;
 
-/// Identifies a record that is kept as it came: its type, and up to two parts of its key.
+/// Identifies a record that is stored verbatim: its type, and up to two parts of its key.
 pub(super) type KeptKey = (u32, String, String);
 
-/// Kafka's numbers (`MetadataRecordType`).
+/// Kafka's record type codes (`MetadataRecordType`).
 mod record_type {
     pub(super) const REGISTER_BROKER: u32 = 0;
     pub(super) const UNREGISTER_BROKER: u32 = 1;
@@ -50,10 +51,10 @@ mod record_type {
     pub(super) const UNREGISTER_CONTROLLER: u32 = 29;
 }
 
-/// The levels of `metadata.version` that introduce something (Kafka's `MetadataVersion`).
+/// The levels of `metadata.version` that introduce a capability (Kafka's `MetadataVersion`).
 pub mod metadata_level {
     pub const ZK_MIGRATION: i16 = 8;
-    /// The leader epoch stays when the in-sync replicas shrink.
+    /// From this level on, shrinking the in-sync replicas does not bump the leader epoch.
     pub const SHRINK_KEEPS_EPOCH: i16 = 12;
     pub const CONTROLLERS: i16 = 15;
     pub const DIRECTORIES: i16 = 17;

@@ -3,14 +3,16 @@
 use crate::metadata::{ELIGIBLE_LEADERS_VERSION, Image, NO_LEADER, PartitionState};
 use crate::types::{LeaderEpoch, NodeId, ProducerId};
 
-/// More changes of one partition than the lost metadata can plausibly have. Replicas and clients
-/// ignore a leader whose epoch is below one that they have seen.
+/// The amount by which a recovery raises leader and partition epochs: more than the lost metadata
+/// can plausibly have used. Replicas and clients ignore a leader whose epoch is below one that they
+/// have seen.
 const EPOCH_LEAP: i32 = 1 << 20;
-/// More producer ids than the lost metadata can plausibly have handed out.
+/// The number of producer ids that a recovery skips: more than the lost metadata can plausibly have
+/// allocated.
 const PRODUCER_ID_LEAP: i64 = 1 << 32;
 
 impl PartitionState {
-    /// The replicas that have all committed records, as far as this state is current.
+    /// The replicas that have all committed records, assuming that this state is current.
     pub fn complete_replicas(&self) -> Vec<NodeId> {
         let is_complete = |replica: &NodeId| {
             self.in_sync_replicas.contains(replica) || self.eligible_leaders.contains(replica)
@@ -18,8 +20,9 @@ impl PartitionState {
         self.replicas.iter().copied().filter(is_complete).collect()
     }
 
-    /// Any complete replica may lead when it returns with its disk. Left in sync, the lost nodes
-    /// would be fenced last, and would then lead with empty disks.
+    /// Leaves the partition without a leader until a complete replica returns with its disk. The
+    /// lost nodes must not stay in sync: they would be fenced last, and would then lead with empty
+    /// disks.
     fn await_survivors(&mut self, survivor: NodeId, tracks_eligible: bool) {
         let mut complete = self.complete_replicas();
         let fallbacks = self.last_known_eligible.iter().chain(&complete);
@@ -67,7 +70,7 @@ mod tests {
 
     #[test]
     fn partitions_wait_for_a_complete_replica_and_prefer_the_survivor() {
-        // The in-sync and the eligible replicas; then those that may lead, and the last resort.
+        // Each case: in-sync and eligible replicas before; eligible and last known ones after.
         let cases: [[&[i32]; 4]; 4] = [
             [&[1, 2, 3], &[], &[1, 2, 3], &[3]],
             [&[2], &[3], &[2, 3], &[3]],

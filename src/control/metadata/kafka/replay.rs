@@ -15,7 +15,7 @@ use crate::types::{
     Uuid,
 };
 
-/// The error completes the sentence "the record ...".
+/// The result of replaying a record. The error text completes the sentence "the record ...".
 pub(super) type Replayed<T = ()> = Result<T, &'static str>;
 
 /// A record value with its frame decoded.
@@ -162,7 +162,7 @@ impl Image {
             record_type::CONFIG => self.replay_setting(record)?,
             record_type::FEATURE_LEVEL => {
                 let wire::FeatureLevelRecord { name, feature_level } = record.decode()?;
-                // Kafka 3.9 wrote such records by mistake: the quorum decides that level.
+                // Kafka 3.9 wrote this feature's record by mistake; the quorum sets its level.
                 if name != KRAFT_VERSION {
                     self.set_feature(name, feature_level);
                 }
@@ -244,7 +244,8 @@ impl Image {
         broker.ok_or("changes a broker that is not registered with that epoch")
     }
 
-    /// Records without a meaning here are kept for snapshots, until another record removes them.
+    /// Stores a record that Millstream does not interpret, so that snapshots include it, or deletes
+    /// the stored record that a removal record names.
     fn replay_kept(&mut self, record: FramedRecord<'_>) -> Replayed {
         use record_type::{ACL, SCRAM, TOKEN, ZK_MIGRATION};
         let (kept_type, name, mechanism) = match record.record_type {
@@ -284,7 +285,8 @@ impl Image {
         };
     }
 
-    /// Removes the first kept record of a type and name, if its key ends as `is_wanted` says.
+    /// Removes and returns the first kept record with the type and name of `from`, if `is_wanted`
+    /// accepts the last part of its key.
     fn take_kept(&mut self, from: &KeptKey, is_wanted: impl Fn(&str) -> bool) -> Option<Vec<u8>> {
         let (key, _) = self.kept.range(from..).next()?;
         let key = (key.0 == from.0 && key.1 == from.1 && is_wanted(&key.2)).then(|| key.clone())?;
@@ -300,7 +302,8 @@ impl Image {
         Ok(())
     }
 
-    /// Kafka stores settings by name, also without the topic: those wait for a topic of that name.
+    /// Applies a setting. Kafka stores topic settings by name even if the topic does not exist;
+    /// such settings are kept until a topic of that name is created.
     fn replay_setting(&mut self, record: FramedRecord<'_>) -> Replayed {
         let wire::ConfigRecord { resource_type, resource_name, name, value } = record.decode()?;
         if resource_type == resource_type::TOPIC && self.topic_named(resource_name).is_none() {
@@ -311,7 +314,8 @@ impl Image {
         self.set(resource_type, resource_name, name, value)
     }
 
-    /// Kafka writes partitions in the order of a hash table: an early one waits for its turn.
+    /// Adds a partition. Kafka writes partitions in hash table order, so a partition that arrives
+    /// early is kept until its predecessors have arrived.
     fn replay_partition(&mut self, record: FramedRecord<'_>) -> Replayed {
         let new: wire::PartitionRecord<'_> = record.decode()?;
         let (topic, mut index) = (new.topic_id, new.partition_id);
@@ -332,7 +336,7 @@ impl Image {
         Ok(())
     }
 
-    /// The empty name stands for all topics.
+    /// Clears the eligible leaders of a topic, or of all topics if `name` is empty.
     fn clear_eligible_leaders(&mut self, name: &str) {
         let topics: Vec<_> = match name {
             "" => self.topics().collect(),

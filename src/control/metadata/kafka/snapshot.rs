@@ -1,4 +1,4 @@
-//! An image as the records of a snapshot of the metadata log.
+//! Converts an image into the records of a metadata log snapshot.
 
 use super::RecordEncoder;
 use crate::metadata::{
@@ -8,7 +8,7 @@ use crate::metadata::{
 use crate::planted::{Bug, planted};
 
 impl Image {
-    /// The record values that make this cluster image out of an empty one.
+    /// The record values that rebuild this cluster image from an empty one.
     pub fn kafka_records(&self) -> Vec<Vec<u8>> {
         let mut records = self.records();
         records.retain_mut(|record| match record {
@@ -33,8 +33,8 @@ impl Image {
         values.chain(controllers).chain(self.kept.values().cloned()).collect()
     }
 
-    /// The first snapshot of the cluster that a standalone broker with this image founds. The broker
-    /// is fenced and leads nothing until it registers.
+    /// The first snapshot of the cluster that a standalone broker founds with this image. The
+    /// broker is fenced and leads no partition until it registers.
     pub fn founding_records(&self) -> Vec<Vec<u8>> {
         let mut image = self.clone();
         // A standalone broker's `metadata.version` says nothing about its records.
@@ -44,7 +44,7 @@ impl Image {
         }
         // Without eligible leaders the last in-sync replica would lead again after it has lost records.
         image.features.insert(ELIGIBLE_LEADERS_VERSION.to_owned(), 1);
-        // They allow no `min.insync.replicas` of one broker, so the founder's becomes the cluster's.
+        // Eligible leaders forbid a per-broker `min.insync.replicas`: make it cluster-wide.
         for founder in self.brokers.keys() {
             let own = self.settings(resource_type::BROKER, &founder.to_string());
             if let Some(value) = own.and_then(|it| it.get(IN_SYNC_MIN_SETTING)) {

@@ -1,4 +1,4 @@
-//! Records as a Kafka controller writes them, through the loader and back into a snapshot.
+//! Passes records, as a Kafka controller writes them, through the loader and back into a snapshot.
 
 use std::sync::Arc;
 
@@ -78,7 +78,7 @@ fn broker(version: i16) -> Vec<u8> {
     framed(REGISTER_BROKER, version, &record)
 }
 
-/// One record of each kind that a snapshot has, in the order of ours.
+/// One record of each kind that a snapshot has, in the order in which Millstream writes them.
 fn snapshot() -> Vec<Vec<u8>> {
     let entity = [wire::EntityData { entity_type: "user", entity_name: None }];
     let quota = wire::ClientQuotaRecord {
