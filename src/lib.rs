@@ -1,8 +1,9 @@
-//! The inside of the `millstream` binary, for its own tests and tools. Nothing here or in the crates
-//! below is a stable interface: any release may change it.
+//! The internals of the `millstream` binary, exposed for its own tests and tools. Neither this
+//! crate nor its dependencies in the workspace have a stable interface: any release may change
+//! them.
 //!
-//! The modules are compiled as several crates, a folder each, so that a change rebuilds less.
-//! Each crate imports the modules below it: `crate::log` means the same everywhere.
+//! The modules are split into several crates, one per folder, so that a change rebuilds less. Each
+//! crate imports the modules of the lower layers, so `crate::log` means the same everywhere.
 
 pub mod cli;
 

@@ -31,7 +31,7 @@ pub(super) struct AdminPort {
 }
 
 impl AdminPort {
-    /// One for each of the comma-separated addresses.
+    /// Returns one `AdminPort` for each comma-separated address.
     pub(super) fn each(&self) -> Vec<Self> {
         self.admin
             .split(',')
@@ -39,7 +39,7 @@ impl AdminPort {
             .collect()
     }
 
-    /// How the broker is doing.
+    /// Requests the broker's `/status`.
     pub(super) fn status(&self) -> Result<Status, CliError> {
         let admin = &self.admin;
         let answer = self.reporting_silence(|| self.ask("/status")).map_err(|error| {
@@ -70,7 +70,7 @@ impl AdminPort {
         })
     }
 
-    /// Runs a request, and says after a second that it is still waiting.
+    /// Runs `request`, and prints a notice if it is still pending after one second.
     fn reporting_silence<T>(&self, request: impl FnOnce() -> T) -> T {
         let (pending, finished) = channel::<()>();
         thread::scope(|scope| {
@@ -99,7 +99,8 @@ impl AdminPort {
     }
 }
 
-/// Tries each address of a name: `localhost` often means `::1` first, and the broker listens on 127.0.0.1.
+/// Tries each address in turn: `localhost` often resolves to `::1` first, while the broker listens
+/// on 127.0.0.1.
 fn connect(
     addresses: impl Iterator<Item = SocketAddr>,
     timeout: Duration,

@@ -39,10 +39,11 @@ enum Action {
     Recover(recover::RecoverArgs),
 }
 
-/// Runs the command.
+/// Runs the subcommand.
 ///
 /// # Errors
-/// The cluster refuses, or does not answer.
+///
+/// Fails if the cluster rejects a request or does not respond.
 pub fn run(args: &ClusterArgs) -> Result<(), CliError> {
     match &args.action {
         Action::Status(args) => status::run(args),

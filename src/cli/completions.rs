@@ -7,7 +7,7 @@ use clap_complete::env::Shells;
 use super::CliError;
 use super::output::print;
 
-/// Set by the scripts when they ask the program for completions.
+/// Environment variable that the shell scripts set when they call this program for completions.
 pub(super) const VARIABLE: &str = "MILLSTREAM_COMPLETE";
 const PROGRAM: &str = "millstream";
 
@@ -26,10 +26,11 @@ pub struct CompletionsArgs {
     shell: Shell,
 }
 
-/// Prints the script, which asks this program for each completion.
+/// Prints the shell script, which calls this program for each completion.
 ///
 /// # Errors
-/// The output cannot be written.
+///
+/// Fails if stdout cannot be written.
 pub fn run(args: &CompletionsArgs) -> Result<(), CliError> {
     let shells = Shells::builtins();
     let shell = shells.completer(&args.shell.to_string()).expect("both know the same shells");

@@ -113,10 +113,11 @@ struct How {
     bootstrap: Bootstrap,
 }
 
-/// Runs the command.
+/// Runs the subcommand.
 ///
 /// # Errors
-/// The broker refuses, or does not answer.
+///
+/// Fails if the broker rejects a request or does not respond.
 pub fn run(args: &ConfigsArgs) -> Result<(), CliError> {
     match &args.action {
         Action::Describe { of, all, json, bootstrap } => {
@@ -160,14 +161,14 @@ fn change(
     altered.map_err(|error| with_remedy(resource, error))?;
     let done = if how.dry_run { "would change" } else { "changed" };
     print(format!("{done} {resource}\n"))?;
-    // All brokers together describe only what was changed, and each of them every setting.
+    // The cluster-wide resource lists only changed settings, so describe one broker instead.
     let of = match resource {
         Resource::Brokers => cluster.brokers()?.keys().next().copied().map(Resource::Broker),
         other => Some(other.clone()),
     };
     let settings = of.map_or(Ok(Vec::new()), |of| describe(&mut cluster, &of));
     let is_set = |name: &str| changes.iter().any(|(set, value)| set == name && value.is_some());
-    // The change is made, even if this request fails.
+    // Ignore a failed describe: the change has already been made.
     for setting in settings.unwrap_or_default().iter().filter(|setting| is_set(&setting.name)) {
         if let Some(reason) = &setting.no_effect {
             eprintln!("millstream: {} has no effect: {reason}", setting.name);
@@ -186,7 +187,7 @@ fn row(setting: &Setting) -> Json {
     ])
 }
 
-/// Adds what to do, where that is known.
+/// Appends a suggested remedy to the errors that have one.
 fn with_remedy(resource: &Resource, error: ClientError) -> CliError {
     let remedy = match (error.code(), resource) {
         (Some(ErrorCode::UnknownTopicOrPartition), _) => {

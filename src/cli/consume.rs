@@ -22,7 +22,7 @@ use crate::types::Offset;
 
 mod template;
 
-/// How long brokers wait for new records before they answer that there are none.
+/// Maximum time that a broker holds a fetch while it waits for new records.
 const WAIT: Duration = Duration::from_millis(500);
 const OUTPUT_BYTES: usize = 256 << 10;
 
@@ -85,7 +85,7 @@ pub struct ConsumeArgs {
     bootstrap: Bootstrap,
 }
 
-/// Takes a record of a partition.
+/// Callback that receives each record with its partition's span.
 type Take<'a> = &'a mut dyn FnMut(&Span, &Record<'_>) -> Flow;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -127,7 +127,7 @@ impl Format {
         }
     }
 
-    /// What follows a record when nothing else is asked for.
+    /// Returns the default separator printed after each record.
     fn separator(&self) -> &'static [u8] {
         match self {
             Self::Raw | Self::Template(_) => b"",
@@ -151,10 +151,11 @@ fn json(topic: &str, partition: i32, record: &Record<'_>) -> Json {
     ])
 }
 
-/// Prints records until the end, or for ever.
+/// Prints records up to the current end, or indefinitely with `--follow`.
 ///
 /// # Errors
-/// A topic cannot be read, or the output is closed.
+///
+/// Fails if a topic cannot be read or stdout is closed.
 pub fn run(args: &ConsumeArgs) -> Result<(), CliError> {
     let mut cluster = args.isolation.apply(args.bootstrap.patient_cluster()?);
     let timeout = cluster.timeout();
@@ -196,7 +197,7 @@ pub fn run(args: &ConsumeArgs) -> Result<(), CliError> {
     Ok(member.leave()?)
 }
 
-/// Names a group that does not exist before it is created: it may be mistyped.
+/// Warns if the group does not exist yet, since its name may be a typo.
 pub(super) fn name_new_group(cluster: &mut Cluster, group: &str) {
     let exists = groups::list(cluster).is_ok_and(|all| all.iter().any(|it| it.id == group));
     if let Some(nearest) = nearest_group(cluster, group).filter(|_| !exists) {
@@ -206,8 +207,8 @@ pub(super) fn name_new_group(cluster: &mut Cluster, group: &str) {
     }
 }
 
-/// Prints what `poll` hands over until it says that this is all, or enough is printed. By the next
-/// call everything is written.
+/// Prints the records from `poll` until it is done or `--max` is reached. The output is flushed
+/// before each further call of `poll`.
 fn print_all(
     args: &ConsumeArgs,
     topics: &[String],
@@ -238,7 +239,7 @@ fn print_all(
     }
 }
 
-/// Where each partition begins and, unless it is followed, ends.
+/// Resolves each partition's start offset and, without `--follow`, its end offset.
 fn spans_of(
     args: &ConsumeArgs,
     cluster: &mut Cluster,
@@ -294,7 +295,7 @@ fn spans_of(
     Ok(partitions.iter().map(span).collect())
 }
 
-/// Warns when an offset that was asked for does not exist.
+/// Warns if the requested offset is outside the partition's range.
 fn complain(offset: Offset, start: Offset, end: Offset) {
     if offset < start || offset > end {
         eprintln!("millstream: offset {offset} does not exist: the partition has {start} to {end}");

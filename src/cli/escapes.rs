@@ -1,8 +1,8 @@
-//! Bytes as typed on a command line: `\n\n` means two line ends.
+//! Backslash escapes in command-line arguments: `\n\n` means two newlines.
 
 use core::str::FromStr;
 
-/// Bytes between records, or between a key and a value.
+/// The bytes that separate records, or a key from its value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Separator(pub(super) Vec<u8>);
 
@@ -17,10 +17,11 @@ impl FromStr for Separator {
     }
 }
 
-/// The bytes of a text in which `\n`, `\t`, `\r`, `\0`, `\\` and `\xHH` stand for others.
+/// Resolves the escapes `\n`, `\t`, `\r`, `\0`, `\\` and `\xHH`.
 ///
 /// # Errors
-/// A backslash is followed by something else.
+///
+/// Fails on any other escape.
 pub(super) fn unescape(text: &str) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text;

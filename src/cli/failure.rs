@@ -1,30 +1,30 @@
-//! Why a command ended early.
+//! The error type of all commands.
 
 use core::fmt;
 use std::io;
 
 use crate::client::ClientError;
 
-/// Why a command ended early.
+/// The reason why a command failed or ended early.
 #[derive(Debug)]
 pub enum CliError {
-    /// Nobody reads the output any more, as behind `| head`: no reason to complain.
+    /// The reader closed stdout, as `| head` does. This is not reported as an error.
     OutputClosed,
-    /// The user was told already.
+    /// The error has already been logged.
     Logged,
-    /// What was to be checked does not hold, as the user was told already.
+    /// A check failed, and the command has already printed the result.
     Refuted,
-    /// Anything that the user should read.
+    /// An error message to print for the user.
     Message(String),
 }
 
 impl CliError {
-    /// A failure of reading or writing something.
+    /// Wraps an I/O error, prefixed with the name of the file or resource.
     pub fn io(what: impl fmt::Display, error: &io::Error) -> Self {
         Self::Message(format!("{what}: {error}"))
     }
 
-    /// A failure of writing to standard output.
+    /// Wraps an error from writing to stdout. A broken pipe becomes `OutputClosed`.
     pub fn output(error: &io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::BrokenPipe => Self::OutputClosed,

@@ -1,4 +1,4 @@
-//! Places in a topic, as people name them.
+//! Positions in a topic, as given to `--from` and `--to`.
 
 use core::ops::Range;
 use core::str::FromStr;
@@ -8,19 +8,19 @@ use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
 use super::timestamp;
 use crate::types::{Offset, Timestamp};
 
-/// A place in every partition of a topic.
+/// A position that applies to every partition of a topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum From {
     Beginning,
     End,
     Offset(Offset),
-    /// This many records before the end.
+    /// The given number of records before the end.
     Last(i64),
     Time(Timestamp),
 }
 
 impl From {
-    /// The places that a shell offers.
+    /// Returns the position names offered by shell completion.
     pub(super) fn completions() -> ArgValueCandidates {
         let names = ["beginning", "end", "earliest", "latest"];
         ArgValueCandidates::new(move || names.map(CompletionCandidate::new).into())
@@ -66,12 +66,14 @@ impl FromStr for From {
     }
 }
 
-/// A time may be this far ahead of this machine's clock, since other clocks may be too.
+/// Allowance for clock skew: a time up to this far ahead of the local clock does not count as
+/// future.
 const CLOCK_TOLERANCE_MS: i64 = 60_000;
-/// Milliseconds since 1970 that people are likely to mean: from 2001 to 2100.
+/// Range of plausible Unix timestamps: the years 2001 to 2100.
 const LIKELY_MS: Range<i64> = 1_000_000_000_000..4_102_444_800_000;
 
-/// The time that a number is likely to be, and the unit in which it counts since 1970.
+/// Guesses the unit in which `number` is a plausible Unix timestamp. Returns the unit and the
+/// formatted time.
 fn likely_time(number: i64) -> Option<(&'static str, String)> {
     let readings = [
         ("seconds", number.saturating_mul(1_000)),
@@ -83,7 +85,8 @@ fn likely_time(number: i64) -> Option<(&'static str, String)> {
     Some((unit, timestamp::format(Timestamp::new(millis))))
 }
 
-/// What the user is likely to have meant by an offset that lies beyond the end, given to `option`.
+/// Returns a hint for an offset beyond the end that was passed to `option`. The user may have meant
+/// a timestamp, a date or `end`.
 pub(super) fn meaning_of_offset(option: &str, offset: Offset) -> String {
     let digits = offset.to_string();
     let date = (digits.len() == 8 && digits.starts_with("20"))
@@ -99,8 +102,7 @@ pub(super) fn meaning_of_offset(option: &str, offset: Offset) -> String {
     }
 }
 
-/// Says that a time lies in the future, and what the user is likely to have meant; `None` if it
-/// does not.
+/// Returns an error message with a hint if `time` is in the future.
 pub(super) fn future_time(option: &str, time: Timestamp, now: Timestamp) -> Option<String> {
     (time.get() > now.get().saturating_add(CLOCK_TOLERANCE_MS)).then(|| {
         match likely_time(time.get()).filter(|(unit, _)| *unit != "milliseconds") {
@@ -117,7 +119,8 @@ pub(super) fn future_time(option: &str, time: Timestamp, now: Timestamp) -> Opti
     })
 }
 
-/// Warns of `@` with seconds, which names a time before all records.
+/// Warns if an `@` timestamp looks like seconds. Read as milliseconds, it would precede all
+/// records.
 pub(super) fn warn_of_seconds(option: &str, place: From) {
     if let From::Time(time) = place
         && let Some(("seconds", meant)) = likely_time(time.get())

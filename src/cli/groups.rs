@@ -91,10 +91,11 @@ Example:
     },
 }
 
-/// Runs the command.
+/// Runs the subcommand.
 ///
 /// # Errors
-/// The broker refuses, or does not answer.
+///
+/// Fails if the broker rejects a request or does not respond.
 pub fn run(args: &GroupsArgs) -> Result<(), CliError> {
     match &args.action {
         Action::List { lag, isolation, json, bootstrap } => {
@@ -125,7 +126,7 @@ pub fn run(args: &GroupsArgs) -> Result<(), CliError> {
     }
 }
 
-/// Adds what to do, where that is known.
+/// Appends a suggested remedy to the errors that have one.
 pub(super) fn with_remedy(group: &str, error: ClientError) -> CliError {
     let remedy = match error.code() {
         Some(ErrorCode::GroupIdNotFound) => "; `millstream groups list` shows those that exist",
@@ -143,7 +144,8 @@ pub(super) fn with_remedy(group: &str, error: ClientError) -> CliError {
     CliError::Message(format!("{error}{remedy}"))
 }
 
-/// The log start offset and the end of partitions; those that are gone are left out.
+/// Returns the start and end offsets of the partitions. Deleted and leaderless partitions are
+/// omitted.
 pub(super) fn extents(
     cluster: &mut Cluster,
     partitions: impl IntoIterator<Item = NamedPartition>,
@@ -176,7 +178,7 @@ pub(super) fn extents(
     Ok(extents)
 }
 
-/// Prints each partition of groups, or their members.
+/// Prints the offsets of the groups by partition, or their members.
 fn show(standings: &[Standing], is_one: bool, members: bool, json: bool) -> Result<(), CliError> {
     if json {
         let groups = standings.iter().map(|standing| {
@@ -215,7 +217,7 @@ fn show(standings: &[Standing], is_one: bool, members: bool, json: bool) -> Resu
     Ok(())
 }
 
-/// Prints all groups, on request with how far they are behind.
+/// Lists all groups, with their lag if `lag` is set.
 fn show_all(cluster: &mut Cluster, lag: bool, json: bool) -> Result<(), CliError> {
     let groups = list(cluster)?;
     let mut progress = Progress::new();

@@ -1,4 +1,4 @@
-//! The option `--isolation`.
+//! The `--isolation` option.
 
 use clap::{Args, ValueEnum};
 

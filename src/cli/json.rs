@@ -1,4 +1,4 @@
-//! JSON, as far as it is written here.
+//! A minimal JSON writer that can also render values as text tables.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -9,48 +9,42 @@ use super::units;
 /// A JSON value.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Json {
-    /// `null`
     Null,
-    /// `true` or `false`
     Bool(bool),
-    /// A whole number.
+    /// An integer.
     Number(i128),
-    /// A number with a fraction.
+    /// A floating-point number.
     Real(f64),
-    /// A number of bytes; people are shown a larger unit.
+    /// A size in bytes. Text output scales it to a suitable unit.
     Bytes(u64),
-    /// Nanoseconds as seconds; people are shown a unit that fits.
+    /// A duration in nanoseconds. JSON output shows seconds, and text output a suitable unit.
     Nanos(u64),
-    /// A string.
     Text(String),
-    /// An array.
     List(Vec<Json>),
-    /// An object, its names in this order.
+    /// An object whose fields keep their order.
     Object(Vec<(String, Json)>),
 }
 
 impl Json {
-    /// An object of these fields.
     pub(super) fn object<const N: usize>(fields: [(&str, Self); N]) -> Self {
         Self::Object(fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
     }
 
-    /// A string of anything that can be displayed.
     pub(super) fn text(value: impl ToString) -> Self {
         Self::Text(value.to_string())
     }
 
-    /// A number of bytes as brokers tell it; null where it is below zero.
+    /// Converts a size reported by a broker. A negative size means unknown and becomes null.
     pub(super) fn size(bytes: i64) -> Self {
         u64::try_from(bytes).map_or(Self::Null, Self::Bytes)
     }
 
-    /// An array of what an iterator gives.
     pub(super) fn list(values: impl IntoIterator<Item = Self>) -> Self {
         Self::List(values.into_iter().collect())
     }
 
-    /// A field of any bytes: text as it is, null, or under a name that says so in base64.
+    /// Builds a field from arbitrary bytes. Bytes that are not UTF-8 are base64-encoded, and the
+    /// field name gets the suffix `_base64`.
     pub(super) fn bytes(name: &str, bytes: Option<&[u8]>) -> (String, Self) {
         match bytes.map(|bytes| (bytes, str::from_utf8(bytes))) {
             None => (name.to_owned(), Self::Null),
@@ -59,7 +53,8 @@ impl Json {
         }
     }
 
-    /// The value as an outline for people: fields below each other, objects alike as a table.
+    /// Renders the value as indented text: one field per line, and lists of uniform objects as
+    /// tables.
     pub(super) fn outline(&self) -> String {
         let mut text = String::new();
         self.write_outline(0, &mut text);
@@ -89,9 +84,10 @@ impl Json {
         }
     }
 
-    /// Objects alike as a table with headlines of capitals; none for anything else.
+    /// Renders a list of uniform objects as a table with uppercase headings. Returns `None` for any
+    /// other value.
     pub(super) fn table(&self) -> Option<String> {
-        // Units stand with the values.
+        // Drop unit suffixes from headings, since each value shows its own unit.
         let headline = |name: &str| {
             let name = name.trim_end_matches("_bytes").replace("_seconds", "_time");
             name.to_uppercase().replace('_', " ")
@@ -99,7 +95,7 @@ impl Json {
         Some(self.as_table_with(headline)?.render(0))
     }
 
-    /// Objects with the same simple fields.
+    /// Builds a table if the value is a list of objects with the same scalar fields.
     fn as_table(&self) -> Option<Table> {
         self.as_table_with(str::to_owned)
     }
@@ -119,7 +115,7 @@ impl Json {
         Some(table)
     }
 
-    /// What fits on a line.
+    /// Formats a scalar or an empty list as a table cell. Returns `None` for nested values.
     fn cell(&self) -> Option<String> {
         match self {
             Self::Null => Some("-".to_owned()),
@@ -134,7 +130,7 @@ impl Json {
         }
     }
 
-    /// Appends the value on one line.
+    /// Appends the value to `out` as single-line JSON.
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         match self {
             Self::Null => out.extend_from_slice(b"null"),

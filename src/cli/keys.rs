@@ -1,4 +1,4 @@
-//! Single keys from a terminal, without Enter.
+//! Reads single key presses from a terminal, without waiting for Enter.
 
 use core::time::Duration;
 use std::io::{self, IsTerminal as _};
@@ -8,13 +8,14 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::getpgrp;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr};
 
-/// A terminal that passes on each key. It is as before when this is dropped.
+/// Puts the terminal into non-canonical mode without echo, and restores its settings on drop.
 pub(super) struct Keys {
     before: Termios,
 }
 
 impl Keys {
-    /// None without a terminal, or when it belongs to another program, as for a job in the background.
+    /// Starts listening. Returns `None` if stdin is not a terminal or the process is a background
+    /// job.
     pub(super) fn listen() -> Option<Self> {
         let stdin = io::stdin();
         let is_ours = stdin.is_terminal() && tcgetpgrp(&stdin).ok()? == getpgrp();
@@ -25,7 +26,7 @@ impl Keys {
         Some(Self { before })
     }
 
-    /// Waits for this long, or until a key is pressed or a signal arrives: the key.
+    /// Waits up to `time` for a key press and returns the key. A signal ends the wait early.
     pub(super) fn wait(&self, time: Duration) -> Option<u8> {
         let stdin = io::stdin();
         let mut files = [PollFd::new(&stdin, PollFlags::IN)];
@@ -34,7 +35,7 @@ impl Keys {
         let mut key = [0];
         let read = ready.map(|_| rustix::io::read(&stdin, &mut key));
         if read.is_some_and(|read| read != Ok(1)) {
-            // The terminal is gone, and would be ready at once forever.
+            // The terminal is gone and would always poll as ready. Sleep to avoid a busy loop.
             thread::sleep(time);
             return None;
         }

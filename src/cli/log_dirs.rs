@@ -80,7 +80,7 @@ Examples:
     },
 }
 
-/// Partitions of a topic: all, or one.
+/// Selects one or all partitions of a topic, optionally on a single broker.
 #[derive(Clone, Debug)]
 struct Partitions {
     topic: String,
@@ -107,10 +107,11 @@ impl Partitions {
     }
 }
 
-/// Runs the command.
+/// Runs the subcommand.
 ///
 /// # Errors
-/// A broker does not answer.
+///
+/// Fails if a broker does not respond or a move fails.
 pub fn run(args: &LogDirsArgs) -> Result<(), CliError> {
     match &args.action {
         Action::List { json, bootstrap } => {
@@ -169,7 +170,7 @@ fn directories(bootstrap: &Bootstrap) -> Result<Vec<LogDirectory>, CliError> {
     Ok(describe(&mut bootstrap.cluster()?, asked)?)
 }
 
-/// How often brokers are asked how far they are.
+/// Interval between two polls of a move's progress.
 const PAUSE: Duration = Duration::from_millis(200);
 const MIB: i64 = 1 << 20;
 
@@ -210,7 +211,7 @@ fn move_partitions(
     print(format!("{done} {} of {topic} to {path}\n", units::count(count as u64, "partition")))
 }
 
-/// Waits until nothing is copied any more, and everything is where it should be.
+/// Waits until all copying has ended. Fails if a selected replica is not in `path` by then.
 fn await_moves(cluster: &mut Cluster, wanted: &Partitions, path: &str) -> Result<(), CliError> {
     let mut progress = Progress::new();
     loop {

@@ -17,10 +17,11 @@ pub struct ManArgs {
     directory: PathBuf,
 }
 
-/// Writes the pages of `command` and of all its subcommands.
+/// Writes the manual pages of `command` and all its subcommands.
 ///
 /// # Errors
-/// The directory cannot be written to.
+///
+/// Fails if the directory is not writable.
 pub fn run(args: &ManArgs, command: Command) -> Result<(), CliError> {
     fs::create_dir_all(&args.directory)
         .and_then(|()| clap_mangen::generate_to(command, &args.directory))

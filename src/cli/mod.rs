@@ -47,13 +47,12 @@ use clap_complete::CompleteEnv;
 pub use self::failure::CliError;
 use crate::client::{ClientError, Cluster};
 
-/// The exit code of a command that checked something and found it wrong; with 1 and 2 it could not
-/// check.
+/// Exit code for a check that ran and failed. Codes 1 and 2 mean that the command could not run.
 const REFUTED: u8 = 3;
 const BOOTSTRAP: &str = "127.0.0.1:9092";
-/// For commands that ask a few questions.
+/// Default timeout of administrative commands.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// For commands that read or write records, which outlive a broker's restart.
+/// Default timeout of commands that read or write records, long enough to survive a broker restart.
 const LONG_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A Kafka-compatible event broker, and tools for any Kafka cluster
@@ -119,15 +118,16 @@ pub struct Bootstrap {
 }
 
 impl Bootstrap {
-    /// The cluster at these addresses.
+    /// Creates a client for the bootstrap addresses.
     ///
     /// # Errors
-    /// An address is malformed.
+    ///
+    /// Fails if an address is malformed.
     pub fn cluster(&self) -> Result<Cluster, ClientError> {
         self.with_timeout(TIMEOUT)
     }
 
-    /// The cluster, for a command that reads or writes records.
+    /// Creates a client with the longer default timeout, for commands that read or write records.
     fn patient_cluster(&self) -> Result<Cluster, ClientError> {
         self.with_timeout(LONG_TIMEOUT)
     }
@@ -141,7 +141,7 @@ impl Bootstrap {
     }
 }
 
-/// Runs the command that was typed.
+/// Parses the command line and runs the command.
 pub fn run() -> ExitCode {
     CompleteEnv::with_factory(CommandLine::command).var(completions::VARIABLE).complete();
     let result = match CommandLine::parse().command {
@@ -166,7 +166,7 @@ pub fn run() -> ExitCode {
         Command::Inspect(args) => inspect::run(&args),
     };
     match result {
-        // The reader of the output, such as `head`, has seen enough.
+        // A closed stdout, as with `| head`, is not a failure.
         Ok(()) | Err(CliError::OutputClosed) => ExitCode::SUCCESS,
         Err(CliError::Logged) => ExitCode::FAILURE,
         Err(CliError::Refuted) => ExitCode::from(REFUTED),
@@ -183,7 +183,7 @@ mod tests {
 
     use super::*;
 
-    /// Every command and option below `command`, as in `topics create --partitions`.
+    /// Collects every command and option under `command`, in the form `topics create --partitions`.
     fn interface(command: &clap::Command, path: &str, found: &mut BTreeSet<String>) {
         found.insert(path.to_owned());
         for option in command.get_arguments() {
@@ -199,7 +199,8 @@ mod tests {
         }
     }
 
-    /// Scripts use them: a release adds its new ones to the file, and no line is ever removed.
+    /// Scripts depend on the commands and options in `interface.txt`. Each release adds its new
+    /// ones, and no line is ever removed.
     #[test]
     fn no_command_or_option_disappears() {
         let mut found = BTreeSet::new();

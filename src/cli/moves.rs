@@ -1,4 +1,4 @@
-//! Carries out moves of replicas, for `topics reassign`, `topics alter` and `cluster drain`.
+//! Runs replica reassignments for `topics reassign`, `topics alter` and `cluster drain`.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +20,7 @@ use crate::load::bytes;
 
 const PAUSE: Duration = Duration::from_millis(200);
 const REPORT_EVERY: Duration = Duration::from_secs(5);
-/// How long a broker's metadata may trail the controller's.
+/// Time limit for a broker's metadata to catch up with the controller's.
 const METADATA_DELAY_MAX: Duration = Duration::from_secs(10);
 
 /// How moves are carried out.
@@ -45,7 +45,8 @@ fn rate(text: &str) -> Result<u64, String> {
     if rate == 0 { Err("expected more than 0 bytes".to_owned()) } else { Ok(rate) }
 }
 
-/// A goal that moves nothing yet, with all running brokers as its targets, unless they are cordoned.
+/// Returns a goal that requests no moves yet. Its targets are all running brokers that are not
+/// cordoned.
 pub(super) fn open_goal(cluster: &mut Cluster) -> Result<PlacementGoal, CliError> {
     let mut goal = PlacementGoal::default();
     for (node, broker) in nodes::registered(cluster)? {
@@ -60,7 +61,7 @@ pub(super) fn open_goal(cluster: &mut Cluster) -> Result<PlacementGoal, CliError
     Ok(goal)
 }
 
-/// The topics as they will be when the moves in progress have ended.
+/// Returns the topics with the replicas that they will have once the pending moves complete.
 pub(super) fn settled(
     cluster: &mut Cluster,
     mut topics: Vec<TopicInfo>,
@@ -98,12 +99,12 @@ pub(super) fn plan(
 }
 
 impl MoveOptions {
-    /// Whether the moves are complete when [`MoveOptions::carry_out`] returns.
+    /// Returns true if [`MoveOptions::carry_out`] waits for the moves to complete.
     pub(super) fn completes(self) -> bool {
         !self.dry_run && !self.no_wait
     }
 
-    /// Follows those moves of earlier commands that are still in progress and match the filter.
+    /// Waits for pending moves that earlier commands started and that match `filter`.
     pub(super) fn follow_earlier(
         self,
         cluster: &mut Cluster,
@@ -119,7 +120,8 @@ impl MoveOptions {
         unthrottle(cluster, moving.iter().map(|it| &it.partition.0))
     }
 
-    /// A topic has one list of throttled replicas, so its other moves are listed again.
+    /// Applies `--throttle` to the moves. A topic has a single list of throttled replicas, so the
+    /// topic's other pending moves are included again.
     pub(super) fn set_throttle(
         self,
         cluster: &mut Cluster,
@@ -140,7 +142,8 @@ impl MoveOptions {
         self.carry_out_after(cluster, moves, |_| Ok(()))
     }
 
-    /// The same with a first change, which is made only if the moves are allowed and are no dry run.
+    /// Like `carry_out`, but calls `first` before starting the moves. `first` is skipped in a dry
+    /// run and if the moves are rejected.
     pub(super) fn carry_out_after(
         self,
         cluster: &mut Cluster,
@@ -199,8 +202,11 @@ pub(super) fn unthrottle<'a>(
     Ok(())
 }
 
-/// Refuses moves that could not end, or would weaken what `acks=all` promises. Returns the topics that
-/// stall meanwhile, with their replicas: `min.insync.replicas` is capped by old and new ones together.
+/// Rejects moves that could never complete or would weaken the guarantee of `acks=all`.
+///
+/// Returns the topics that stall during the moves, with their current replica counts. A topic
+/// stalls if it has fewer replicas than `min.insync.replicas`, because old and new replicas
+/// together then cap that setting.
 fn check(
     cluster: &mut Cluster,
     moves: &[ReplicaMove],
@@ -236,7 +242,7 @@ pub(super) fn by_name(topics: Vec<TopicInfo>) -> BTreeMap<NamedPartition, Partit
     topics.into_iter().flat_map(named).collect()
 }
 
-/// Waits for the moves, and then lets new preferred replicas lead.
+/// Waits for the moves to complete, then elects the new preferred leaders.
 pub(super) fn follow(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(), CliError> {
     let (begun, mut meter) = (Instant::now(), CopyMeter::default());
     let ours: BTreeSet<&NamedPartition> = moves.iter().map(|it| &it.partition).collect();
@@ -275,7 +281,8 @@ pub(super) fn follow(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(),
     print(format!("moved {count} in {}\n", units::duration(begun.elapsed())))
 }
 
-/// A move that is no longer listed may also have been cancelled.
+/// Waits until the metadata shows the target replicas. This check is needed because a cancelled
+/// move also disappears from the list of pending moves.
 fn await_metadata(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(), CliError> {
     let patience = Patience::new(METADATA_DELAY_MAX);
     loop {
@@ -306,10 +313,10 @@ pub(super) fn table(moves: &[ReplicaMove], sizes: &[(u64, u64)]) -> String {
     table.render(0)
 }
 
-/// Estimates when moves end, from how fast the bytes left to copy shrink.
+/// Estimates the remaining time of moves from the rate at which the bytes left to copy decrease.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct CopyMeter {
-    /// The measurement with the most bytes left.
+    /// The baseline for the estimate: the time and value of the sample with the most bytes left.
     first: Option<(Instant, u64)>,
     left_bytes: u64,
     pub(super) time_left: Option<Duration>,

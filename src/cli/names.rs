@@ -1,4 +1,4 @@
-//! Topics and groups as they are named on the command line, and the completion of their names.
+//! Topic and group arguments, and shell completion of their names.
 
 use core::time::Duration;
 use std::ffi::OsStr;
@@ -11,7 +11,7 @@ use super::CliError;
 use crate::client::{Cluster, TopicInfo, groups, transactions};
 use crate::config;
 
-/// The longest time that a completion may take.
+/// Timeout for broker requests made during shell completion.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(1);
 const BOOTSTRAP: [&str; 4] = ["--bootstrap", "--bootstrap-server", "--brokers", "-b"];
 
@@ -51,11 +51,12 @@ impl TopicsArg {
         self.names.iter().chain(&self.options)
     }
 
-    /// The topics that are meant, each once, in the order in which they were named. `find` looks up
-    /// one that was named in full.
+    /// Resolves names and patterns to topics, in command-line order and without duplicates. `find`
+    /// looks up a literal name.
     ///
     /// # Errors
-    /// A topic does not exist, or a pattern matches none.
+    ///
+    /// Fails if a topic does not exist or a pattern matches no topic.
     pub(super) fn resolve(
         &self,
         cluster: &mut Cluster,
@@ -117,8 +118,11 @@ pub(super) struct GroupsArg {
 }
 
 impl GroupsArg {
+    /// Returns the group names from the command line.
+    ///
     /// # Errors
-    /// None is named.
+    ///
+    /// Fails if no group is named.
     pub(super) fn names(&self) -> Result<Vec<String>, CliError> {
         let names: Vec<String> = self.names.iter().chain(&self.options).cloned().collect();
         if names.is_empty() {
@@ -129,8 +133,8 @@ impl GroupsArg {
     }
 }
 
-/// What a name stands for if it is a pattern: a regular expression from `^` on, or one with `*` and `?`
-/// as in shells. Neither can be part of a topic's name.
+/// Compiles `name` if it is a pattern: a regular expression that starts with `^`, or a glob with
+/// `*` or `?`. Topic names cannot contain these characters.
 fn pattern(name: &str) -> Result<Option<Regex>, CliError> {
     let expression = match name {
         _ if name.starts_with('^') => name.to_owned(),
@@ -144,13 +148,13 @@ fn pattern(name: &str) -> Result<Option<Regex>, CliError> {
     Regex::new(&expression).map(Some).map_err(failed)
 }
 
-/// Names the closest of the groups that exist, where one is close enough to be meant.
+/// Returns the existing group with the most similar name, if `name` could be a typo for it.
 pub(super) fn nearest_group(cluster: &mut Cluster, name: &str) -> Option<String> {
     let groups = groups::list(cluster).ok()?;
     config::nearest(name, groups.iter().map(|group| group.id.as_str())).map(str::to_owned)
 }
 
-/// The brokers that the unfinished command line names.
+/// Creates a client for the bootstrap addresses on the command line being completed.
 fn cluster() -> Option<Cluster> {
     let arguments: Vec<String> = std::env::args().collect();
     let named = arguments.iter().enumerate().find_map(|(at, argument)| {
@@ -170,24 +174,24 @@ fn matching(current: &OsStr, names: impl Iterator<Item = String>) -> Vec<Complet
     names.filter(|name| name.starts_with(&*current)).map(CompletionCandidate::new).collect()
 }
 
-/// The names of topics that begin like this; none where no broker answers.
+/// Completes topic names. Returns no candidates if no broker responds.
 pub(super) fn complete_topic(current: &OsStr) -> Vec<CompletionCandidate> {
     let topics = cluster().and_then(|mut cluster| cluster.topics().ok()).unwrap_or_default();
     matching(current, topics.into_iter().map(|topic| topic.name))
 }
 
-/// The names of topic settings that begin like this, each with its `=`.
+/// Completes the names of topic settings, each followed by `=`.
 pub(super) fn complete_topic_setting(current: &OsStr) -> Vec<CompletionCandidate> {
     matching(current, config::topic_settings().map(|setting| format!("{}=", setting.name)))
 }
 
-/// The names of groups that begin like this; none where no broker answers.
+/// Completes group names. Returns no candidates if no broker responds.
 pub(super) fn complete_group(current: &OsStr) -> Vec<CompletionCandidate> {
     let groups = cluster().and_then(|mut cluster| groups::list(&mut cluster).ok());
     matching(current, groups.unwrap_or_default().into_iter().map(|group| group.id))
 }
 
-/// The transactional ids that begin like this; none where no broker answers.
+/// Completes transactional ids. Returns no candidates if no broker responds.
 pub(super) fn complete_transactional_id(current: &OsStr) -> Vec<CompletionCandidate> {
     let all = cluster().and_then(|mut cluster| transactions::list(&mut cluster, &[], &[]).ok());
     matching(current, all.unwrap_or_default().into_iter().map(|info| info.id))

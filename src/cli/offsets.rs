@@ -76,10 +76,11 @@ Examples:
     },
 }
 
-/// Runs the command.
+/// Runs the subcommand.
 ///
 /// # Errors
-/// The broker refuses, or does not answer.
+///
+/// Fails if the broker rejects a request or does not respond.
 pub fn run(args: &OffsetsArgs) -> Result<(), CliError> {
     match &args.action {
         Action::List { topics, at, isolation, json, bootstrap } => {

@@ -1,4 +1,4 @@
-//! What commands print.
+//! Output helpers shared by the commands.
 
 use std::io::{self, IsTerminal as _, Write as _};
 
@@ -12,7 +12,7 @@ pub(super) fn print(text: impl AsRef<[u8]>) -> Result<(), CliError> {
     written.map_err(|error| CliError::output(&error))
 }
 
-/// Prints JSON on a line.
+/// Prints JSON as one line.
 pub(super) fn print_json(json: &Json) -> Result<(), CliError> {
     let mut line = Vec::new();
     json.write(&mut line);
@@ -20,8 +20,8 @@ pub(super) fn print_json(json: &Json) -> Result<(), CliError> {
     print(line)
 }
 
-/// Prints objects alike as a table for people, or as JSON. When there are none, people are told so
-/// by `none`.
+/// Prints uniform objects as a table, or as JSON. Instead of an empty table, prints the message
+/// `none` to stderr.
 pub(super) fn print_rows(rows: Vec<Json>, json: bool, none: &str) -> Result<(), CliError> {
     if json {
         return print_json(&Json::List(rows));
@@ -33,7 +33,7 @@ pub(super) fn print_rows(rows: Vec<Json>, json: bool, none: &str) -> Result<(), 
     print(Json::List(rows).table().expect("rows with the same fields"))
 }
 
-/// Tells people how far long work is, on one line that changes; silent where nobody looks.
+/// A one-line progress indicator on stderr. Prints nothing unless stderr is a terminal.
 #[derive(Debug)]
 pub(super) struct Progress {
     shown: bool,
@@ -45,7 +45,7 @@ impl Progress {
         Self { shown: false, is_terminal: io::stderr().is_terminal() }
     }
 
-    /// `done` of `all` pieces of work are done.
+    /// Shows the label `what`, followed by `done/all`.
     pub(super) fn show(&mut self, what: &str, done: usize, all: usize) {
         if self.is_terminal && all > 1 {
             self.shown = true;

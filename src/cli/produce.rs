@@ -19,7 +19,7 @@ mod input;
 mod returns;
 mod transaction;
 
-/// More than a broker could take.
+/// Upper limit on a buffered input record, far above any size that a broker accepts.
 const RECORD_BYTES_MAX: usize = 1 << 30;
 
 /// Write records to a topic, from standard input or a file
@@ -78,7 +78,8 @@ pub struct ProduceArgs {
 }
 
 impl ProduceArgs {
-    /// What ends a record, in a text whose lines end in `\n`.
+    /// Returns the record separator. With `--read-as text`, `\r\n` in it becomes `\n`, as in the
+    /// input.
     fn separator(&self) -> Vec<u8> {
         let Separator(separator) = &self.separator;
         if self.read_as != Some(ReadAs::Text) {
@@ -110,15 +111,16 @@ impl From<AcksArg> for Acks {
     }
 }
 
-/// The names of codecs, for completions.
+/// Returns the codec names for shell completion.
 pub(super) fn codecs() -> Vec<CompletionCandidate> {
     ["none", "gzip", "snappy", "lz4", "zstd"].map(CompletionCandidate::new).into()
 }
 
-/// A codec by its name.
+/// Parses a codec name.
 ///
 /// # Errors
-/// There is none of that name.
+///
+/// Fails if the name is unknown.
 pub(super) fn codec(name: &str) -> Result<Codec, String> {
     Codec::from_name(name).ok_or_else(|| "one of none, gzip, snappy, lz4, zstd".to_owned())
 }
@@ -126,7 +128,8 @@ pub(super) fn codec(name: &str) -> Result<Codec, String> {
 /// Splits `key=value`.
 ///
 /// # Errors
-/// There is no `=`, or nothing in front of it.
+///
+/// Fails if the `=` is missing or the key is empty.
 pub(super) fn key_and_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
@@ -134,15 +137,16 @@ pub(super) fn key_and_value(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// Produces the input until it ends.
+/// Produces all records of the input.
 ///
 /// # Errors
-/// The input cannot be read, or the broker does not accept it.
+///
+/// Fails if the input cannot be read or the broker rejects a record.
 pub fn run(args: &ProduceArgs) -> Result<(), CliError> {
     let start = Instant::now();
     let mut input = Input::open(args.file.as_deref(), args.read_as, &args.separator.0)?;
     if args.file.is_some() {
-        // What cannot be read creates no topic.
+        // Check the file first, so that unreadable input does not create the topic.
         input.begin()?;
     }
     let cluster = args.bootstrap.patient_cluster()?;
@@ -173,7 +177,7 @@ pub fn run(args: &ProduceArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Adds how many records were acknowledged, so that the rest can be produced again.
+/// Adds the number of acknowledged records to the error, so that the user can resend the rest.
 fn failed(error: &CliError, sent: Sent) -> CliError {
     let Sent { records, bytes } = sent;
     let (records, bytes) = (units::count(records, "record"), units::count(bytes, "byte"));
@@ -217,7 +221,7 @@ fn produce(
     let signals = args.transaction.options().map(|_| Signals::register()).transpose()?;
     loop {
         let piece = input.next()?;
-        // Ctrl-C also ends the program that writes the input, which must not lead to a commit.
+        // Ctrl-C also ends the process that feeds stdin, and that EOF must not cause a commit.
         if signals.as_ref().is_some_and(Signals::asked_to_end) {
             return Err(CliError::Message("interrupted".to_owned()));
         }
@@ -241,7 +245,7 @@ fn produce(
     Ok(producer.finish()?)
 }
 
-/// The key of a record, if there are keys, and its value; otherwise what is missing.
+/// Splits a record into its optional key and its value. The error names the part that is missing.
 fn key_of<'a>(
     args: &'a ProduceArgs,
     record: &'a [u8],
@@ -262,14 +266,14 @@ fn key_of<'a>(
     Ok((None, record))
 }
 
-/// Cuts a stream of bytes into records.
+/// Splits a byte stream into records.
 #[derive(Debug)]
 struct Splitter<'s> {
     separator: &'s [u8],
     bytes: Vec<u8>,
-    /// Where the next record begins.
+    /// Position in `bytes` of the next record.
     start: usize,
-    /// No separator begins between the start and here.
+    /// Position where the search resumes. No separator starts between `start` and here.
     searched: usize,
 }
 
@@ -297,7 +301,7 @@ impl<'s> Splitter<'s> {
         Some(&self.bytes[record])
     }
 
-    /// What follows the last separator.
+    /// Returns the bytes after the last separator.
     fn rest(&self) -> &[u8] {
         &self.bytes[self.start..]
     }

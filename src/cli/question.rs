@@ -1,4 +1,4 @@
-//! Questions before something is destroyed, for people at a terminal.
+//! Asks for confirmation before destructive operations.
 
 use std::io::{self, IsTerminal as _};
 
@@ -15,13 +15,14 @@ pub(super) struct Consent {
 }
 
 impl Consent {
-    /// For commands whose `--execute` is the answer.
+    /// Skips the prompt, for commands where `--execute` is the confirmation.
     pub(super) const GIVEN: Self = Self { yes: true };
 
-    /// Asks whether to go on; in a script the answer is yes.
+    /// Asks the user to confirm. Without a terminal, or with `--yes`, proceeds without asking.
     ///
     /// # Errors
-    /// The answer is no.
+    ///
+    /// Fails if the user declines.
     pub(super) fn ask(self, what: &str) -> Result<(), CliError> {
         if self.yes || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
             return Ok(());

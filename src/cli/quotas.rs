@@ -126,10 +126,11 @@ fn quota(text: &str) -> Result<(String, f64), String> {
     Ok((name.to_owned(), value))
 }
 
-/// Runs the command.
+/// Runs the subcommand.
 ///
 /// # Errors
-/// The broker refuses, or does not answer.
+///
+/// Fails if the broker rejects a request or does not respond.
 pub fn run(args: &QuotasArgs) -> Result<(), CliError> {
     match &args.action {
         Action::List { whose, json, bootstrap } => {

@@ -1,4 +1,4 @@
-//! Views that are shown again and again until the user ends them.
+//! Views that refresh periodically until the user quits.
 
 use std::io::{self, IsTerminal as _};
 use std::thread;
@@ -13,7 +13,7 @@ use super::signals::Signals;
 pub(super) struct Refresher {
     signals: Signals,
     keys: Option<Keys>,
-    /// Whether the output is a terminal.
+    /// True if stdout is a terminal.
     pub(super) is_screen: bool,
 }
 
@@ -23,7 +23,7 @@ impl Refresher {
         Ok(Self { signals, keys: if is_screen { Keys::listen() } else { None }, is_screen })
     }
 
-    /// Waits until the next refresh; whether there should be none.
+    /// Waits until the next refresh is due. Returns true if the user quit with `q` or a signal.
     pub(super) fn is_over(&self, interval: Duration) -> bool {
         let until = Instant::now() + interval;
         loop {
@@ -34,13 +34,13 @@ impl Refresher {
             match &self.keys {
                 Some(keys) if matches!(keys.wait(left), Some(b'q' | b'Q')) => return true,
                 Some(_) => {}
-                // A signal does not end this sleep.
+                // Sleep in short steps, because a signal does not interrupt the sleep.
                 None => thread::sleep(left.min(Duration::from_millis(100))),
             }
         }
     }
 
-    /// Prints a view, on a terminal over the last one.
+    /// Prints a view. On a terminal, it overwrites the previous view.
     pub(super) fn show(&self, view: &str) -> Result<(), CliError> {
         match self.is_screen {
             false => print(format!("{view}\n")),

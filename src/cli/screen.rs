@@ -1,8 +1,8 @@
-//! Text that is drawn over itself on a terminal.
+//! Helpers for redrawing text in place on a terminal.
 
 use std::os::fd::AsFd;
 
-/// Moves to the upper left corner.
+/// Escape sequence that moves the cursor to the top left corner.
 pub(super) const HOME: &str = "\x1b[H";
 const CLEAR_LINE: &str = "\x1b[K";
 const CLEAR_BELOW: &str = "\x1b[J";
@@ -23,8 +23,8 @@ impl Size {
         })
     }
 
-    /// The text as far as it fits, one line less than there are: a line that wraps would scroll what is
-    /// to be drawn over. Also says how many lines it has.
+    /// Crops the text to the terminal's width and to one row less than its height, because wrapping
+    /// or scrolling would break the next redraw. Returns the text and its line count.
     pub(super) fn fit(self, text: &str) -> (String, usize) {
         let lines: Vec<&str> = text.lines().take(self.rows.saturating_sub(1)).collect();
         let cut =
@@ -33,7 +33,7 @@ impl Size {
     }
 }
 
-/// Moves up to the first of the lines that were drawn last.
+/// Returns the escape sequence that moves the cursor up by `lines`, to the start of the line.
 pub(super) fn up(lines: usize) -> String {
     if lines == 0 { String::new() } else { format!("\x1b[{lines}A\r") }
 }

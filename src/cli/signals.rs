@@ -1,4 +1,4 @@
-//! Ctrl-C and SIGTERM, for commands that have something to bring to an end first.
+//! Handles Ctrl-C and SIGTERM for commands that must clean up before they exit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,13 +8,14 @@ use signal_hook::flag;
 
 use crate::cli::CliError;
 
-/// What shells report of a process that Ctrl-C ended.
+/// The exit code that shells report for a process killed by SIGINT.
 const EXIT: i32 = 130;
 
-/// The first signal asks for an orderly end, the second ends at once.
+/// The first signal requests a graceful stop, and the second exits immediately.
 pub(super) struct Signals {
     asked: Arc<AtomicBool>,
-    /// Nothing would be lost by an end at once, and an orderly one could take long.
+    /// While set, even the first signal exits immediately. Used when that loses nothing and a
+    /// graceful stop could take long.
     at_once: Arc<AtomicBool>,
 }
 
@@ -22,7 +23,7 @@ impl Signals {
     pub(super) fn register() -> Result<Self, CliError> {
         let signals = Self { asked: Arc::default(), at_once: Arc::default() };
         for signal in [SIGINT, SIGTERM] {
-            // They act in this order: the first signal finds that nobody has asked yet.
+            // Handlers run in registration order, so the first signal still sees `asked` unset.
             let registered = [&signals.asked, &signals.at_once]
                 .into_iter()
                 .try_for_each(|when| {

@@ -11,7 +11,8 @@ use crate::metrics::Times;
 use crate::runtime::SlowStatus;
 use crate::types::Timestamp;
 
-/// Time that a client asked to wait is not the broker's.
+/// The stage in which a request waits because the client asked for it. It is excluded from the
+/// totals.
 const WAIT: &str = "wait";
 
 /// Show the slowest requests of the last minutes, and what they waited for
@@ -47,10 +48,11 @@ pub struct SlowlogArgs {
     admin: AdminPort,
 }
 
-/// Prints them, the slowest first.
+/// Prints the broker's slow requests, slowest first.
 ///
 /// # Errors
-/// The broker does not answer.
+///
+/// Fails if the broker does not respond.
 pub fn run(args: &SlowlogArgs) -> Result<(), CliError> {
     let mut slow = args.admin.status()?.slow;
     slow.retain(|slow| args.api.as_ref().is_none_or(|api| slow.api.eq_ignore_ascii_case(api)));
@@ -65,12 +67,13 @@ fn stages(slow: &SlowStatus) -> impl Iterator<Item = (&'static str, u64)> {
     stages.filter(|(stage, _)| *stage != WAIT)
 }
 
-/// What the broker took.
+/// Returns the request's duration without the time that the client asked to wait.
 pub(super) fn own_nanos(slow: &SlowStatus) -> u64 {
     stages(slow).map(|(_, nanos)| nanos).sum()
 }
 
-/// As an object; people see the stages that took a part worth naming.
+/// Builds the row of one request. JSON lists every stage, while text shows only the significant
+/// ones.
 fn row(slow: &SlowStatus, json: bool) -> Json {
     let of_stage = |(stage, nanos): (&str, u64)| (format!("{stage}_seconds"), Json::Nanos(nanos));
     let mut row = vec![
@@ -95,7 +98,7 @@ fn row(slow: &SlowStatus, json: bool) -> Json {
     Json::Object(row)
 }
 
-/// The stages that took at least a tenth, the longest first.
+/// Describes the stages that took more than a tenth of the time, longest first.
 pub(super) fn places(slow: &SlowStatus) -> String {
     let least = own_nanos(slow) / 10;
     let mut long: Vec<_> = stages(slow).filter(|(_, nanos)| *nanos > least).collect();

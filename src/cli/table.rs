@@ -1,18 +1,18 @@
-//! Tables for people to read: columns as wide as what stands in them.
+//! Plain-text tables whose columns are sized to their contents.
 
 use core::fmt::Write as _;
 
-/// No column is wider.
+/// Maximum column width, in characters.
 const WIDTH_MAX: usize = 60;
 
-/// Rows under a headline; numbers stand at the right of their column.
+/// A heading row followed by data rows. Numeric columns are right-aligned.
 #[derive(Debug)]
 pub(super) struct Table {
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
-    /// A table with these columns.
+    /// Creates a table with these column headings.
     pub(super) fn new(columns: &[&str]) -> Self {
         Self { rows: vec![columns.iter().map(|&name| name.to_owned()).collect()] }
     }
@@ -22,16 +22,16 @@ impl Table {
         self.rows.push(cells);
     }
 
-    /// Whether there is nothing but the headline.
+    /// Returns true if the table has no data rows.
     pub(super) fn is_empty(&self) -> bool {
         self.rows.len() == 1
     }
 
-    /// The lines, each indented by so many spaces.
+    /// Renders the table with each line indented by `indent` spaces.
     pub(super) fn render(&self, indent: usize) -> String {
         let columns = self.rows[0].len();
         let cells = |column: usize| self.rows.iter().filter_map(move |row| row.get(column));
-        // A long cell moves what is behind it, not the whole column.
+        // An overlong cell shifts only the rest of its row, and does not widen the column.
         let width = |cell: &String| Some(cell.chars().count()).filter(|width| *width <= WIDTH_MAX);
         let widths: Vec<usize> =
             (0..columns).map(|column| cells(column).filter_map(width).max().unwrap_or(0)).collect();
@@ -59,7 +59,7 @@ impl Table {
     }
 }
 
-/// Whether a cell is a number, with a unit behind it perhaps.
+/// Returns true if the cell is a number, optionally followed by a unit.
 fn is_number(cell: &str) -> bool {
     let (number, unit) = cell.split_once(' ').unwrap_or((cell, ""));
     let begins = number.trim_start_matches('-').starts_with(|first: char| first.is_ascii_digit());

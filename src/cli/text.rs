@@ -1,15 +1,13 @@
-//! Text files as people's programs save them: with a byte order mark, in UTF-16, with the line ends of
-//! Windows.
+//! Decodes text files that may have a byte order mark, UTF-16 encoding or Windows line endings.
 
 use std::fs;
 use std::path::Path;
 
 use super::CliError;
 
-/// Enough bytes to tell UTF-16 without a mark from other data.
+/// Minimum input length for detecting UTF-16 without a byte order mark.
 const UNMARKED_BYTES_MIN: usize = 8;
 
-/// How characters are written as bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Encoding {
     Utf8,
@@ -17,17 +15,17 @@ pub(super) enum Encoding {
     Utf16Be,
 }
 
-/// What the first bytes of a text say about it.
+/// The encoding detected from the first bytes of a text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Signs {
     pub(super) encoding: Encoding,
-    /// The bytes of the byte order mark.
+    /// Length of the byte order mark, or 0 if there is none.
     pub(super) mark_bytes: usize,
 }
 
 impl Signs {
-    /// Looks at the first bytes of a text. Binary data may begin like a mark, so UTF-16 also has to have
-    /// the zeros of ASCII characters, or to be valid as a whole.
+    /// Detects the encoding. Binary data may start like a byte order mark, so the rest must also
+    /// contain zero bytes, as ASCII in UTF-16 does, or be valid UTF-16.
     pub(super) fn of(start: &[u8]) -> Self {
         let (encoding, mark_bytes) = match start {
             [0xef, 0xbb, 0xbf, ..] => (Encoding::Utf8, 3),
@@ -40,7 +38,7 @@ impl Signs {
         Self { encoding, mark_bytes }
     }
 
-    /// Whether more bytes could say something else.
+    /// Returns true if `start` is too short to detect the encoding.
     pub(super) fn may_follow(start: &[u8]) -> bool {
         matches!(start, [] | [0xef] | [0xef, 0xbb] | [0xff | 0xfe] | [0xff, 0xfe] | [0xfe, 0xff])
     }
@@ -50,7 +48,8 @@ fn is_utf16(bytes: &[u8], encoding: Encoding) -> bool {
     bytes.contains(&0) || (bytes.len().is_multiple_of(2) && utf16(bytes, encoding).is_some())
 }
 
-/// Whether every second byte from `at` on is zero, and all others are characters of ASCII.
+/// Returns true if the bytes look like ASCII in UTF-16: in each pair, the byte at index `at` is
+/// zero and the other is a text character.
 fn has_zeros_at(bytes: &[u8], at: usize) -> bool {
     let is_ascii = |byte: u8| matches!(byte, b'\t' | b'\n' | b'\r' | b' '..=b'~');
     let (pairs, _) = bytes[..bytes.len().min(256)].as_chunks::<2>();
@@ -58,7 +57,8 @@ fn has_zeros_at(bytes: &[u8], at: usize) -> bool {
         && pairs.iter().all(|pair| pair[at] == 0 && is_ascii(pair[1 - at]))
 }
 
-/// The characters of whole code units; none where they are not UTF-16, or have a zero as no text does.
+/// Decodes whole UTF-16 code units. Returns `None` if they are invalid or contain NUL, which text
+/// never does.
 fn utf16(bytes: &[u8], encoding: Encoding) -> Option<String> {
     let (pairs, _) = bytes.as_chunks::<2>();
     let unit = |pair: &[u8; 2]| match encoding {
@@ -69,13 +69,13 @@ fn utf16(bytes: &[u8], encoding: Encoding) -> Option<String> {
     text.ok().filter(|text| !text.contains('\0'))
 }
 
-/// Turns a text that arrives in pieces into UTF-8 with `\n` at the end of each line.
+/// Incrementally converts text to UTF-8 with `\n` line endings.
 #[derive(Debug)]
 pub(super) struct Decoder {
     encoding: Encoding,
-    /// The bytes of a character that has not arrived as a whole.
+    /// Buffered bytes of an incomplete character.
     part: Vec<u8>,
-    /// A carriage return whose next character has not arrived.
+    /// True if the last character was a `\r` that may start a `\r\n`.
     has_return: bool,
 }
 
@@ -84,8 +84,8 @@ impl Decoder {
         Self { encoding, part: Vec::new(), has_return: false }
     }
 
-    /// The text of a piece, as far as it is complete; none where it is not in this encoding. UTF-8 is
-    /// not checked.
+    /// Decodes the complete characters of a piece. Returns `None` on invalid UTF-16. UTF-8 is not
+    /// validated.
     pub(super) fn push(&mut self, piece: &[u8]) -> Option<Vec<u8>> {
         if self.encoding == Encoding::Utf8 {
             return Some(self.unify_lines(piece));
@@ -93,7 +93,7 @@ impl Decoder {
         self.part.extend_from_slice(piece);
         let mut whole = self.part.len() / 2 * 2;
         let high = whole.checked_sub(if self.encoding == Encoding::Utf16Be { 2 } else { 1 });
-        // The first half of a character beyond U+FFFF waits for the second.
+        // Hold back a trailing high surrogate until its low surrogate arrives.
         if high.is_some_and(|at| matches!(self.part[at], 0xd8..=0xdb)) {
             whole -= 2;
         }
@@ -102,7 +102,7 @@ impl Decoder {
         Some(self.unify_lines(text.as_bytes()))
     }
 
-    /// What is left at the end of the text; none where half a character is.
+    /// Returns the pending `\r`, if any. Returns `None` if the text ends within a character.
     pub(super) fn finish(self) -> Option<&'static [u8]> {
         self.part.is_empty().then_some(if self.has_return { b"\r" } else { b"" })
     }
@@ -122,16 +122,17 @@ impl Decoder {
     }
 }
 
-/// The text of a file, without its mark.
+/// Reads and decodes a text file, without its byte order mark.
 ///
 /// # Errors
-/// The file cannot be read, is empty, or is not text in UTF-8 or UTF-16.
+///
+/// Fails if the file cannot be read, is empty, or is not UTF-8 or UTF-16 text.
 pub(super) fn read_file(path: &Path) -> Result<String, CliError> {
     let bytes = fs::read(path).map_err(|error| CliError::io(path.display(), &error))?;
     decode(&bytes).map_err(|problem| CliError::Message(format!("{} {problem}", path.display())))
 }
 
-/// The text of a whole file, or what is wrong with it.
+/// Decodes a whole file. The error describes the problem.
 fn decode(bytes: &[u8]) -> Result<String, String> {
     let signs = Signs::of(bytes);
     let mut decoder = Decoder::new(signs.encoding);

@@ -1,4 +1,4 @@
-//! Points in time as people write them (RFC 3339).
+//! Parses and formats RFC 3339 timestamps.
 
 use core::fmt::Write as _;
 
@@ -8,7 +8,8 @@ use crate::types::Timestamp;
 
 const DAY_SECONDS: i64 = 86_400;
 
-/// Reads `2026-01-31T12:00:00Z`, with a fraction or an offset such as `+02:00`, or a date alone.
+/// Parses a time such as `2026-01-31T12:00:00Z`, optionally with fractional seconds or an offset
+/// such as `+02:00`. A date alone means midnight UTC.
 pub(super) fn parse(text: &str) -> Option<Timestamp> {
     let (date, time) = match text.split_once(['T', 't', ' ']) {
         Some((date, time)) => (date, Some(time)),
@@ -27,13 +28,14 @@ pub(super) fn parse(text: &str) -> Option<Timestamp> {
     Some(Timestamp::new(days_since_epoch(year, month, day) * DAY_SECONDS * 1000 + millis))
 }
 
-/// Digits only, and so many of them.
+/// Parses a number of exactly `len` digits.
 fn number(text: &str, len: usize) -> Option<i64> {
     let digits = text.len() == len && text.bytes().all(|byte| byte.is_ascii_digit());
     if digits { text.parse().ok() } else { None }
 }
 
-/// The milliseconds since midnight UTC, which an offset may bring below zero.
+/// Parses a time and zone into milliseconds since midnight UTC. The zone's offset can make the
+/// result negative.
 fn time_of_day(text: &str) -> Option<i64> {
     let zone_at = text.find(['Z', 'z', '+', '-'])?;
     let (clock, zone) = text.split_at(zone_at);
@@ -41,7 +43,7 @@ fn time_of_day(text: &str) -> Option<i64> {
     let mut parts = clock.split(':');
     let mut part = || number(parts.next()?, 2);
     let (hour, minute, second) = (part()?, part()?, part()?);
-    // A leap second counts as the first of the next minute.
+    // A leap second counts as the first second of the next minute.
     if parts.next().is_some() || hour > 23 || minute > 59 || second > 60 {
         return None;
     }
@@ -74,7 +76,8 @@ fn days_of(year: i64, month: i64) -> i64 {
     }
 }
 
-/// Counts years from March, so that the leap day comes last.
+/// Converts a date to days since 1970-01-01. Years are counted from March, so that the leap day
+/// comes last.
 fn days_since_epoch(year: i64, month: i64, day: i64) -> i64 {
     let year = if month <= 2 { year - 1 } else { year };
     let era = year.div_euclid(400);
@@ -84,7 +87,7 @@ fn days_since_epoch(year: i64, month: i64, day: i64) -> i64 {
     era * 146_097 + day_of_era - 719_468
 }
 
-/// Writes a time in UTC with milliseconds; `-` for none.
+/// Formats a time in UTC with milliseconds, or as `-` for `Timestamp::NONE`.
 pub(super) fn format(timestamp: Timestamp) -> String {
     let millis = timestamp.get();
     if timestamp == Timestamp::NONE {

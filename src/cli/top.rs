@@ -44,10 +44,11 @@ fn seconds(text: &str) -> Result<f64, String> {
     seconds.ok_or_else(|| "a number of seconds from 0.1 to 3600".to_owned())
 }
 
-/// Refreshes until it is stopped.
+/// Refreshes the view until the user quits or `--count` is reached.
 ///
 /// # Errors
-/// The broker does not answer.
+///
+/// Fails if the broker does not respond.
 pub fn run(args: &TopArgs) -> Result<(), CliError> {
     let (refresher, interval) = (Refresher::new()?, Duration::from_secs_f64(args.interval));
     let (ports, mut left) = (args.admin.each(), args.count.unwrap_or(u64::MAX));
@@ -67,7 +68,7 @@ pub fn run(args: &TopArgs) -> Result<(), CliError> {
                 }
                 before = Some(now);
             }
-            // A broker that restarts comes back, and a person can end the wait.
+            // On a terminal, keep waiting: the broker may be restarting, and the user can quit.
             Err(error) if refresher.is_screen => {
                 refresher.show(&format!("{error}\n\nwaiting for the broker; q quits\n"))?;
                 before = None;
@@ -78,7 +79,7 @@ pub fn run(args: &TopArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Whether both are of the same run of the broker: its counters start anew with it.
+/// Returns false if the broker restarted between the two snapshots, which resets its counters.
 fn is_later(before: &Status, now: &Status) -> bool {
     let received =
         |status: &Status| status.cores.iter().map(|core| core.received_bytes).sum::<u64>();
@@ -149,7 +150,7 @@ fn cores(before: &[CoreStatus], now: &[CoreStatus], seconds: f64) -> String {
     table.render(0)
 }
 
-/// Rates and latencies by API, the busiest first, and of commits.
+/// Renders the rate and latencies of each API, busiest first, and then a row for disk commits.
 fn apis(before: &Status, now: &Status, seconds: f64) -> String {
     let earlier = |api: &ApiStatus| {
         let known = before.apis.iter().find(|before| before.api == api.api);

@@ -136,10 +136,11 @@ Examples:
     },
 }
 
-/// Runs the command.
+/// Runs the subcommand.
 ///
 /// # Errors
-/// The broker refuses, or does not answer.
+///
+/// Fails if the broker rejects a request or does not respond.
 pub fn run(args: &TopicsArgs) -> Result<(), CliError> {
     match &args.action {
         Action::Create {
@@ -171,7 +172,7 @@ pub fn run(args: &TopicsArgs) -> Result<(), CliError> {
         Action::Trim(args) => trim::run(args),
         Action::Delete { topics, internal, if_exists, consent, bootstrap } => {
             let mut cluster = bootstrap.cluster()?;
-            // A wrong name ends the command before the first topic is deleted.
+            // Check all names first, so that a wrong name fails before any topic is deleted.
             let mut existing = Vec::new();
             for name in topics.names() {
                 match cluster.topic(name, false) {
@@ -179,7 +180,7 @@ pub fn run(args: &TopicsArgs) -> Result<(), CliError> {
                         print(format!("there is no topic {name}\n"))?;
                         continue;
                     }
-                    // Without a leader the topic cannot be described, and yet be deleted.
+                    // Skip the lookup, which fails for a leaderless topic that is deletable.
                     _ if *internal => {}
                     found => spare_internal(&found.map_err(|error| with_remedy(name, error))?)?,
                 }
@@ -210,7 +211,7 @@ fn create(cluster: &mut Cluster, new: &NewTopic<'_>, if_not_exists: bool) -> Res
             print(format!("topic {name} exists already\n"))
         }
         Err(error) if error.code() == Some(ErrorCode::InvalidReplicationFactor) => {
-            // The broker's own words name no numbers.
+            // The broker's error message does not give the numbers.
             let replicas = new.replication_factor.map_or_else(
                 || "default.replication.factor replicas".to_owned(),
                 |count| units::count(count.unsigned_abs().into(), "replica"),
@@ -236,7 +237,7 @@ fn create(cluster: &mut Cluster, new: &NewTopic<'_>, if_not_exists: bool) -> Res
     }
 }
 
-/// Refuses internal topics, which brokers delete like any other.
+/// Fails for an internal topic, which brokers would delete like any other.
 fn spare_internal(topic: &TopicInfo) -> Result<(), CliError> {
     if !topic.is_internal {
         return Ok(());
@@ -259,7 +260,7 @@ pub(super) fn check_partitions(topic: &str, count: usize, named: &[i32]) -> Resu
     Err(CliError::Message(format!("{topic} has no partition {index}, only 0 to {last}")))
 }
 
-/// Adds what to do, where that is known.
+/// Appends a suggested remedy to the errors that have one.
 fn with_remedy(topic: &str, error: ClientError) -> CliError {
     let remedy = match error.code() {
         Some(ErrorCode::TopicAlreadyExists) => {
@@ -306,7 +307,7 @@ fn list(topics: &[TopicInfo], json: bool) -> Result<(), CliError> {
     print(table.render(0))
 }
 
-/// The offsets of partitions; none for those without a leader.
+/// Start and end offsets by partition. Partitions without a leader are omitted.
 #[derive(Debug)]
 struct Extent {
     starts: BTreeMap<i32, Offset>,
@@ -350,7 +351,7 @@ fn describe(cluster: &mut Cluster, wanted: &TopicsArg, json: bool) -> Result<(),
 fn describe_one(cluster: &mut Cluster, topic: &TopicInfo, json: bool) -> Result<(), CliError> {
     let resource = Resource::Topic(topic.name.clone());
     let settings = match configs::describe(cluster, &resource) {
-        // Old brokers cannot describe settings; the rest is worth showing.
+        // Old brokers cannot describe settings, so show the topic without them.
         Err(ClientError::Unsupported { .. }) => Vec::new(),
         other => other?,
     };

@@ -130,10 +130,11 @@ struct AbortArgs {
     bootstrap: Bootstrap,
 }
 
-/// Runs the command.
+/// Runs the subcommand.
 ///
 /// # Errors
-/// The broker refuses, or does not answer.
+///
+/// Fails if the broker rejects a request or does not respond.
 pub fn run(args: &TransactionsArgs) -> Result<(), CliError> {
     match &args.action {
         TransactionsAction::List(args) if args.hanging => show_hanging(args),
@@ -193,7 +194,7 @@ fn show_all(args: &ListTransactionsArgs) -> Result<(), CliError> {
     if let Some(name) = &args.topic {
         cluster.topic(name, false)?;
         all.retain(|info| info.partitions.iter().any(|(topic, _)| topic == name));
-        // No coordinator lists a hanging transaction, or knows since when it is open.
+        // Coordinators do not know hanging transactions or their age, so query the partitions.
         if states.is_empty() || states.contains(&"Ongoing") {
             match hanging_in(&mut nodes::impatient(&cluster), name) {
                 Ok(found) => hanging = found,
@@ -219,7 +220,7 @@ fn show_all(args: &ListTransactionsArgs) -> Result<(), CliError> {
     print_hanging(&hanging, false)
 }
 
-/// A hanging transaction with the fields of [`row`], and with what `abort` needs.
+/// Builds a hanging transaction's row: the fields of [`row`], plus the location that `abort` needs.
 fn row_without_coordinator(open: &PartitionTransaction) -> Json {
     Json::object([
         ("transactional_id", Json::Null),
@@ -310,7 +311,7 @@ fn abort_at(args: &AbortArgs, topic: &str, index: i32, offset: i64) -> Result<()
     let place = format!("offset {offset} of {topic} partition {index}");
     let is_it =
         |it: &PartitionTransaction| (it.partition.1, it.start_offset.get()) == (index, offset);
-    // Asked first: what is found below has to be fresh when the marker is written.
+    // Confirm first, so that the lookup below is still current when the marker is written.
     args.consent.ask(&format!("abort the transaction at {place}"))?;
     if let Some(open) = hanging_in(&mut cluster, topic)?.into_iter().find(is_it) {
         abort_hanging(&mut cluster, &open)?;

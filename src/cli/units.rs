@@ -1,15 +1,15 @@
-//! Sizes and times as people read and write them.
+//! Formats and parses sizes and durations with units.
 
 use core::time::Duration;
 
 use crate::config::{self, Kind};
 
-/// Bytes in the largest unit of which there is one, with three digits.
+/// Formats a size in the largest binary unit that fits, with about three significant digits.
 pub(super) fn bytes(bytes: u64) -> String {
     const UNITS: [&str; 7] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     let mut value = bytes as f64;
     let mut unit = 0;
-    // What would be written as 1024 is one of the next.
+    // A value that would round to 1024 moves up to the next unit.
     while value >= 1023.5 {
         value /= 1024.0;
         unit += 1;
@@ -17,12 +17,12 @@ pub(super) fn bytes(bytes: u64) -> String {
     format!("{} {}", three_digits(value, unit == 0), UNITS[unit])
 }
 
-/// Nanoseconds in a unit that makes them a small number.
+/// Formats nanoseconds like [`duration`].
 pub(super) fn nanos(nanos: u64) -> String {
     duration(Duration::from_nanos(nanos))
 }
 
-/// A time in a unit that makes it a small number.
+/// Formats a duration in a suitable unit, with about three significant digits.
 pub(super) fn duration(duration: Duration) -> String {
     let seconds = duration.as_secs_f64();
     let (value, unit) = match seconds {
@@ -37,12 +37,12 @@ pub(super) fn duration(duration: Duration) -> String {
     format!("{} {unit}", three_digits(value, false))
 }
 
-/// A number with its noun, `1 record` or `2 records`.
+/// Formats a count with its noun: `1 record` or `2 records`.
 pub(super) fn count(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
-/// Node ids, comma-separated.
+/// Formats node ids as a comma-separated list.
 pub(super) fn ids<'a>(ids: impl IntoIterator<Item = &'a i32>) -> String {
     ids.into_iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }
@@ -61,7 +61,7 @@ fn three_digits(value: f64, whole: bool) -> String {
     }
 }
 
-/// What the number of a setting or a quota measures.
+/// The kind of quantity that a setting or quota measures.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Measure {
     Time {
@@ -76,7 +76,8 @@ enum Measure {
 }
 
 impl Measure {
-    /// Kafka's definitions have no units, but its names do. `None` for an unknown name.
+    /// Infers the quantity from the name, because Kafka's definitions have no units. Returns `None`
+    /// for an unknown setting whose name gives no hint.
     fn of(name: &str, is_known: bool) -> Option<Self> {
         let time = |unit, unit_ms| Some(Self::Time { unit, unit_ms });
         let ends = |ends: &[&str]| ends.iter().any(|end| name.ends_with(end));
@@ -112,7 +113,8 @@ impl Measure {
     }
 }
 
-/// The milliseconds in a unit of time. `M` could be minutes or months, so it is not one.
+/// Returns the length of a time unit in milliseconds. `M` is rejected, because it could mean
+/// minutes or months.
 fn unit_ms(unit: &str) -> Option<u128> {
     match unit.to_ascii_lowercase().as_str() {
         _ if unit == "M" => None,
@@ -126,7 +128,8 @@ fn unit_ms(unit: &str) -> Option<u128> {
     }
 }
 
-/// The bytes in a unit of size. `m` is not one: `retention.bytes=30m` may be meant as minutes.
+/// Returns the size of a unit in bytes. `m` is rejected, because `retention.bytes=30m` may be meant
+/// as minutes.
 fn unit_bytes(unit: &str) -> Option<u128> {
     match unit.to_ascii_lowercase().as_str() {
         _ if unit == "m" => None,
@@ -143,10 +146,11 @@ fn unit_bytes(unit: &str) -> Option<u128> {
     }
 }
 
-/// Amounts are summed in these parts of a millisecond or a byte, so that fractions are exact.
+/// Fixed-point scale: amounts are summed in billionths of a millisecond or byte, so that fractions
+/// are exact.
 const PARTS: u128 = 1_000_000_000;
 
-/// The sum of terms such as `1h30m` or `1.5 GiB`, in [`PARTS`]. It saturates.
+/// Sums terms such as `1h30m` or `1.5 GiB`, scaled by [`PARTS`]. Saturates on overflow.
 fn sum_of_terms(mut text: &str, factor: fn(&str) -> Option<u128>) -> Option<u128> {
     let mut sum = 0_u128;
     while !text.is_empty() {
@@ -165,11 +169,12 @@ fn sum_of_terms(mut text: &str, factor: fn(&str) -> Option<u128>) -> Option<u128
     Some(sum)
 }
 
-/// The value of a setting or a quota as brokers take it: `7d` or `1MiB` becomes a number in the
-/// setting's own unit. Any value that is not a number with a unit is returned unchanged.
+/// Converts a value such as `7d` or `1MiB` to a plain number in the unit of the setting or quota.
+/// Any value that is not a number with a unit is returned unchanged.
 ///
 /// # Errors
-/// The unit does not fit the setting, or the result is not a whole number of 64 bits.
+///
+/// Fails if the unit does not suit the setting, or the result is not a 64-bit integer.
 pub(super) fn with_units_resolved(name: &str, value: &str) -> Result<String, String> {
     let definition = config::topic_setting(name)
         .or_else(|| config::broker_setting(name))
@@ -205,7 +210,7 @@ pub(super) fn with_units_resolved(name: &str, value: &str) -> Result<String, Str
     let Ok(number) = i64::try_from(parts / (PARTS * unit_size)) else {
         return Err(format!("{name}={text}: the value is too large"));
     };
-    // A fraction of a byte, as in 0.1GiB, does not matter. A fraction of an hour does.
+    // Fractional bytes, as in 0.1GiB, are rounded down. Fractional time units are an error.
     if parts % (PARTS * unit_size) != 0 && (unit != "bytes" || number == 0) {
         return Err(format!("{name}={text}: the value is not a whole number of {unit}"));
     }

@@ -32,10 +32,11 @@ pub(super) struct CompareArgs {
     json: bool,
 }
 
-/// Compares.
+/// Prints the comparison of two sets of results.
 ///
 /// # Errors
-/// A file cannot be read, or is no result.
+///
+/// Fails if a file cannot be read or is not a benchmark result.
 pub(super) fn run(args: &CompareArgs) -> Result<(), CliError> {
     let read = |paths: &[String]| paths.iter().map(|path| read(path)).collect::<Result<_, _>>();
     let (before, after): (Vec<Report>, Vec<Report>) = (read(&args.before)?, read(&args.after)?);

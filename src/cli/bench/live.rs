@@ -7,13 +7,13 @@ use crate::cli::screen::{self, Size};
 use crate::load::Workload;
 use crate::load::report::Moment;
 
-/// Seconds whose latencies are drawn, where the terminal is wide enough.
+/// Maximum number of seconds shown in a latency sparkline.
 const HISTORY: usize = 60;
-/// Columns in front of them.
+/// Terminal columns taken by the text to the left of a sparkline.
 const LATENCY_COLUMNS: usize = 59;
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// A few lines that change every second; nothing without a terminal.
+/// Progress display on stderr, redrawn every second. Prints nothing unless stderr is a terminal.
 #[derive(Debug)]
 pub(super) struct Live {
     is_terminal: bool,
@@ -22,7 +22,7 @@ pub(super) struct Live {
     consumes: bool,
     history: Vec<Moment>,
     errors: u64,
-    /// Lines on the screen that are drawn over.
+    /// Number of lines last drawn, which the next draw overwrites.
     lines: usize,
 }
 
@@ -39,7 +39,7 @@ impl Live {
         }
     }
 
-    /// Shows a second that is over.
+    /// Records the figures of a completed second and redraws the display.
     pub(super) fn show(&mut self, moment: &Moment) {
         self.errors += moment.errors;
         self.history.push(moment.clone());
@@ -88,7 +88,7 @@ impl Live {
         text
     }
 
-    /// The last second's latencies, and the p99 of those before as bars.
+    /// Formats the last second's latencies, followed by a sparkline of recent p99 values.
     fn latency(&self, name: &str, bars: usize, of: fn(&Moment) -> [f64; 3]) -> String {
         let [p50, p99, max] = self.history.last().map_or([0.0; 3], of).map(milliseconds);
         let from = self.history.len().saturating_sub(bars);
@@ -105,12 +105,12 @@ impl Drop for Live {
     }
 }
 
-/// Bars on a logarithmic scale from the least to the largest value.
+/// Draws the values as bars on a logarithmic scale between their minimum and maximum.
 fn sparkline(values: impl Iterator<Item = f64> + Clone) -> String {
     let positive = values.clone().filter(|value| *value > 0.0).map(f64::ln);
     let (least, most) = positive
         .fold((f64::MAX, f64::MIN), |(least, most), value| (least.min(value), most.max(value)));
-    // Less than a doubling is no mountain.
+    // The scale spans at least a factor of two, so that small variations do not look like spikes.
     let range = (most - least).max(core::f64::consts::LN_2);
     let bar = |value: f64| {
         let height = (value.ln() - least) / range * (BARS.len() - 1) as f64;

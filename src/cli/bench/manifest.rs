@@ -1,4 +1,5 @@
-//! What may make a difference between two results: the machine, the brokers, the load.
+//! The setup of a benchmark run (machine, brokers, load), recorded to explain differences between
+//! results.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,7 +16,7 @@ use crate::load::{Pace, Rate, Spacing, Workload};
 
 type Subject = BTreeMap<String, String>;
 
-/// Gathers it. What cannot be found out is left out.
+/// Collects the manifest. Details that cannot be determined are omitted.
 pub(super) fn gather(
     cluster: &mut Cluster,
     topics: &[String],
@@ -116,10 +117,10 @@ fn load(workload: &Workload, threads: &Threads, topics: &[TopicInfo]) -> Subject
     subject
 }
 
-/// The commit that is checked out around a program that was built in its repository.
+/// Returns the checked-out commit of the Git repository that contains `program`, if any.
 fn commit(program: &Path) -> Option<String> {
     let git = program.ancestors().map(|directory| directory.join(".git")).find(|it| it.exists())?;
-    // A worktree has a file there that names its directory.
+    // In a worktree, `.git` is a file that holds the path of the Git directory.
     let git = match fs::read_to_string(&git) {
         Ok(text) => PathBuf::from(text.strip_prefix("gitdir: ")?.trim()),
         Err(_) => git,
@@ -138,7 +139,7 @@ fn commit(program: &Path) -> Option<String> {
     found.or_else(packed).map(|commit| commit.trim().to_owned())
 }
 
-/// The type and device of the file system that a directory is on.
+/// Returns the type and device of the file system that holds `directory`.
 fn mount(directory: &str) -> Option<String> {
     let mounts = fs::read_to_string("/proc/mounts").ok()?;
     let on = mounts.lines().filter_map(|line| {

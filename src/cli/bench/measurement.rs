@@ -1,4 +1,4 @@
-//! The parts of a benchmark, one after the other.
+//! Runs the parts of a benchmark in sequence.
 
 use super::live::Live;
 use super::options::LoadOptions;
@@ -11,7 +11,7 @@ use crate::load::{CapacitySearch, Objective, Pace, Rate, Step, holds};
 
 const FULL_SPEED: &str = "as fast as possible";
 
-/// What is measured.
+/// The inputs of a benchmark run.
 pub(super) struct Measurement<'a> {
     pub(super) cluster: &'a mut Cluster,
     pub(super) topics: &'a [String],
@@ -23,16 +23,17 @@ pub(super) struct Measurement<'a> {
 /// A measurement in progress.
 struct Course<'a> {
     of: Measurement<'a>,
-    /// Somebody does not want to wait for the end.
+    /// Reports whether a signal such as Ctrl-C has asked the run to end early.
     signals: Signals,
     parts: Vec<Part>,
 }
 
 impl Measurement<'_> {
-    /// Measures what was asked for, so often. Ctrl-C ends it in order.
+    /// Runs the configured load `times` times. Ctrl-C stops the run gracefully.
     ///
     /// # Errors
-    /// The cluster does not answer, or the options contradict each other.
+    ///
+    /// Fails if the cluster does not respond or the options contradict each other.
     pub(super) fn run(self, times: usize) -> Result<Vec<Part>, CliError> {
         let mut course = self.begin()?;
         let pace = course.of.load.pace();
@@ -42,7 +43,7 @@ impl Measurement<'_> {
                 continue;
             }
             let reached = course.part(FULL_SPEED.to_owned(), pace)?;
-            // Latencies under more than a broker takes say how long queues are, and nothing else.
+            // At saturation, latency only reflects queue length, so measure again at half the rate.
             if reached > 0.0 && !course.of.load.flat_out {
                 let half = Rate::constant(reached / 2.0, course.of.load.spacing());
                 course.part("at half of that".to_owned(), Pace::Rate(half))?;
@@ -51,9 +52,10 @@ impl Measurement<'_> {
         Ok(course.parts)
     }
 
-    /// Searches the highest rate at which all objectives hold.
+    /// Searches for the highest rate at which all objectives are met.
     ///
     /// # Errors
+    ///
     /// As for [`Measurement::run`].
     pub(super) fn find_capacity(self) -> Result<(Vec<Part>, Option<Capacity>), CliError> {
         let mut course = self.begin()?;
@@ -87,7 +89,7 @@ impl Course<'_> {
         self.part(format!("at {} records/s", rate.to.round()), Pace::Rate(rate))
     }
 
-    /// Measures at a pace. Returns the records per second that were acknowledged.
+    /// Runs one part at the given pace. Returns the acknowledged records per second.
     fn part(&mut self, name: String, pace: Pace) -> Result<f64, CliError> {
         if self.signals.asked_to_end() {
             return Ok(0.0);
@@ -101,7 +103,7 @@ impl Course<'_> {
             if self.signals.asked_to_end() { Flow::Stop } else { Flow::GoOn }
         })?;
         part.name = name;
-        // Without a rate latencies say nothing that somebody could promise.
+        // Latency objectives are meaningful only at a controlled rate.
         if part.offered_per_second.is_some() {
             part.judgements = of.objectives.iter().map(|it| it.judge(&part)).collect();
         }

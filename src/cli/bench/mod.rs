@@ -25,7 +25,8 @@ use crate::load::Objective;
 use crate::load::report::{FORMAT, Report};
 use crate::types::Timestamp;
 
-/// A thread drives hundreds of connections: more would take the brokers' cores where they are here.
+/// By default, one generator thread runs per four cores. A thread drives hundreds of connections,
+/// and more threads would take CPU from brokers on the same machine.
 const CORES_PER_THREAD: usize = 4;
 
 /// Measure the throughput and latency of a cluster
@@ -98,7 +99,8 @@ enum Command {
 /// Runs the load and prints the result.
 ///
 /// # Errors
-/// The cluster does not answer or refuses the topics, or an objective does not hold.
+///
+/// Fails if the cluster does not respond, the topics cannot be created, or an objective is missed.
 pub fn run(args: &BenchArgs) -> Result<(), CliError> {
     match &args.command {
         Some(Command::Compare(args)) => compare::run(args),
@@ -131,7 +133,7 @@ fn measure(args: &BenchArgs) -> Result<(), CliError> {
     topics.remove(&mut cluster);
     let (parts, capacity) = measured?;
     let report = Report { format: FORMAT, started_at, manifest, parts, capacity };
-    // What was measured is told first: a file may find no room.
+    // Print the result first, because writing the files may fail on a full disk.
     if args.json {
         print(json(&report) + "\n")?;
     } else {
@@ -146,14 +148,14 @@ fn measure(args: &BenchArgs) -> Result<(), CliError> {
     let mut judgements = report.parts.iter().flat_map(|part| &part.judgements).peekable();
     let holds = match report.capacity {
         Some(capacity) => capacity.records_per_second.is_some(),
-        // Without any record there is nothing to judge by.
+        // If no part was judged, any given objective counts as missed.
         None if judgements.peek().is_none() => args.objectives.is_empty(),
         None => judgements.all(|it| it.holds),
     };
     if holds { Ok(()) } else { Err(CliError::Refuted) }
 }
 
-/// What was said on the command line, and where nothing was, in files.
+/// Merges the load options. The command line overrides the driver and workload files.
 fn with_files(args: &BenchArgs) -> Result<LoadOptions, CliError> {
     let mut load = args.load.clone();
     if let Some(path) = &args.driver {
@@ -169,9 +171,9 @@ fn json(report: &Report) -> String {
     serde_json::to_string(report).expect("names are strings")
 }
 
-/// The report with pictures: one file that needs no other.
+/// Renders the report as a self-contained HTML page with charts.
 fn page(report: &Report) -> String {
-    // Nothing in it may end the element that holds it.
+    // Escape `<` so that the JSON cannot close the element in which it is embedded.
     let json = json(report).replace('<', "\\u003c");
     include_str!("report.html").replace("@REPORT@", &json)
 }

@@ -1,4 +1,4 @@
-//! Workload and driver files of the OpenMessaging Benchmark, read as they are.
+//! Reads unmodified workload and driver files of the OpenMessaging Benchmark.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,12 +14,13 @@ use crate::config::Properties;
 use crate::load::{Keys, Payload, PerSecond, Sizes};
 use crate::record::Codec;
 
-/// The benchmark's producers choose among so many keys.
+/// Number of distinct keys that the OpenMessaging Benchmark's producers use.
 const KEYS: u32 = 10_000;
 const GIB: f64 = (1 << 30) as f64;
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// A workload. Fields that only steer the benchmark's own search for a rate are passed over.
+/// A workload file. Fields that only control the OpenMessaging Benchmark's own rate search are
+/// ignored.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Workload {
@@ -43,7 +44,7 @@ struct Workload {
     test_duration_minutes: Option<f64>,
 }
 
-/// What a driver file says of Kafka. The settings are lines of property files.
+/// The Kafka settings of a driver file. The `*_config` fields are in property file format.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Driver {
@@ -53,10 +54,11 @@ struct Driver {
     consumer_config: String,
 }
 
-/// The options that a workload file stands for.
+/// Converts a workload file to load options.
 ///
 /// # Errors
-/// It cannot be read, or is no workload.
+///
+/// Fails if the file cannot be read or is not a workload file.
 pub(super) fn workload(path: &Path) -> Result<LoadOptions, CliError> {
     let of: Workload = read(path)?;
     let topics = of.topics.unwrap_or(1);
@@ -79,9 +81,9 @@ pub(super) fn workload(path: &Path) -> Result<LoadOptions, CliError> {
         groups: of.subscriptions_per_topic,
         producers: per_topic(of.producers_per_topic),
         consumers: per_topic(of.consumer_per_subscription),
-        // The benchmark's are of 2^30 bytes.
+        // The OpenMessaging Benchmark's "GB" is 2^30 bytes.
         backlog: Some((of.consumer_backlog_size_gb * GIB) as usize).filter(|bytes| *bytes > 0),
-        // Without a rate the benchmark looks for the highest.
+        // A rate of 0 makes the OpenMessaging Benchmark search for the highest rate.
         rate: (rate > 0.0).then_some(PerSecond::Records(rate)),
         ramp,
         ramp_from: ramp.map(|_| PerSecond::Records(start)),
@@ -91,7 +93,8 @@ pub(super) fn workload(path: &Path) -> Result<LoadOptions, CliError> {
     })
 }
 
-/// Payload files lie beside the directory of the workloads.
+/// Returns the workload's payload. A payload file is looked up relative to the working directory,
+/// then relative to the parent of the workload's directory.
 fn payload(of: &Workload, workload: &Path) -> Option<Payload> {
     if of.use_randomized_payloads {
         return Some(Payload::Random(of.random_bytes_ratio));
@@ -108,10 +111,11 @@ fn payload(of: &Workload, workload: &Path) -> Option<Payload> {
     found
 }
 
-/// The options that a driver file stands for.
+/// Converts a driver file to load options.
 ///
 /// # Errors
-/// It cannot be read, or is no driver file.
+///
+/// Fails if the file cannot be read or is not a driver file.
 pub(super) fn driver(path: &Path) -> Result<LoadOptions, CliError> {
     let of: Driver = read(path)?;
     let properties = |text: &str| -> Result<Vec<(String, String)>, CliError> {
@@ -144,13 +148,14 @@ pub(super) fn driver(path: &Path) -> Result<LoadOptions, CliError> {
 }
 
 fn read<T: DeserializeOwned>(path: &Path) -> Result<T, CliError> {
-    // Text that was copied from a web page has spaces that YAML does not know.
+    // Text copied from a web page may contain non-breaking spaces, which are not YAML whitespace.
     let text = text::read_file(path)?.replace('\u{a0}', " ");
     serde_saphyr::from_str(&with_defaults(&text))
         .map_err(|error| CliError::Message(format!("{}: {error}", path.display())))
 }
 
-/// Some workloads hold `${NAME:-default}`, which scripts around the benchmark fill in.
+/// Expands `${NAME:-default}` from the environment. Some workload files contain such placeholders
+/// for wrapper scripts to fill in.
 fn with_defaults(text: &str) -> String {
     let mut pieces = text.split("${");
     let mut whole = pieces.next().unwrap_or_default().to_owned();

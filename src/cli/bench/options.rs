@@ -1,4 +1,4 @@
-//! The options of a load, on the command line or in a workload file.
+//! Load options, from the command line or from a workload file.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -174,7 +174,7 @@ fn payload(text: &str) -> Result<Payload, String> {
     }
 }
 
-/// Values that are pieces of a file.
+/// Reads a file from which record values are cut.
 pub(super) fn payload_file(path: &PathBuf) -> Result<Payload, String> {
     match std::fs::read(path) {
         Ok(bytes) if bytes.is_empty() => Err(format!("{} is empty", path.display())),
@@ -183,11 +183,10 @@ pub(super) fn payload_file(path: &PathBuf) -> Result<Payload, String> {
     }
 }
 
-/// What was said, or what is meant when nothing was.
 impl LoadOptions {
-    /// These options, and the others where these say nothing.
+    /// Fills the options that are unset in `self` from `other`.
     pub(super) fn or(mut self, other: Self) -> Self {
-        // The last one of a name counts.
+        // The last setting with a given name wins, so those of `other` go first.
         self.settings.splice(0..0, other.settings);
         Self {
             rate: self.rate.or(other.rate).filter(|_| !self.flat_out),
@@ -222,10 +221,11 @@ impl LoadOptions {
         }
     }
 
-    /// Chooses the newest transaction protocol of the cluster, unless one was asked for.
+    /// Selects the cluster's newest transaction protocol, unless the user chose one.
     ///
     /// # Errors
-    /// No broker answers, or the cluster has not enabled the protocol.
+    ///
+    /// Fails if no broker responds or the cluster has not enabled the chosen protocol.
     pub(super) fn choose_protocol(&mut self, cluster: &mut Cluster) -> Result<(), CliError> {
         if self.transaction_records.is_none() {
             return Ok(());
@@ -247,7 +247,7 @@ impl LoadOptions {
         self.record_size.clone().unwrap_or(Sizes::Fixed(RECORD_BYTES))
     }
 
-    /// The pace that was asked for.
+    /// Returns the pace given by `--rate` and the ramp options.
     pub(super) fn pace(&self) -> Pace {
         let Some(rate) = self.rate else { return Pace::Unlimited };
         let record_bytes = self.sizes().mean() + if self.keyed() { 8.0 } else { 0.0 };
@@ -270,10 +270,11 @@ impl LoadOptions {
         self.keys.is_some_and(|keys| keys != Keys::None)
     }
 
-    /// The load at some pace.
+    /// Builds the workload for `pace`, with defaults for unset options.
     ///
     /// # Errors
-    /// Options contradict each other.
+    ///
+    /// Fails if options contradict each other.
     pub(super) fn workload(&self, pace: Pace) -> Result<Workload, CliError> {
         let acks = self.acks.map_or(Acks::All, Acks::from);
         let producers = self.producers.unwrap_or(PRODUCERS);

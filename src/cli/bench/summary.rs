@@ -3,12 +3,12 @@
 use crate::cli::table::Table;
 use crate::load::report::{Distribution, Part, Report};
 
-/// Less CPU steal than this is not reported.
+/// CPU steal below this fraction is not reported.
 const STOLEN_SHARE_MIN: f64 = 0.01;
-/// The quantiles of a line.
+/// The quantile columns of the latency table.
 const COLUMNS: [&str; 6] = ["p50", "p90", "p99", "p99.9", "p99.99", "max"];
 
-/// A number with its thousands apart.
+/// Formats a number with thousands separators.
 pub(super) fn count(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
@@ -21,7 +21,7 @@ pub(super) fn count(number: u64) -> String {
     text
 }
 
-/// Milliseconds with three digits that mean something.
+/// Formats milliseconds with about three significant digits.
 pub(super) fn milliseconds(ms: f64) -> String {
     match ms {
         ..10.0 => format!("{ms:.2}"),
@@ -30,7 +30,6 @@ pub(super) fn milliseconds(ms: f64) -> String {
     }
 }
 
-/// The result as text.
 pub(super) fn text(report: &Report) -> String {
     let mut text = String::new();
     for part in &report.parts {
@@ -72,7 +71,7 @@ fn of_part(part: &Part) -> String {
         latencies(&mut table, "EndTxn alone", &transactions.end_request);
     }
     latencies(&mut table, "end to end", &part.end_to_end);
-    // A closed loop has no schedule to be late for.
+    // A closed-loop run has no schedule, so this row is empty and omitted.
     latencies(&mut table, "generator delay", &part.schedule_lag);
     if !table.is_empty() {
         text += &table.render(2);

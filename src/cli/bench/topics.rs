@@ -1,4 +1,4 @@
-//! The topics that are measured.
+//! Creates and deletes the topics of a benchmark.
 
 use super::options::LoadOptions;
 use crate::cli::CliError;
@@ -6,18 +6,19 @@ use crate::client::admin::{NewTopic, create_topic, delete_topic};
 use crate::client::{ClientError, Cluster};
 use crate::protocol::ErrorCode;
 
-/// Topics that exist.
+/// The topics used by a run.
 #[derive(Debug)]
 pub(super) struct Topics {
     pub(super) names: Vec<String>,
-    /// They were made here for this run only.
+    /// True if the topics were created for this run and are deleted afterwards.
     is_ours: bool,
 }
 
-/// Makes the topics, or finds those that were named.
+/// Creates temporary topics or, with `--topic`, any named topics that do not exist yet.
 ///
 /// # Errors
-/// The cluster refuses.
+///
+/// Fails if a topic cannot be created.
 pub(super) fn prepare(cluster: &mut Cluster, load: &LoadOptions) -> Result<Topics, CliError> {
     let is_ours = load.named.is_empty();
     let names = if is_ours {
@@ -53,7 +54,7 @@ fn exists(error: &ClientError) -> bool {
 }
 
 impl Topics {
-    /// Deletes those that were made for this run.
+    /// Deletes the topics if they are temporary.
     pub(super) fn remove(&self, cluster: &mut Cluster) {
         for name in self.names.iter().filter(|_| self.is_ours) {
             if let Err(error) = delete_topic(cluster, name) {

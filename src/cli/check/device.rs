@@ -1,4 +1,4 @@
-//! What a directory stands on: its file system, and the device below.
+//! Checks the file system and block device that hold a directory.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use super::Finding;
 use crate::cli::units;
 
-/// File systems that were tested, and that keep what they have synced.
+/// File systems that are tested and known to keep synced data.
 const TESTED: [&str; 2] = ["ext4", "xfs"];
-/// Those whose files are in memory, or on another machine.
+/// File systems that may lose synced data, each with the reason.
 const UNSAFE: [(&str, &str); 7] = [
     ("tmpfs", "is memory: a restart of the machine takes all of it"),
     ("ramfs", "is memory: a restart of the machine takes all of it"),
@@ -19,19 +19,20 @@ const UNSAFE: [(&str, &str); 7] = [
     ("9p", "is another machine's: what is synced may not be on its disk"),
     ("overlay", "is a container's own: it goes with the container"),
 ];
-/// Less free space than this is soon used up.
+/// Free space, in bytes, below which the check warns.
 const FREE_MIN: u64 = 2 << 30;
 
-/// Whether a device has a cache that a power cut empties, and may be told to flush.
+/// Whether a device has a volatile write cache, and whether the kernel flushes it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Cache {
-    /// It says that it has one.
+    /// The device reports a volatile cache, which the kernel flushes.
     Volatile,
-    /// It has one, but the kernel was told that there is none, and does not flush it.
+    /// The device has a volatile cache, but the kernel is set to `write through` and does not flush
+    /// it.
     Unflushed,
-    /// It says that it has none.
+    /// The device reports no volatile cache.
     None,
-    /// It does not say.
+    /// The cache type could not be determined.
     Unknown,
 }
 
@@ -49,7 +50,7 @@ impl Mount {
         let (first, second) = line.split_once(" - ")?;
         let first: Vec<&str> = first.split(' ').collect();
         let mut second = second.split(' ');
-        // Blanks and the like stand as octal numbers.
+        // `mountinfo` escapes a space as the octal code `\040`.
         let point = first.get(4)?.replace("\\040", " ");
         Some(Self {
             device: (*first.get(2)?).to_owned(),
@@ -59,7 +60,8 @@ impl Mount {
         })
     }
 
-    /// What a directory is mounted on: the last of those whose point is the longest.
+    /// Finds the mount that holds `place`: the longest matching mount point, and the last one on a
+    /// tie.
     fn of(place: &Path, mounts: &str) -> Option<Self> {
         let above = mounts.lines().filter_map(Self::parse);
         let above = above.filter(|mount| place.starts_with(&mount.point));
@@ -88,7 +90,7 @@ impl Mount {
     }
 }
 
-/// The file system, and the space in it.
+/// Checks the file system's type, mount options and free space.
 pub(super) fn look(place: &Path) -> Vec<Finding> {
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let mut findings: Vec<Finding> = Mount::of(place, &mounts).iter().map(Mount::finding).collect();
@@ -103,12 +105,13 @@ pub(super) fn look(place: &Path) -> Vec<Finding> {
     findings
 }
 
-/// What the device under a directory says of its cache.
+/// Returns the write cache type of the device that holds `place`.
 pub(super) fn cache(place: &Path) -> Cache {
     disk(place).map_or(Cache::Unknown, |disk| cache_of(&disk))
 }
 
-/// The disk under a directory, in `/sys`; a partition is in the folder of its disk.
+/// Returns the `/sys` directory of the disk that holds `place`. A partition's directory is inside
+/// its disk's directory.
 fn disk(place: &Path) -> Option<PathBuf> {
     let device = fs::metadata(place).ok()?.dev();
     let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
@@ -117,8 +120,8 @@ fn disk(place: &Path) -> Option<PathBuf> {
     if is_disk { Some(device) } else { device.parent().map(Path::to_owned) }
 }
 
-/// `queue/write_cache` is what the kernel believes. It can be written to, which changes nothing in the
-/// device; disks of SCSI and virtio say themselves what they have.
+/// Compares the kernel's view with the device's. `queue/write_cache` can be overwritten without
+/// changing the device; SCSI and virtio disks report their real cache in `cache_type`.
 fn cache_of(disk: &Path) -> Cache {
     let text = |path: &Path| fs::read_to_string(path).ok().map(|text| text.trim().to_owned());
     let believed = text(&disk.join("queue/write_cache"));

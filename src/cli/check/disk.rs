@@ -1,5 +1,5 @@
-//! Measures a disk as the broker uses it: past the page cache, through a ring, in the order in which a
-//! write-ahead log and its segments are written and read.
+//! Measures a disk the way the broker uses it: direct I/O through io_uring, with the access
+//! patterns of the write-ahead log and of segments.
 
 use std::io;
 use std::path::Path;
@@ -17,39 +17,41 @@ use crate::metrics::Histogram;
 use crate::prng::Prng;
 use crate::runtime::{Closer, Completion, Ring, for_ring, perform, run_closer};
 
-/// The file that is written, where there is room for four of them.
+/// Maximum size of the test file. The file takes at most a quarter of the free space.
 const FILE_BYTES: u64 = 256 << 20;
-/// Written and read at once in sequence.
+/// Size of each sequential read or write.
 const LARGE_BYTES: usize = 1 << 20;
-/// Requests under way at a time in sequence.
+/// Number of sequential reads or writes in flight.
 const DEPTH: usize = 4;
-/// How long each of the parts takes at most.
+/// Time limit for each phase of the measurement.
 const PART: Duration = Duration::from_millis(800);
-/// No flash writes faster than this; a device with a volatile cache that does has not flushed it.
+/// Minimum plausible latency of a flash write. A device with a volatile cache that syncs faster is
+/// not flushing it.
 const FLUSH_NANOS_MIN: u64 = 15_000;
-/// Commits that take longer are felt.
+/// Durable writes are graded slow if their p99 latency exceeds this limit.
 const SYNC_NANOS_MAX: u64 = 10_000_000;
 
-/// What a disk did.
+/// The results of a disk measurement.
 #[derive(Clone, Debug)]
 pub(super) struct DiskFigures {
-    /// Durable writes of a block, one after the other.
+    /// Latencies of durable one-block writes, issued one at a time.
     pub(super) sync: Histogram,
-    /// Large writes in sequence.
+    /// Throughput of large sequential writes.
     pub(super) write_bytes_per_second: u64,
-    /// Large reads in sequence.
+    /// Throughput of large sequential reads.
     read_bytes_per_second: u64,
-    /// Reads of a block anywhere.
+    /// Latencies of one-block reads at random positions.
     random_read: Histogram,
 }
 
-/// Measures the disk under a directory, with a file that is removed again.
+/// Measures the disk that holds `place`, using a temporary file.
 ///
 /// # Errors
-/// The directory cannot be written to, or the disk fails.
+///
+/// Fails if the directory is not writable or a disk operation fails.
 pub(super) fn measure(place: &Path) -> io::Result<DiskFigures> {
     let space = rustix::fs::statvfs(place)?;
-    // A broker that lives there must not find its disk full.
+    // Leave free space for a broker that may be running on the same disk.
     let file_bytes = FILE_BYTES.min(space.f_bavail * space.f_frsize / 4);
     let file_bytes = file_bytes / LARGE_BYTES as u64 * LARGE_BYTES as u64;
     if file_bytes == 0 {
@@ -68,7 +70,7 @@ pub(super) fn measure(place: &Path) -> io::Result<DiskFigures> {
     };
     let file = open(OpenMode::Direct)?;
     let synced = open(OpenMode::DirectSync);
-    // Whatever ends this process, nothing is left.
+    // Unlink the file now, so that it disappears however the process ends.
     perform(DiskOp::Remove { path: path.clone() }, &closer).map_err(failed)?;
     Probe { ring: Ring::new()?, file, synced: synced?, file_bytes }.run()
 }
@@ -80,7 +82,7 @@ fn failed(error: DiskError) -> io::Error {
 struct Probe {
     ring: Ring<Instant>,
     file: FileHandle,
-    /// The same file; its writes end when they are durable.
+    /// The same file, opened so that a write completes only when it is durable.
     synced: FileHandle,
     file_bytes: u64,
 }
@@ -125,8 +127,8 @@ impl Probe {
         Ok(DiskFigures { sync, write_bytes_per_second, read_bytes_per_second, random_read })
     }
 
-    /// Asks for one request after the other, so many under way, until there is none or time is up.
-    /// Answers how long each took.
+    /// Issues the requests from `next`, with up to `depth` in flight, until `next` returns `None`
+    /// or the phase times out. Returns their latencies.
     fn repeat(
         &mut self,
         depth: usize,
@@ -155,7 +157,7 @@ impl Probe {
     }
 }
 
-/// Bytes that no device can make smaller.
+/// Returns random bytes, which a device cannot compress.
 fn noise(len: usize) -> MemoryRange {
     let (mut buffer, mut dice) = (Buffer::with_capacity(len), Prng::new(7));
     while buffer.remaining() > 0 {
@@ -169,7 +171,7 @@ fn per_second(bytes: u64, time: Duration) -> u64 {
 }
 
 impl DiskFigures {
-    /// What the figures mean for a device that says this of its cache.
+    /// Grades the measurements, given the device's cache type.
     pub(super) fn findings(&self, cache: Cache) -> Vec<Finding> {
         let at = |histogram: &Histogram, part| histogram.quantile(part).unwrap_or(0);
         let times = |histogram: &Histogram| {

@@ -1,15 +1,15 @@
-//! What was found out about a machine.
+//! The results of machine checks.
 
 use crate::cli::json::Json;
 
-/// What a finding means, the worst last.
+/// Severity of a finding, ordered from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Grade {
-    /// As it should be.
+    /// No action is needed.
     Good,
-    /// It costs speed.
+    /// Performance suffers.
     Slow,
-    /// The broker does not run, or may lose what it has acknowledged.
+    /// The broker cannot run, or may lose acknowledged records.
     Bad,
 }
 
@@ -23,16 +23,15 @@ impl Grade {
     }
 }
 
-/// Something that was found out about a machine.
+/// The result of one check.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Finding {
-    /// What was looked at.
+    /// Name of the check, such as "file system".
     pub(crate) subject: &'static str,
-    /// What that means.
     pub(crate) grade: Grade,
-    /// What is there.
+    /// Description of the observed state.
     pub(crate) found: String,
-    /// What to do, as it can be typed where that is possible.
+    /// Suggested fix, as a command where possible.
     pub(crate) remedy: Option<String>,
 }
 
@@ -57,7 +56,7 @@ impl Finding {
         text
     }
 
-    /// On one line, as a broker says it when it starts.
+    /// Formats the finding as one line for the broker's startup output.
     pub(crate) fn to_notice(&self) -> String {
         let remedy = self.remedy.as_ref().map_or(String::new(), |remedy| format!("; {remedy}"));
         format!("{}: {}{remedy}", self.subject, self.found)

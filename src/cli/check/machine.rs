@@ -1,4 +1,4 @@
-//! The kernel, the cores, and what this process may use of them.
+//! Checks the kernel, the CPU cores and this process's resource limits.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,21 +12,22 @@ use super::Finding;
 use crate::cli::{serve, units};
 use crate::runtime::{Refusal, Ring};
 
-/// The oldest kernel whose io_uring has all that is used.
+/// Oldest kernel version with all the io_uring features that the broker uses.
 const KERNEL_MIN: (u32, u32) = (6, 1);
-/// Enough for ten thousands of connections beside the segments.
+/// Recommended file descriptor limit: enough for tens of thousands of connections plus segment
+/// files.
 const DESCRIPTORS_WANTED: u64 = 65_536;
 const MEMORY_WANTED: u64 = 1 << 30;
-/// Reading these clocks takes a system call each time.
+/// Clock sources that need a system call for each read.
 const SLOW_CLOCKS: [&str; 3] = ["hpet", "acpi_pm", "jiffies"];
-/// Governors under which a core is slow when it is needed.
+/// CPU frequency governors that leave a core slow when load arrives.
 const SLOW_GOVERNORS: [&str; 3] = ["powersave", "conservative", "ondemand"];
-/// How long to look for pauses.
+/// Duration of the busy loop that detects scheduling pauses.
 const LOOK_FOR_PAUSES: Duration = Duration::from_millis(500);
-/// A core that does nothing else is not away for longer.
+/// Longest scheduling pause that is still graded good.
 const PAUSE_MAX: Duration = Duration::from_millis(5);
 
-/// What `root` tells in its `proc` and `sys`, and the limits of this process.
+/// Checks this process's limits, and the system settings under `root` (`/` except in tests).
 pub(super) fn look(root: &Path) -> Vec<Finding> {
     let release = uname().release().to_string_lossy().into_owned();
     let limit = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
@@ -79,7 +80,8 @@ fn descriptors(limit: u64) -> Finding {
     )
 }
 
-/// Rings take what they get of it, and `io_uring` says when that is too little.
+/// Reports the limit without grading it. Rings adapt to the limit, and the `io_uring` check fails
+/// if it is too low.
 fn locked_memory(limit: Option<u64>) -> Finding {
     let limit = limit.map_or_else(|| "unlimited".to_owned(), units::bytes);
     Finding::good("locked memory", limit)
@@ -103,7 +105,7 @@ fn cores(root: &Path, usable: u16) -> Finding {
         let number = |name: &str| {
             text(root, &format!("sys/fs/cgroup/cpu/cpu.cfs_{name}_us"))?.parse::<f64>().ok()
         };
-        // A negative quota is none.
+        // A negative quota means no limit.
         Some(number("quota").filter(|quota| *quota > 0.0)? / number("period")?)
     };
     let quota = of_version_2.or_else(of_version_1);
@@ -150,7 +152,8 @@ fn clock(root: &Path) -> Finding {
     Finding::slow("clock", format!("{clock}: reading it takes a system call"), remedy)
 }
 
-/// Whether a core that is only asked for the time gets all of its own.
+/// Spins on the clock and grades the longest gap between two reads, which is time that the thread
+/// was not running.
 pub(super) fn pauses() -> Finding {
     let begun = Instant::now();
     let (mut last, mut longest) = (begun, Duration::ZERO);
@@ -175,7 +178,7 @@ mod tests {
     use super::*;
     use crate::cli::check::Grade;
 
-    /// A machine as its files describe it.
+    /// A temporary directory that stands in for a machine's root file system.
     struct Files(std::path::PathBuf);
 
     impl Files {

@@ -16,7 +16,7 @@ use super::output::{print, print_json};
 use super::units;
 use super::{CliError, serve};
 
-/// What one core appends durably in a second, in bytes, where the disk does not hold it up.
+/// Durable append throughput of one core when the disk is not the bottleneck.
 const CORE_BYTES_PER_SECOND: u64 = 600 << 20;
 /// Appended bytes go to the device twice: to the write-ahead log, and to their segment.
 const DEVICE_BYTES_PER_BYTE: u64 = 2;
@@ -45,10 +45,11 @@ pub struct CheckArgs {
     json: bool,
 }
 
-/// Looks, measures, and reports what it found.
+/// Runs the checks and prints the findings.
 ///
 /// # Errors
-/// The directory cannot be written to, or something is bad.
+///
+/// Fails if the directory is not writable or a finding is graded bad.
 pub fn run(args: &CheckArgs) -> Result<(), CliError> {
     serve::raise_descriptor_limit();
     let place = existing(&args.data);
@@ -89,7 +90,7 @@ pub fn run(args: &CheckArgs) -> Result<(), CliError> {
     verdict
 }
 
-/// What can be seen at once, without a measurement. `data` need not exist.
+/// Runs the checks that need no measurement. `data` need not exist.
 pub(super) fn look(data: &Path) -> Vec<Finding> {
     let place = existing(data);
     let mut findings = machine::look(Path::new("/"));
@@ -97,13 +98,13 @@ pub(super) fn look(data: &Path) -> Vec<Finding> {
     findings
 }
 
-/// The directory, or the nearest above it that is there.
+/// Returns `data`, or its nearest ancestor that exists.
 fn existing(data: &Path) -> PathBuf {
     let data = std::path::absolute(data).unwrap_or_else(|_| data.to_owned());
     data.ancestors().find(|place| place.is_dir()).unwrap_or(Path::new("/")).to_owned()
 }
 
-/// What clients may expect, by what the disk did.
+/// Estimates the latency and throughput that clients can expect from the disk measurements.
 fn expectation(figures: &DiskFigures) -> String {
     let cores = u64::from(serve::cores());
     let by_disk = figures.write_bytes_per_second / DEVICE_BYTES_PER_BYTE;

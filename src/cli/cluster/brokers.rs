@@ -12,7 +12,7 @@ use crate::client::nodes::{self, RegisteredBroker};
 use crate::client::reassignments::elect_leaders;
 use crate::client::{ClientError, Cluster, TopicInfo, quorum};
 
-/// The broker setting that keeps new replicas away (KIP-1066).
+/// The broker setting that excludes log directories from new replica placement (KIP-1066).
 const CORDON: &str = "cordoned.log.dirs";
 
 /// Move all replicas off brokers, so that they can be removed
@@ -96,7 +96,7 @@ pub(super) fn drain(args: &DrainArgs) -> Result<(), CliError> {
         cordon_once(cluster)?;
         topics = cluster.through_failover(Cluster::topics)?;
     }
-    // Topics that were created before the cordon held may have replicas on them.
+    // Repeat, since topics created before the cordon took effect may have replicas on the brokers.
     while has_replicas(&topics) {
         let mut goal = moves::open_goal(cluster)?;
         goal.targets.retain(|node| !nodes.contains(node));
@@ -132,14 +132,14 @@ fn cordon(cluster: &mut Cluster, nodes: &[i32]) -> Result<(), CliError> {
         eprintln!("millstream: no broker was cordoned, since no other one could take new topics");
         return Ok(());
     }
-    // Replicas can be assigned to an id that is not registered, which gets no new ones.
+    // An unregistered id can hold replicas, but gets no new ones and needs no cordon.
     for &node in nodes.iter().filter(|node| registered.contains_key(node)) {
         match set_cordon(cluster, node, Some("*")) {
             Ok(()) => print(format!(
                 "cordoned broker {node}: it gets no new replicas until `millstream cluster uncordon \
                  {node}`\n"
             ))?,
-            // Kafka has the setting since 4.3.
+            // Kafka supports the setting only from 4.3 on.
             Err(error @ ClientError::Refused { .. }) => {
                 eprintln!(
                     "millstream: broker {node} may still get replicas of new topics: {error}"
@@ -156,7 +156,7 @@ pub(super) fn uncordon(args: &UncordonArgs) -> Result<(), CliError> {
     for &node in &args.node {
         set_cordon(cluster, node, None)?;
         print(format!("uncordoned broker {node}\n"))?;
-        // A broker that is down cannot be asked.
+        // Ignore errors: a broker that is down cannot describe its settings.
         let settings = configs::describe(cluster, &Resource::Broker(node)).unwrap_or_default();
         let of_file = settings.iter().find(|it| it.name == CORDON && it.source_name() == "file");
         if let Some(paths) = of_file.and_then(|it| it.value.as_ref()).filter(|it| !it.is_empty()) {
@@ -182,8 +182,8 @@ pub(super) fn unregister(args: &UnregisterArgs) -> Result<(), CliError> {
     if cluster.brokers()?.contains_key(&node) {
         return Err(CliError::Message(format!("broker {node} is running: stop it first")));
     }
-    // The setting would outlive the registration, and cordon a later node with this id. Kafka's
-    // controller changes it only before. An id that is refused here is refused below, too.
+    // Clear the cordon, or it would apply to a later node with this id. Kafka allows this only
+    // while the broker is registered. An id that is rejected here also fails below.
     match set_cordon(cluster, node, None) {
         Ok(()) | Err(ClientError::Refused { .. }) => {}
         Err(error) => return Err(error.into()),

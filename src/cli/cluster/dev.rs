@@ -21,9 +21,9 @@ use crate::client::{ClientError, Cluster, quorum};
 
 const PAUSE: Duration = Duration::from_millis(50);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
-/// A start that takes longer is reported.
+/// If startup takes longer than this, the command prints a notice.
 const SLOW_START: Duration = Duration::from_secs(10);
-/// Further nodes are brokers only.
+/// Number of nodes that are also controllers. Any further nodes are brokers only.
 const VOTERS_MAX: usize = 3;
 const LOG_LINES_SHOWN: usize = 5;
 
@@ -54,7 +54,7 @@ pub(super) struct DevArgs {
     set: Vec<(String, String)>,
 }
 
-/// The ports of a node, by their distance from the first.
+/// The ports of a node. The discriminant is the offset from the node's first port.
 #[derive(Clone, Copy)]
 enum DevPort {
     Clients,
@@ -62,11 +62,11 @@ enum DevPort {
     Admin,
 }
 
-/// The running nodes with their ids. Dropping it stops them.
+/// The running node processes with their ids. Dropping this value stops them.
 struct DevNodes(Vec<(u16, Child)>);
 
 impl DevNodes {
-    /// Takes out a node that has ended.
+    /// Removes and returns a node whose process has exited, if any.
     fn reap(&mut self) -> Option<(u16, ExitStatus)> {
         let ended = self.0.iter_mut().find_map(|(node, it)| Some((*node, it.try_wait().ok()??)))?;
         self.0.retain(|(node, _)| *node != ended.0);
@@ -77,7 +77,7 @@ impl DevNodes {
 impl Drop for DevNodes {
     fn drop(&mut self) {
         for (_, child) in &self.0 {
-            // It can only fail for a node that has ended already.
+            // The signal fails only if the node has already exited.
             let _ = kill_process(Pid::from_child(child), Signal::TERM);
         }
         self.0.iter_mut().for_each(|(_, child)| drop(child.wait()));
@@ -104,7 +104,7 @@ pub(super) fn run(args: &DevArgs) -> Result<(), CliError> {
                 args.path(node, ".properties").display()
             ),
             None if is_ready => {}
-            // A voter that was removed in an earlier run does not come back.
+            // After `SLOW_START`, stop waiting for voters: a removed voter never rejoins.
             None if args.is_ready(!is_slow).unwrap_or(false) => {
                 is_ready = true;
                 print(args.greeting(&nodes, begun.elapsed()))?;
@@ -152,7 +152,7 @@ impl DevArgs {
                 units::count(self.nodes.into(), "node")
             )));
         }
-        // Another broker on these ports would be taken for a node of this cluster.
+        // Another broker on these ports would be mistaken for a node of this cluster.
         for address in [DevPort::Clients, DevPort::Controller].map(|it| self.addresses(it)).concat()
         {
             TcpListener::bind(&address).map_err(|error| {
@@ -196,11 +196,12 @@ impl DevArgs {
         let log = File::options().create(true).append(true).open(self.path(node, ".log"))?;
         let mut command = Command::new(env::current_exe()?);
         command.args(["serve", "--strict", "--stop-with-parent", "--config"]).arg(file);
-        // In a group of its own, a node gets one signal for a Ctrl-C, and not two.
+        // In its own process group, a node gets only our SIGTERM and not also the Ctrl-C.
         command.process_group(0).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()
     }
 
-    /// Whether each node knows all others, and with `awaits_voters` whether all controllers vote.
+    /// Returns true if every node sees all brokers and, with `awaits_voters`, all controllers are
+    /// voters.
     fn is_ready(&self, awaits_voters: bool) -> Result<bool, ClientError> {
         for address in self.addresses(DevPort::Clients) {
             let mut cluster = Cluster::new(&address)?;

@@ -1,8 +1,8 @@
-//! `millstream cluster health`: whether the next node may be stopped.
+//! `millstream cluster health`: checks whether it is safe to stop a node.
 //!
-//! Metadata can be stale: a controller needs time to notice that a node is gone, and a broker to learn
-//! of it. So every node has to catch up with the metadata log during the check, and every broker is
-//! asked for its own view after that.
+//! Metadata can be stale: the controller needs time to notice a dead node, and brokers need time to
+//! hear of it. The check therefore waits for every node to catch up with the metadata log, and then
+//! requests each broker's own metadata.
 
 use core::time::Duration;
 use std::thread;
@@ -20,10 +20,10 @@ use crate::client::{ClientError, Cluster, nodes, quorum};
 
 /// The pause between two checks of `--wait`.
 const PAUSE: Duration = Duration::from_millis(500);
-/// How long nodes get to fetch the metadata log. A running node fetches twice a second.
+/// Time limit for nodes to catch up with the metadata log. A running node fetches twice a second.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
-/// Topics that are named as the cause.
+/// Maximum number of unhealthy topics named in the report.
 const NAMED_MAX: usize = 5;
 
 /// Check that all nodes run and all replicas are in sync, so that one node may be restarted
@@ -80,7 +80,7 @@ pub(super) fn run(args: &HealthArgs) -> Result<(), CliError> {
             reported = obstacle;
         }
         thread::sleep(PAUSE);
-        // A connection to a node that has restarted would fail once.
+        // Reconnect, because a stale connection to a restarted node would fail the next request.
         cluster = cluster.apart();
     }
 }
@@ -106,7 +106,7 @@ fn report(verdict: Result<Verdict, ClientError>, json: bool) -> Result<(), CliEr
         Some(_) => print(format!("not healthy:\n  {}\n", problems.join("\n  "))),
         None => Ok(()),
     };
-    // A closed output counts as a success, so the verdict comes first.
+    // Check the verdict before `printed`, because a closed stdout exits with success.
     verdict?;
     if problems.is_empty() { printed } else { Err(CliError::Refuted) }
 }
@@ -129,9 +129,9 @@ fn check(cluster: &mut Cluster) -> Result<Verdict, ClientError> {
     Ok(Verdict { overview, problems })
 }
 
-/// Waits until every node has fetched what the controller had when the check began.
+/// Waits until every node has fetched the metadata that the controller had when the check began.
 fn await_catch_up(cluster: &mut Cluster, overview: &Overview) -> Result<(), String> {
-    // A cluster with ZooKeeper has no quorum.
+    // A ZooKeeper-based cluster has no quorum.
     let Some(before) = &overview.status.quorum else { return Ok(()) };
     let begun = Instant::now();
     loop {
@@ -153,8 +153,8 @@ fn await_catch_up(cluster: &mut Cluster, overview: &Overview) -> Result<(), Stri
     }
 }
 
-/// Asks every broker for its metadata, and keeps the first view that has an ailing partition. A broker
-/// that has restarted serves only once it knows which in-sync sets it has left.
+/// Requests every broker's metadata, and keeps the first view with an unhealthy partition. A
+/// restarted broker serves requests only once it knows which in-sync replica sets it has left.
 fn compare_views(timeout: Duration, overview: &mut Overview) -> Result<(), String> {
     for node in overview.status.nodes.iter().filter(|node| node.is_broker) {
         let topics = Cluster::new(&node.address).and_then(|mut broker| {

@@ -1,4 +1,4 @@
-//! Gathers what `cluster status` shows and `cluster health` judges.
+//! Collects the cluster state that `cluster status` shows and `cluster health` checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::client::quorum::QuorumReplica;
 use crate::client::reassignments::{self, ReplicaMove};
 use crate::client::{ClientError, Cluster, PartitionInfo, shared_addresses};
 
-/// What is wrong with a partition, the worst first.
+/// A partition's health problem, ordered from most to least severe.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Ailment {
     Offline,
@@ -29,24 +29,24 @@ impl Ailment {
     }
 }
 
-/// A cluster at one moment.
+/// Snapshot of a cluster's state.
 pub(super) struct Overview {
     pub(super) status: ClusterStatus,
     pub(super) partitions: BTreeMap<NamedPartition, PartitionInfo>,
     internal_topics: BTreeSet<String>,
     /// `min.insync.replicas` by topic.
     minimums: BTreeMap<String, usize>,
-    /// Sorted.
+    /// Unhealthy partitions, the most severe first.
     pub(super) ailing: Vec<(Ailment, NamedPartition)>,
     pub(super) moves: Vec<ReplicaMove>,
-    /// The bytes that each move has copied and needs; empty if a broker did not tell.
+    /// Copied and total bytes of each entry in `moves`. Empty if a broker did not report sizes.
     pub(super) sizes: Vec<(u64, u64)>,
     pub(super) meter: CopyMeter,
 }
 
 impl Overview {
     pub(super) fn gather(cluster: &mut Cluster, meter: CopyMeter) -> Result<Self, ClientError> {
-        // The notes have that warning.
+        // `node_problems` reports shared addresses, so suppress the client's own warning.
         cluster.set_warns_of_shared_address(false);
         let status = nodes::status(cluster)?;
         let topics = cluster.topics()?;
@@ -71,8 +71,9 @@ impl Overview {
         Ok(overview)
     }
 
-    /// Judges the partitions of some broker's metadata. A replica on a node that is down does not
-    /// count: the metadata keeps it as the leader or in sync until a controller changes that.
+    /// Returns the unhealthy partitions in one broker's metadata, sorted. Replicas on nodes that
+    /// are down do not count, although the metadata lists them as leader or in sync until a
+    /// controller updates it.
     pub(super) fn ailing_among(
         &self,
         partitions: &BTreeMap<NamedPartition, PartitionInfo>,
@@ -80,7 +81,7 @@ impl Overview {
         let down = self.down_nodes();
         let moves: BTreeMap<_, _> = self.moves.iter().map(|it| (&it.partition, it)).collect();
         let ailing = partitions.iter().filter_map(|(name, info)| {
-            // As in Kafka, a replica that a move is still copying is not missing.
+            // As in Kafka, a replica that a move is still copying does not count as missing.
             let replicas = moves.get(name).map_or(info.replicas.len(), |it| it.from.len());
             let minimum = self.minimums.get(&name.0).copied().unwrap_or(1);
             let ailment = match info.in_sync_replicas.iter().filter(|it| !down.contains(it)).count()
@@ -105,7 +106,7 @@ impl Overview {
         self.internal_topics.contains(topic)
     }
 
-    /// What is wrong with nodes, each with its cause or its remedy.
+    /// Describes each node problem, with its cause or remedy.
     pub(super) fn node_problems(&self) -> Vec<String> {
         let nodes = &self.status.nodes;
         let running = nodes.iter().filter(|node| node.is_broker && !node.is_fenced);
@@ -133,21 +134,21 @@ impl Overview {
         problems
     }
 
-    /// Whether a node is listed among the voters, and runs as a broker only.
+    /// Returns true if the node is still listed as a voter but runs without the controller role.
     fn is_former_controller(&self, node: &NodeStatus) -> bool {
         self.voter(node.id).is_some()
             && self.status.controller != Some(node.id)
             && node.details.as_ref().is_ok_and(|it| it.has_controller_role == Some(false))
     }
 
-    /// Whether a node is a voter, and votes when it runs.
+    /// Returns true if the node is listed as a voter and is able to vote while it runs.
     pub(super) fn votes(&self, node: &NodeStatus) -> bool {
         self.voter(node.id).is_some()
             && !self.is_former_controller(node)
             && self.lost_voters().all(|lost| lost != node.id)
     }
 
-    /// Running brokers that get no new replicas.
+    /// Returns the running brokers whose online log directories are all cordoned.
     pub(super) fn cordoned_brokers(&self) -> impl Iterator<Item = i32> {
         let is_cordoned = |node: &&NodeStatus| {
             let all = node.details.iter().flat_map(|details| &details.directories);
@@ -157,7 +158,7 @@ impl Overview {
         self.status.nodes.iter().filter(is_cordoned).map(|node| node.id)
     }
 
-    /// Asks how far the moves are.
+    /// Updates the progress of the reassignments.
     pub(super) fn measure(&mut self, cluster: &Cluster) {
         if !self.moves.is_empty() {
             let sizes = reassignments::copied_bytes(&mut nodes::impatient(cluster), &self.moves);
@@ -166,12 +167,12 @@ impl Overview {
         self.meter.measure(&self.sizes);
     }
 
-    /// The partitions with this ailment or a worse one.
+    /// Counts the partitions with this ailment or a more severe one.
     pub(super) fn count(&self, ailment: Ailment) -> usize {
         self.ailing.partition_point(|(worst, _)| *worst <= ailment)
     }
 
-    /// The counts of all ailments, in words.
+    /// Formats the partition count of each ailment as one line.
     pub(super) fn counts(&self) -> String {
         [Ailment::UnderReplicated, Ailment::BelowMinInSync, Ailment::Offline]
             .map(|ailment| format!("{} {}", self.count(ailment), ailment.name()))
@@ -185,7 +186,7 @@ impl Overview {
             && self.lost_voters().next().is_none()
     }
 
-    /// Nodes that run on another directory than the one that the quorum has among its voters.
+    /// Returns the voters that now run with a different directory id and therefore only observe.
     pub(super) fn lost_voters(&self) -> impl Iterator<Item = i32> {
         self.status.quorum.iter().flat_map(|quorum| {
             let silent = quorum.voters.iter().filter(|voter| !voter.is_running());
@@ -193,7 +194,7 @@ impl Overview {
         })
     }
 
-    /// Nodes that follow the metadata log, and are neither brokers nor voters.
+    /// Returns the nodes that follow the metadata log but are neither brokers nor voters.
     pub(super) fn bare_observers(&self) -> impl Iterator<Item = i32> {
         let observers = self.status.quorum.iter().flat_map(|quorum| &quorum.observers);
         let running = observers.filter(|it| it.is_running()).map(|it| it.node);

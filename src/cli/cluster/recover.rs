@@ -22,7 +22,7 @@ use crate::protocol::messages::describe_cluster::{
 };
 use crate::types::{Address, CollectTree as _, Offset};
 
-/// The time that each former controller has to say that it runs.
+/// Timeout for probing whether a former controller is still running.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The `endpoint_type` of DescribeCluster that asks for controllers.
 const CONTROLLERS: i8 = 2;
@@ -128,7 +128,8 @@ fn image_of(node: &StoppedNode, log: &SurvivingLog) -> Result<Image, CliError> {
     Ok(Image::clone(loader.image()))
 }
 
-/// A leader shows that the majority is not lost, or that another node was recovered already.
+/// Fails if another controller reports a quorum leader. In that case the majority is not lost, or
+/// another node has already been recovered.
 fn refuse_working_quorum(
     node: &StoppedNode,
     log: &SurvivingLog,

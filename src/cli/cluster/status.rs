@@ -18,7 +18,7 @@ use crate::client::nodes::{NodeDetails, NodeStatus};
 use crate::client::quorum::{QuorumInfo, QuorumReplica};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// People are shown this many partitions or topics of a list; JSON has all.
+/// Maximum number of partitions or topics per list in the text output. The JSON output lists all.
 const SHOWN_MAX: usize = 10;
 const NO_CONTROLLER: &str = "none: a majority of the voters must be running and connected; until \
     then the metadata below may be stale";
@@ -49,7 +49,7 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), CliError> {
     let mut overview = Overview::gather(cluster, CopyMeter::default())?;
     if !args.watch {
         if !overview.moves.is_empty() {
-            // The estimate needs two measurements.
+            // Estimating the remaining time needs two samples.
             thread::sleep(INTERVAL);
             overview.measure(cluster);
         }
@@ -200,8 +200,8 @@ fn ailing(
     })
 }
 
-/// Chooses the partitions for the table, and counts the others by topic. The user's topics come
-/// before internal ones, and topics take turns, so that a large one hides no other.
+/// Chooses the partitions for the table, and summarizes the rest by topic. User topics come before
+/// internal ones. Topics are picked round-robin, so that a large topic cannot crowd out the others.
 fn choose_shown(
     ailing: &[AilingPartition],
     is_internal: impl Fn(&str) -> bool,

@@ -1,4 +1,4 @@
-//! Output in the user's own form.
+//! User-defined output templates for `consume --format`.
 
 use crate::cli::timestamp;
 use crate::record::Record;
@@ -16,12 +16,12 @@ enum Piece {
     Headers,
 }
 
-/// Text with places for the parts of a record.
+/// Literal text with placeholders for the fields of a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Template(Vec<Piece>);
 
 impl Template {
-    /// Reads a template whose escapes are already resolved.
+    /// Parses a template whose backslash escapes are already resolved.
     pub(super) fn parse(text: &[u8]) -> Result<Self, String> {
         let mut pieces = Vec::new();
         let mut bytes = text.iter();
@@ -55,7 +55,7 @@ impl Template {
         Ok(Self(pieces))
     }
 
-    /// Appends a record.
+    /// Appends the formatted record to `out`.
     pub(super) fn write(
         &self,
         topic: &str,

@@ -1,4 +1,4 @@
-//! `millstream groups reset-offsets`: what would change is shown first, and done when asked for.
+//! `millstream groups reset-offsets`: previews the new offsets, and commits them with `--execute`.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -100,7 +100,7 @@ fn duration(text: &str) -> Result<Duration, String> {
     seconds.map(Duration::from_secs).ok_or_else(|| "write 90s, 15m, 2h or 3d".to_owned())
 }
 
-/// A partition's move.
+/// The change of one partition's committed offset.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Move {
     partition: NamedPartition,
@@ -108,7 +108,7 @@ struct Move {
     after: Offset,
 }
 
-/// Shows the moves, or makes them.
+/// Prints the new offsets, and commits them with `--execute`.
 pub(super) fn run(args: &ResetArgs) -> Result<(), CliError> {
     let mut cluster = args.bootstrap.cluster()?;
     let id = args.group.name();
@@ -141,8 +141,8 @@ pub(super) fn run(args: &ResetArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Finds a target that would skip all unread records without saying so. `extents` has every
-/// partition of `wanted`.
+/// Returns an error message if the target would skip all unread records, apparently by mistake.
+/// `extents` must contain every partition of `wanted`.
 fn mistake(
     target: &TargetArgs,
     wanted: &BTreeMap<NamedPartition, i64>,
@@ -179,7 +179,8 @@ fn warn_of_surprises(target: &TargetArgs, moves: &[Move]) {
     }
 }
 
-/// A group that nobody has joined begins with its first offsets.
+/// Fails if the group has active members. A group that does not exist passes: the commit creates
+/// it.
 fn check_rest(cluster: &mut Cluster, id: &str) -> Result<(), CliError> {
     match describe(cluster, id) {
         Ok(group) if group.is_at_rest() => Ok(()),
@@ -202,7 +203,7 @@ fn row(it: &Move) -> Json {
     ])
 }
 
-/// The offset wanted in each partition, which may lie outside of it.
+/// Resolves the target offset of each partition. The offsets may be out of range.
 fn wanted(
     args: &ResetArgs,
     cluster: &mut Cluster,
@@ -294,9 +295,10 @@ fn read_file(path: &Path) -> Result<BTreeMap<NamedPartition, i64>, CliError> {
     })
 }
 
-/// The offsets of a file, or the number of the first line that is wrong and what it is. Spreadsheets
-/// write semicolons or tabs instead of commas, headings, empty cells, and `sep=` in the first line; other
-/// programs write 5.0 for 5, and comments.
+/// Parses an offsets file. An error holds the number of the first invalid line and the problem.
+///
+/// The parser accepts spreadsheet exports (semicolons or tabs, a heading, empty cells, a leading
+/// `sep=` line), `#` comments, and `5.0` for `5`.
 fn parse_lines(text: &str) -> Result<BTreeMap<NamedPartition, i64>, (usize, String)> {
     let mut wanted = BTreeMap::new();
     let is_number = |field: &str| field.contains(|letter: char| letter.is_ascii_digit());
@@ -328,7 +330,7 @@ fn parse_lines(text: &str) -> Result<BTreeMap<NamedPartition, i64>, (usize, Stri
     Ok(wanted)
 }
 
-/// What becomes of each partition, within its bounds.
+/// Builds each partition's offset change, clamped to the partition's range.
 fn moves(
     wanted: &BTreeMap<NamedPartition, i64>,
     before: &BTreeMap<NamedPartition, Offset>,

@@ -1,4 +1,4 @@
-//! How far a group has read, and how far it is behind.
+//! Computes a group's committed offsets and lag.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -10,7 +10,8 @@ use crate::client::groups::{Group, NamedPartition, committed, describe};
 use crate::client::{ClientError, Cluster, timestamps};
 use crate::types::Offset;
 
-/// A group with its partitions: those that it has committed offsets of or consumes.
+/// A group, with its position in every partition that it is assigned or has committed an offset
+/// for.
 pub(super) struct Standing {
     pub(super) id: String,
     pub(super) group: Group,
@@ -21,21 +22,21 @@ pub(super) struct Standing {
 struct Position {
     partition: NamedPartition,
     committed: Option<Offset>,
-    /// Where the log starts and ends; none while the partition has no leader.
+    /// Start and end offsets of the log, or `None` while the partition has no leader.
     extent: Option<(Offset, Offset)>,
-    /// How long ago the first unread record was written.
+    /// Age of the first unread record.
     age_nanos: Option<u64>,
 }
 
 impl Position {
-    /// Records that are not read. Below zero when the committed offset lies beyond the end of the log,
-    /// as after a log was truncated or a topic created anew.
+    /// Returns the number of unread records. The lag is negative if the committed offset is beyond
+    /// the end of the log, as after a truncation or a re-created topic.
     fn lag(&self) -> Option<i64> {
         let (committed, (start, end)) = self.committed.zip(self.extent)?;
         Some(if committed > end { end.get() - committed.get() } else { committed.lag(start, end) })
     }
 
-    /// The first record that is not read; retention may have deleted what the group would read next.
+    /// Returns the offset of the first unread record, skipping records that retention has deleted.
     fn first_unread(&self) -> Option<(NamedPartition, Offset)> {
         let (committed, (start, _)) = self.committed.zip(self.extent)?;
         (self.lag()? > 0).then(|| (self.partition.clone(), committed.max(start)))
@@ -43,10 +44,11 @@ impl Position {
 }
 
 impl Standing {
-    /// Asks the group's coordinator and the leaders of its partitions.
+    /// Queries the group's coordinator and the leaders of its partitions.
     ///
     /// # Errors
-    /// The group does not exist, or a broker does not answer.
+    ///
+    /// Fails if the group does not exist or a broker does not respond.
     pub(super) fn of(cluster: &mut Cluster, id: &str) -> Result<Self, CliError> {
         let group = describe(cluster, id).map_err(|error| with_remedy(id, error))?;
         let committed = committed(cluster, id).map_err(|error| with_remedy(id, error))?;
@@ -74,14 +76,15 @@ impl Standing {
         Ok(Self { id: id.to_owned(), group, positions })
     }
 
-    /// All unread records, and the age of the oldest; none where nothing is committed.
+    /// Returns the total lag and the age in nanoseconds of the oldest unread record. Both are
+    /// `None` if the group has no committed offsets.
     pub(super) fn lag(&self) -> (Option<i64>, Option<u64>) {
         let lags = self.positions.iter().filter_map(Position::lag);
         let total = lags.map(|lag| lag.max(0)).reduce(i64::saturating_add);
         (total, self.positions.iter().filter_map(|position| position.age_nanos).max())
     }
 
-    /// Each partition as a row.
+    /// Returns one table row per partition.
     pub(super) fn rows(&self) -> impl Iterator<Item = Vec<(String, Json)>> {
         self.positions.iter().map(|position| {
             let partition = &position.partition;
@@ -103,7 +106,7 @@ impl Standing {
         })
     }
 
-    /// What is wrong with committed offsets, and what to do about it.
+    /// Returns a warning, with a remedy, for each committed offset beyond the end of its log.
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
         let beyond = self.positions.iter().filter(|it| it.lag().is_some_and(|lag| lag < 0));
         beyond.filter_map(|position| {
@@ -119,8 +122,8 @@ impl Standing {
     }
 }
 
-/// A committed offset between the last stable offset and the high watermark is within the log: the group
-/// has no lag there, and needs no warning.
+/// With `read_committed`, corrects the lag to zero for a committed offset between the last stable
+/// offset and the high watermark. Such an offset is valid and needs no warning.
 fn pass_open_transactions(
     cluster: &Cluster,
     positions: &mut [Position],
@@ -142,7 +145,7 @@ fn pass_open_transactions(
     Ok(())
 }
 
-/// How long ago the records at these offsets were written, in nanoseconds.
+/// Returns the ages of the records at these offsets, in nanoseconds.
 fn ages(
     cluster: &mut Cluster,
     records: impl Iterator<Item = (NamedPartition, Offset)>,
@@ -179,7 +182,7 @@ mod tests {
         };
         for (committed, start, end, lag, first) in [
             (3, 0, 10, 7, Some(3)),
-            // Retention has overtaken the group.
+            // Retention has deleted records that the group had not read.
             (3, 8, 10, 2, Some(8)),
             (10, 0, 10, 0, None),
             (12, 0, 10, -2, None),

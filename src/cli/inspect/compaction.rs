@@ -1,16 +1,16 @@
-//! How much of a compacted log has been compacted, as the last checkpoint knows it.
+//! Reports a log's compaction progress as of the last checkpoint.
 
 use super::segments::Scan;
 use crate::cli::json::Json;
 use crate::store::PartitionRecord;
 use crate::types::Offset;
 
-/// Null where nothing is compacted: the topic does not ask for it, and it was never done.
+/// Returns null if the topic is not configured for compaction and has never been compacted.
 pub(super) fn json(record: Option<&PartitionRecord>, is_wanted: bool, scans: &[Scan]) -> Json {
     let record = record.filter(|it| is_wanted || it.first_dirty_offset > Offset::ZERO);
     let Some(record) = record else { return Json::Null };
     let first_dirty = record.first_dirty_offset;
-    // The active segment is left alone, and counts neither way.
+    // The active segment is never compacted, so it counts as neither clean nor dirty.
     let active = record.log.synced.segment_base_offset;
     let sealed = scans.iter().filter(|scan| scan.base() < active);
     let (dirty, clean): (Vec<&Scan>, _) = sealed.partition(|scan| scan.end_offset() > first_dirty);

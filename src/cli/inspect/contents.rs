@@ -1,4 +1,4 @@
-//! What a data directory holds besides segments: ids, metadata, write-ahead logs.
+//! Reads the parts of a data directory other than segments: ids, metadata and write-ahead logs.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -21,7 +21,7 @@ const CLEAN_MARKER: &str = "clean-shutdown";
 const LOCK: &str = ".lock";
 const SMALL_FILE_BYTES_MAX: u64 = 1 << 31;
 
-/// A write-ahead log that was read, or why it cannot be.
+/// Summary of one write-ahead log, or the error from reading it.
 #[derive(Debug)]
 struct WriteAheadLog {
     name: String,
@@ -30,21 +30,22 @@ struct WriteAheadLog {
     summary: Result<Vec<(String, Json)>, String>,
 }
 
-/// What was found.
+/// The state read from a data directory.
 #[derive(Debug)]
 pub(super) struct Contents {
     properties: Vec<(String, String)>,
     clean: bool,
     pub(super) directories: Directories,
-    /// The metadata, if it can be read.
+    /// The metadata image, or `None` if it cannot be read.
     pub(super) image: Option<Image>,
     snapshots: usize,
     logs: Vec<WriteAheadLog>,
-    /// What the write-ahead logs hold, by partition.
+    /// The entries of the write-ahead logs, grouped by partition.
     pub(super) sources: Sources,
-    /// The partitions whose files do not fit, each with the reason if that ends a start.
+    /// Partitions whose files do not match the expected state, each with the error if it would fail
+    /// startup.
     pub(super) findings: BTreeMap<TopicPartition, (Finding, Option<String>)>,
-    /// What the user should know.
+    /// Warnings to print for the user.
     pub(super) warnings: Vec<String>,
 }
 
@@ -85,7 +86,7 @@ impl Contents {
         let missing = contents.directories.missing();
         let missing = missing.map(|path| format!("the log directory {path} is missing"));
         contents.warnings.extend(missing.collect::<Vec<_>>());
-        // The files of a running broker are ahead of the write-ahead log that was read before them.
+        // Skip the survey if a broker runs: its files are newer than the log read above.
         if !is_running && contents.logs.iter().all(|log| log.summary.is_ok()) {
             contents.survey(root);
         }
@@ -161,7 +162,7 @@ impl Contents {
         }
     }
 
-    /// The newest snapshot that is whole, and the entries behind it.
+    /// Loads the newest intact snapshot and applies the metadata entries after it.
     fn read_metadata(&mut self, parent: &FileName) {
         let names = disk::list(parent).unwrap_or_default().into_iter().map(|entry| entry.name);
         let snapshots: Vec<String> = names.filter(|name| name.ends_with(".snapshot")).collect();
@@ -180,7 +181,7 @@ impl Contents {
             Err(error) => self.warnings.push(format!("a start would fail: {error}")),
         }
         if let Some(image) = &self.image {
-            // A start ignores the entries of replicas that this node has given up.
+            // Startup ignores the entries of replicas that this node no longer hosts.
             for (id, source) in &mut self.sources.partitions {
                 let topic = image.topic(id.topic);
                 if let Some(state) =
@@ -244,7 +245,7 @@ pub(super) fn properties_of(bytes: &[u8]) -> Vec<(String, String)> {
     pairs.map(|(name, value)| (name.trim().to_owned(), value.trim().to_owned())).collect()
 }
 
-/// Whether a broker holds the lock. Taking it for a moment is the only way to know.
+/// Returns true if a broker holds the lock. The only way to test this is to take the lock briefly.
 fn is_locked(path: &FileName) -> bool {
     let Ok(file) = File::open(&**path) else { return false };
     flock(&file, FlockOperation::NonBlockingLockShared).is_err()

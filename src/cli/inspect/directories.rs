@@ -1,4 +1,4 @@
-//! The log directories of a broker, found from the one that has its metadata.
+//! Finds all log directories of a broker, starting from the one that holds its metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,21 +12,22 @@ use crate::types::Uuid;
 
 const PROPERTIES_BYTES_MAX: u64 = 64 << 10;
 
-/// A log directory that is there.
+/// A log directory that exists.
 #[derive(Debug)]
 pub(super) struct Directory {
     pub(super) path: FileName,
-    /// The names of directories in it.
+    /// Names of its subdirectories.
     pub(super) names: BTreeSet<String>,
     pub(super) has_kafka_run: bool,
 }
 
-/// The log directories, by id. Those that are missing have none.
+/// The log directories by id, each with its path and, unless it is missing, its contents.
 #[derive(Debug, Default)]
 pub(super) struct Directories(BTreeMap<Uuid, (FileName, Option<Directory>)>);
 
 impl Directories {
-    /// The one at `root`, and the others where they were when the broker ran.
+    /// Reads the directory at `root`, and the other directories at the paths recorded in the
+    /// metadata.
     pub(super) fn of(root: &FileName, own: Uuid, image: Option<&Image>) -> Self {
         let mut all = BTreeMap::from([(own, (root.clone(), read(root)))]);
         let brokers = image.iter().flat_map(|image| image.brokers.values());
@@ -41,17 +42,17 @@ impl Directories {
         Self(all)
     }
 
-    /// The one of that id, if it is there.
+    /// Returns the directory with this id, unless it is missing.
     pub(super) fn get(&self, id: Uuid) -> Option<&Directory> {
         self.0.get(&id)?.1.as_ref()
     }
 
-    /// Those that are there.
+    /// Returns the directories that exist.
     pub(super) fn found(&self) -> impl Iterator<Item = &Directory> {
         self.0.values().filter_map(|(_, found)| found.as_ref())
     }
 
-    /// The paths of those that are missing.
+    /// Returns the paths of the missing directories.
     pub(super) fn missing(&self) -> impl Iterator<Item = &FileName> {
         self.0.values().filter(|(_, found)| found.is_none()).map(|(path, _)| path)
     }

@@ -1,4 +1,5 @@
-//! Answers the requests of the machines that read a data directory, and only those that read.
+//! Drives the recovery state machines with blocking file I/O. Requests that would write are
+//! rejected.
 
 use std::any::Any;
 use std::fs::{self, File};
@@ -12,9 +13,9 @@ use crate::io::{
 use crate::log::{Finding, LogSurvey};
 use crate::wal::{Replay, Replayed};
 
-/// "Read-only file system", for everything that would change something.
+/// `EROFS`, returned for every operation that would modify the directory.
 const READ_ONLY: i32 = 30;
-/// "Input/output error", for everything that has no number of its own.
+/// `EIO`, returned for errors without an OS error number.
 const INPUT_OUTPUT: i32 = 5;
 
 #[derive(Debug)]
@@ -26,7 +27,7 @@ impl OpenFile for PlainFile {
     }
 }
 
-/// Reads one write-ahead log back, as a start would.
+/// Replays one write-ahead log as startup would, but read-only.
 pub(super) fn replay(directory: &FileName) -> Result<Replayed, String> {
     let mut requests = Vec::new();
     let mut machine = Replay::read_only(directory.clone());
@@ -43,7 +44,7 @@ pub(super) fn replay(directory: &FileName) -> Result<Replayed, String> {
     Err(format!("could not read {directory} to its end"))
 }
 
-/// Surveys one partition, as a start would.
+/// Checks one partition's files as startup would.
 pub(super) fn survey(mut machine: LogSurvey) -> Finding {
     while let Some(op) = machine.ask() {
         machine.completed(perform(op));
@@ -51,7 +52,7 @@ pub(super) fn survey(mut machine: LogSurvey) -> Finding {
     machine.finding()
 }
 
-/// Lists a directory by name.
+/// Lists a directory, sorted by name.
 pub(super) fn list(path: &FileName) -> Result<Vec<DirectoryEntry>, DiskError> {
     let mut entries = Vec::new();
     for entry in fs::read_dir(&**path).map_err(failed)? {
@@ -70,7 +71,7 @@ pub(super) fn list(path: &FileName) -> Result<Vec<DirectoryEntry>, DiskError> {
     Ok(entries)
 }
 
-/// Reads a small file whole.
+/// Reads a whole file. Fails if it is larger than `bytes_max`.
 pub(super) fn read_file(path: &FileName, bytes_max: u64) -> Result<Vec<u8>, DiskError> {
     let mut bytes = Vec::new();
     let file = File::open(&**path).map_err(failed)?;
@@ -89,7 +90,7 @@ fn perform(op: DiskOp) -> DiskResult {
         }
         DiskOp::Read { file, position, len } => {
             let bytes = read(&file, position, len).map_err(failed)?;
-            // The machines ask within the length that they were told.
+            // The state machines read only within the reported file length, so EOF is an error.
             if bytes.is_empty() {
                 return Err(DiskError::Other(INPUT_OUTPUT));
             }

@@ -1,4 +1,4 @@
-//! `millstream inspect`: reads a data directory and changes nothing in it.
+//! `millstream inspect`: examines a data directory without modifying it.
 
 mod compaction;
 mod contents;
@@ -63,17 +63,18 @@ impl InspectArgs {
     }
 }
 
-/// Takes a partition directory's name apart.
+/// Splits a partition directory's name into topic and partition index.
 fn split_name(name: &str) -> Option<(&str, i32)> {
     let (topic, partition) = name.rsplit_once('-')?;
     let plain = !topic.is_empty() && partition.bytes().all(|byte| byte.is_ascii_digit());
     if plain { Some((topic, partition.parse().ok()?)) } else { None }
 }
 
-/// Prints what is there.
+/// Prints a report on the data directory.
 ///
 /// # Errors
-/// It is no data directory, or cannot be read.
+///
+/// Fails if the path is not a data directory or cannot be read.
 pub fn run(args: &InspectArgs) -> Result<(), CliError> {
     let root = args.directory.to_str().ok_or_else(|| {
         CliError::Message(format!("{}: the path is not UTF-8", args.directory.display()))
@@ -110,15 +111,15 @@ pub fn run(args: &InspectArgs) -> Result<(), CliError> {
     io::stdout().lock().write_all(&out).map_err(|error| CliError::output(&error))
 }
 
-/// A partition, as far as it is known.
+/// A partition found on disk or in the metadata.
 #[derive(Default)]
 struct Found {
     id: Option<TopicPartition>,
-    /// The log directory that it is in, unless that is missing.
+    /// The partition's log directory, or `None` if that directory is missing.
     parent: Option<FileName>,
 }
 
-/// Partitions that have a directory, and those that the metadata or a write-ahead log knows.
+/// Collects the partitions that have a directory, and the local replicas listed in the metadata.
 fn partitions_of(contents: &Contents) -> BTreeMap<String, Found> {
     let mut partitions: BTreeMap<String, Found> = BTreeMap::new();
     for directory in contents.directories.found() {
@@ -129,7 +130,7 @@ fn partitions_of(contents: &Contents) -> BTreeMap<String, Found> {
     }
     for topic in contents.image.iter().flat_map(|image| image.topics()) {
         for (index, state) in (0..).zip(&topic.partitions) {
-            // Other nodes have the replicas of this partition.
+            // This node has no replica of the partition.
             if state.log_directory == Uuid::ZERO {
                 continue;
             }
@@ -194,7 +195,7 @@ fn partition(
     Ok(Json::Object(fields))
 }
 
-/// The lengths of a partition's files, by segment.
+/// The lengths of a partition's files, keyed by segment base offset and file kind.
 type FileLengths = Vec<((Offset, FileKind), u64)>;
 
 fn file_lengths(directory: &std::path::Path) -> Result<FileLengths, CliError> {
@@ -215,7 +216,8 @@ fn file_lengths(directory: &std::path::Path) -> Result<FileLengths, CliError> {
     Ok(files)
 }
 
-/// Kafka's file, line by line: version, count, and each epoch with its first offset.
+/// Parses Kafka's leader epoch file: a version line, a count line, then one line per epoch with its
+/// start offset.
 fn leader_epochs(directory: &std::path::Path) -> Json {
     let Ok(text) = fs::read_to_string(directory.join(LEADER_EPOCHS_FILE)) else {
         return Json::Null;

@@ -1,5 +1,5 @@
-//! What the next start would do with a partition: which bytes of its files it would believe, and
-//! which entries of the write-ahead logs it would put behind them.
+//! Predicts how the next startup would recover a partition: which bytes of its files are trusted,
+//! and which write-ahead log entries are replayed after them.
 
 use crate::cli::json::Json;
 use crate::io::BLOCK_BYTES;
@@ -9,13 +9,13 @@ use crate::store::{PartitionRecord, PartitionSource};
 use crate::types::{Offset, PartitionSequence, Position};
 use crate::wal::{EntryKind, ReplayedEntry};
 
-/// The plan of one partition.
+/// The predicted recovery of one partition.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    /// Whether anything is known besides the files.
+    /// True if a write-ahead log or the survey has information about the partition.
     known: bool,
     checkpoint: Option<(Place, Offset, Offset)>,
-    /// Where the believed bytes end.
+    /// End of the trusted bytes.
     believed: Place,
     end_offset: Offset,
     replayed: usize,
@@ -29,7 +29,7 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// `found` is the survey's finding, with the reason if that ends a start.
+    /// Builds the plan. `found` is the survey's finding, with the error if it would fail startup.
     pub(super) fn of(
         source: Option<&PartitionSource>,
         files: &[((Offset, FileKind), u64)],
@@ -77,7 +77,7 @@ impl Plan {
         plan
     }
 
-    /// Goes through the entries as recovery does.
+    /// Walks the write-ahead log entries as recovery does, counting replays and checking for gaps.
     fn follow(&mut self, entries: &[&ReplayedEntry], record: Option<&PartitionRecord>) {
         let mut sequence = record.map_or(PartitionSequence::new(0), |record| record.sequence);
         let mut newest = self.believed.segment_base_offset;
@@ -99,7 +99,7 @@ impl Plan {
                 self.fail(format!("entry {} holds no record batch", entry.lsn));
                 return;
             };
-            // A follower of a compacted partition has gaps between its offsets.
+            // Offsets may skip ahead: a follower of a compacted partition has gaps.
             if meta.sequence != sequence.next() || header.base_offset < self.end_offset {
                 self.fail(format!(
                     "offset {} (change {}) is missing, {} (change {}) comes next",
@@ -116,7 +116,8 @@ impl Plan {
         }
     }
 
-    /// The checkpoint relies on the bytes before `logged`, which a rotten last commit may have held.
+    /// Records a fault unless the entries reach `logged`. The checkpoint relies on all bytes before
+    /// that position, and a damaged last commit may have held some of them.
     fn reach(&mut self, entries: &[&ReplayedEntry], logged: Place) {
         let ends = entries.iter().map(|ReplayedEntry { meta, payload, .. }| Place {
             segment_base_offset: meta.segment_base_offset,
@@ -130,7 +131,8 @@ impl Plan {
         }
     }
 
-    /// What the files have too much, or too little.
+    /// Counts the files and bytes beyond the trusted position, and records a fault if the active
+    /// segment is too short.
     fn compare(&mut self, files: &[((Offset, FileKind), u64)]) {
         let Place { segment_base_offset: active, position } = self.believed;
         let mut active_len = 0;
@@ -157,7 +159,7 @@ impl Plan {
         self.fault.get_or_insert(fault);
     }
 
-    /// How many bytes of a segment's file count, none for all of them.
+    /// Returns the trusted length of a segment file, or `None` if the whole file is trusted.
     pub(super) fn believed(&self, base: Offset) -> Option<u64> {
         let Place { segment_base_offset: active, position } = self.believed;
         match base.cmp(&active) {

@@ -1,4 +1,4 @@
-//! Goes through a segment's batches and compares its indexes with them.
+//! Scans a segment's batches and verifies its indexes against them.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -12,13 +12,13 @@ use crate::log::{FileKind, file_name};
 use crate::record::{Batch, Batches, BatchesEnd};
 use crate::types::{Offset, Timestamp};
 
-/// How much is read at once; a larger batch is read whole.
+/// Size of each read. The window grows to fit a larger batch.
 const WINDOW_BYTES: usize = 8 << 20;
 pub(super) const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 const OFFSET_ENTRY_BYTES: usize = 8;
 const TIME_ENTRY_BYTES: usize = 12;
 
-/// A batch as an index knows it.
+/// The fields of a batch that index entries refer to.
 #[derive(Clone, Copy, Debug)]
 struct Known {
     position: u64,
@@ -27,7 +27,7 @@ struct Known {
     max_timestamp: Timestamp,
 }
 
-/// What a segment holds.
+/// The result of scanning one segment.
 #[derive(Debug)]
 pub(super) struct Scan {
     base: Offset,
@@ -42,7 +42,7 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    /// Reads the first `believed` bytes of a segment, which are whole batches.
+    /// Scans the whole batches in the first `believed` bytes of a segment.
     pub(super) fn of(
         directory: &Path,
         base: Offset,
@@ -71,7 +71,7 @@ impl Scan {
             let bytes = read_at(&file, position, len).map_err(failed)?;
             let taken = scan.take(&bytes, position, list_records, visit);
             position += taken.0;
-            // Nothing whole in the window: a larger one, or the believed bytes end within a batch.
+            // If no whole batch fits, grow the window, unless the trusted bytes end mid-batch.
             window = if taken.0 == 0 { taken.1 } else { WINDOW_BYTES };
             if taken.0 == 0 && (taken.1 <= bytes.len() || len < window) {
                 break;
@@ -84,7 +84,8 @@ impl Scan {
         Ok(scan)
     }
 
-    /// Takes the whole batches of a window; the bytes they have, and those that the next one needs.
+    /// Processes the whole batches of a window. Returns the bytes consumed, and the bytes needed
+    /// for the next batch.
     fn take(
         &mut self,
         bytes: &[u8],
@@ -148,7 +149,8 @@ impl Scan {
         }
     }
 
-    /// Each entry must name the place and the last offset of a batch. Zeros behind are room.
+    /// Verifies that each offset index entry holds the position and last offset of a batch.
+    /// Trailing zeros are preallocated space.
     fn check_offsets(&self, bytes: &[u8]) -> String {
         let mut entries = (0, 0);
         for entry in bytes.chunks_exact(OFFSET_ENTRY_BYTES) {
@@ -164,7 +166,7 @@ impl Scan {
         verdict(entries)
     }
 
-    /// Each entry must name an offset of a batch with that timestamp.
+    /// Verifies that each time index entry points into a batch with that maximum timestamp.
     fn check_times(&self, bytes: &[u8]) -> String {
         let mut entries = (0, 0);
         for entry in bytes.chunks_exact(TIME_ENTRY_BYTES) {
@@ -192,7 +194,7 @@ impl Scan {
         self.base
     }
 
-    /// The offset behind its last record.
+    /// Returns the offset after the segment's last record.
     pub(super) fn end_offset(&self) -> Offset {
         self.batches.last().map_or(self.base, |known| known.last_offset.plus(1))
     }

@@ -1,4 +1,5 @@
-//! Follows the transactions in a partition's segments, and compares the transaction indexes with them.
+//! Tracks the transactions in a partition's segments, and verifies the transaction indexes against
+//! them.
 
 use core::ops::RangeInclusive;
 use std::collections::BTreeMap;
@@ -18,7 +19,8 @@ use crate::types::{Instant, Now, Offset, ProducerId, Timestamp};
 #[derive(Debug)]
 struct AbortMarker {
     producer: ProducerId,
-    /// Where its transaction may have begun: its first records may have been deleted since.
+    /// Possible first offsets of the transaction. This is a range because its first records may
+    /// have been deleted.
     first_offsets: RangeInclusive<Offset>,
     has_records: bool,
 }
@@ -26,7 +28,7 @@ struct AbortMarker {
 /// The transactions of one partition.
 #[derive(Debug, Default)]
 pub(super) struct TransactionScan {
-    /// The first offset of each transaction without a marker.
+    /// First offset of each open transaction.
     open: BTreeMap<ProducerId, Offset>,
     last_markers: BTreeMap<ProducerId, Offset>,
     commits: usize,
@@ -36,7 +38,8 @@ pub(super) struct TransactionScan {
     damaged_indexes: Vec<String>,
 }
 
-/// Whether the batch is a commit marker or an abort marker; none for other batches.
+/// Returns `Some(true)` for a commit marker, `Some(false)` for an abort marker, and `None` for any
+/// other batch.
 pub(super) fn commits(batch: &Batch<'_>) -> Option<bool> {
     if !batch.header().attributes.is_control() {
         return None;
@@ -46,7 +49,7 @@ pub(super) fn commits(batch: &Batch<'_>) -> Option<bool> {
     Some(EndTransactionMarker::from_record(&record)?.committed)
 }
 
-/// The name and content of each file of a kind.
+/// Returns the name and contents of each file of the given kind.
 fn contents(
     directory: &Path,
     files: &FileLengths,
@@ -60,7 +63,7 @@ fn contents(
 }
 
 impl TransactionScan {
-    /// Reads the indexes.
+    /// Reads the partition's transaction indexes.
     pub(super) fn new(directory: &Path, files: &FileLengths) -> Self {
         let mut scan = Self::default();
         for (name, bytes) in contents(directory, files, FileKind::TransactionIndex) {
@@ -72,7 +75,7 @@ impl TransactionScan {
         scan
     }
 
-    /// Call it for each batch of the partition, in order.
+    /// Processes a batch. Must be called for every batch of the partition, in order.
     pub(super) fn take(&mut self, batch: &Batch<'_>) {
         let header = batch.header();
         let (producer, offset) = (header.producer_id, header.base_offset);
@@ -95,7 +98,8 @@ impl TransactionScan {
         }
     }
 
-    /// Markers from `unsealed` on need no entry yet: checkpoints carry those of the active segment.
+    /// Compares the index entries with the abort markers. Markers from `unsealed` on need no entry
+    /// yet, because checkpoints hold the entries of the active segment.
     fn check_index(&self, unsealed: Offset) -> String {
         let mut unindexed: BTreeMap<_, _> = self.aborts.iter().collect();
         let (mut good, mut bad) = (0, 0);
@@ -115,7 +119,7 @@ impl TransactionScan {
         verdict
     }
 
-    /// Null for a partition without transactions.
+    /// Returns null for a partition without transactions.
     pub(super) fn json(&self, unsealed: Offset) -> Json {
         let has_index = !self.indexed.is_empty() || !self.damaged_indexes.is_empty();
         if self.open.is_empty() && self.last_markers.is_empty() && !has_index {
@@ -144,7 +148,7 @@ impl TransactionScan {
     }
 }
 
-/// Each producer of each snapshot file.
+/// Lists the producers in each producer snapshot file.
 pub(super) fn snapshots(directory: &Path, files: &FileLengths) -> Json {
     let (now, mut rows) = (Now::new(Instant::new(0), Timestamp::NONE), Vec::new());
     for (name, bytes) in contents(directory, files, FileKind::ProducerSnapshot) {
@@ -165,7 +169,7 @@ pub(super) fn snapshots(directory: &Path, files: &FileLengths) -> Json {
     Json::List(rows)
 }
 
-/// The records of a batch of `__transaction_state`, as the coordinator reads them.
+/// Decodes the records of a `__transaction_state` batch as the coordinator does.
 pub(super) fn states(batch: &Batch<'_>) -> Vec<Json> {
     let mut scratch = Vec::new();
     let records = batch.records(DECOMPRESSED_BYTES_MAX, &mut scratch).into_iter().flatten();

@@ -1,4 +1,4 @@
-//! What is produced, as it comes in.
+//! Reads the input of `produce` as it arrives.
 
 use core::time::Duration;
 use std::fs::File;
@@ -13,13 +13,14 @@ use super::returns::BareReturns;
 use crate::cli::CliError;
 use crate::cli::text::{Decoder, Encoding, Signs};
 
-/// How much is read at once.
+/// Size of each read.
 const READ_BYTES: usize = 256 << 10;
-/// Reads that wait to be produced.
+/// Maximum number of reads buffered ahead of the producer.
 const READS_AHEAD: usize = 8;
-/// A pause in the input after which everything is sent.
+/// Idle time of the input after which buffered records are flushed.
 const LINGER: Duration = Duration::from_millis(20);
-/// A pause is reported again this often, so that the caller notices signals.
+/// Interval at which a continuing pause is reported again, so that the caller can check for
+/// signals.
 const IDLE: Duration = Duration::from_millis(200);
 
 /// How the input's bytes become records.
@@ -35,33 +36,34 @@ pub(super) enum ReadAs {
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Piece {
     Bytes(Vec<u8>),
-    /// Nothing has come for a moment.
+    /// No input arrived within the timeout.
     Pause,
     End,
 }
 
-/// Bytes from a file or a pipe.
+/// The input, read from a file or a pipe by a background thread.
 #[derive(Debug)]
 pub(super) struct Input {
     name: String,
     reads: Receiver<io::Result<Vec<u8>>>,
     read_as: Option<ReadAs>,
-    /// Read already, to see what it is.
+    /// The first bytes, which were read early to detect the encoding.
     first: Option<Vec<u8>>,
     decoder: Option<Decoder>,
     is_paused: bool,
-    /// Whether line ends of Windows are still worth a word.
+    /// True while a warning about Windows line endings may still be printed.
     may_warn: bool,
     returns: BareReturns,
-    /// Whether bare `\r` line ends were reported.
+    /// True once the notice about bare `\r` line endings has been printed.
     has_reported_returns: bool,
 }
 
 impl Input {
-    /// Opens a file, or standard input, and reads ahead.
+    /// Opens the file, or stdin, and starts reading ahead.
     ///
     /// # Errors
-    /// The file cannot be opened.
+    ///
+    /// Fails if the file cannot be opened.
     pub(super) fn open(
         file: Option<&Path>,
         read_as: Option<ReadAs>,
@@ -98,10 +100,11 @@ impl Input {
         })
     }
 
-    /// Waits for the first bytes and looks at what they are.
+    /// Waits for the first bytes and detects their encoding.
     ///
     /// # Errors
-    /// The input is UTF-16, and no option says how to read it.
+    ///
+    /// Fails if the input is UTF-16 and `--read-as` is not given.
     pub(super) fn begin(&mut self) -> Result<(), CliError> {
         if self.first.is_some() {
             return Ok(());
@@ -133,10 +136,11 @@ impl Input {
         Ok(())
     }
 
-    /// The next bytes.
+    /// Returns the next piece of the input.
     ///
     /// # Errors
-    /// They cannot be read, or are not in the encoding of those before.
+    ///
+    /// Fails on a read error or invalid UTF-16.
     pub(super) fn next(&mut self) -> Result<Piece, CliError> {
         let piece = match self.next_decoded()? {
             Piece::Bytes(bytes) => Piece::Bytes(self.returns.push(bytes)),
@@ -182,7 +186,7 @@ impl Input {
         text.map(Piece::Bytes).ok_or_else(|| self.damaged())
     }
 
-    /// Waits for a moment, and longer after a pause.
+    /// Waits for the next read: up to `LINGER`, or up to `IDLE` if the input is already paused.
     fn receive(&mut self) -> Result<io::Result<Vec<u8>>, RecvTimeoutError> {
         let received = self.reads.recv_timeout(if self.is_paused { IDLE } else { LINGER });
         self.is_paused = matches!(received, Err(RecvTimeoutError::Timeout));
@@ -205,7 +209,7 @@ impl Input {
         CliError::Message(format!("{} is damaged UTF-16", self.name))
     }
 
-    /// Says once what of a text stays in its records.
+    /// Warns once that a byte order mark or Windows line endings will remain in the records.
     fn warn(&mut self, has_mark: bool, bytes: &[u8]) {
         let has_returns = self.may_warn && has_windows_lines(bytes);
         let seen = match (has_mark, has_returns) {
@@ -225,13 +229,13 @@ fn has_windows_lines(bytes: &[u8]) -> bool {
     bytes.contains(&b'\r') && is_text(bytes) && bytes.windows(2).any(|pair| pair == b"\r\n")
 }
 
-/// Whether there is no control character that only binary data have.
+/// Returns true if the first 4 KiB have no control characters that indicate binary data.
 pub(super) fn is_text(bytes: &[u8]) -> bool {
     let start = &bytes[..bytes.len().min(4 << 10)];
     start.iter().all(|byte| matches!(byte, b'\t' | b'\n' | b'\r' | 0x0c | 0x1b | b' '..))
 }
 
-/// Reads ahead while batches are in flight, until the input ends or nobody takes more.
+/// Reads ahead while batches are in flight, until the input ends or the receiver is dropped.
 fn read(mut input: impl Read, sender: &SyncSender<io::Result<Vec<u8>>>) {
     loop {
         let mut bytes = vec![0; READ_BYTES];

@@ -1,15 +1,16 @@
-//! Recognizes a text whose lines end in a bare `\r`, as old Macs and some spreadsheets write them.
+//! Detects text whose lines end in a bare `\r`, as written by classic Mac OS and some spreadsheets.
 //!
-//! A `\r` ends a line only in a text that has no `\n` at all, so input is held back until the first `\n`.
-//! That delays no record, since the separator contains one.
+//! A `\r` ends a line only if the text has no `\n` at all, so input is buffered until the first
+//! `\n`. This delays no record, because the separator contains a `\n`.
 
-/// A text with `\r` and without `\n` is not held back beyond this size: it is not one record.
+/// Maximum input buffered without a `\n`. Text with `\r` that is larger than this is not a single
+/// record.
 const HELD_BYTES_MAX: usize = 64 << 20;
 
-/// Turns bare `\r` line ends into `\n`, and leaves any other input as it is.
+/// Converts bare `\r` line endings to `\n`, and passes any other input through unchanged.
 #[derive(Debug)]
 pub(super) enum BareReturns {
-    /// The input so far, which is text without a `\n`.
+    /// Buffers the input so far, which is text without a `\n`.
     Undecided(Vec<u8>),
     Unchanged,
     Converting {
@@ -18,7 +19,7 @@ pub(super) enum BareReturns {
 }
 
 impl BareReturns {
-    /// The bytes that can be passed on after this piece.
+    /// Accepts the next piece of input and returns the bytes that are ready to pass on.
     pub(super) fn push(&mut self, mut piece: Vec<u8>) -> Vec<u8> {
         match self {
             Self::Unchanged => piece,
@@ -46,7 +47,7 @@ impl BareReturns {
         }
     }
 
-    /// Decides by the input so far, and returns what was held back.
+    /// Decides on the line ending from the input so far, and returns the buffered bytes.
     pub(super) fn release(&mut self) -> Vec<u8> {
         let Self::Undecided(held) = self else { return Vec::new() };
         let held = core::mem::take(held);
@@ -57,7 +58,7 @@ impl BareReturns {
         self.push(held)
     }
 
-    /// Whether lines that may end in `\r` are held back.
+    /// Returns true if the buffered input contains a `\r` that may be a line ending.
     pub(super) fn holds_lines(&self) -> bool {
         matches!(self, Self::Undecided(held) if held.contains(&b'\r'))
     }

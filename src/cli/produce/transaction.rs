@@ -40,7 +40,8 @@ impl ProduceTransactionArgs {
     }
 }
 
-/// Aborts the transaction after a failure, and adds to the message what is committed.
+/// Aborts the transaction after a failure, and adds the outcome and the number of committed records
+/// to the error.
 pub(super) fn abort(producer: Producer, id: &str, error: &CliError) -> CliError {
     let committed = units::count(producer.sent().records, "record");
     let outcome = if producer.is_commit_in_doubt() {

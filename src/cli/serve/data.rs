@@ -1,4 +1,5 @@
-//! What the data directories say before the broker opens them: whether they are new, and whose they are.
+//! Examines data directories before the broker opens them: whether they are new, and which node
+//! owns them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,7 +10,7 @@ use crate::config::Properties;
 use crate::consensus::METADATA_DIRECTORY;
 
 const META_PROPERTIES: &str = "meta.properties";
-/// Only the directories of cluster nodes have these.
+/// Files that exist only in the data directory of a cluster node.
 const NODE_FILES: [&str; 2] = [METADATA_DIRECTORY, "metadata-committed-offset"];
 
 pub(super) fn is_of_node(root: &Path) -> bool {
@@ -22,14 +23,14 @@ pub(super) fn is_standalone(root: &Path) -> bool {
         && files.any(|file| file.path().extension().is_some_and(|it| it == "snapshot"))
 }
 
-/// Whether a broker has run here and belongs to a cluster, of one node or more. Kafka's format step
-/// alone writes `meta.properties` too.
+/// Returns true if a broker, standalone or in a cluster, has run on this directory.
+/// `meta.properties` alone is not enough, because Kafka's format step writes it too.
 pub(super) fn has_data(root: &Path) -> bool {
     let has_run = root.join("wal").is_dir() || is_of_node(root);
     is_standalone(root) || (has_run && root.join(META_PROPERTIES).exists())
 }
 
-/// The node id in the first of the directories that has one. The broker checks the files later.
+/// Returns the node id from the first directory that has one. The broker validates the files later.
 pub(super) fn node_id(directories: &[String]) -> Option<i32> {
     directories.iter().find_map(|directory| {
         let bytes = fs::read(Path::new(directory).join(META_PROPERTIES)).ok()?;
@@ -39,7 +40,7 @@ pub(super) fn node_id(directories: &[String]) -> Option<i32> {
     })
 }
 
-/// Whether `directory` is one of `all`, under any spelling or link.
+/// Returns true if `directory` is in `all`, after resolving relative paths and symlinks.
 pub(super) fn is_among(directory: &str, all: &[String]) -> bool {
     let real = |path: &str| -> PathBuf {
         let real = fs::canonicalize(path).or_else(|_| std::path::absolute(path));
@@ -48,7 +49,7 @@ pub(super) fn is_among(directory: &str, all: &[String]) -> bool {
     all.iter().any(|other| real(other) == real(directory))
 }
 
-/// Whether this process may write to a directory, or create it.
+/// Returns true if this process may write to the directory, or create it.
 pub(super) fn is_writable(directory: &str) -> bool {
     let path = std::path::absolute(directory).unwrap_or_else(|_| directory.into());
     let existing = path.ancestors().find(|path| path.exists());

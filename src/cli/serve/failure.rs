@@ -1,4 +1,4 @@
-//! Why a broker did not start, or could not go on.
+//! The error type of `millstream serve`.
 
 use core::fmt;
 use std::io;
@@ -6,22 +6,22 @@ use std::io;
 use crate::config::{PropertiesError, SettingErrors};
 use crate::runtime::StartError;
 
-/// Why a broker did not start, or could not go on.
+/// The reason why a broker failed to start or to keep running.
 #[derive(Debug)]
 pub enum ServeError {
-    /// The file of settings cannot be read.
+    /// The configuration file could not be read.
     File(String, io::Error),
-    /// The file of settings is not one.
+    /// The configuration file could not be parsed.
     Properties(PropertiesError),
-    /// Settings are wrong.
+    /// One or more settings are invalid.
     Settings(SettingErrors),
-    /// What was asked for is not possible, and what to do about it.
+    /// The options cannot be honored. The message includes the remedy.
     Request(String),
-    /// Signals cannot be waited for.
+    /// Signal handlers could not be installed.
     Signals(io::Error),
-    /// The broker itself.
+    /// The broker itself failed.
     Broker(StartError),
-    /// It stands in the log.
+    /// The error has already been logged.
     Logged,
 }
 

@@ -1,5 +1,4 @@
-//! What a broker tells the person who started it: sentences, or where its log is read by programs,
-//! events of the log.
+//! The broker's startup and shutdown messages, as plain text or, with a JSON log, as log events.
 
 use core::time::Duration;
 use std::fmt::Write as _;
@@ -11,15 +10,15 @@ use super::start::Start;
 use crate::config::{ClusterSettings, Durability, LogFormat};
 
 const SESSION: &str = "broker.session.timeout.ms";
-/// What it says on a machine that could do more.
+/// Line of the startup banner shown if a machine check was graded slow.
 const SLOWER: &str = "  tuning       `millstream check` says what would make this machine faster";
 
-/// How a broker speaks.
+/// The output style of startup and shutdown messages.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Voice {
-    /// To people.
+    /// Plain text for an operator.
     Sentences,
-    /// To programs.
+    /// Structured log events, used when the log format is JSON.
     Events,
 }
 
@@ -31,16 +30,16 @@ impl Voice {
         }
     }
 
-    /// Something about the settings.
+    /// Prints a warning about the settings or the machine.
     pub(super) fn notice(self, notice: &str) {
         match self {
-            // The terminal may be gone, which must not end a broker.
+            // Ignore write errors: a closed terminal must not stop the broker.
             Self::Sentences => drop(writeln!(io::stderr(), "{notice}")),
             Self::Events => tracing::warn!("{notice}"),
         }
     }
 
-    /// It serves.
+    /// Announces that the broker is serving.
     pub(super) fn greet(
         self,
         start: &Start,
@@ -75,7 +74,7 @@ impl Voice {
         }
     }
 
-    /// Nothing was promised to anybody yet.
+    /// Announces a stop during startup, before the broker has acknowledged anything.
     pub(super) fn early_end(self) {
         match self {
             Self::Sentences => {
@@ -145,7 +144,7 @@ fn greeting(
     say(&(text + "Ctrl-C or SIGTERM stops it.\n"));
 }
 
-/// Empty for a standalone broker.
+/// Returns the banner line with the node's roles, which is empty for a standalone broker.
 fn cluster_lines(start: &Start, open: &OpenListeners) -> String {
     let Some(cluster) = &start.settings.cluster else { return String::new() };
     let Some(endpoint) = open.identity.controller_endpoints.first() else {
@@ -155,16 +154,16 @@ fn cluster_lines(start: &Start, open: &OpenListeners) -> String {
     let mut command =
         format!("millstream serve --node-id N --join {}", listeners::address_of(endpoint));
     command.extend(shared_options(start, cluster, open).iter().map(|it| format!(" {it}")));
-    // A controller does not know the listeners of the brokers.
+    // A controller-only node does not know the brokers' listeners.
     let rest = if cluster.is_broker { "" } else { " and the --listener-names of the brokers" };
     format!("  roles        {roles}; add a node with `{command}`{rest}")
 }
 
-/// The options that give a new node what all nodes of this cluster need to have alike.
+/// Returns the options that a joining node needs, because they must match on all nodes.
 fn shared_options(start: &Start, cluster: &ClusterSettings, open: &OpenListeners) -> Vec<String> {
     let (settings, inter_broker) = (&start.settings, &cluster.inter_broker_listener);
     let mut names: Vec<&str> = open.identity.endpoints.iter().map(|it| it.name.as_str()).collect();
-    // The first name gets the port of --listen, which is for clients.
+    // Put the inter-broker listener last: the first name gets the client port from `--listen`.
     names.sort_by_key(|name| *name == inter_broker);
     let mut options = Vec::new();
     if !matches!(names[..], [] | ["PLAINTEXT"]) {
@@ -185,7 +184,7 @@ fn shared_options(start: &Start, cluster: &ClusterSettings, open: &OpenListeners
     options
 }
 
-/// A broker goes on when nobody reads what it says.
+/// Prints to stdout and ignores errors, so that the broker keeps running if stdout is closed.
 fn say(text: &str) {
     let mut out = io::stdout().lock();
     let _ = out.write_all(text.as_bytes());

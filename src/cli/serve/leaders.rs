@@ -1,4 +1,5 @@
-//! Asks other nodes where their partitions end, for the lag of the groups that this node coordinates.
+//! Queries the offsets of partitions led by other nodes, to compute the lag of groups that this
+//! node coordinates.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +10,8 @@ use crate::types::{Address, PartitionIndex, TopicPartition};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Leaves out what cannot be learned in time: first the ages of records, then whole partitions.
+/// Fetches the offset ranges and then the record timestamps. Results that do not arrive within
+/// `limit` are omitted.
 pub(super) fn ask(own: &Address, question: &RemoteQuestion<'_>, limit: Duration) -> RemoteLogs {
     let (mut logs, patience) = (RemoteLogs::default(), Patience::new(limit));
     let Ok(mut cluster) = Cluster::new(&own.to_string()) else { return logs };

@@ -1,4 +1,4 @@
-//! Where a broker listens, and what clients are told of it.
+//! Opens a broker's listeners and determines the addresses advertised to clients.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
@@ -14,12 +14,12 @@ use crate::types::Address;
 pub(super) struct OpenListeners {
     pub(super) for_clients: Vec<Open>,
     pub(super) for_controller: Vec<Open>,
-    /// What other nodes and clients are told of them.
+    /// The node's id, rack and endpoints, as advertised to clients and other nodes.
     pub(super) identity: Identity,
     pub(super) warnings: Vec<String>,
 }
 
-/// Takes the data directory and all ports.
+/// Locks the data directory and binds all listener ports.
 pub(super) fn claim(start: &Start) -> Result<(Claim, OpenListeners), ServeError> {
     let (settings, controllers) = (&start.settings, start.controller_listeners());
     let wanted = [openings(&settings.listeners, false)?, openings(controllers, true)?].concat();
@@ -49,7 +49,8 @@ pub(super) fn claim(start: &Start) -> Result<(Claim, OpenListeners), ServeError>
     Ok((claim, OpenListeners { for_clients, for_controller, identity, warnings }))
 }
 
-/// A warning if a host name leads to loopback only, as Debian's `/etc/hosts` has the machine's own.
+/// Returns a warning if a host name unexpectedly resolves only to loopback addresses. Debian's
+/// `/etc/hosts` maps the machine's own name that way.
 fn hidden_loopback(host: &str, bound: &[SocketAddr]) -> Option<String> {
     let name = host.to_lowercase();
     let is_meant =
@@ -64,7 +65,7 @@ fn hidden_loopback(host: &str, bound: &[SocketAddr]) -> Option<String> {
     })
 }
 
-/// The listeners with all addresses of their hosts.
+/// Resolves each listener's host to all of its addresses.
 fn openings(listeners: &[Listener], is_for_controller: bool) -> Result<Vec<Opening>, ServeError> {
     let opening = |Listener { endpoint, .. }: &Listener| {
         let addresses = addresses(&endpoint.host, endpoint.port)?;
@@ -75,7 +76,7 @@ fn openings(listeners: &[Listener], is_for_controller: bool) -> Result<Vec<Openi
 
 fn addresses(host: &str, port: u16) -> Result<Vec<SocketAddr>, ServeError> {
     if host.is_empty() {
-        // One socket takes both families, where the machine has both.
+        // If the machine has IPv6, one dual-stack socket accepts IPv4 connections too.
         let any: IpAddr = match machine::has_ipv6() {
             true => Ipv6Addr::UNSPECIFIED.into(),
             false => Ipv4Addr::UNSPECIFIED.into(),
@@ -101,14 +102,14 @@ fn addresses(host: &str, port: u16) -> Result<Vec<SocketAddr>, ServeError> {
     Ok(addresses)
 }
 
-/// A listener that is open.
+/// A bound listener.
 #[derive(Clone, Debug)]
 pub(super) struct Open {
     pub(super) name: String,
-    /// The host as it was given, for people.
+    /// The configured host, for display.
     pub(super) host: String,
     pub(super) port: u16,
-    /// Where clients are told to connect to; none where they are not told of this listener.
+    /// The endpoint advertised to clients, or `None` if the listener is not advertised.
     pub(super) advertised: Option<Endpoint>,
 }
 
@@ -119,7 +120,7 @@ impl fmt::Display for Open {
     }
 }
 
-/// The listeners that a claim has opened.
+/// Combines the listeners with their bound addresses, filling in wildcard hosts and port 0.
 fn opened(listeners: &[Listener], bound: &[Vec<SocketAddr>]) -> Vec<Open> {
     let mut own_name = None;
     let open = |(listener, bound): (&Listener, &Vec<SocketAddr>)| {
@@ -149,7 +150,7 @@ fn shown(host: String, bound: &[SocketAddr]) -> String {
     }
 }
 
-/// `host:port` as clients take it.
+/// Formats an endpoint as `host:port`, with brackets around an IPv6 address.
 pub(super) fn address_of(endpoint: &Endpoint) -> String {
     let Endpoint { host, port, .. } = endpoint;
     match host.contains(':') {
@@ -158,7 +159,7 @@ pub(super) fn address_of(endpoint: &Endpoint) -> String {
     }
 }
 
-/// What people are told of the listeners, a line for each.
+/// Returns one line of the startup banner for each listener.
 pub(super) fn lines(open: &[Open]) -> String {
     let line = |Open { name, host, port, advertised }: &Open| {
         let name = if open.len() > 1 { format!(" ({name})") } else { String::new() };
@@ -171,7 +172,7 @@ pub(super) fn lines(open: &[Open]) -> String {
     open.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// The address for commands that are typed on this machine: one that is surely its own, if any is.
+/// Returns the advertised address for example commands run on this machine, preferring loopback.
 pub(super) fn nearest(open: &[Open]) -> String {
     let told = || open.iter().filter_map(|open| open.advertised.as_ref());
     let is_own = |told: &&Endpoint| {

@@ -1,4 +1,4 @@
-//! The broker's own log: lines on standard error, one for each event.
+//! Sets up the broker's log output: one line on stderr for each event.
 
 use std::io::{self, IsTerminal as _};
 
@@ -6,14 +6,14 @@ use tracing_subscriber::EnvFilter;
 
 use crate::config::{LogFormat, OperationSettings};
 
-/// Begins the log.
+/// Installs the global `tracing` subscriber.
 pub(super) fn begin(settings: &OperationSettings) {
     let level = EnvFilter::new(&settings.log_level);
     let filter = EnvFilter::try_from_default_env().unwrap_or(level);
     let lines = tracing_subscriber::fmt()
         .with_writer(io::stderr)
-        // It reports them by a macro that panics when standard error cannot be written to, as after the
-        // terminal was closed: a line of the log would end the broker.
+        // Internal errors are printed with a macro that panics if stderr is not writable. After the
+        // terminal is closed, any log line would then stop the broker.
         .log_internal_errors(false)
         .with_env_filter(filter);
     match settings.log_format {

@@ -1,4 +1,5 @@
-//! The settings below the file: those of `--default`, and the node id of the data directory.
+//! Settings with lower precedence than the configuration file: `--default` values and the node id
+//! stored in the data directory.
 
 use std::path::Path;
 
@@ -11,15 +12,15 @@ const DIRECTORIES: [&str; 2] = ["log.dirs", "log.dir"];
 
 #[derive(Default)]
 pub(super) struct LowerSettings {
-    /// The `name=value` of `--default` that apply.
+    /// The `--default` settings that apply, as `name=value`.
     pub(super) defaults: Vec<String>,
     pub(super) stored_node: Option<i32>,
-    /// Says why the file's log directories are not used, or cannot be.
+    /// Warning for the operator if the file's log directories are unused or not writable.
     pub(super) notice: Option<String>,
 }
 
 impl LowerSettings {
-    /// `options` has no defaults yet, and `sources` has the file alone.
+    /// Determines the settings. `options` must have no defaults yet, and `sources` only the file.
     pub(super) fn find(
         options: &ServeOptions<'_>,
         sources: &Sources<'_>,
@@ -46,7 +47,7 @@ impl LowerSettings {
             } else if !is_given {
                 lower.defaults.push(setting.clone());
             } else if !is_typed && value.split(',').map(str::trim).any(is_kept) {
-                // Earlier service units overrode the file: an upgrade must not leave the records behind.
+                // Older systemd units overrode the file, so an upgrade must keep this data.
                 lower.defaults.push(format!("log.dirs={value}"));
                 lower.notice = Some(format!(
                     "the file's log.dirs={} is not used, since {value} has this broker's data: to \
@@ -78,7 +79,7 @@ fn unwritable(directory: &String) -> String {
     )
 }
 
-/// A notice if the command line leaves out a directory of the file.
+/// Returns a warning if the command line's `log.dirs` omits a directory named in the file.
 fn overridden(sources: &Sources<'_>, used: &[String]) -> Option<String> {
     let file = sources.file?;
     let named = |name: &&str| file.counting().find(|property| property.name == *name);

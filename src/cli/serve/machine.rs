@@ -1,4 +1,4 @@
-//! What the machine has, and what of it this process may use.
+//! Queries the machine's resources and this process's share of them.
 
 use std::fs;
 use std::net::{Ipv6Addr, TcpListener, ToSocketAddrs as _};
@@ -8,13 +8,13 @@ use std::thread;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use rustix::system::{sysinfo, uname};
 
-/// The processors that this process may use.
+/// Returns the number of processors that this process may use.
 pub(crate) fn cores() -> u16 {
     let cores = thread::available_parallelism().map_or(1, usize::from);
     u16::try_from(cores).unwrap_or(u16::MAX)
 }
 
-/// The memory that this process may use: the machine's, or what its control groups leave of it.
+/// Returns the machine's memory, or the cgroup memory limit if that is lower.
 pub(crate) fn memory_bytes() -> u64 {
     let info = sysinfo();
     let machine = info.totalram.saturating_mul(u64::from(info.mem_unit));
@@ -22,9 +22,9 @@ pub(crate) fn memory_bytes() -> u64 {
     memory_limit(&groups, Path::new("/sys/fs/cgroup")).map_or(machine, |limit| limit.min(machine))
 }
 
-/// The least memory limit of the groups of a process and of those above them, where `/proc/PID/cgroup`
-/// says `groups` and control groups are mounted at `root`. Without a limit, version 1 has a number that
-/// is larger than any memory.
+/// Returns the lowest memory limit of a process's cgroups and their ancestors. `groups` is the
+/// content of `/proc/PID/cgroup`, and `root` is the cgroup mount point. Cgroup v1 reports "no
+/// limit" as a number larger than any memory.
 fn memory_limit(groups: &str, root: &Path) -> Option<u64> {
     let limits = groups.lines().flat_map(|line| {
         let mut fields = line.splitn(3, ':').skip(1);
@@ -35,7 +35,7 @@ fn memory_limit(groups: &str, root: &Path) -> Option<u64> {
         };
         let is_of_memory = controllers.is_empty()
             || controllers.split(',').any(|controller| controller == "memory");
-        // A container may see its own group as the root, though its path names those above.
+        // Try all ancestors: a container may mount its own cgroup as the root of the tree.
         let groups = Path::new(group.trim_start_matches('/')).ancestors();
         let limits = groups.filter(move |_| is_of_memory).filter_map(move |group| {
             let text = fs::read_to_string(root.join(group).join(file)).ok()?;
@@ -46,24 +46,25 @@ fn memory_limit(groups: &str, root: &Path) -> Option<u64> {
     limits.min()
 }
 
-/// A name by which clients find this machine: its own if it can be resolved here, as theirs may.
+/// Returns the host name to advertise: the machine's name if it resolves locally, otherwise
+/// `localhost`.
 pub(super) fn host_name() -> String {
     let name = uname().nodename().to_string_lossy().into_owned();
     let found = (name.as_str(), 0).to_socket_addrs().ok().and_then(|mut found| found.next());
     found.map_or_else(|| "localhost".to_owned(), |_| name)
 }
 
-/// Whether sockets of IPv6 can be opened.
+/// Returns true if IPv6 sockets can be bound.
 pub(super) fn has_ipv6() -> bool {
     TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok()
 }
 
-/// Connections and segments need descriptors; the limit that most systems start with is for
-/// programs that use `select`.
+/// Raises the soft file descriptor limit to the hard limit. Connections and segments need many
+/// descriptors, and the usual default is kept low only for programs that use `select`.
 pub(crate) fn raise_descriptor_limit() {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
-    // With the lower limit the broker works too, with fewer connections.
+    // Ignore a failure: the broker still works, with fewer connections.
     let _ = setrlimit(Resource::Nofile, limit);
 }
 
@@ -71,7 +72,7 @@ pub(crate) fn raise_descriptor_limit() {
 mod tests {
     use super::*;
 
-    /// What a process in these groups may use, where these files have such limits.
+    /// Runs `memory_limit` for `groups` on a temporary cgroup tree made of `files`.
     fn limit(name: &str, groups: &str, files: &[(&str, &str)]) -> Option<u64> {
         let name = format!("millstream-groups-{name}-{}", std::process::id());
         let root = std::env::temp_dir().join(name);

@@ -100,10 +100,11 @@ impl ServeArgs {
 /// Runs a broker until it is asked to stop.
 ///
 /// # Errors
-/// Why it did not start, or could not go on.
+///
+/// Fails if the broker cannot start or stops because of an error.
 pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
     let begun = Instant::now();
-    // From here on a signal is not lost, though it is looked at later.
+    // Register first, so that a signal during startup is queued and handled later.
     let signals = Signals::register().map_err(ServeError::Signals)?;
     if args.stop_with_parent {
         let asked = set_parent_process_death_signal(Some(Signal::TERM));
@@ -114,7 +115,7 @@ pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
     if start.settings.operation.log_format == LogFormat::Text {
         return serve(start, signals, begun);
     }
-    // Whoever reads objects is not given sentences between them.
+    // Log the error as an event, so that the JSON log contains no plain text.
     serve(start, signals, begun).map_err(|error| {
         tracing::error!(%error, "ended");
         ServeError::Logged
@@ -151,7 +152,8 @@ fn serve(mut start: Start, signals: Signals, begun: Instant) -> Result<(), Serve
     Ok(())
 }
 
-/// Earlier releases did not open the controller listener, so a single node starts without it too.
+/// Binds the listeners. If that fails, a single node falls back to running standalone, because
+/// earlier releases started without opening the controller listener.
 fn claim(start: &mut Start, voice: Voice) -> Result<(Claim, OpenListeners), ServeError> {
     match listeners::claim(start) {
         Err(error) if start.fall_back_to_standalone() => {
@@ -166,7 +168,8 @@ fn claim(start: &mut Start, voice: Voice) -> Result<(Claim, OpenListeners), Serv
     }
 }
 
-/// Answers on the admin port, and says where. The broker serves its clients without it too.
+/// Starts the admin port and returns its address. A failure only causes a warning, since clients do
+/// not need the port.
 fn admin(settings: &OperationSettings, observer: Observer, voice: Voice) -> Option<SocketAddr> {
     let wanted = settings.admin_address?;
     let served = Admin::bind(wanted, !settings.admin_is_chosen).and_then(|admin| {

@@ -1,4 +1,4 @@
-//! Turns the options of `serve` into settings.
+//! Converts the options of `serve` to settings.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 use std::path::Path;
@@ -8,23 +8,24 @@ use super::{ServeArgs, ServeError};
 use crate::cli::units;
 use crate::config::{Endpoint, Properties, parse_address};
 
-/// Kafka's port.
+/// Kafka's default port.
 const PORT: u16 = 9092;
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
-/// The distance between the default ports of two nodes.
+/// Offset between the default ports of consecutive node ids.
 pub(in crate::cli) const PORT_STEP: u16 = 100;
 
-/// The command line, over the file that it names.
+/// The command-line options, together with the configuration file that they override.
 pub(super) struct ServeOptions<'a> {
     pub(super) args: &'a ServeArgs,
     pub(super) file: Option<&'a Properties>,
-    /// The `name=value` that apply where neither gives the setting.
+    /// `name=value` settings that apply unless the command line or the file sets them.
     pub(super) defaults: &'a [String],
-    /// The node id in the directories that the settings name, or else in the default one.
+    /// The node id stored in the configured log directories, or else in the default directory.
     pub(super) stored_node: Option<i32>,
 }
 
-/// `name=value` with a unit in the value resolved. Other texts are refused later, with the settings.
+/// Converts a unit in the value of `name=value`, such as `7d`. Malformed text is passed through and
+/// rejected later, when the settings are parsed.
 pub(super) fn without_unit(option: &str, setting: &str) -> Result<String, ServeError> {
     let Some((name, value)) = setting.split_once('=') else { return Ok(setting.to_owned()) };
     let value = units::with_units_resolved(name.trim(), value);
@@ -33,7 +34,7 @@ pub(super) fn without_unit(option: &str, setting: &str) -> Result<String, ServeE
 }
 
 impl ServeOptions<'_> {
-    /// The settings of the command line; later ones win.
+    /// Returns the command line's settings as `name=value`. Later entries override earlier ones.
     pub(super) fn overrides(&self) -> Result<Vec<String>, ServeError> {
         let args = self.args;
         let mut overrides = self.defaults.to_vec();
@@ -54,7 +55,7 @@ impl ServeOptions<'_> {
             }
             overrides.push(format!("controller.quorum.bootstrap.servers={}", args.join.join(",")));
         }
-        // The default needs no setting, and stays described as the default.
+        // Do not set the default id 1 explicitly, so that DescribeConfigs reports it as a default.
         let stored = self.stored_node.filter(|node| !self.has_node_id() && *node != 1);
         overrides.extend(args.node_id.or(stored).map(|node| format!("node.id={node}")));
         if !args.listener_names.is_empty() && self.given(PROTOCOL_MAP).is_none() {
@@ -67,7 +68,7 @@ impl ServeOptions<'_> {
         Ok(overrides)
     }
 
-    /// The value of a setting on the command line, or else in the file.
+    /// Returns a setting's value from the command line, or else from the file.
     pub(super) fn given(&self, name: &str) -> Option<&str> {
         let set = self.defaults.iter().chain(&self.args.set);
         let mut set = set.filter_map(|set| set.split_once('='));
@@ -85,7 +86,8 @@ impl ServeOptions<'_> {
         self.args.node_id.or_else(|| given.map_or(self.stored_node, |id| id.parse().ok()))
     }
 
-    /// The id that default ports and directories follow, so that nodes can share a machine.
+    /// Returns the node id that selects the default ports and directory, so that nodes can share a
+    /// machine.
     fn place(&self) -> i32 {
         self.node().filter(|_| self.args.asks_for_cluster()).unwrap_or(1)
     }
@@ -93,10 +95,10 @@ impl ServeOptions<'_> {
     fn data(&self) -> Result<Option<String>, ServeError> {
         let Some(data) = &self.args.data else {
             let is_given = self.given("log.dirs").or(self.given("log.dir")).is_some();
-            // Without --join the node may be a standalone broker that grows, and keeps its data.
+            // Without `--join`, a standalone broker may be converting, and keeps its data.
             let is_apart = !is_given && !self.args.join.is_empty() && self.place() != 1;
             let apart = format!("millstream-data-{}", self.place());
-            // The first node of a cluster stays in the default directory, whatever its id is.
+            // The first node of a cluster keeps the default directory, regardless of its id.
             let is_first = self.stored_node == Some(self.place())
                 && !(self.has_node_id() && Path::new(&apart).exists());
             return Ok((is_apart && !is_first).then_some(apart));
@@ -108,7 +110,7 @@ impl ServeOptions<'_> {
         Ok(Some(data.clone()))
     }
 
-    /// None if the options leave `listeners` as it is given.
+    /// Computes the `listeners` setting. Returns `None` if the options do not change it.
     fn listeners(&self) -> Result<Option<String>, ServeError> {
         let (args, given) = (self.args, self.given("listeners"));
         let chosen = match &args.listen {
@@ -143,7 +145,7 @@ impl ServeOptions<'_> {
         Ok(Some(others.join(",")))
     }
 
-    /// Turns the one listener of the options into those of `--listener-names`.
+    /// Expands the single chosen listener into one listener for each name in `--listener-names`.
     fn named(&self, chosen: Option<String>) -> Result<Option<String>, ServeError> {
         let names = &self.args.listener_names;
         if names.is_empty() {
@@ -153,7 +155,7 @@ impl ServeOptions<'_> {
         let first = chosen.as_deref().and_then(Endpoint::parse);
         let first =
             first.ok_or_else(|| refused("--listen HOST:PORT too, since listeners is set"))?;
-        // The port above the first is the controller's.
+        // Skip the port after the first, which belongs to the controller.
         let listeners = names.iter().zip([0].into_iter().chain(2..)).map(|(name, step)| {
             let port = if first.port == 0 { 0 } else { first.port.saturating_add(step) };
             let is_name = !name.is_empty() && !name.contains([':', '/', ' ']);
@@ -163,7 +165,8 @@ impl ServeOptions<'_> {
         Ok(Some(listeners.ok_or_else(|| refused("names such as PLAINTEXT,INTERNAL"))?.join(",")))
     }
 
-    /// Loopback, unless the node joins another machine: then the address by which it reaches that one.
+    /// Returns loopback, unless `--join` names another machine. In that case returns the local
+    /// address that routes to that machine.
     fn default_host(&self) -> Result<IpAddr, ServeError> {
         let loopback = IpAddr::from(Ipv4Addr::LOCALHOST);
         let Some(join) = self.args.join.first() else { return Ok(loopback) };

@@ -1,5 +1,5 @@
-//! What the service manager is told, if one started the broker (sd_notify(3)). Nobody else hears it,
-//! and a broker whose manager does not listen goes on.
+//! Notifies the service manager, if there is one (sd_notify(3)). A failed notification does not
+//! stop the broker.
 
 use std::thread;
 
@@ -7,27 +7,28 @@ use sd_notify::NotifyState;
 
 use crate::runtime::Observer;
 
-/// The broker serves. From now on a manager that watches it hears that every core answers.
+/// Reports readiness. If the watchdog is enabled, starts a thread that pings it as long as every
+/// core responds.
 pub(super) fn ready(observer: Observer) {
     tell(&[NotifyState::Ready]);
     let Some(interval) = sd_notify::watchdog_enabled() else { return };
     let pause = interval / 3;
     let watch = move || {
         loop {
-            // A core that was late once may have had a reason: the manager has a patience of its own.
+            // If a core is late, only skip this ping: the manager has its own timeout.
             if observer.stage(pause).is_some() {
                 tell(&[NotifyState::Watchdog]);
             }
             thread::sleep(pause);
         }
     };
-    // Without the thread the manager ends a broker that it hears nothing of.
+    // Without this thread, the manager kills the broker when the watchdog times out.
     if let Err(error) = thread::Builder::new().name("watchdog".to_owned()).spawn(watch) {
         tracing::error!(%error, "no thread for the watchdog");
     }
 }
 
-/// The broker ends.
+/// Reports that the broker is shutting down.
 pub(super) fn stopping() {
     tell(&[NotifyState::Stopping]);
 }

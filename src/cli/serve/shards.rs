@@ -1,4 +1,4 @@
-//! What each shard is made with: its share of what the settings give to all.
+//! Builds each shard's configuration from its share of the broker-wide limits.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,17 +15,19 @@ use crate::store::{CompactionLimits, StoreConfig};
 use crate::types::ShardId;
 use crate::wal::WalLimits;
 
-/// The first file of a write-ahead log is small, so that zeroing it does not delay the start.
+/// The first file of a write-ahead log is small, so that zeroing it does not delay startup.
 const FIRST_FILE_BYTES: u64 = 4 << 20;
-/// A sync of its own costs a partition as much as logging this part of a commit: with 128 KiB batches,
-/// 64 KiB took 274 MB/s where 256 KiB took 206.
+/// A partition's appends bypass the write-ahead log once they reach 1/16 of the maximum commit
+/// size, where a separate sync costs as much as logging them. With 128 KiB batches, a threshold of
+/// 64 KiB reached 274 MB/s and one of 256 KiB reached 206 MB/s.
 const COMMITS_PER_GROUP: usize = 16;
-/// Smaller pieces did not shorten the tail latency further: docs/decisions.md.
+/// Bytes of background writes that each commit allows. Smaller pieces did not reduce tail latency
+/// further (docs/decisions.md).
 const BACKGROUND_PIECE_BYTES: usize = 256 << 10;
-/// Of `memory.bytes`, requests that are not complete may hold one part in four.
+/// Incomplete requests may use 1/4 of `memory.bytes`.
 const REQUESTS_SHARE: usize = 4;
 
-/// One configuration for each core.
+/// Returns one shard configuration for each core.
 pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
     let (settings, cores) = (&start.settings, usize::from(start.cores));
     let storage = &settings.storage;
@@ -67,22 +69,23 @@ pub(super) fn configs(start: &Start, identity: &Identity) -> Vec<ShardConfig> {
         .collect()
 }
 
-/// Clients are told of a directory, wherever the broker was started from.
+/// Makes a path absolute, because clients see it and do not know the broker's working directory.
 fn absolute(path: &str) -> FileName {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.into());
-    // A slash behind it makes no other directory.
+    // Remove a trailing slash, so that a directory has only one spelling.
     let path: PathBuf = path.components().collect();
     FileName::new(&path.to_string_lossy())
 }
 
-/// The share of one core. The log makes a larger file by itself for a batch that needs it.
+/// Returns the write-ahead log limits of one core. The log creates a larger file if a batch needs
+/// one.
 fn wal_limits(storage: &StorageSettings, cores: usize, tail_bytes_max: usize) -> WalLimits {
     let commit_bytes_max = storage.wal_commit_bytes_max;
-    // What has to be carried needs room where a whole commit does not fit any more.
+    // A file holds at least two commits, which leaves room for carried blocks next to a full one.
     let first_file_bytes = FIRST_FILE_BYTES.max(2 * commit_bytes_max as u64);
     let share = storage.wal_bytes_max / cores as u64;
-    // A start holds a log that is full twice, as it was read and in the tails: together no more
-    // than the tails may hold, where partitions are not so many that their blocks alone are more.
+    // Recovery holds a full log in memory twice: as read, and in the tails. Half the tail memory
+    // keeps both within that limit, unless the partitions' blocks alone exceed it.
     let bytes_max = share.min(tail_bytes_max as u64 / 2).max(4 * first_file_bytes);
     WalLimits {
         bytes_max,
@@ -92,7 +95,8 @@ fn wal_limits(storage: &StorageSettings, cores: usize, tail_bytes_max: usize) ->
     }
 }
 
-/// A checkpoint is over long before the log is full, so that appends never wait for it.
+/// Starts a checkpoint at 1/8 of the log's capacity at the latest, so that it completes long before
+/// appends would wait for space.
 fn checkpoint_bytes(storage: &StorageSettings, wal_bytes_max: u64) -> u64 {
     storage.checkpoint_bytes.min(wal_bytes_max / 8)
 }
@@ -115,14 +119,14 @@ mod tests {
         (limits.bytes_max / MIB, limits.file_bytes_max / MIB)
     }
 
-    /// `wal.bytes.max` and `wal.file.bytes` are 1,024 and 128 MiB.
+    /// The test uses `wal.bytes.max` = 1,024 MiB and `wal.file.bytes` = 128 MiB.
     #[test]
     fn what_a_start_may_have_to_replay_fits_twice_into_the_memory_of_the_tails() {
         assert_eq!(limits(8192, 1), (1024, 128));
         assert_eq!(limits(8192, 2), (512, 128));
         assert_eq!(limits(1024, 1), (512, 128));
         assert_eq!(limits(256, 2), (64, 32));
-        // Below that, a commit and its files would not fit.
+        // The lower bound applies: a smaller log could not hold the files that a commit needs.
         assert_eq!(limits(64, 16), (16, 8));
     }
 }

@@ -1,4 +1,5 @@
-//! Signals: none that people send takes what was acknowledged.
+//! Signal handling of the broker. None of the signals that operators commonly send loses
+//! acknowledged records.
 
 use std::ffi::c_int;
 use std::{fs, io, thread};
@@ -10,27 +11,27 @@ use signal_hook::low_level::signal_name;
 use super::service;
 use crate::runtime::Stopper;
 
-/// These ask a broker to end, as they do Kafka.
+/// Signals that stop the broker gracefully, as in Kafka.
 const STOPPING: [c_int; 3] = [SIGHUP, SIGINT, SIGTERM];
-/// These change nothing. People send SIGQUIT to Kafka's brokers to see the threads of the JVM.
+/// Signals that are logged and ignored. Operators send SIGQUIT to Kafka to get a JVM thread dump.
 const IGNORED: [c_int; 3] = [SIGQUIT, SIGUSR1, SIGUSR2];
 
 const STILL_STOPPING: &str = "still stopping: acknowledged records are being written to disk; \
                               `kill -9` would lose those of ack.durability=memory";
 
-/// The signals that a broker hears, kept until they are looked at.
+/// The registered signals, queued until [`Signals::stop_on`] handles them.
 pub(super) struct Signals(iterator::Signals);
 
 impl Signals {
     pub(super) fn register() -> io::Result<Self> {
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-        // Under nohup the broker outlives its terminal.
+        // Under `nohup`, SIGHUP stays ignored so that the broker outlives its terminal.
         let outlives = ignores(&status, SIGHUP);
         let heard = STOPPING.into_iter().filter(|signal| !(outlives && *signal == SIGHUP));
         iterator::Signals::new(heard.chain(IGNORED)).map(Self)
     }
 
-    /// Hands signals to a broker from now on.
+    /// Starts a thread that handles the signals and stops the broker through `stopper`.
     pub(super) fn stop_on(mut self, stopper: Stopper) {
         thread::spawn(move || {
             let mut is_stopping = false;
@@ -39,7 +40,7 @@ impl Signals {
                 if !STOPPING.contains(&signal) {
                     tracing::warn!("{name} changes nothing: SIGTERM stops this broker");
                 } else if is_stopping {
-                    // A terminal that is closed sends several at once.
+                    // Do not exit on a repeated signal: closing a terminal sends several at once.
                     tracing::warn!("{STILL_STOPPING}");
                 } else {
                     is_stopping = true;
@@ -51,7 +52,7 @@ impl Signals {
     }
 }
 
-/// Whether a process was started with a signal ignored, by its `/proc/PID/status`.
+/// Returns true if `status`, the content of `/proc/PID/status`, lists the signal as ignored.
 fn ignores(status: &str, signal: c_int) -> bool {
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());

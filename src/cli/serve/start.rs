@@ -1,4 +1,4 @@
-//! What a broker is started with: the settings, and what of them only matters at the start.
+//! Resolves the command line and the configuration file into a broker's startup parameters.
 
 use std::iter;
 use std::path::{Path, PathBuf};
@@ -20,18 +20,18 @@ use crate::types::{ClusterId, Timestamp};
 const NOT_ALONE: &str = "not started: with these settings a new node would serve as a cluster of its \
     own; if it is the first node of a new cluster, start it with --cluster";
 
-/// What a broker is started with.
+/// The settings and other parameters with which a broker starts.
 pub(super) struct Start {
     pub(super) settings: Arc<BrokerSettings>,
     pub(super) notices: Vec<String>,
-    /// The log directory that has the write-ahead logs, as it was given.
+    /// The configured path of the log directory that holds the write-ahead logs.
     pub(super) root: String,
-    /// The others.
+    /// The remaining log directories.
     pub(super) others: Vec<String>,
     pub(super) cores: u16,
-    /// When a broker last ran on this data.
+    /// Time at which a broker last ran on this data.
     pub(super) last_run: Option<Timestamp>,
-    /// Whether no broker had run on this data before this process.
+    /// True if no broker has run on these directories before.
     is_new: bool,
 }
 
@@ -63,7 +63,7 @@ impl Start {
         let (root, others) = split(&settings.log_directories);
         let is_new = !settings.log_directories.iter().any(|path| has_data(Path::new(path)));
         if is_new && !args.cluster {
-            // --controller-listen asks for a cluster of one node, whatever the roles are.
+            // `--controller-listen` explicitly asks for a one-node cluster, with any roles.
             let sign = || settings.sign_of_other_nodes().filter(|_| !args.asks_for_cluster());
             if let Some(sign) = settings.misspelt_quorum().or_else(sign) {
                 return Err(not_alone(&notices, &sign));
@@ -94,21 +94,22 @@ impl Start {
         self.settings.cluster.as_ref().map_or(&[], |cluster| &cluster.controller_listeners)
     }
 
-    /// Turns a cluster of one node into a standalone broker, unless its data is that of a cluster.
+    /// Switches a single-node cluster to standalone mode, unless its data already belongs to a
+    /// cluster. Returns true if it switched.
     pub(super) fn fall_back_to_standalone(&mut self) -> bool {
         !self.settings.needs_other_nodes
             && !is_of_node(Path::new(&self.root))
             && Arc::make_mut(&mut self.settings).cluster.take().is_some()
     }
 
-    /// Ends the start of a new node that has fallen back to standalone for `reason`, if its settings
+    /// Fails startup of a new node that fell back to standalone mode for `reason`, if its settings
     /// expect other nodes.
     pub(super) fn refuse_solitude(&self, reason: &[String]) -> Result<(), ServeError> {
         let sign = self.settings.sign_of_other_nodes().filter(|_| self.is_new);
         sign.map_or(Ok(()), |sign| Err(not_alone(reason, &sign)))
     }
 
-    /// The log directories, for people.
+    /// Formats the log directories for display.
     pub(super) fn directories(&self) -> String {
         let full = |path: &String| {
             let path = std::fs::canonicalize(path).unwrap_or_else(|_| path.into());
@@ -119,8 +120,9 @@ impl Start {
     }
 }
 
-/// Earlier releases ignored the settings for a cluster. If those cannot make a standalone broker the first
-/// node of one, it runs on as before. Returns its settings and a notice.
+/// Keeps an existing standalone broker standalone if its cluster settings, which earlier releases
+/// ignored, cannot make it the first node of a cluster. Returns the standalone settings and a
+/// notice.
 fn keep_standalone(
     sources: &Sources<'_>,
     resolved: &Result<Resolved, SettingErrors>,
@@ -152,7 +154,7 @@ fn not_alone(notices: &[String], sign: &SettingError) -> ServeError {
 /// Reads `CLUSTER_ID`, as Kafka's container image does. Returns a notice if it is malformed.
 fn take_cluster_id(settings: &mut BrokerSettings, root: &Path) -> Option<String> {
     let text = std::env::var("CLUSTER_ID").ok().filter(|text| !text.is_empty())?;
-    // Earlier releases ignored the variable, so the data of a single node may have another id.
+    // Earlier releases ignored the variable, so a single node's data may have a different id.
     let keeps_id = !settings.needs_other_nodes && root.join("meta.properties").exists();
     let cluster = settings.cluster.as_mut().filter(|_| !keeps_id)?;
     cluster.cluster_id = ClusterId::parse(&text);
@@ -163,8 +165,8 @@ fn take_cluster_id(settings: &mut BrokerSettings, root: &Path) -> Option<String>
         .then(|| format!("CLUSTER_ID={text:?} is ignored: expected {expected}"))
 }
 
-/// The log directory with the write-ahead logs, wherever it stands among them, and the others. A new
-/// broker has them beside its metadata log, or else in the first.
+/// Splits the log directories into the one with the write-ahead logs and the rest. A new broker
+/// uses the directory with its metadata log, or else the first one.
 fn split(directories: &[String]) -> (String, Vec<String>) {
     let has_logs = |path: &&String| Path::new(path).join("wal").is_dir();
     let has_metadata_log = |path: &&String| Path::new(path).join(METADATA_DIRECTORY).is_dir();
@@ -175,8 +177,8 @@ fn split(directories: &[String]) -> (String, Vec<String>) {
     (root, others)
 }
 
-/// When anything but records was last written to a log directory: checkpoints, metadata and the marker of
-/// a clean stop lie at its top and in the folders of the logs.
+/// Returns the latest modification time of the files in `root`, `metadata` and `wal`. These include
+/// checkpoints, metadata and the clean shutdown marker, but no segments.
 fn last_written(root: &Path) -> Option<Timestamp> {
     let files = |folder: &Path| {
         let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();

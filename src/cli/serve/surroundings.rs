@@ -1,11 +1,11 @@
-//! What config providers read: the environment, and files.
+//! Gives config providers access to environment variables and files.
 
 use std::env::{self, VarError};
 use std::path::Path;
 
 use crate::config::Surroundings;
 
-/// Those of this process.
+/// The real environment and file system of this process.
 pub(super) struct Process;
 
 impl Surroundings for Process {

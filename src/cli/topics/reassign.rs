@@ -107,8 +107,8 @@ pub(super) fn run(args: &ReassignArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Whether a broker can be named without a copy to it: `--replicas` gives it every partition, and `--to`
-/// leaves it those that it has.
+/// Returns true if a broker that is down may be named because no data has to be copied to it. With
+/// `--replicas` it must already hold every partition, and with `--to` at least one.
 fn may_keep(args: &ReassignArgs, topics: &[TopicInfo], node: i32) -> bool {
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     let mut holds = partitions.map(|info| info.replicas.contains(&node));
@@ -132,7 +132,7 @@ fn select(args: &ReassignArgs, cluster: &mut Cluster) -> Result<Vec<TopicInfo>, 
     Ok(topics)
 }
 
-/// Follows or cancels the moves in progress.
+/// Waits for or cancels the pending moves.
 fn attend(
     args: &ReassignArgs,
     cluster: &mut Cluster,

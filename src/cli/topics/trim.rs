@@ -95,7 +95,7 @@ pub(super) fn run(args: &TrimArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Finds a place that would delete all records of a partition without saying so.
+/// Returns an error message if `--before` would empty a partition, apparently by mistake.
 fn mistake(
     args: &TrimArgs,
     places: &BTreeMap<i32, Offset>,
@@ -114,7 +114,7 @@ fn mistake(
                  {remedy}"
             ))
         }
-        // Records may have timestamps in the future.
+        // Records may have future timestamps, so reject the time only if it empties a partition.
         From::Time(time) if places.iter().any(|(index, place)| *place >= ends[index]) => {
             from::future_time("--before", time, timestamp::now())
         }

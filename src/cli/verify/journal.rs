@@ -1,4 +1,4 @@
-//! What was written, in a file that another run can read.
+//! The journal file, which records acknowledged writes so that a later run can check them.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 use crate::cli::CliError;
 use crate::verification::Written;
 
-/// What producers know, all together.
+/// The write progress of all producers of a run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Journal {
     pub(super) topic: String,
-    /// Tells the records from those of other runs.
+    /// Id that distinguishes this run's records from those of other runs.
     pub(super) run: u64,
     pub(super) producers: BTreeMap<u32, Written>,
 }
@@ -24,20 +24,21 @@ impl Journal {
         self.producers.values().map(|written| written.acknowledged).sum()
     }
 
-    /// The first number of each producer that writes transactions.
+    /// Returns the first of the two producer numbers of each transactional writer.
     pub(super) fn transactional(&self) -> impl Iterator<Item = u32> {
         self.producers.iter().filter_map(|(producer, written)| written.twin.map(|_| *producer))
     }
 
-    /// Writes it over the one before, which stays whole if this fails.
+    /// Replaces the journal file atomically. The previous file stays intact on failure.
     ///
     /// # Errors
-    /// The file cannot be written.
+    ///
+    /// Fails if the file cannot be written.
     pub(super) fn write(&self, path: &Path) -> Result<(), CliError> {
         let mut new = path.as_os_str().to_owned();
         new.push(".new");
         let text = serde_json::to_string(self).expect("names are strings");
-        // The machine may lose its power right behind this.
+        // Sync the file, because the test may cut the power right after this.
         let written = File::create(&new).and_then(|mut file| {
             file.write_all(text.as_bytes())?;
             file.sync_all()
@@ -47,10 +48,11 @@ impl Journal {
             .map_err(|error| CliError::io(path.display(), &error))
     }
 
-    /// Reads one.
+    /// Reads a journal file.
     ///
     /// # Errors
-    /// It is not there, or is no journal.
+    ///
+    /// Fails if the file cannot be read or is not a journal.
     pub(super) fn read(path: &Path) -> Result<Self, CliError> {
         let text =
             fs::read_to_string(path).map_err(|error| CliError::io(path.display(), &error))?;

@@ -32,7 +32,7 @@ use crate::protocol::ErrorCode;
 use crate::record::{Codec, Compression};
 use crate::verification::Finding;
 
-/// People read so many findings; JSON has more.
+/// Maximum number of findings per reader in the text output. The JSON output lists more.
 const SHOWN_MAX: usize = 20;
 
 /// Check that a cluster loses, duplicates, changes and reorders no records
@@ -104,19 +104,20 @@ pub struct VerifyArgs {
     bootstrap: Bootstrap,
 }
 
-/// What one way of reading has shown.
+/// The result of one reader.
 struct Verdict {
-    /// How it was read, as people are told.
+    /// Label of the reader in the output, such as "afterwards".
     reading: &'static str,
     records: u64,
     findings: Vec<Finding>,
     findings_count: usize,
 }
 
-/// Writes, reads, and says what is wrong.
+/// Writes records, reads them back and reports any discrepancies.
 ///
 /// # Errors
-/// Something is wrong, or a broker gives no answer for too long.
+///
+/// Fails if the check finds an error or a broker does not respond within the timeout.
 pub fn run(args: &VerifyArgs) -> Result<(), CliError> {
     let mut cluster = args.bootstrap.patient_cluster()?;
     let timeout = cluster.timeout();
@@ -145,7 +146,7 @@ pub fn run(args: &VerifyArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Writes for as long as was asked for, while others read.
+/// Writes for `--duration` while concurrent readers check the records.
 fn write(
     args: &VerifyArgs,
     cluster: &mut Cluster,
@@ -155,15 +156,15 @@ fn write(
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let run = since.as_nanos() as u64;
     if let Some(path) = &args.journal {
-        // What an earlier run noted is still to be looked at. And as root, a rename would take the
-        // place of a device such as /dev/null.
+        // Never overwrite: an earlier journal may still need checking, and as root the rename would
+        // replace a device such as /dev/null.
         if path.exists() {
             let path = path.display();
             return Err(CliError::Message(format!(
                 "{path} exists already: check its records with --again, or name another file"
             )));
         }
-        // Whoever cannot note anything should not begin.
+        // Write an empty journal now, to fail early if the file is not writable.
         Journal { topic: String::new(), run, producers: BTreeMap::new() }.write(path)?;
     }
     let topic = prepare(args, cluster, run)?;
@@ -185,7 +186,7 @@ fn write(
         gaps: Mutex::default(),
     };
     let written = progress.write(cluster, shape, &pace, args.journal.as_deref());
-    // They end by themselves, whatever became of the writers.
+    // Join the readers first. They stop on their own, even if the writers failed.
     let read = [Some(follower), members].into_iter().flatten().map(|it| it());
     let read: Vec<_> = read.collect();
     let journal = written?;
@@ -195,7 +196,8 @@ fn write(
     Ok((journal, pace.gaps.into_inner().unwrap_or_else(PoisonError::into_inner)))
 }
 
-/// Deletes something, however often the answer is lost with the connection: it may be gone already.
+/// Retries a deletion. The error `gone` counts as success, since an attempt whose response was lost
+/// may have succeeded.
 fn remove(
     timeout: Duration,
     gone: ErrorCode,

@@ -1,4 +1,4 @@
-//! When writers write, and how long they wait for acknowledgements.
+//! Paces the writers and measures how long they wait for acknowledgements.
 
 use core::time::Duration;
 use std::sync::{Mutex, PoisonError};
@@ -9,21 +9,21 @@ use crate::cli::signals::Signals;
 use crate::cli::timestamp;
 use crate::types::Timestamp;
 
-/// A wait for an acknowledgement counts as a gap from this length on.
+/// Minimum wait for an acknowledgement that counts as a gap.
 pub(super) const GAP_MIN: Duration = Duration::from_millis(200);
-/// A writer with a rate sends at most once in this time.
+/// Minimum interval between two sends of a rate-limited writer.
 const TICK: Duration = Duration::from_millis(20);
 
-/// The times in which writers got no acknowledgement.
+/// The periods in which writers received no acknowledgement.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ProduceGaps {
     pub(super) longest: Duration,
-    /// The start and length of each gap. Of waits that overlap, the longest stands for all.
+    /// Start and length of each gap. Of overlapping gaps, only the longest is kept.
     pub(super) gaps: Vec<(Timestamp, Duration)>,
 }
 
 impl ProduceGaps {
-    /// Call it in the order of `end`.
+    /// Records a wait that ended at `end`. Calls must be ordered by `end`.
     fn add(&mut self, end: Timestamp, waited: Duration) {
         self.longest = self.longest.max(waited);
         if waited < GAP_MIN {
@@ -42,11 +42,11 @@ impl ProduceGaps {
     }
 }
 
-/// Shared by all writers of a run.
+/// Pacing state shared by all writers of a run.
 pub(super) struct WritePace {
     pub(super) until: Instant,
     pub(super) signals: Signals,
-    /// The time that one record of one writer takes; none for as fast as possible.
+    /// Interval between two records of one writer, or `None` for no rate limit.
     pub(super) per_record: Option<Duration>,
     pub(super) gaps: Mutex<ProduceGaps>,
 }
@@ -56,12 +56,12 @@ impl WritePace {
         Instant::now() >= self.until || self.signals.asked_to_end()
     }
 
-    /// How many records a writer with a rate sends at once.
+    /// Returns the number of records that a rate-limited writer sends per tick.
     pub(super) fn burst(&self) -> Option<u64> {
         self.per_record.map(|each| TICK.as_nanos().div_ceil(each.as_nanos().max(1)) as u64)
     }
 
-    /// Notes that records were acknowledged which a writer began at `since`, and waits until its next
+    /// Records the acknowledgement of `records` records sent at `since`, then sleeps until the next
     /// ones are due. A writer does not catch up after a gap.
     pub(super) fn acknowledged(&self, since: Instant, records: u64) {
         let waited = since.elapsed();

@@ -1,4 +1,4 @@
-//! Threads that read, and what they find.
+//! The readers that check a run's records.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -17,10 +17,10 @@ use crate::protocol::ErrorCode;
 use crate::verification::{Finding, Ledger, Repeats, Written};
 
 const WAIT: Duration = Duration::from_millis(200);
-/// How long a member of the group stays that comes and goes.
+/// Base time for which a transient group member stays before it leaves and rejoins.
 const STAY: Duration = Duration::from_secs(3);
 
-/// Gives what was found when all is read.
+/// Waits for a background reader to finish and returns its verdict.
 pub(super) type Pending = Box<dyn FnOnce() -> Result<Verdict, CliError>>;
 
 /// Reads the records of a run.
@@ -33,13 +33,14 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    /// Another one with connections of its own.
+    /// Returns a copy of the reader with its own connections.
     fn apart(&self) -> Self {
         let (cluster, topic) = (self.cluster.apart(), self.topic.clone());
         Self { cluster, topic, ..*self }
     }
 
-    /// From where to where records lie now.
+    /// Returns a span for each partition from its start offset. With `is_bounded`, it stops at the
+    /// current end offset.
     fn spans(&mut self, is_bounded: bool) -> Result<Vec<Span>, ClientError> {
         let partitions: Vec<i32> = self.topic.partitions.iter().map(|info| info.index).collect();
         let mut at = |at| {
@@ -56,7 +57,8 @@ impl Reader {
         Ok(starts.into_iter().map(span).collect())
     }
 
-    /// Waits until the transactions that are open now have ended, and returns those that do not.
+    /// Waits for the currently open transactions to end. Returns a finding for each partition that
+    /// is still blocked at the timeout.
     fn await_stable(&mut self) -> Result<Vec<Finding>, ClientError> {
         let mut uncommitted = self.apart();
         uncommitted.cluster.set_read_committed(false);
@@ -76,10 +78,11 @@ impl Reader {
         }
     }
 
-    /// Reads everything that is there now.
+    /// Reads and checks all records up to the current end.
     ///
     /// # Errors
-    /// A broker does not answer for too long.
+    ///
+    /// Fails if a broker does not respond within the timeout.
     pub(super) fn read_to_the_end(
         mut self,
         written: &BTreeMap<u32, Written>,
@@ -98,10 +101,11 @@ impl Reader {
         Ok(judge("afterwards", ledger, written))
     }
 
-    /// Begins to read what is written from now on, in the background.
+    /// Starts a background thread that checks records as they are written.
     ///
     /// # Errors
-    /// A broker does not answer.
+    ///
+    /// Fails if a broker does not respond.
     pub(super) fn follow(mut self, progress: Arc<Progress>) -> Result<Pending, CliError> {
         let mut ledger = Ledger::new(self.run, Repeats::Wrong);
         let spans = self.spans(false)?;
@@ -119,10 +123,11 @@ impl Reader {
         Ok(Box::new(|| Ok(thread.join().expect("a reader does not panic")?)))
     }
 
-    /// Begins to read as so many members of a group, in the background.
+    /// Starts `members` background threads that read as one consumer group.
     ///
     /// # Errors
-    /// A broker does not answer.
+    ///
+    /// Fails if a broker does not respond.
     pub(super) fn share(
         mut self,
         members: usize,
@@ -134,7 +139,7 @@ impl Reader {
         let member = |number: usize| {
             let (reader, spans, group) = (self.apart(), spans.clone(), group.clone());
             let (ledger, progress) = (Arc::clone(&ledger), Arc::clone(progress));
-            // The first one stays.
+            // The first member stays for the whole run.
             let stay = (number > 0).then(|| STAY.mul_f64(1.0 + number as f64 / 7.0));
             thread::spawn(move || reader.belong(&group, &spans, stay, &ledger, &progress))
         };
@@ -160,7 +165,8 @@ impl Reader {
         })))
     }
 
-    /// The life of a member, or of several one after the other.
+    /// Consumes as a group member until reading is over. With `stay`, leaves and rejoins at that
+    /// interval.
     fn belong(
         &self,
         group: &str,
@@ -191,7 +197,8 @@ impl Reader {
     }
 }
 
-/// A last commit that a failover prevents only makes the group read records again.
+/// Leaves the group, ignoring errors caused by a failover or rebalance. A lost final commit only
+/// makes the group read records again.
 fn leave(member: Member) -> Result<(), ClientError> {
     use ErrorCode::{IllegalGeneration, RebalanceInProgress, UnknownMemberId};
     match member.leave() {
@@ -208,10 +215,10 @@ fn leave(member: Member) -> Result<(), ClientError> {
     }
 }
 
-/// Notices when nothing more comes.
+/// Detects when a reader has no more records to wait for.
 struct Silence {
-    /// Who gets nothing new for so long after the writers ended has got all that there is. A broker
-    /// may be away for that time.
+    /// Time without new records, after the writers have finished, at which a reader gives up. A
+    /// broker may be down for up to this long.
     limit: Duration,
     records: u64,
     since: Instant,
@@ -222,7 +229,7 @@ impl Silence {
         Self { limit, records: 0, since: Instant::now() }
     }
 
-    /// Whether everything is read, or will never come.
+    /// Returns true once all written records are read or the time limit has passed.
     fn is_over(&mut self, progress: &Progress, ledger: &Ledger) -> bool {
         let written = progress.ended();
         if written.is_none() || ledger.records() != self.records {

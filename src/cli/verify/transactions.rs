@@ -9,11 +9,12 @@ use crate::load::transaction_protocol::ProducerProtocol;
 use crate::prng::Prng;
 use crate::verification::Identity;
 
-/// Records of a transaction in each of its partitions.
+/// Maximum number of records that a transaction writes to each of its partitions.
 const RECORDS_MAX: u64 = 40;
 const ABORTS_ONE_IN: u64 = 4;
 
-/// The options of the writer whose first sequence of records has this producer number.
+/// Returns the transaction options of the writer whose first producer number is `producer`. Writers
+/// alternate between the two protocols.
 pub(super) fn options(run: u64, producer: u32) -> TransactionOptions {
     let writer = producer / 2;
     let protocol_max = [ProducerProtocol::V2, ProducerProtocol::V1][writer as usize % 2];
@@ -21,7 +22,8 @@ pub(super) fn options(run: u64, producer: u32) -> TransactionOptions {
     TransactionOptions { protocol_max, ..TransactionOptions::new(id) }
 }
 
-/// Writes two sequences of records, equally many of both in each transaction.
+/// Writes two record sequences in transactions. Each transaction has the same number of records
+/// from both.
 pub(super) fn transact(
     progress: &Progress,
     (cluster, topic): (&Cluster, &str),
@@ -39,8 +41,8 @@ pub(super) fn transact(
         match write_one(&mut producer, twins, shape, count, commits) {
             Ok(()) if commits => twins.iter_mut().for_each(|next| next.number += count),
             Ok(()) => {}
-            // It timed out while a broker was away. The same numbers are written again, so records of
-            // this attempt would be reported as duplicates.
+            // The transaction timed out while a broker was down. Its numbers are reused, so any of
+            // its records that became visible would be reported as duplicates.
             Err(error) if error.ends_transaction() => {
                 eprintln!("millstream: {error}; continuing with a new transaction");
                 producer = start()?;

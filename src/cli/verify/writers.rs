@@ -1,4 +1,4 @@
-//! Threads that write, and what they know of it.
+//! The writer threads and their shared progress.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -19,10 +19,11 @@ use crate::record::Compression;
 use crate::verification::{Identity, Written};
 
 const JOURNAL_EVERY: Duration = Duration::from_secs(1);
-/// At the end it is looked more often whether all are done.
+/// Minimum journal interval. Near the end of a run the loop polls faster, to notice finished
+/// writers.
 const JOURNAL_EVERY_MIN: Duration = Duration::from_millis(50);
 
-/// What producers write.
+/// Record and batch parameters of the producers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Shape {
     pub(super) value_bytes: usize,
@@ -51,7 +52,7 @@ impl Shape {
     }
 }
 
-/// What is written so far, for those who read meanwhile.
+/// The writers' progress, shared with the concurrent readers.
 #[derive(Debug)]
 pub(super) struct Progress {
     journal: Mutex<Journal>,
@@ -59,8 +60,8 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Nothing yet. Producers are spread over the partitions; a transactional one has two numbers, one
-    /// for each of its partitions.
+    /// Creates the initial state, with the producers spread over the partitions. A transactional
+    /// writer gets two producer numbers, one for each of its partitions.
     pub(super) fn new(
         topic: &TopicInfo,
         run: u64,
@@ -71,7 +72,7 @@ impl Progress {
         if count == 0 {
             return Err(CliError::Message(format!("topic {} has no partitions", topic.name)));
         }
-        // Until a producer has ended, nobody knows how far it will come.
+        // A producer's `end` is unknown until it finishes, so it starts at `u64::MAX`.
         let lane = |producer: u32| {
             let partition = topic.partitions[producer as usize % count].index;
             let twin = (transactions && producer.is_multiple_of(2)).then_some(producer + 1);
@@ -83,12 +84,12 @@ impl Progress {
         Ok(Self { journal, is_over: AtomicBool::new(false) })
     }
 
-    /// What is known now.
+    /// Returns a snapshot of the progress.
     pub(super) fn journal(&self) -> Journal {
         self.journal.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// What is known of all producers, once none writes any more.
+    /// Returns the final state of all producers, or `None` while any is still writing.
     pub(super) fn ended(&self) -> Option<BTreeMap<u32, Written>> {
         self.is_over.load(Ordering::Acquire).then(|| self.journal().producers)
     }
@@ -98,10 +99,11 @@ impl Progress {
         journal.producers.entry(producer).and_modify(change);
     }
 
-    /// Writes until the run is over, and notes in a file how far it is.
+    /// Runs the writers to the end, and periodically saves their progress to `path`, if given.
     ///
     /// # Errors
-    /// A broker takes nothing for too long, or the file cannot be written.
+    ///
+    /// Fails if a broker accepts no records within the timeout, or the journal cannot be written.
     pub(super) fn write(
         &self,
         cluster: &Cluster,
@@ -153,7 +155,7 @@ impl Progress {
         let mut producer = Producer::new(cluster, topic, shape.options(next))?;
         while !pace.is_over() {
             let (since, first) = (Instant::now(), next.number);
-            // A full batch is sent by itself.
+            // Append until the burst is complete or the producer has sent a full batch on its own.
             while producer.sent().records == first && pace.burst() != Some(next.number - first) {
                 shape.append(&mut producer, next)?;
                 next.number += 1;

@@ -1,4 +1,4 @@
-//! The log directory of a stopped node, locked against a start.
+//! The log directory of a stopped node, locked so that the node cannot start.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -23,7 +23,7 @@ pub(super) struct StoppedNode {
     pub(super) id: NodeId,
     pub(super) cluster_id: ClusterId,
     pub(super) directory_id: Uuid,
-    /// Set if the operator has marked the directory as a backup.
+    /// Set if the operator has marked the directory as restored from a backup.
     pub(super) is_restored: bool,
     /// The user and group of the directory. The command may run as root, and the node as another user.
     owner: (u32, u32),
@@ -40,7 +40,8 @@ fn value<'a>(properties: &'a Properties, name: &str) -> Option<&'a str> {
     properties.counting().find(|it| it.name == name).map(|it| it.value.trim())
 }
 
-/// The directory with the metadata log among those of a file of settings, else the first one.
+/// Returns the directory in the configuration file's `log.dirs` that holds the metadata log, or
+/// else the first one with a `meta.properties`.
 pub(super) fn named_in(file: &Path) -> Result<PathBuf, CliError> {
     let properties = properties_in(file)?;
     let listed = value(&properties, "log.dirs").or(value(&properties, "log.dir"));
@@ -90,7 +91,7 @@ impl StoppedNode {
         })
     }
 
-    /// Carries out the requests that a recovery makes.
+    /// Performs a disk operation of the recovery synchronously.
     pub(super) fn perform(&self, op: DiskOp) -> DiskResult {
         let done = match op {
             DiskOp::List { path } => return list(&path).map(DiskDone::Listed).map_err(failed),
@@ -115,14 +116,14 @@ impl StoppedNode {
     }
 }
 
-/// Only root can give a file away, and only root needs to.
+/// Gives the file to the directory's owner. Only root is able to, and only root needs to.
 fn hand_over(path: &str, (user, group): (u32, u32)) {
     if rustix::process::geteuid().is_root() {
         drop(chown(path, Some(user), Some(group)));
     }
 }
 
-/// Millstream locks the file with `flock`, and Kafka with `fcntl`.
+/// Takes both kinds of lock on `.lock`: Millstream uses `flock`, and Kafka uses `fcntl`.
 fn lock_file(root: &FileName, owner: (u32, u32)) -> Result<File, CliError> {
     let path = root.join(LOCK);
     let is_new = !Path::new(&*path).exists();

@@ -1,4 +1,4 @@
-//! What `cluster recover` prints: the survivor's log, what may be lost, and the next steps.
+//! The output of `cluster recover`: the surviving log, the possible data loss and the next steps.
 
 use super::directory::StoppedNode;
 use crate::cli::json::Json;
@@ -7,7 +7,7 @@ use crate::consensus::SurvivingLog;
 use crate::metadata::Image;
 use crate::types::NodeId;
 
-/// People are shown this many partitions; JSON has all.
+/// Maximum number of partitions in the text output. The JSON output lists all.
 const SHOWN_MAX: usize = 20;
 const OLD_VOTERS: &str = "The old voters must stay off: a majority of them would be a second \
     cluster with the same id, and its records would be lost. An old voter exits when it reaches \
@@ -39,7 +39,8 @@ fn ids_text(nodes: &[NodeId]) -> String {
 }
 
 impl RecoveryReport<'_> {
-    /// A static quorum has its voters in the settings; the registered controllers stand in for them.
+    /// Returns the voters. A static quorum's log does not list them, so the registered controllers
+    /// are used instead.
     fn voters(&self) -> Vec<NodeId> {
         let voters: Vec<_> = self.log.voters().into_iter().map(|(node, _)| node).collect();
         if voters.is_empty() { self.image.controllers.keys().copied().collect() } else { voters }
@@ -49,7 +50,7 @@ impl RecoveryReport<'_> {
         self.image.topics().map(|topic| topic.partitions.len()).sum()
     }
 
-    /// The partitions of which the survivor has no complete replica; those of users come first.
+    /// Lists the partitions without a complete replica on the surviving node, user topics first.
     fn partitions_at_risk(&self, ids: fn(&[NodeId]) -> Json) -> Vec<Json> {
         let mut topics: Vec<_> = self.image.topics().collect();
         topics.sort_by_key(|topic| topic.name.starts_with("__"));
