@@ -1,4 +1,4 @@
-//! Creating, growing, emptying and deleting topics.
+//! Topic administration: creating and deleting topics, adding partitions and deleting records.
 
 use std::collections::BTreeMap;
 
@@ -24,20 +24,20 @@ const UNDECIDED: &str = "the change may still be made; `millstream cluster statu
 /// A topic to be created.
 #[derive(Clone, Copy, Debug)]
 pub struct NewTopic<'a> {
-    /// The name.
     pub name: &'a str,
-    /// How many partitions; none for the broker's default.
+    /// Number of partitions, or `None` for the broker's default.
     pub partitions: Option<i32>,
-    /// How many replicas of each; none for the broker's default.
+    /// Replicas per partition, or `None` for the broker's default.
     pub replication_factor: Option<i16>,
-    /// Settings, by name.
+    /// Topic settings as name-value pairs.
     pub settings: &'a [(String, String)],
 }
 
 /// Creates a topic.
 ///
 /// # Errors
-/// It exists already, or something about it is invalid.
+///
+/// Fails if the topic already exists or its definition is invalid.
 pub fn create_topic(cluster: &mut Cluster, topic: &NewTopic<'_>) -> Result<(), ClientError> {
     let settings: Vec<CreatableTopicConfig<'_>> = topic
         .settings
@@ -70,7 +70,8 @@ pub fn create_topic(cluster: &mut Cluster, topic: &NewTopic<'_>) -> Result<(), C
 /// Deletes a topic.
 ///
 /// # Errors
-/// It does not exist, or may not be deleted.
+///
+/// Fails if the topic does not exist or may not be deleted.
 pub fn delete_topic(cluster: &mut Cluster, name: &str) -> Result<(), ClientError> {
     let topics = [DeleteTopicState { name: Some(name), topic_id: Uuid::ZERO }];
     let names = [name];
@@ -88,10 +89,11 @@ pub fn delete_topic(cluster: &mut Cluster, name: &str) -> Result<(), ClientError
     })
 }
 
-/// Gives a topic more partitions, so that it has `count`.
+/// Increases a topic's number of partitions to `count`.
 ///
 /// # Errors
-/// It does not exist, or has as many already.
+///
+/// Fails if the topic does not exist or already has at least `count` partitions.
 pub fn add_partitions(cluster: &mut Cluster, name: &str, count: i32) -> Result<(), ClientError> {
     let topics = [CreatePartitionsTopic { name, count, assignments: None }];
     let request = CreatePartitionsRequest {
@@ -108,10 +110,12 @@ pub fn add_partitions(cluster: &mut Cluster, name: &str, count: i32) -> Result<(
     })
 }
 
-/// Deletes the records before an offset of each partition.
+/// Deletes the records before the given offset in each partition.
 ///
 /// # Errors
-/// A leader refuses, or does not answer: others may have done it.
+///
+/// Fails if a leader rejects the request or does not respond. Earlier partitions may already have
+/// been trimmed.
 pub fn delete_records(
     cluster: &mut Cluster,
     topic: &TopicInfo,
@@ -133,7 +137,7 @@ pub fn delete_records(
     Ok(())
 }
 
-/// How long a broker may take.
+/// Returns the client's timeout as the `timeout_ms` field of a request.
 pub(super) fn timeout_ms(cluster: &Cluster) -> i32 {
     i32::try_from(cluster.timeout().as_millis()).unwrap_or(i32::MAX)
 }
@@ -153,8 +157,8 @@ pub(super) fn outcome(
     Err(ClientError::refused(what, code, message))
 }
 
-/// Tries again while the controller is moving. A lost connection is not tried again: the change
-/// may have been made.
+/// Retries `attempt` while the controller is changing. A lost connection is not retried, because
+/// the change may already have been applied.
 pub(super) fn persist(
     cluster: &mut Cluster,
     mut attempt: impl FnMut(&mut Cluster) -> Result<(), ClientError>,
@@ -165,7 +169,7 @@ pub(super) fn persist(
             Err(error) if error.code() == Some(ErrorCode::NotController) => {
                 patience.after(error)?;
             }
-            // Nothing was sent, and the cluster will name another broker.
+            // Nothing was sent, so retrying on another broker is safe.
             Err(error @ ClientError::Unreachable { .. })
                 if cluster.has_several() && cluster.brokers().is_ok() =>
             {

@@ -1,4 +1,4 @@
-//! The brokers of a cluster, who leads which partition, and the connections to them.
+//! Tracks a cluster's brokers and partition leaders, and holds the connections to them.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,53 +13,54 @@ use crate::protocol::messages::metadata::{
 use crate::protocol::{Array, ErrorCode, Request};
 use crate::types::{CollectTree as _, Uuid};
 
-/// Where a broker listens unless it is told otherwise.
+/// Default port for an address that has none.
 const PORT: u16 = 9092;
-/// Above every wait that a broker is asked for.
+/// Upper limit on the wait for one response. It exceeds every wait time that this client requests
+/// from a broker.
 const RESPONSE_TIMEOUT_MAX: Duration = Duration::from_secs(40);
-/// How long something is tried unless the user says so.
+/// Default time limit for an operation, including retries.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// How long one of several brokers may take before the next is asked. It doubles with each round.
+/// Time that one of several brokers gets to respond before the next is tried. It doubles with each
+/// round.
 const LOOKUP_TIMEOUT_FIRST: Duration = Duration::from_secs(1);
-/// How long other brokers are preferred to one that has failed.
+/// Time for which a failed broker is tried only after all others.
 const AVOIDED_FOR: Duration = Duration::from_secs(10);
 
-/// A topic as its cluster describes it.
+/// A topic's metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicInfo {
-    /// The name.
     pub name: String,
-    /// The id, zero from brokers without ids.
+    /// The topic id, or zero if the broker does not support ids.
     pub id: Uuid,
-    /// Whether it belongs to the brokers themselves.
+    /// True for topics that the brokers use themselves, such as `__consumer_offsets`.
     pub is_internal: bool,
-    /// In the order of their index.
+    /// The partitions, sorted by index.
     pub partitions: Vec<PartitionInfo>,
 }
 
-/// A partition as its cluster describes it.
+/// A partition's metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartitionInfo {
-    /// Its index.
     pub index: i32,
-    /// The leader's node id, -1 while there is none.
+    /// The leader's node id, or -1 if there is no leader.
     pub leader: i32,
-    /// -1 from brokers that do not report it.
+    /// The leader epoch, or -1 if the broker does not report it.
     pub leader_epoch: i32,
     /// The node ids of all replicas, the preferred leader first.
     pub replicas: Vec<i32>,
-    /// Those of them that are in sync.
+    /// The node ids of the in-sync replicas.
     pub in_sync_replicas: Vec<i32>,
 }
 
 impl TopicInfo {
-    /// The leader of a partition, -1 while there is none.
+    /// Returns the partition's leader, or -1 if it has none.
     pub fn leader(&self, partition: i32) -> i32 {
         let found = self.partitions.iter().find(|info| info.index == partition);
         found.map_or(-1, |info| info.leader)
     }
 
-    /// Never returns to a deposed leader (KIP-320), whose shorter log would pass for a truncation.
+    /// Applies new metadata, except for partitions with an older leader epoch (KIP-320). A deposed
+    /// leader's shorter log would look like a truncation.
     pub(super) fn update(&mut self, mut reported: Self) {
         let is_same_topic = self.id == reported.id && self.id != Uuid::ZERO;
         for (known, reported) in self.partitions.iter().zip(&mut reported.partitions) {
@@ -94,24 +95,25 @@ impl TopicInfo {
 
 type Identity = (Option<String>, i32, BTreeMap<i32, String>);
 
-/// A cluster, found by the addresses of some of its brokers.
+/// A client's view of a cluster, discovered from bootstrap addresses.
 #[derive(Debug)]
 pub struct Cluster {
-    /// The bootstrap servers and all brokers seen since; the first is asked next.
+    /// The bootstrap addresses and all broker addresses seen since. The first one is tried next.
     addresses: Vec<String>,
-    /// When each of them failed last.
+    /// Time of the last failure, by address.
     failed: BTreeMap<String, Instant>,
     has_several: bool,
     /// The addresses in the latest metadata, shared with the connections.
     listed: Arc<[String]>,
-    /// The addresses that earlier metadata had, and the latest has not.
+    /// Addresses that were in earlier metadata but are missing from the latest.
     dropped: BTreeSet<String>,
-    /// Host and port of each node.
+    /// `host:port` by node id.
     brokers: BTreeMap<i32, String>,
     controller: i32,
-    /// Whether brokers pass changes on to the controller (KIP-590); assumed until that fails.
+    /// Whether brokers forward changes to the controller (KIP-590). Assumed true until a request
+    /// fails.
     forwards: bool,
-    /// By address: a node and a bootstrap server may be the same.
+    /// Open connections, keyed by address so that a node and a bootstrap server can share one.
     connections: BTreeMap<String, Connection>,
     timeout: Duration,
     read_committed: bool,
@@ -120,11 +122,12 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// A cluster with brokers at these addresses, `host:port` or `host` for Kafka's port, separated by
-    /// commas. Nothing is connected yet.
+    /// Creates a client from comma-separated `host:port` or `host` addresses, without connecting.
+    /// The default port is 9092.
     ///
     /// # Errors
-    /// There is no address, or one that cannot be.
+    ///
+    /// Fails if the list is empty or an address is malformed.
     pub fn new(bootstrap: &str) -> Result<Self, ClientError> {
         let addresses = bootstrap.split(',').map(str::trim).filter(|address| !address.is_empty());
         let with_port = |address: &str| match address.contains(':') {
@@ -161,7 +164,7 @@ impl Cluster {
         })
     }
 
-    /// The same cluster, over connections of its own.
+    /// Returns a copy of the client that opens its own connections.
     #[must_use]
     pub fn apart(&self) -> Self {
         Self {
@@ -176,8 +179,8 @@ impl Cluster {
         }
     }
 
-    /// Gives up after this long without success: to connect, to get a response, and to find a leader
-    /// or coordinator.
+    /// Sets the time limit for connecting, for receiving a response, and for finding a leader or
+    /// coordinator.
     pub fn set_timeout(&mut self, timeout: Duration) {
         self.timeout = timeout;
     }
@@ -196,18 +199,18 @@ impl Cluster {
         self.read_committed
     }
 
-    /// If set, standard error is told once when brokers advertise the same address. The errors that
-    /// follow from it do not name that cause.
+    /// If set, prints one warning to stderr when several brokers advertise the same address. The
+    /// resulting errors would not reveal that cause.
     pub fn set_warns_of_shared_address(&mut self, warns: bool) {
         self.warns_of_shared_address = warns;
     }
 
-    /// Makes the lookup of a topic wait for the whole timeout although no broker has answered yet.
+    /// If set, a topic lookup retries for the whole timeout even if no broker has ever responded.
     pub fn set_awaits_first_broker(&mut self, awaits: bool) {
         self.awaits_first_broker = awaits;
     }
 
-    /// The newest protocol that all connected brokers have enabled.
+    /// Returns the newest transaction protocol that all connected brokers have enabled.
     pub fn transaction_protocol(&self) -> ProducerProtocol {
         match self.connections.values().map(|it| it.transaction_version).min() {
             Some(2..) => ProducerProtocol::V2,
@@ -215,7 +218,7 @@ impl Cluster {
         }
     }
 
-    /// For something that may have to be tried again.
+    /// Returns a retry budget with this client's timeout.
     pub fn patience(&self) -> Patience {
         Patience::new(self.timeout)
     }
@@ -223,7 +226,8 @@ impl Cluster {
     /// Describes one topic.
     ///
     /// # Errors
-    /// The topic does not exist, or no broker answers.
+    ///
+    /// Fails if the topic does not exist or no broker responds.
     pub fn topic(&mut self, name: &str, create: bool) -> Result<TopicInfo, ClientError> {
         let topics = [MetadataRequestTopic { topic_id: Uuid::ZERO, name: Some(name) }];
         let answer = self.metadata(Some(&topics), create)?;
@@ -240,10 +244,11 @@ impl Cluster {
         Ok(TopicInfo::of(&topic))
     }
 
-    /// Describes all topics, by name.
+    /// Describes all topics, sorted by name.
     ///
     /// # Errors
-    /// No broker answers.
+    ///
+    /// Fails if no broker responds.
     pub fn topics(&mut self) -> Result<Vec<TopicInfo>, ClientError> {
         let answer = self.metadata(None, false)?;
         let response: MetadataResponse<'_> = answer.decode()?;
@@ -253,7 +258,7 @@ impl Cluster {
         Ok(topics)
     }
 
-    /// Asks for metadata at whichever broker answers first, and learns the brokers from it.
+    /// Requests metadata from any broker, and updates the known brokers from the response.
     fn metadata(
         &mut self,
         topics: Option<&[MetadataRequestTopic<'_>]>,
@@ -288,10 +293,12 @@ impl Cluster {
         Ok(answer)
     }
 
-    /// Asks any broker, first the one that answered last. Those that failed lately come last.
+    /// Sends a request to any broker, starting with the one that responded last. Brokers that
+    /// failed recently are tried last.
     ///
     /// # Errors
-    /// None of them answers: what the last one said.
+    ///
+    /// Returns the last broker's error if none responds.
     pub fn ask_any<'a, R: Request<'a>>(&mut self, request: &R) -> Result<Answer, ClientError> {
         let patience = self.patience();
         let mut limit = if self.has_several { LOOKUP_TIMEOUT_FIRST } else { self.timeout };
@@ -316,17 +323,19 @@ impl Cluster {
         }
     }
 
-    /// Turns to another broker after a failure: one that is cut off from its cluster has stale metadata.
+    /// Switches to another broker after a failure, because a broker cut off from its cluster has
+    /// stale metadata.
     pub(super) fn ask_elsewhere(&mut self) {
         self.addresses.rotate_left(self.has_several.into());
     }
 
-    /// Whether another broker may take the place of one that fails.
+    /// Returns true if more than one broker is known, so that failover is possible.
     pub(super) fn has_several(&self) -> bool {
         self.has_several
     }
 
-    /// Looks for the leaders of a topic again. If that fails, the next request will too, and say why.
+    /// Refreshes a topic's leaders. Errors are ignored, because the next request fails too and
+    /// reports the cause.
     pub(super) fn refresh(&mut self, topic: &mut TopicInfo) {
         self.ask_elsewhere();
         if let Ok(reported) = self.topic(&topic.name, false) {
@@ -334,10 +343,12 @@ impl Cluster {
         }
     }
 
-    /// Repeats an idempotent attempt while leaders move. The loss of the only broker ends it at once.
+    /// Retries an idempotent `attempt` through leader changes. Losing the only broker fails
+    /// immediately.
     ///
     /// # Errors
-    /// The failure that will not go away, or the last one when the time is over.
+    ///
+    /// Returns the first non-retriable error, or the last error at the timeout.
     pub fn through_failover<T>(
         &mut self,
         mut attempt: impl FnMut(&mut Self) -> Result<T, ClientError>,
@@ -354,7 +365,8 @@ impl Cluster {
         }
     }
 
-    /// Gives all brokers a moment to learn of a new topic, since the next request may go to any of them.
+    /// Waits briefly until all brokers know a new topic, since the next request may go to any of
+    /// them.
     pub(super) fn await_spread(&mut self, name: &str) {
         let mut patience = Patience::new(LOOKUP_TIMEOUT_FIRST);
         for address in self.listed.iter().filter(|_| self.has_several) {
@@ -367,10 +379,12 @@ impl Cluster {
         }
     }
 
-    /// Asks the controller, or any broker as long as it is unknown.
+    /// Sends a request meant for the controller: through a broker that forwards it, or else
+    /// directly. Uses any broker if the controller is unknown.
     ///
     /// # Errors
-    /// It does not answer.
+    ///
+    /// Fails if the broker does not respond.
     pub fn ask_controller<'a, R: Request<'a>>(
         &mut self,
         request: &R,
@@ -378,7 +392,7 @@ impl Cluster {
         if self.brokers.is_empty() {
             self.metadata(Some(&[]), false)?;
         }
-        // The broker that forwards a change knows of it first, and gets the next question too.
+        // Prefer the usual broker: it learns of the change first, and gets the next request.
         let usual =
             self.addresses.first().filter(|it| self.forwards && self.connections.contains_key(*it));
         match usual.or(self.brokers.get(&self.controller)).cloned() {
@@ -389,28 +403,28 @@ impl Cluster {
         }
     }
 
-    /// The controller has moved: looks for it again before it is asked next.
+    /// Discards the cached controller, so that the next controller request looks it up again.
     pub fn forget_controller(&mut self) {
         self.brokers.clear();
         self.forwards = false;
     }
 
-    /// The brokers' node ids and addresses, as any of them says.
+    /// Fetches the node ids and addresses of the brokers.
     ///
     /// # Errors
-    /// None answers.
+    ///
+    /// Fails if no broker responds.
     pub fn brokers(&mut self) -> Result<&BTreeMap<i32, String>, ClientError> {
         self.metadata(Some(&[]), false)?;
         Ok(&self.brokers)
     }
 
-    /// Those of the last answer.
+    /// Returns the brokers from the last metadata response, without sending a request.
     pub(super) fn known_brokers(&self) -> &BTreeMap<i32, String> {
         &self.brokers
     }
 
-    /// The cluster's id, the node that its brokers name as the controller, and the rack of each broker
-    /// that has one.
+    /// Fetches the cluster id, the controller's node id, and the rack of each broker that has one.
     pub(super) fn identity(&mut self) -> Result<Identity, ClientError> {
         let answer = self.metadata(Some(&[]), false)?;
         let response: MetadataResponse<'_> = answer.decode()?;
@@ -419,10 +433,11 @@ impl Cluster {
         Ok((response.cluster_id.map(str::to_owned), response.controller_id, racks.collect_tree()))
     }
 
-    /// Asks the broker at an address, in a version of at most `version_max`.
+    /// Sends a request to `address`, using an API version of at most `version_max`.
     ///
     /// # Errors
-    /// It does not answer, or knows no such version.
+    ///
+    /// Fails if the broker does not respond or supports no such version.
     pub fn ask_at_most<'a, R: Request<'a>>(
         &mut self,
         address: &str,
@@ -453,7 +468,7 @@ impl Cluster {
         address: &str,
         lookup_timeout: Duration,
     ) -> Result<&mut Connection, ClientError> {
-        // Others can only vouch for a broker's advertised address, not for an alias of it.
+        // Other brokers can confirm liveness only for an advertised address, not for an alias.
         let brokers = match self.dropped.get(address) {
             Some(dropped) => self.listed.iter().chain([dropped]).cloned().collect(),
             None => Arc::clone(&self.listed),
@@ -471,10 +486,11 @@ impl Cluster {
         Ok(connection)
     }
 
-    /// The connection to a node.
+    /// Returns the connection to a node, opening it if needed.
     ///
     /// # Errors
-    /// The node is unknown, as -1 is, or cannot be reached.
+    ///
+    /// Fails if the node id is unknown, such as -1, or the node is unreachable.
     pub fn node(&mut self, node: i32) -> Result<&mut Connection, ClientError> {
         let Some(address) = self.brokers.get(&node).cloned() else {
             let code = ErrorCode::LeaderNotAvailable.code();
@@ -491,25 +507,25 @@ impl Cluster {
         self.node(node)?.call(request).inspect_err(|_| self.disconnect(node))
     }
 
-    /// Closes the connection to a node, on which something failed.
+    /// Closes the connection to a node after a failure.
     pub fn disconnect(&mut self, node: i32) {
         if let Some(address) = self.brokers.get(&node).cloned() {
             self.give_up(&address);
         }
     }
 
-    /// Describes a topic, again and again until all is well: it exists, and each partition has a
-    /// leader.
+    /// Polls a topic's metadata until the topic exists and every partition has a leader.
     ///
     /// # Errors
-    /// The time is over, or the topic does not exist and is not created.
+    ///
+    /// Fails on timeout, or if the topic does not exist and is not created.
     pub fn await_topic(
         &mut self,
         name: &str,
         create: bool,
         mut patience: Patience,
     ) -> Result<TopicInfo, ClientError> {
-        /// A new topic is unknown for a moment; one that nobody creates stays so.
+        /// Time to wait for an auto-created topic to appear before concluding that it never will.
         const UNKNOWN_MAX: Duration = Duration::from_secs(5);
         let mut unknown = Patience::new(if create { UNKNOWN_MAX } else { Duration::ZERO });
         loop {
@@ -521,7 +537,7 @@ impl Cluster {
                 }
                 Err(error) => error,
             };
-            // A wrong address is not worth the default timeout of two minutes.
+            // Fail fast if no broker was ever reached: the address is probably wrong.
             let is_absent =
                 self.brokers.is_empty() && matches!(error, ClientError::Unreachable { .. });
             if is_absent && !self.awaits_first_broker {
@@ -540,7 +556,7 @@ impl Cluster {
     }
 }
 
-/// A message for each address that several of these brokers advertise.
+/// Returns a warning for each address that more than one broker advertises.
 pub fn shared_addresses(brokers: &BTreeMap<i32, String>) -> Vec<String> {
     let mut by_address: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (node, address) in brokers {

@@ -1,4 +1,4 @@
-//! Settings of topics, brokers, groups and client metrics: reading and altering them.
+//! Reads and changes the settings of topics, brokers, groups and client metrics.
 
 use std::collections::BTreeMap;
 
@@ -15,23 +15,21 @@ use crate::protocol::messages::incremental_alter_configs::{
 };
 use crate::types::CollectTree as _;
 
-/// Sets a value.
+/// The IncrementalAlterConfigs operation that sets a value.
 const SET: i8 = 0;
-/// Goes back to what would be without it.
+/// The IncrementalAlterConfigs operation that removes a value, restoring the inherited one.
 const DELETE: i8 = 1;
 
-/// What has settings.
+/// A resource that has settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Resource {
-    /// A topic.
     Topic(String),
     /// One broker.
     Broker(i32),
-    /// All brokers that have no other value of their own.
+    /// The cluster-wide defaults for brokers.
     Brokers,
-    /// A group.
     Group(String),
-    /// A subscription to clients' metrics.
+    /// A client metrics subscription.
     ClientMetrics(String),
 }
 
@@ -66,30 +64,29 @@ impl core::fmt::Display for Resource {
     }
 }
 
-/// A setting as a broker describes it.
+/// A setting as reported by DescribeConfigs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Setting {
-    /// Its name.
     pub name: String,
-    /// Its value; none where it is unset or secret.
+    /// The value, or `None` if it is unset or sensitive.
     pub value: Option<String>,
-    /// Where the value comes from, in Kafka's number.
+    /// Origin of the value, as Kafka's `ConfigSource` number.
     pub source: i8,
-    /// Whether it changes with a restart only.
+    /// True if changing the setting requires a restart.
     pub read_only: bool,
-    /// Whether its value is never shown.
+    /// True if brokers never reveal the value.
     pub is_sensitive: bool,
-    /// Why the broker accepts the setting and ignores it; none for those that do something, and from
-    /// other brokers than Millstream.
+    /// The reason why the broker accepts but ignores the setting. Only Millstream brokers report
+    /// one.
     pub no_effect: Option<String>,
 }
 
 impl Setting {
-    /// Whether somebody gave the resource this value, instead of its coming from elsewhere.
+    /// Returns true if the value was set on this resource rather than inherited or defaulted.
     pub fn is_own(&self, resource: &Resource) -> bool {
         match resource {
             Resource::Topic(_) => self.source == 1,
-            // What stands in its file was given to it too.
+            // Cluster-wide values and values from the broker's configuration file count too.
             Resource::Broker(_) => matches!(self.source, 2..=4),
             Resource::Brokers => self.source == 3,
             Resource::ClientMetrics(_) => self.source == 7,
@@ -97,7 +94,7 @@ impl Setting {
         }
     }
 
-    /// Where the value comes from, in words.
+    /// Returns a readable name for the value's origin.
     pub fn source_name(&self) -> &'static str {
         match self.source {
             1 => "topic",
@@ -112,10 +109,11 @@ impl Setting {
     }
 }
 
-/// All settings of a resource, by name.
+/// Returns all settings of a resource, sorted by name.
 ///
 /// # Errors
-/// It does not exist, or no broker tells.
+///
+/// Fails if the resource does not exist or no broker responds.
 pub fn describe(cluster: &mut Cluster, resource: &Resource) -> Result<Vec<Setting>, ClientError> {
     let name = resource.name();
     let resources = [DescribeConfigsResource {
@@ -129,7 +127,7 @@ pub fn describe(cluster: &mut Cluster, resource: &Resource) -> Result<Vec<Settin
         include_documentation: true,
     };
     let answer = match resource {
-        // Only the broker itself knows what stands in its file.
+        // Only the broker itself knows the values from its configuration file.
         Resource::Broker(node) => {
             let address = address_of(cluster, *node)?;
             cluster.ask_at_most(&address, i16::MAX, &request)?
@@ -156,10 +154,11 @@ pub fn describe(cluster: &mut Cluster, resource: &Resource) -> Result<Vec<Settin
     Ok(settings)
 }
 
-/// The value of one setting for each of these topics that still exists.
+/// Returns the value of one setting for each of these topics that still exists.
 ///
 /// # Errors
-/// No broker answers.
+///
+/// Fails if no broker responds.
 pub fn topic_values(
     cluster: &mut Cluster,
     topics: &[TopicInfo],
@@ -183,10 +182,11 @@ pub fn topic_values(
     Ok(values.collect_tree())
 }
 
-/// `min.insync.replicas` of each of these topics.
+/// Returns `min.insync.replicas` for each of these topics.
 ///
 /// # Errors
-/// No broker answers.
+///
+/// Fails if no broker responds.
 pub fn in_sync_minimums(
     cluster: &mut Cluster,
     topics: &[TopicInfo],
@@ -208,10 +208,11 @@ fn address_of(cluster: &mut Cluster, node: i32) -> Result<String, ClientError> {
     })
 }
 
-/// Gives settings of a resource values, or takes them away where there is none.
+/// Sets a resource's settings. A value of `None` removes the setting.
 ///
 /// # Errors
-/// The controller refuses: then nothing has changed.
+///
+/// Fails if the controller rejects the request, in which case no setting changes.
 pub fn alter(
     cluster: &mut Cluster,
     resource: &Resource,
@@ -236,7 +237,7 @@ pub fn alter(
         IncrementalAlterConfigsRequest { resources: Array::new(&resources), validate_only };
     persist(cluster, |cluster| {
         let answer = match resource {
-            // A broker checks its own settings before it forwards them.
+            // Send to the broker itself, which validates its own settings before forwarding them.
             Resource::Broker(node) if cluster.brokers()?.contains_key(node) => {
                 cluster.ask_node(*node, &request)?
             }

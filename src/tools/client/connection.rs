@@ -1,4 +1,4 @@
-//! One connection to one broker: frames, correlation ids, versions.
+//! A blocking connection to one broker: framing, correlation ids and version negotiation.
 
 use core::time::Duration;
 use std::io::{self, Read as _, Write as _};
@@ -17,11 +17,11 @@ use crate::types::Instant;
 
 const CLIENT_ID: &str = "millstream";
 const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
-/// A group answers those who join when all members have, which takes as long as the slowest.
+/// Timeout for JoinGroup and SyncGroup, whose responses wait for the group's slowest member.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(40);
-/// A response without anything inside is larger than nothing and, for fetches, below 2 GiB.
+/// Upper limit on a response frame, whose length is a signed 32-bit integer.
 const FRAME_BYTES_MAX: usize = i32::MAX as usize;
-/// Asked for first: every broker since 2019 has it.
+/// The ApiVersions version tried first. All brokers since 2019 support it.
 const API_VERSIONS_FIRST: i16 = 3;
 
 /// A response, not yet decoded.
@@ -35,10 +35,11 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// The response itself.
+    /// Decodes the response body.
     ///
     /// # Errors
-    /// The bytes are no such response.
+    ///
+    /// Fails if the bytes are not a valid `M`.
     pub fn decode<'a, M: Message<'a>>(&'a self) -> Result<M, ClientError> {
         M::decode(&self.frame[self.body_at..], self.version)
             .map_err(|error| ClientError::undecodable(&self.address, self.api, error))
@@ -59,24 +60,26 @@ pub struct Connection {
     stream: TcpStream,
     address: String,
     response_timeout: Duration,
-    /// What the broker offers: key, first and last version.
+    /// The broker's supported APIs, as (key, min version, max version).
     offered: Vec<(i16, i16, i16)>,
     /// The finalized level of the feature `transaction.version`.
     pub(super) transaction_version: i16,
-    /// The timeout of requests that any other broker could answer too.
+    /// Timeout for requests that any other broker could also serve.
     pub(super) lookup_timeout: Duration,
-    /// The addresses of the cluster's brokers, which are asked about this one when it is silent.
+    /// Addresses of the cluster's brokers, used to check whether this broker is alive when it is
+    /// silent.
     pub(super) brokers: Arc<[String]>,
     link: Link,
-    /// The memory of the last request.
+    /// Buffer of the previous request, reused for the next one.
     spare: Writer,
 }
 
 impl Connection {
-    /// Connects to `host:port` and asks what the broker speaks.
+    /// Connects to `host:port` and requests the broker's API versions.
     ///
     /// # Errors
-    /// The broker cannot be reached, or is none.
+    ///
+    /// Fails if the address is unreachable or is not a Kafka broker.
     pub fn open(address: &str, response_timeout: Duration) -> Result<Self, ClientError> {
         Self::open_among(address, Arc::default(), response_timeout, response_timeout)
     }
@@ -87,7 +90,7 @@ impl Connection {
         response_timeout: Duration,
         lookup_timeout: Duration,
     ) -> Result<Self, ClientError> {
-        // A time of zero would mean forever.
+        // A socket timeout must not be zero, which would mean no timeout.
         let response_timeout = response_timeout.max(Duration::from_millis(1));
         let lookup_timeout = lookup_timeout.clamp(Duration::from_millis(1), response_timeout);
         let stream = connect(address, lookup_timeout.min(CONNECT_TIMEOUT_MAX))
@@ -115,17 +118,18 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Host and port.
+    /// Returns the broker's address as `host:port`.
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// The address of the host that accepted this connection; its others may refuse.
+    /// Returns the socket address that accepted this connection. The host's other addresses may
+    /// refuse connections.
     pub(super) fn peer(&self) -> io::Result<SocketAddr> {
         self.stream.peer_addr()
     }
 
-    /// `false` when the broker does not know this version of the question.
+    /// Sends ApiVersions in `version`. Returns false if the broker does not support that version.
     fn ask_versions(&mut self, version: i16) -> Result<bool, ClientError> {
         let request = ApiVersionsRequest {
             client_software_name: "millstream",
@@ -134,7 +138,7 @@ impl Connection {
         };
         let pending = self.send(version, &request)?;
         let mut answer = self.receive(pending)?;
-        // The refusal is always in the oldest version.
+        // An UNSUPPORTED_VERSION response always has the v0 format, so check before decoding.
         let unsupported = ErrorCode::UnsupportedVersion.code().to_be_bytes();
         if answer.frame[answer.body_at..].starts_with(&unsupported) {
             if version == 0 {
@@ -154,10 +158,11 @@ impl Connection {
         Ok(true)
     }
 
-    /// The newest version of an API that both sides know, at most `version_max`.
+    /// Returns the newest version of an API that both sides support, up to `version_max`.
     ///
     /// # Errors
-    /// There is none.
+    ///
+    /// Fails if there is no such version.
     pub fn version(&self, api: ApiKey, version_max: i16) -> Result<i16, ClientError> {
         let known = api.versions();
         let offered = self.offered.iter().find(|(key, ..)| *key == api.key());
@@ -171,15 +176,17 @@ impl Connection {
     /// Sends a request and waits for its response.
     ///
     /// # Errors
-    /// The connection fails; it is of no use any more then.
+    ///
+    /// Fails if the connection breaks. The connection is unusable afterwards.
     pub fn call<'a, R: Request<'a>>(&mut self, request: &R) -> Result<Answer, ClientError> {
         self.call_at_most(i16::MAX, request)
     }
 
-    /// The same in a version of at most `version_max`.
+    /// Like [`Connection::call`], with an API version of at most `version_max`.
     ///
     /// # Errors
-    /// As [`Connection::call`].
+    ///
+    /// As for [`Connection::call`].
     pub fn call_at_most<'a, R: Request<'a>>(
         &mut self,
         version_max: i16,
@@ -190,10 +197,11 @@ impl Connection {
         self.receive(pending)
     }
 
-    /// Sends a request. Responses come in the order of the requests.
+    /// Sends a request without waiting. Responses arrive in request order.
     ///
     /// # Errors
-    /// The connection fails, or the request is too large.
+    ///
+    /// Fails if the connection breaks or the request is too large.
     pub fn send<'a, R: Request<'a>>(
         &mut self,
         version: i16,
@@ -202,7 +210,8 @@ impl Connection {
         self.write(version, request, true)
     }
 
-    /// As [`Connection::send`]; `is_answered` is false for a Produce with `acks=0`.
+    /// Like [`Connection::send`]. `is_answered` is false for a Produce with `acks=0`, which gets no
+    /// response.
     pub(super) fn write<'a, R: Request<'a>>(
         &mut self,
         version: i16,
@@ -212,7 +221,7 @@ impl Connection {
         let (correlation, mut frame) = (self.link.next_correlation(), mem::take(&mut self.spare));
         frame.clear();
         write_request(&mut frame, correlation, Some(CLIENT_ID), version, request)?;
-        // The socket has the timeouts, so the link needs no clock.
+        // The socket enforces the timeouts, so `Link` gets a dummy time.
         let (bytes, made_at) = (frame.len(), Instant::new(0));
         self.link.push(LinkRequest {
             frame,
@@ -230,10 +239,11 @@ impl Connection {
         Ok(Pending { correlation, api: R::API, version })
     }
 
-    /// Waits for the response to the oldest request that has none yet.
+    /// Waits for the response to the oldest request in flight.
     ///
     /// # Errors
-    /// The connection fails, or what comes is no response to that request.
+    ///
+    /// Fails if the connection breaks or the response does not match that request.
     pub fn receive(&mut self, pending: Pending) -> Result<Answer, ClientError> {
         let Pending { correlation, api, version } = pending;
         let frame = self.read_frame(api)?;
@@ -249,10 +259,12 @@ impl Connection {
         Ok(Answer { frame, body_at, api, version, address: self.address.clone() })
     }
 
-    /// Waits until the broker has read every request so far, also those that it does not answer.
+    /// Waits until the broker has read all requests sent so far, including those that get no
+    /// response.
     ///
     /// # Errors
-    /// The connection fails.
+    ///
+    /// Fails if the connection breaks.
     pub fn await_all(&mut self) -> Result<(), ClientError> {
         self.ask_versions(0).map(|_| ())
     }
@@ -278,7 +290,7 @@ impl Connection {
             let reason = format!("a frame of {bytes} bytes");
             return Err(ClientError::Malformed { address: self.address.clone(), reason });
         }
-        // Memory for what arrives, not for what is announced.
+        // Grow the buffer as bytes arrive, instead of trusting the announced length.
         let mut frame = Vec::new();
         let read = stream.take(bytes as u64).read_to_end(&mut frame);
         let read = read.map_err(|error| self.ended(error))?;

@@ -1,4 +1,4 @@
-//! Groups of the consumer protocol (KIP-848), which brokers describe by an API of their own.
+//! Describes groups that use the consumer protocol (KIP-848), which has its own describe API.
 
 use super::groups::{Group, Member, NamedPartition, ask};
 use super::{ClientError, Cluster};
@@ -7,10 +7,11 @@ use crate::protocol::messages::consumer_group_describe::{
     Assignment, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
 };
 
-/// A group's state and members.
+/// Returns a group's state and members.
 ///
 /// # Errors
-/// Its coordinator does not tell, or it is no such group.
+///
+/// Fails if the coordinator rejects the request or the group is not of this type.
 pub(super) fn describe(cluster: &mut Cluster, id: &str) -> Result<Group, ClientError> {
     let ids = [id];
     let group_ids = Array::new(&ids);

@@ -7,14 +7,14 @@ use crate::protocol::messages::find_coordinator::{
 };
 use crate::protocol::{Array, ErrorCode};
 
-/// What a coordinator is responsible for.
+/// The key whose coordinator is looked up.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Coordinated<'a> {
     Group(&'a str),
     TransactionalId(&'a str),
 }
 
-/// The coordinator's node id and address.
+/// Returns the coordinator's node id and address.
 pub(super) fn find_coordinator(
     cluster: &mut Cluster,
     of: Coordinated<'_>,
@@ -35,7 +35,7 @@ pub(super) fn find_coordinator(
     if code != 0 {
         return Err(ClientError::refused(what, code, message));
     }
-    // Only the other brokers can tell when a silent coordinator has been replaced.
+    // The coordinator must be a listed broker: only the others can report that it was replaced.
     if !cluster.known_brokers().contains_key(&node) && !cluster.brokers()?.contains_key(&node) {
         return Err(ClientError::refused(what, ErrorCode::CoordinatorNotAvailable.code(), None));
     }

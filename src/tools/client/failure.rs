@@ -1,63 +1,60 @@
-//! What can go wrong between here and a broker, with what to do about it.
+//! The client's error type. Its messages suggest a remedy where possible.
 
 use core::fmt;
 use std::io;
 
 use crate::protocol::{ApiKey, DecodeError, EncodeError, ErrorCode};
 
-/// Why something asked of a cluster was not done.
+/// The reason why a cluster operation failed.
 #[derive(Debug)]
 pub enum ClientError {
-    /// No connection could be made.
+    /// The connection could not be established.
     Unreachable {
-        /// Host and port.
+        /// The broker's `host:port`.
         address: String,
-        /// The system's reason.
         error: io::Error,
     },
-    /// A connection ended, or was silent for too long.
+    /// The connection was closed or timed out.
     Disconnected {
-        /// Host and port.
+        /// The broker's `host:port`.
         address: String,
-        /// The system's reason.
         error: io::Error,
     },
-    /// The other side does not speak Kafka's protocol.
+    /// The peer's response is not valid Kafka protocol.
     Malformed {
-        /// Host and port.
+        /// The broker's `host:port`.
         address: String,
-        /// What is wrong with its bytes.
+        /// Description of the protocol violation.
         reason: String,
     },
-    /// The broker offers no version of an API that is known here.
+    /// The broker supports no version of the API that this client knows.
     Unsupported {
-        /// Host and port.
+        /// The broker's `host:port`.
         address: String,
-        /// What was to be asked.
         api: ApiKey,
     },
-    /// The broker answered with an error.
+    /// The broker responded with an error code.
     Refused {
-        /// What was asked for.
+        /// Description of the failed operation.
         what: String,
-        /// The code, none for one that is not known here.
+        /// The error code, or `None` if this client does not know it.
         code: Option<ErrorCode>,
-        /// The code's number, or the broker's own words.
+        /// The broker's error message, or else the numeric code.
         detail: String,
     },
-    /// It did not happen in time; the last thing that went wrong.
+    /// Retries did not succeed within the time limit.
     TimedOut {
-        /// How long it was tried, in seconds.
+        /// The time limit.
         seconds: u64,
-        /// The last failure.
+        /// The error of the last attempt.
         last: Box<ClientError>,
     },
-    /// What was asked for makes no sense.
+    /// The request or the data is invalid, so a retry cannot help.
     Invalid(String),
 }
 
 impl ClientError {
-    /// The failure that an error code of a response means.
+    /// Creates an error from a response's error code and optional message.
     pub fn refused(what: impl Into<String>, code: i16, detail: Option<&str>) -> Self {
         let detail = detail.filter(|detail| !detail.is_empty());
         let detail = detail.map_or_else(|| code.to_string(), str::to_owned);
@@ -69,7 +66,8 @@ impl ClientError {
         if code == 0 { Ok(()) } else { Err(Self::refused(what(), code, None)) }
     }
 
-    /// Whether the transaction can no longer be committed: it timed out, or its producer was fenced.
+    /// Returns true if the transaction can no longer be committed, because it timed out or its
+    /// producer was fenced.
     pub fn ends_transaction(&self) -> bool {
         matches!(
             self.code(),
@@ -83,7 +81,7 @@ impl ClientError {
         )
     }
 
-    /// The error code, if the broker answered with one.
+    /// Returns the broker's error code, if there is one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused { code, .. } => *code,
@@ -92,7 +90,7 @@ impl ClientError {
         }
     }
 
-    /// Whether the same may succeed later, perhaps at another broker.
+    /// Returns true if a retry may succeed, possibly on another broker.
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::Disconnected { .. } => true,
@@ -101,13 +99,13 @@ impl ClientError {
         }
     }
 
-    /// Whether the broker neither answered nor refused in time.
+    /// Returns true if the broker did not react at all within the timeout.
     pub(super) fn is_silence(&self) -> bool {
         matches!(self, Self::Unreachable { error, .. } | Self::Disconnected { error, .. }
             if super::waiting::is_silence(error))
     }
 
-    /// What went wrong, without what to do about it.
+    /// Returns the error message without the suggested remedy.
     pub fn cause(&self) -> String {
         match self {
             Self::Unreachable { address, error }
@@ -174,7 +172,7 @@ impl fmt::Display for ClientError {
 
 impl core::error::Error for ClientError {}
 
-/// The system's words, which for a time-out are about something else.
+/// Describes an I/O error, replacing the system's misleading messages for timeouts and EOF.
 fn reason(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => "no response in time".to_owned(),

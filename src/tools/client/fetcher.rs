@@ -1,4 +1,4 @@
-//! Reads partitions of topics, each from its leader, in the order of its offsets.
+//! Fetches partitions from their leaders and delivers their records in offset order.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -15,27 +15,29 @@ use crate::types::{Offset, Timestamp, Uuid};
 
 const RESPONSE_BYTES_MAX: i32 = 52 << 20;
 const PARTITION_BYTES_MAX: i32 = 8 << 20;
-/// A batch that decompresses to more is taken for an attack.
+/// Limit on the decompressed size of a batch, as protection against decompression bombs.
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
-/// A poll ends when all leaders have answered, so an idle one must not hold up the others for long.
+/// Maximum fetch wait with several leaders. A poll ends only when all have responded, so an idle
+/// leader must not delay the others for long.
 const SHARED_WAIT_MAX: Duration = Duration::from_millis(100);
 const BUSY_WAIT_MAX: Duration = Duration::from_millis(10);
 const LAST_VERSION_WITH_NAMES: i16 = 12;
-/// The sizes of the fetches that look for the first record after markers and aborted records.
+/// Sizes of the successive fetches that search past markers and aborted records for the first real
+/// record.
 const SEARCH_FETCH_BYTES: [i32; 8] =
     [1, 4 << 10, 64 << 10, 1 << 20, 8 << 20, 8 << 20, 8 << 20, 8 << 20];
-/// The time of a record that has no age yet.
+/// Timestamp returned if no readable record follows the offset yet. It gives an age of zero.
 const NOT_WRITTEN_YET: Timestamp = Timestamp::new(i64::MAX);
 
-/// What is to be read of a partition.
+/// The range of offsets to read from one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Span {
-    /// The topic's place among those that are read.
+    /// Index into the fetcher's list of topics.
     pub topic: usize,
     pub partition: i32,
-    /// The next offset.
+    /// The next offset to read.
     pub position: Offset,
-    /// Where to stop; none to go on forever.
+    /// Exclusive end offset, or `None` to keep following the partition.
     pub end: Option<Offset>,
 }
 
@@ -45,21 +47,19 @@ impl Span {
     }
 }
 
-/// Whether whoever takes the records wants more.
+/// Returned by the record callback to continue or stop the poll.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Flow {
-    /// Yes.
     More,
-    /// No.
     Enough,
 }
 
-/// How a poll ended.
+/// The outcome of a poll.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Progress {
-    /// There may be more.
+    /// More records may follow.
     Going,
-    /// Everything asked for was read, or no more is wanted.
+    /// All spans are read, or the callback asked to stop.
     Done,
 }
 
@@ -71,12 +71,12 @@ pub struct Fetcher {
     spans: Vec<Span>,
     patience: Patience,
     warnings: Vec<String>,
-    /// Whether the last poll brought records.
+    /// True if the last poll made progress.
     is_busy: bool,
 }
 
 impl Fetcher {
-    /// Reads these parts, and gives up after `timeout` without an answer.
+    /// Creates a fetcher for `spans`. It gives up after `timeout` without a successful fetch.
     pub fn new(
         cluster: Cluster,
         topics: Vec<TopicInfo>,
@@ -87,26 +87,27 @@ impl Fetcher {
         Self { cluster, topics, spans, patience, warnings, is_busy: false }
     }
 
-    /// What is read, and how far.
+    /// Returns the spans with their current positions.
     pub fn spans(&self) -> &[Span] {
         &self.spans
     }
 
-    /// Reads these parts from now on, instead of those before.
+    /// Replaces the spans to read.
     pub fn assign(&mut self, spans: Vec<Span>) {
         self.spans = spans;
     }
 
-    /// What should be told to whoever reads, such as records that are gone.
+    /// Takes the pending warnings for the user, for example about deleted records.
     pub fn take_warnings(&mut self) -> Vec<String> {
         std::mem::take(&mut self.warnings)
     }
 
-    /// Fetches once from each leader, waiting at most `wait` when there is nothing new, and hands
-    /// over the records.
+    /// Fetches once from each leader and passes the records to `take`. Waits at most `wait` for new
+    /// records.
     ///
     /// # Errors
-    /// No leader answers in time, or the records are damaged.
+    ///
+    /// Fails if no leader responds in time or a batch is damaged.
     pub fn poll(
         &mut self,
         wait: Duration,
@@ -120,7 +121,7 @@ impl Fetcher {
         if by_leader.is_empty() {
             return Ok(Progress::Done);
         }
-        // Whoever is first has the most room in the response: take turns.
+        // Rotate the order, because the first partition gets the most room in a response.
         self.spans.rotate_left(1);
         let wait = match by_leader.len() {
             1 => wait,
@@ -157,7 +158,7 @@ impl Fetcher {
     }
 
     fn failed(&mut self, leader: i32, error: ClientError) -> ClientError {
-        // Answers that nobody reads any more may be on the way.
+        // Unread responses may still arrive on this connection, so close it.
         if error.code().is_none() {
             self.cluster.disconnect(leader);
         }
@@ -231,9 +232,10 @@ impl Fetcher {
         }
     }
 
-    /// The records at the position were deleted in the meantime, or never existed.
+    /// Handles OFFSET_OUT_OF_RANGE by moving the position to the log's start or end, with a
+    /// warning.
     fn skip_lost(&mut self, topic: usize, partition: i32) -> Result<(), ClientError> {
-        // Fetches to other leaders are in flight on the usual connections.
+        // Use separate connections, because fetches are in flight on the usual ones.
         let (cluster, info) = (&mut self.cluster.apart(), &mut self.topics[topic]);
         let mut at = |at| {
             let patience = cluster.patience();
@@ -266,12 +268,14 @@ fn find(spans: &mut [Span], topic: usize, partition: i32) -> Option<&mut Span> {
     spans.iter_mut().find(|span| (span.topic, span.partition) == (topic, partition))
 }
 
-/// When the first record at or after each offset was written, as the header of its batch says.
-/// Markers and aborted records do not count; if nothing else follows, the time lies in the future. A
-/// partition that cannot be read is left out.
+/// Returns the timestamp of the first record at or after each offset, taken from its batch header.
+///
+/// Markers and aborted records are skipped. If no other record follows, the timestamp is in the far
+/// future. Partitions that cannot be read are omitted.
 ///
 /// # Errors
-/// A leader does not answer, or refuses.
+///
+/// Fails if a leader is unknown or does not respond.
 pub fn timestamps(
     cluster: &mut Cluster,
     topic: &TopicInfo,
@@ -289,8 +293,9 @@ pub fn timestamps(
     Ok(found)
 }
 
-/// The first fetch brings one batch, which is enough unless it is a marker or aborted. A search that
-/// does not end in time returns the time of the last batch that it has skipped.
+/// Searches with growing fetch sizes. The first fetch returns one batch, which suffices unless it
+/// is a marker or aborted. If all fetches are used up, returns the timestamp of the last skipped
+/// batch.
 fn first_timestamp(
     cluster: &mut Cluster,
     topic: &TopicInfo,
@@ -322,7 +327,8 @@ fn first_timestamp(
     Ok(skipped)
 }
 
-/// Asks a leader for records from the positions on, at most `bytes_max` and at least one batch.
+/// Sends a Fetch for the spans to a leader. The response holds at most `bytes_max`, but at least
+/// one batch.
 fn send(
     cluster: &mut Cluster,
     topics: &[TopicInfo],

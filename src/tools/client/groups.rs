@@ -1,4 +1,4 @@
-//! Consumer groups: who is in them, and how far they are.
+//! Lists, describes and deletes consumer groups, and manages their committed offsets.
 
 use std::collections::BTreeMap;
 
@@ -23,47 +23,45 @@ use crate::protocol::messages::offset_fetch::{
 use crate::protocol::{Array, Message as _, Request};
 use crate::types::Offset;
 
-/// Later versions name topics by their ids.
+/// Last version of the group APIs that identifies topics by name rather than by id.
 const NAMES_UNTIL: i16 = 9;
 
-/// A partition of a topic, by name.
+/// A topic name and a partition index.
 pub type NamedPartition = (String, i32);
 
-/// Who a member is.
+/// A member's identity within its group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Membership {
-    /// The id that the coordinator gave it; empty before that.
+    /// The member id assigned by the coordinator, or empty before the first join.
     pub id: String,
-    /// The generation that it is in.
+    /// The group generation that the member has joined.
     pub generation: i32,
 }
 
-/// A group in a list.
+/// A group as reported by ListGroups.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ListedGroup {
-    /// Its id.
     pub id: String,
-    /// What its members speak, `consumer` for consumers.
+    /// The members' protocol type, which is `consumer` for consumers.
     pub protocol_type: String,
-    /// Its state; empty from brokers that do not tell.
+    /// The group's state, or empty if the broker does not report it.
     pub state: String,
-    /// `classic`, `consumer` or another; empty from brokers that do not tell.
+    /// The group type, such as `classic` or `consumer`, or empty if the broker does not report it.
     pub kind: String,
 }
 
-/// A group.
+/// A group's description.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Group {
-    /// Its state.
+    /// The group's state, such as `Stable` or `Empty`.
     pub state: String,
-    /// How partitions are assigned.
+    /// Name of the partition assignor.
     pub assignor: String,
-    /// Its members.
     pub members: Vec<Member>,
 }
 
 impl Group {
-    /// Whether offsets may be changed from outside.
+    /// Returns true if the group has no members, so that a non-member may change its offsets.
     pub fn is_at_rest(&self) -> bool {
         matches!(self.state.as_str(), "Empty" | "Dead")
     }
@@ -72,22 +70,21 @@ impl Group {
 /// A member of a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Member {
-    /// Its id.
     pub id: String,
-    /// Its static id, if it has one.
+    /// The `group.instance.id` of a static member.
     pub instance_id: Option<String>,
-    /// What the client calls itself.
     pub client_id: String,
-    /// Where it is.
+    /// The host that the member connects from.
     pub host: String,
-    /// The partitions that it consumes.
+    /// The partitions assigned to the member.
     pub partitions: Vec<NamedPartition>,
 }
 
-/// The groups of all brokers.
+/// Lists the groups of all brokers.
 ///
 /// # Errors
-/// A broker does not answer.
+///
+/// Fails if a broker does not respond.
 pub fn list(cluster: &mut Cluster) -> Result<Vec<ListedGroup>, ClientError> {
     let mut groups = cluster.through_failover(|cluster| {
         let mut groups = Vec::new();
@@ -110,7 +107,8 @@ pub fn list(cluster: &mut Cluster) -> Result<Vec<ListedGroup>, ClientError> {
     Ok(groups)
 }
 
-/// Asks a group's coordinator, until it is there and has loaded the group.
+/// Sends a request to a group's coordinator, retrying until the coordinator is available and has
+/// loaded the group.
 pub(super) fn ask<'a, R: Request<'a>, T>(
     cluster: &mut Cluster,
     group: &str,
@@ -123,14 +121,15 @@ pub(super) fn ask<'a, R: Request<'a>, T>(
     })
 }
 
-/// A group's state and members.
+/// Returns the state and members of a group of any type.
 ///
 /// # Errors
-/// Its coordinator does not tell.
+///
+/// Fails if the coordinator rejects the request or does not respond.
 pub fn describe(cluster: &mut Cluster, id: &str) -> Result<Group, ClientError> {
     for describe in [consumer_groups::describe, streams_groups::describe] {
         match describe(cluster, id) {
-            // It is a group of another kind, or the broker does not know this one.
+            // The group has another type, or the broker does not support this type. Try the next.
             Err(ClientError::Unsupported { .. }) => {}
             Err(error) if matches!(error.code(), Some(GroupIdNotFound | UnsupportedVersion)) => {}
             described => return described,
@@ -161,7 +160,8 @@ pub fn describe(cluster: &mut Cluster, id: &str) -> Result<Group, ClientError> {
     })
 }
 
-/// What a member consumes; nothing where its bytes are not those of a consumer.
+/// Decodes a member's assignment. Returns no partitions if the bytes are not in the consumer
+/// format.
 pub(super) fn assigned(bytes: &[u8]) -> Vec<NamedPartition> {
     let Some((version, body)) = bytes.split_first_chunk() else { return Vec::new() };
     let newest = *ConsumerProtocolAssignment::VERSIONS.end();
@@ -178,10 +178,11 @@ pub(super) fn assigned(bytes: &[u8]) -> Vec<NamedPartition> {
     partitions
 }
 
-/// The offsets that a group has committed.
+/// Returns the group's committed offsets.
 ///
 /// # Errors
-/// Its coordinator does not tell.
+///
+/// Fails if the coordinator rejects the request or does not respond.
 pub fn committed(
     cluster: &mut Cluster,
     id: &str,
@@ -189,7 +190,8 @@ pub fn committed(
     fetch_offsets(cluster, id, false)
 }
 
-/// With `require_stable` it waits while a transaction holds offsets of the group (KIP-447).
+/// Fetches the committed offsets. With `require_stable`, waits while a transaction has pending
+/// offsets for the group (KIP-447).
 pub(super) fn fetch_offsets(
     cluster: &mut Cluster,
     id: &str,
@@ -243,10 +245,12 @@ pub(super) fn by_topic<T>(
     topics
 }
 
-/// Commits offsets as a member, or for a group without any.
+/// Commits offsets as the member `by`, or with `None` for a group that has no members.
 ///
 /// # Errors
-/// The coordinator refuses one of them, as when the group has members and this is none.
+///
+/// Fails if the coordinator rejects any offset, for example because the group has members and the
+/// caller is not one.
 pub fn commit(
     cluster: &mut Cluster,
     id: &str,
@@ -299,10 +303,11 @@ pub fn commit(
     })
 }
 
-/// Deletes a group without members, with its offsets.
+/// Deletes an empty group and its offsets.
 ///
 /// # Errors
-/// It does not exist, or has members.
+///
+/// Fails if the group does not exist or has members.
 pub fn delete(cluster: &mut Cluster, id: &str) -> Result<(), ClientError> {
     let ids = [id];
     let request = DeleteGroupsRequest { groups_names: Array::new(&ids) };
@@ -317,10 +322,11 @@ pub fn delete(cluster: &mut Cluster, id: &str) -> Result<(), ClientError> {
     })
 }
 
-/// Deletes a group's offsets of partitions that it does not consume any more.
+/// Deletes a group's offsets for partitions that it no longer consumes.
 ///
 /// # Errors
-/// The group does not exist, or consumes one of them.
+///
+/// Fails if the group does not exist or still consumes one of the partitions.
 pub fn delete_offsets(
     cluster: &mut Cluster,
     id: &str,

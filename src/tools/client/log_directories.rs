@@ -1,4 +1,4 @@
-//! What lies in the brokers' data directories (KIP-113).
+//! Describes the brokers' log directories and moves replicas between them (KIP-113).
 
 use super::{ClientError, Cluster};
 use crate::protocol::Array;
@@ -10,30 +10,30 @@ use crate::protocol::messages::describe_log_dirs::{
     DescribeLogDirsRequest, DescribeLogDirsResponse,
 };
 
-/// KAFKA_STORAGE_ERROR: the directory is missing, or has failed.
+/// KAFKA_STORAGE_ERROR: the directory is missing or has failed.
 const OFFLINE: i16 = 56;
 
 /// A data directory of a broker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogDirectory {
-    /// The broker.
+    /// The broker's node id.
     pub node: i32,
-    /// Its path there.
+    /// The path on the broker's machine.
     pub path: String,
-    /// The size of its device, if the broker tells.
+    /// Size of the device, if the broker reports it.
     pub total_bytes: Option<i64>,
-    /// What the device has left, if the broker tells.
+    /// Free space on the device, if the broker reports it.
     pub usable_bytes: Option<i64>,
-    /// Whether the broker serves what is in it.
+    /// False if the directory is missing or has failed.
     pub is_online: bool,
-    /// Whether it gets no new partitions.
+    /// True if the directory is excluded from the placement of new partitions.
     pub is_cordoned: bool,
-    /// The replicas in it, by topic and partition.
+    /// The directory's replicas, sorted by topic and partition.
     pub replicas: Vec<Replica>,
 }
 
 impl LogDirectory {
-    /// Whether its device takes no more records.
+    /// Returns true if the directory is online and has no usable space left.
     pub fn is_full(&self) -> bool {
         self.is_online && self.usable_bytes == Some(0)
     }
@@ -42,22 +42,22 @@ impl LogDirectory {
 /// A partition's replica in a directory.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Replica {
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: i32,
-    /// The bytes of its segments.
+    /// Total size of the replica's segments.
     pub size_bytes: i64,
-    /// How many offsets it is behind.
+    /// Number of offsets by which the replica lags.
     pub lag: i64,
-    /// It is a copy that takes the place of the replica once it is whole.
+    /// True for the copy made by a move, which replaces the current replica once it has caught up.
     pub is_future: bool,
 }
 
-/// The directories of every broker; `asked` is told of each broker before it is asked.
+/// Describes the directories of all brokers. Calls `asked(done, total)` before each broker, to
+/// report progress.
 ///
 /// # Errors
-/// A broker does not answer, or a directory of one cannot be read.
+///
+/// Fails if a broker does not respond or reports an error for a directory.
 pub fn describe(
     cluster: &mut Cluster,
     mut asked: impl FnMut(usize, usize),
@@ -79,7 +79,7 @@ fn describe_once(
     Ok(directories)
 }
 
-/// The directories of one broker, without their replicas.
+/// Describes the directories of one broker, without their replicas.
 pub(super) fn of_broker(
     cluster: &mut Cluster,
     node: i32,
@@ -128,11 +128,13 @@ fn ask(
     Ok(directories)
 }
 
-/// Has the broker `node` move its replicas of these partitions to the directory `path`; they are copied
-/// while they are served. [`describe`] tells how far that is.
+/// Asks broker `node` to move its replicas of these partitions to the directory `path`. The
+/// replicas stay available during the copy, and [`describe`] reports the progress.
 ///
 /// # Errors
-/// The broker does not answer, or refuses one of them; others may be moved all the same.
+///
+/// Fails if the broker does not respond or rejects a partition. The other partitions may still
+/// move.
 pub fn begin_move(
     cluster: &mut Cluster,
     node: i32,

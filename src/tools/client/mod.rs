@@ -1,7 +1,8 @@
-//! A client for any Kafka broker, over blocking sockets: what the command line speaks.
+//! The Kafka client behind the commands. It uses blocking sockets and works with any Kafka broker.
 //!
-//! [`Cluster`] knows the brokers and leaders, [`Producer`] and [`Fetcher`] work on one topic, and
-//! [`admin`] and its neighbours ask for changes. None of them shares code with the broker except the codec.
+//! [`Cluster`] tracks brokers and leaders, [`Producer`] and [`Fetcher`] write and read records, and
+//! [`admin`] and its sibling modules send administrative requests. The client shares only the codec
+//! with the broker.
 
 pub mod admin;
 mod cluster;

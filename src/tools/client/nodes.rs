@@ -1,4 +1,4 @@
-//! The nodes of a cluster: which one is the controller, and what each says about itself.
+//! Queries a cluster's nodes: the active controller, and each node's own status.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -23,14 +23,15 @@ use crate::protocol::messages::unregister_broker::{
 };
 use crate::types::CollectTree as _;
 
-/// A status is most needed when nodes are silent, so it does not wait long for one.
+/// Timeout for querying one node. It is short because a status is needed most when nodes are
+/// unresponsive.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A cluster with its nodes.
+/// Snapshot of a cluster's controller, quorum and nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterStatus {
     pub id: Option<String>,
-    /// The node id of the controller; none while there is none.
+    /// Node id of the active controller, if there is one.
     pub controller: Option<i32>,
     pub quorum: Option<QuorumInfo>,
     pub nodes: Vec<NodeStatus>,
@@ -40,32 +41,33 @@ pub struct ClusterStatus {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeStatus {
     pub id: i32,
-    /// Where clients connect to; the controller listener of a node that is not a broker.
+    /// The address for clients, or the controller listener if the node is not a broker.
     pub address: String,
     pub rack: Option<String>,
     pub is_broker: bool,
     pub is_fenced: bool,
-    /// What the node says about itself; or why it could not be asked.
+    /// The details reported by the node, or the reason why it could not be queried.
     pub details: Result<NodeDetails, String>,
 }
 
-/// What a node says about itself.
+/// The details that a node reports about itself.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeDetails {
-    /// The version of Millstream; none for other brokers.
+    /// The Millstream version, or `None` for other brokers.
     pub version: Option<String>,
     pub listeners: Option<String>,
-    /// None if the node does not tell its roles.
+    /// `None` if the node does not report its roles.
     pub has_controller_role: Option<bool>,
-    /// Without their replicas; empty if the node does not tell.
+    /// The log directories, without their replicas. Empty if the node does not report them.
     pub directories: Vec<LogDirectory>,
-    /// The level of each feature that the cluster has agreed on, such as `metadata.version`.
+    /// The finalized level of each feature, such as `metadata.version`.
     pub features: BTreeMap<String, i16>,
-    /// While it lacks memory for transactional ids: the ids that expired early, and the refusals.
+    /// Set while the node lacks memory for transactional ids: the counts of ids expired early and
+    /// of rejected requests.
     pub id_shortage: Option<[u64; 2]>,
 }
 
-/// A broker that the controller knows.
+/// A broker that is registered with the controller.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RegisteredBroker {
     pub address: String,
@@ -73,10 +75,11 @@ pub struct RegisteredBroker {
     pub is_fenced: bool,
 }
 
-/// All brokers, by node id; also the fenced ones if the cluster tells them (KIP-1073).
+/// Returns all brokers by node id, including fenced ones if the cluster reports them (KIP-1073).
 ///
 /// # Errors
-/// No broker answers.
+///
+/// Fails if no broker responds.
 pub fn registered(cluster: &mut Cluster) -> Result<BTreeMap<i32, RegisteredBroker>, ClientError> {
     let (_, _, mut racks) = cluster.identity()?;
     let mut brokers = BTreeMap::new();
@@ -95,8 +98,11 @@ pub fn registered(cluster: &mut Cluster) -> Result<BTreeMap<i32, RegisteredBroke
     Ok(brokers)
 }
 
+/// Removes a broker's registration.
+///
 /// # Errors
-/// The controller refuses, or does not answer.
+///
+/// Fails if the controller rejects the request or does not respond.
 pub fn unregister(cluster: &mut Cluster, node: i32) -> Result<(), ClientError> {
     persist(cluster, |cluster| {
         let answer = cluster.ask_controller(&UnregisterBrokerRequest { broker_id: node })?;
@@ -106,22 +112,23 @@ pub fn unregister(cluster: &mut Cluster, node: i32) -> Result<(), ClientError> {
     })
 }
 
-/// The same cluster, for questions that a status can do without.
+/// Returns a copy of the client with a short timeout, for optional queries.
 pub fn impatient(cluster: &Cluster) -> Cluster {
     let mut apart = cluster.apart();
     apart.set_timeout(cluster.timeout().min(NODE_TIMEOUT));
     apart
 }
 
-/// Asks every node. One that does not answer is part of the result.
+/// Queries every node. An unresponsive node appears in the result with its error.
 ///
 /// # Errors
-/// No broker answers.
+///
+/// Fails if no broker responds.
 pub fn status(cluster: &mut Cluster) -> Result<ClusterStatus, ClientError> {
     let (id, elected, _) = cluster.identity()?;
     let brokers = registered(cluster)?;
     let cluster = &mut impatient(cluster);
-    // Brokers of a KRaft cluster name any node as the controller; the quorum knows better.
+    // KRaft brokers report an arbitrary node as the controller, so prefer the quorum's leader.
     let (controller, quorum) = match cluster.through_failover(quorum::describe) {
         Ok(quorum) => (quorum.leader, Some(quorum)),
         Err(error) if error.is_retriable() || matches!(error, ClientError::TimedOut { .. }) => {
@@ -148,7 +155,8 @@ pub fn status(cluster: &mut Cluster) -> Result<ClusterStatus, ClientError> {
     Ok(ClusterStatus { id, controller, quorum, nodes: nodes.into_values().collect() })
 }
 
-/// Clients often cannot reach a controller listener, so the leader's word counts.
+/// Builds the status of a controller-only node from the quorum leader's view, because clients often
+/// cannot reach controller listeners.
 fn controller_alone(quorum: &QuorumInfo, voter: &QuorumReplica) -> NodeStatus {
     let id = voter.node;
     let address = quorum.listeners.get(&id).map(|(_, it)| it.to_string()).unwrap_or_default();
@@ -168,7 +176,7 @@ fn details(cluster: &mut Cluster, node: i32, address: &str) -> Result<NodeDetail
     let features = response.finalized_features.iter();
     let features = features.map(|it| (it.name.to_owned(), it.max_version_level)).collect_tree();
     let settings = match configs::describe(cluster, &Resource::Broker(node)) {
-        // A cluster may keep its settings to itself.
+        // The cluster may refuse to describe its settings.
         Err(error) if !error.is_retriable() => Vec::new(),
         described => described?,
     };
@@ -191,7 +199,8 @@ fn details(cluster: &mut Cluster, node: i32, address: &str) -> Result<NodeDetail
     })
 }
 
-/// None also from Kafka and from earlier releases, which describe no such settings.
+/// Reads the counters for `NodeDetails::id_shortage`. Returns `None` if both are zero, and for
+/// Kafka and earlier releases, which do not report them.
 fn id_shortage(cluster: &mut Cluster, node: i32, address: &str) -> Option<[u64; 2]> {
     let name = node.to_string();
     let resources = [DescribeConfigsResource {

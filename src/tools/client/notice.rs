@@ -1,17 +1,17 @@
-//! Tells people why nothing seems to happen: that a broker is away, or takes long.
+//! Prints rate-limited notices while the client waits for a slow or unreachable broker.
 
 use core::time::Duration;
 use std::sync::Mutex;
 use std::time::Instant;
 
-/// Shorter waits are not worth a word.
+/// Waits shorter than this are not reported.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(1);
-/// Many threads may wait for the same broker.
+/// Minimum interval between notices, since many threads may wait for the same broker.
 const INTERVAL: Duration = Duration::from_secs(10);
 
 static LAST: Mutex<Option<Instant>> = Mutex::new(None);
 
-/// Says what is waited for, unless something was said a moment ago.
+/// Prints a notice to stderr, unless one was printed within `INTERVAL`.
 pub(super) fn say(what: impl FnOnce() -> String) {
     let Ok(mut last) = LAST.lock() else { return };
     if last.is_none_or(|last| last.elapsed() >= INTERVAL) {

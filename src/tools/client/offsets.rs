@@ -1,4 +1,4 @@
-//! Where a partition begins and ends, and where a time lies in it (ListOffsets).
+//! Looks up a partition's start offset, end offset, or offset for a timestamp (ListOffsets).
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,14 @@ use crate::protocol::messages::list_offsets::{
 use crate::protocol::{ApiKey, Array};
 use crate::types::{Offset, Timestamp};
 
-/// Which offset is asked for.
+/// The offset to look up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OffsetAt {
     /// The log start offset.
     Start,
     /// The high watermark, or the last stable offset if the client reads committed records only.
     End,
-    /// The first record of this time or later; the end when there is none.
+    /// The first record with this timestamp or a later one, or the end if there is none.
     Time(Timestamp),
 }
 
@@ -30,11 +30,12 @@ impl OffsetAt {
     }
 }
 
-/// The offsets of partitions of a topic, each asked at its leader. `topic` is brought up to date
-/// when leaders have moved.
+/// Requests the offsets of a topic's partitions from their leaders. Refreshes `topic` if leaders
+/// have moved.
 ///
 /// # Errors
-/// A partition does not exist, or no leader answers in time.
+///
+/// Fails if a partition does not exist or no leader responds in time.
 pub fn offsets(
     cluster: &mut Cluster,
     topic: &mut TopicInfo,

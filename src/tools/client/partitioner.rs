@@ -1,10 +1,10 @@
-//! Which partition a record goes to: Kafka's rules.
+//! Chooses a record's partition by Kafka's rules.
 
 use crate::prng::Prng;
 use crate::record::murmur2;
 
-/// Chooses partitions: by key as Kafka's clients do, so that all of them agree; without a key one
-/// at random for as long as a batch lasts (KIP-480).
+/// Hashes keys as Kafka's clients do, so that all clients agree. Records without a key stick to one
+/// random partition until the batch ends (KIP-480).
 #[derive(Debug)]
 pub struct Partitioner {
     partitions: u32,
@@ -13,10 +13,11 @@ pub struct Partitioner {
 }
 
 impl Partitioner {
-    /// A partitioner over so many partitions.
+    /// Creates a partitioner for the given number of partitions.
     ///
     /// # Panics
-    /// When there are none.
+    ///
+    /// Panics if `partitions` is 0.
     pub fn new(partitions: usize, seed: u64) -> Self {
         let partitions = u32::try_from(partitions).expect("partitions are counted in 31 bits");
         assert!(partitions > 0, "a topic has partitions");
@@ -25,7 +26,7 @@ impl Partitioner {
         partitioner
     }
 
-    /// The place of a record's partition among all partitions.
+    /// Returns the partition index for a record with this key.
     pub fn place(&self, key: Option<&[u8]>) -> usize {
         let place = match key {
             Some(key) => (murmur2(key) & 0x7fff_ffff) % self.partitions,
@@ -34,10 +35,10 @@ impl Partitioner {
         place as usize
     }
 
-    /// Records without a key go elsewhere from now on.
+    /// Picks a new random partition for records without a key.
     pub fn batch_ended(&mut self) {
         let choices = u64::from(self.partitions);
-        // At most as many as there are partitions.
+        // The cast is lossless, since the value is below `partitions`.
         self.sticky = self.prng.below(choices) as u32;
     }
 }

@@ -1,4 +1,4 @@
-//! How long something is tried again, and how fast.
+//! Retry time limits and backoff.
 
 use core::time::Duration;
 use std::thread;
@@ -8,10 +8,11 @@ use super::ClientError;
 use super::notice::{self, SILENCE_MAX};
 
 const PAUSE_MIN: Duration = Duration::from_millis(20);
-/// Short, since it adds to the time that a failover takes.
+/// Maximum backoff. It is short because it adds to the failover time.
 const PAUSE_MAX: Duration = Duration::from_millis(160);
 
-/// Counts the time since something last worked, and pauses between attempts, longer each time.
+/// A retry budget: limits the time since the last success, with exponential backoff between
+/// attempts.
 #[derive(Debug)]
 pub struct Patience {
     limit: Duration,
@@ -20,18 +21,18 @@ pub struct Patience {
 }
 
 impl Patience {
-    /// Gives up after `limit` without success.
+    /// Creates a budget that runs out after `limit` without a success.
     pub fn new(limit: Duration) -> Self {
         Self { limit, since: Instant::now(), pause: PAUSE_MIN }
     }
 
-    /// Something worked: the time starts again.
+    /// Records a success, which resets the time limit and the backoff.
     pub fn progressed(&mut self) {
         self.since = Instant::now();
         self.pause = PAUSE_MIN;
     }
 
-    /// The time left, none once it is over.
+    /// Returns the remaining time, or `None` once it has run out.
     pub fn left(&self) -> Option<Duration> {
         self.limit.checked_sub(self.since.elapsed()).filter(|left| !left.is_zero())
     }
@@ -52,10 +53,11 @@ impl Patience {
         }
     }
 
-    /// Pauses after a failure. People are told when nothing has worked for a second.
+    /// Backs off after a failure. Prints a notice once nothing has succeeded for a second.
     ///
     /// # Errors
-    /// The failure itself when it will not go away, or when the time is over.
+    ///
+    /// Returns `error` if it is not retriable, or `TimedOut` if the time has run out.
     pub fn after(&mut self, error: ClientError) -> Result<(), ClientError> {
         if !error.is_retriable() {
             return Err(error);

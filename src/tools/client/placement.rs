@@ -1,25 +1,25 @@
-//! Plans where replicas go, with as few copies as possible. Performs no I/O.
+//! Plans replica placement with as little copying as possible. Performs no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::TopicInfo;
 use super::reassignments::ReplicaMove;
 
-/// What a plan has to achieve.
+/// The constraints that a placement plan must satisfy.
 #[derive(Clone, Debug, Default)]
 pub struct PlacementGoal {
     /// The brokers that may get replicas.
     pub targets: BTreeSet<i32>,
-    /// The brokers that have to lose theirs.
+    /// The brokers whose replicas must move away.
     pub leaving: BTreeSet<i32>,
     pub racks: BTreeMap<i32, String>,
-    /// None keeps the number of replicas of each partition.
+    /// Target number of replicas, or `None` to keep each partition's current number.
     pub replication_factor: Option<usize>,
     /// Whether replicas and preferred leaders are evened out over the targets.
     pub balances: bool,
 }
 
-/// A topic needs more brokers than there are.
+/// Error: a topic needs more brokers than are available.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TooFewBrokers {
     pub topic: String,
@@ -27,7 +27,7 @@ pub struct TooFewBrokers {
     pub available: usize,
 }
 
-/// A number for each broker.
+/// A count for each broker, such as its replicas or leaderships.
 #[derive(Default)]
 struct BrokerCounts(BTreeMap<i32, i64>);
 
@@ -46,7 +46,7 @@ impl BrokerCounts {
         *self.0.entry(node).or_default() += change;
     }
 
-    /// Moves one unit if that makes the two more even.
+    /// Moves one unit from `from` to `to` if that reduces their difference. Returns true if it did.
     fn even_out(&mut self, from: i32, to: i32) -> bool {
         let helps = self.get(from) > self.get(to) + 1;
         self.add(from, -i64::from(helps));
@@ -56,10 +56,11 @@ impl BrokerCounts {
 }
 
 impl PlacementGoal {
-    /// The moves that bring these topics to the goal.
+    /// Returns the moves that make these topics satisfy the goal.
     ///
     /// # Errors
-    /// The first topic that cannot be placed.
+    ///
+    /// Fails for the first topic that has too few brokers to choose from.
     pub fn plan(&self, topics: &[TopicInfo]) -> Result<Vec<ReplicaMove>, TooFewBrokers> {
         let all = topics.iter().flat_map(|topic| &topic.partitions);
         let mut load = BrokerCounts::of(all.flat_map(|info| &info.replicas));
@@ -83,7 +84,7 @@ impl PlacementGoal {
                         let (topic, available) = (topic.name.clone(), to.len());
                         return Err(TooFewBrokers { topic, needed, available });
                     };
-                    // It takes the place of a leaving replica, so leaders stay as spread as they were.
+                    // Take a leaving replica's position, to keep preferred leaders spread.
                     let is_vacant = |at: &usize| {
                         let old = info.replicas.get(*at);
                         old.is_some_and(|old| self.leaving.contains(old))
@@ -97,7 +98,7 @@ impl PlacementGoal {
             }
         }
         if self.balances {
-            // Topics differ in their traffic, so each is spread by itself before the sums are.
+            // Topics differ in traffic, so balance each topic before balancing the totals.
             let of_topics = moves.chunk_by_mut(|one, other| one.partition.0 == other.partition.0);
             of_topics.for_each(|moves| self.balance(moves));
             self.balance(&mut moves);
@@ -106,7 +107,7 @@ impl PlacementGoal {
         Ok(moves)
     }
 
-    /// How many of the other replicas are in the rack of this broker.
+    /// Counts the other replicas in the same rack as `node`.
     fn rack_mates(&self, node: i32, replicas: &[i32]) -> usize {
         let Some(rack) = self.racks.get(&node) else { return 0 };
         replicas.iter().filter(|it| **it != node && self.racks.get(it) == Some(rack)).count()
@@ -122,7 +123,8 @@ impl PlacementGoal {
         while self.shift_leaders(moves) {}
     }
 
-    /// One pass; whether it changed something. A change makes racks more diverse, or else brokers more even.
+    /// Makes one pass of replica moves that improve rack diversity, or else broker balance. Returns
+    /// true if anything changed.
     fn shift_replicas(&self, moves: &mut [ReplicaMove]) -> bool {
         let mut load = BrokerCounts::of(moves.iter().flat_map(|it| &it.to));
         let mut has_changed = false;
@@ -152,7 +154,8 @@ impl PlacementGoal {
         has_changed
     }
 
-    /// The same for preferred leaders, which changes only the order of replicas.
+    /// Makes one pass that balances preferred leaders by reordering replicas. Returns true if
+    /// anything changed.
     fn shift_leaders(&self, moves: &mut [ReplicaMove]) -> bool {
         let mut leaders = BrokerCounts::of(moves.iter().filter_map(|it| it.to.first()));
         let mut has_changed = false;

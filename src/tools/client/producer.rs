@@ -1,8 +1,8 @@
-//! Produces to one topic. With `acks=all` it is idempotent (KIP-98): a batch keeps its sequence
-//! numbers when it is sent again, so that the broker stores it once.
+//! A producer for one topic. With `acks=all` it is idempotent (KIP-98): a resent batch keeps its
+//! sequence numbers, so the broker stores it once.
 //!
-//! At most one batch of a partition is under way. That keeps the order through every failure
-//! without further rules, and batches are large enough for it not to cost much.
+//! At most one batch per partition is in flight. This preserves the order through any failure
+//! without further rules, and batches are large enough that it costs little throughput.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -22,28 +22,28 @@ use crate::record::{
 };
 use crate::types::{ProducerEpoch, ProducerId, Timestamp, Uuid};
 
-/// What all partitions together may hold before they are sent.
+/// Total bytes buffered over all partitions at which the producer flushes.
 const BUFFERED_BYTES_MAX: usize = 32 << 20;
-/// How long a broker may wait for the replicas.
+/// Upper limit on the Produce request's `timeout_ms`, the time that the leader waits for replicas.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a producer that has failed tries to abort its transaction.
+/// Time limit for aborting the transaction after a failure.
 const ABANDON_TIMEOUT: Duration = Duration::from_secs(5);
-/// The last version that names topics instead of giving their ids.
+/// Last version of Produce that identifies topics by name rather than by id.
 const LAST_VERSION_WITH_NAMES: i16 = 12;
 
-/// When a broker acknowledges a batch.
+/// The `acks` setting, which determines when a broker acknowledges a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Acks {
-    /// Never: what is lost stays unnoticed.
+    /// No acknowledgement, so lost records go unnoticed.
     None,
-    /// When the leader has it. Sent again after a failure it may be there twice.
+    /// Acknowledged once the leader has the batch. A retry may store the batch twice.
     Leader,
-    /// When all in-sync replicas have it.
+    /// Acknowledged once all in-sync replicas have the batch.
     All,
 }
 
 impl Acks {
-    /// The number on the wire.
+    /// Returns the value of the request's `acks` field.
     pub fn wire(self) -> i16 {
         match self {
             Self::None => 0,
@@ -53,20 +53,18 @@ impl Acks {
     }
 }
 
-/// How to produce.
+/// The settings of a [`Producer`].
 #[derive(Clone, Copy, Debug)]
 pub struct ProducerOptions {
-    /// When batches are acknowledged.
     pub acks: Acks,
-    /// How batches are compressed.
     pub compression: Compression,
-    /// Gives up after this long without success.
+    /// Time without a success after which the producer gives up.
     pub timeout: Duration,
-    /// A batch is sent when it has this many bytes before compression.
+    /// A batch is sent once it reaches this size before compression.
     pub batch_bytes: usize,
-    /// Sends all records there, whatever their keys.
+    /// If set, all records go to this partition regardless of their keys.
     pub partition: Option<i32>,
-    /// For choosing partitions of records without a key.
+    /// Random seed for choosing the partitions of records without a key.
     pub seed: u64,
 }
 
@@ -77,22 +75,20 @@ pub struct OutgoingRecord<'a> {
     pub key: Option<&'a [u8]>,
     /// The value, `None` for null.
     pub value: Option<&'a [u8]>,
-    /// The headers.
     pub headers: &'a [Header<'a>],
-    /// When it happened.
+    /// The record's create time.
     pub timestamp: Timestamp,
 }
 
-/// What was acknowledged, or with [`Acks::None`] sent.
+/// Counts of acknowledged records, or of sent records with [`Acks::None`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Sent {
-    /// Records.
     pub records: u64,
-    /// Bytes of their keys and values.
+    /// Total size of the records' keys and values.
     pub bytes: u64,
 }
 
-/// A partition's part of the producer.
+/// The producer's state for one partition.
 #[derive(Debug)]
 struct Lane {
     partition: i32,
@@ -101,7 +97,7 @@ struct Lane {
     next_sequence: i32,
 }
 
-/// A batch that waits for its acknowledgement.
+/// An encoded batch that has not been acknowledged yet.
 #[derive(Debug)]
 struct Sealed {
     partition: i32,
@@ -128,10 +124,11 @@ pub struct Producer {
 }
 
 impl Producer {
-    /// Looks the topic up, or has it created where brokers do that, and obtains a producer id.
+    /// Looks up the topic, which brokers may auto-create, and obtains a producer id if `acks=all`.
     ///
     /// # Errors
-    /// The topic or the partition does not exist, or no broker answers in time.
+    ///
+    /// Fails if the topic or partition does not exist, or no broker responds in time.
     pub fn new(
         cluster: Cluster,
         topic: &str,
@@ -144,10 +141,12 @@ impl Producer {
         Ok(producer)
     }
 
-    /// A producer that writes all records in transactions. It fences earlier producers with the same id.
+    /// Creates a producer that writes all records in transactions. This fences earlier producers
+    /// with the same transactional id.
     ///
     /// # Errors
-    /// As for [`Producer::new`], or the coordinator refuses the options.
+    ///
+    /// As for [`Producer::new`]. Also fails if the coordinator rejects the options.
     pub fn transactional(
         cluster: Cluster,
         topic: &str,
@@ -200,20 +199,22 @@ impl Producer {
         })
     }
 
-    /// What was acknowledged so far; with transactions, what was committed.
+    /// Returns the counts of acknowledged records or, with transactions, of committed records.
     pub fn sent(&self) -> Sent {
         if self.transactor.is_some() { self.committed } else { self.sent }
     }
 
-    /// Whether a commit failed without an answer that says how the transaction ended.
+    /// Returns true if a commit failed in a way that leaves the transaction's outcome unknown.
     pub fn is_commit_in_doubt(&self) -> bool {
         self.is_commit_in_doubt
     }
 
-    /// Sends what was taken, and then commits or aborts the transaction, if there is one.
+    /// Flushes, and then commits or aborts the open transaction, if any.
     ///
     /// # Errors
-    /// As for [`Producer::flush`], or the coordinator refuses. Only [`Producer::abandon`] may follow.
+    ///
+    /// As for [`Producer::flush`]. Also fails if the coordinator rejects the request. After an
+    /// error, only [`Producer::abandon`] may be called.
     pub fn end_transaction(&mut self, commits: bool) -> Result<(), ClientError> {
         self.flush()?;
         let Some(transactor) = &mut self.transactor else { return Ok(()) };
@@ -231,28 +232,31 @@ impl Producer {
         Ok(())
     }
 
-    /// Aborts the transaction without sending anything more.
+    /// Aborts the transaction without sending the buffered records.
     ///
     /// # Errors
-    /// The coordinator refuses, or does not answer within a few seconds.
+    ///
+    /// Fails if the coordinator rejects the request or does not respond within a few seconds.
     pub fn abandon(self) -> Result<(), ClientError> {
         let mut cluster = self.cluster.apart();
         cluster.set_timeout(self.options.timeout.min(ABANDON_TIMEOUT));
         self.transactor.map_or(Ok(()), |mut transactor| transactor.end(&mut cluster, false))
     }
 
-    /// Takes a record, and sends when enough has come together.
+    /// Buffers a record, and flushes if its batch or the whole buffer is full.
     ///
     /// # Errors
-    /// The record is too large, or sending fails for good.
+    ///
+    /// Fails if the record is too large or the flush fails.
     pub fn append(&mut self, record: &OutgoingRecord<'_>) -> Result<(), ClientError> {
         self.append_to(self.options.partition, record)
     }
 
-    /// As [`Producer::append`], to this partition, or to the one that the key selects.
+    /// Like [`Producer::append`], but to `partition`. With `None`, the key selects the partition.
     ///
     /// # Errors
-    /// As for [`Producer::append`], or the partition does not exist.
+    ///
+    /// As for [`Producer::append`]. Also fails if the partition does not exist.
     pub fn append_to(
         &mut self,
         partition: Option<i32>,
@@ -293,10 +297,11 @@ impl Producer {
         Ok(())
     }
 
-    /// Sends what was taken and waits for the acknowledgements.
+    /// Sends all buffered records and waits for their acknowledgements.
     ///
     /// # Errors
-    /// Sending fails for good, or no broker takes it in time.
+    ///
+    /// Fails on a non-retriable error, or if no broker accepts the records in time.
     pub fn flush(&mut self) -> Result<(), ClientError> {
         let mut waiting = self.seal()?;
         if let Some(transactor) = &mut self.transactor {
@@ -318,10 +323,10 @@ impl Producer {
         Ok(())
     }
 
-    /// Sends the rest and commits it. Without acknowledgements waits at least until the brokers have
-    /// read it all.
+    /// Flushes and commits. With `acks=0`, waits until the brokers have read all requests.
     ///
     /// # Errors
+    ///
     /// As for [`Producer::flush`].
     pub fn finish(&mut self) -> Result<Sent, ClientError> {
         self.end_transaction(true)?;
@@ -356,14 +361,14 @@ impl Producer {
         Ok(sealed)
     }
 
-    /// Sends every batch that waits, one per partition, and takes the answers. What failed waits
-    /// again, and a failure is returned: a final one rather than one that may pass.
+    /// Sends at most one waiting batch per partition and handles the responses. Failed batches
+    /// return to `waiting`. Returns one of the errors, preferring a non-retriable one.
     fn round(&mut self, waiting: &mut Vec<Sealed>) -> Option<ClientError> {
         let mut by_leader: BTreeMap<i32, Vec<Sealed>> = BTreeMap::new();
         let mut later: Vec<Sealed> = Vec::new();
         for batch in std::mem::take(waiting) {
             let batches = by_leader.entry(self.topic.leader(batch.partition)).or_default();
-            // Two of one partition are the halves of one that was too large.
+            // A partition has several batches only after an oversized batch was split.
             if batches.iter().any(|other| other.partition == batch.partition) {
                 later.push(batch);
             } else {
@@ -429,7 +434,8 @@ impl Producer {
         Ok(is_answered.then_some(pending))
     }
 
-    /// Takes the answer to one request; gives the batches back when there is none.
+    /// Handles the response to one request. If no valid response arrives, returns the batches with
+    /// the error.
     fn receive(
         &mut self,
         leader: i32,
@@ -476,7 +482,7 @@ impl Producer {
         waiting: &mut Vec<Sealed>,
     ) -> Option<ClientError> {
         match ErrorCode::from_code(answer.error_code) {
-            // It was there already: the acknowledgement had been lost.
+            // A duplicate means that the batch is stored and only its acknowledgement was lost.
             Some(ErrorCode::None | ErrorCode::DuplicateSequenceNumber) => {
                 self.count(&batch);
                 None
@@ -516,12 +522,12 @@ fn sequenced(identity: Option<(ProducerId, ProducerEpoch)>, base_sequence: i32) 
     }
 }
 
-/// Sequences start over from zero behind the largest number.
+/// Advances a sequence number, wrapping to zero after `i32::MAX`.
 fn advance(sequence: i32, count: i32) -> i32 {
     sequence.wrapping_add(count) & i32::MAX
 }
 
-/// Two batches with half the records each, and sequences that go on.
+/// Splits a batch into two halves with consecutive sequence numbers.
 fn split(batch: &Sealed, compression: Compression) -> Option<[Sealed; 2]> {
     let whole = Batch::first(&batch.bytes).ok()?;
     let mut scratch = Vec::new();
@@ -557,10 +563,11 @@ fn split(batch: &Sealed, compression: Compression) -> Option<[Sealed; 2]> {
     Some([first?, second?])
 }
 
-/// A producer id of its own.
+/// Requests a new producer id.
 ///
 /// # Errors
-/// No broker gives one in time.
+///
+/// Fails if no broker provides one in time.
 pub(super) fn obtain_identity(
     cluster: &mut Cluster,
     timeout: Duration,

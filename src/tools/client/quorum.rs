@@ -1,4 +1,4 @@
-//! The metadata quorum: its state, and changes of its voters (KIP-853).
+//! Describes the metadata quorum and changes its voters (KIP-853).
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ use crate::protocol::messages::remove_raft_voter::{
 use crate::types::{Address, CollectTree as _, Uuid};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
-/// A running node fetches twice a second.
+/// A node that has not fetched for this long counts as down. A running node fetches twice a second.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// The `endpoint_type` of DescribeCluster that asks for controllers.
 const CONTROLLERS: i8 = 2;
@@ -45,11 +45,11 @@ pub struct QuorumInfo {
 pub struct QuorumReplica {
     pub node: i32,
     pub directory: Uuid,
-    /// Committed records that it lacks; none if the leader does not know.
+    /// Number of committed records that the node lacks, or `None` if the leader does not know.
     pub lag: Option<i64>,
-    /// The time since its last fetch; none if it has not fetched from this leader.
+    /// Time since the node's last fetch, or `None` if it has not fetched from this leader.
     pub silence: Option<Duration>,
-    /// The latest time, on the leader's clock, at which the leader had no record that this node lacks.
+    /// The last time, on the leader's clock, at which this node had all of the leader's records.
     pub caught_up_ms: i64,
 }
 
@@ -64,22 +64,26 @@ impl QuorumInfo {
         self.voters.iter().find(|voter| voter.node == node)
     }
 
-    /// The running observer with this id. The leader also remembers those of earlier disks.
+    /// Returns the running observer with this id. The leader may also list stale entries for the
+    /// node's previous disks.
     pub fn observer(&self, node: i32) -> Option<&QuorumReplica> {
         let running = self.observers.iter().filter(|it| it.node == node && it.is_running());
         running.min_by_key(|observer| observer.silence)
     }
 
-    /// Whether a node has fetched since this time of the leader's clock, and has all that the leader
-    /// had then.
+    /// Returns true if the node has been fully caught up at or after `since_ms` on the leader's
+    /// clock.
     pub fn has_caught_up(&self, node: i32, since_ms: i64) -> bool {
         let mut all = self.voters.iter().chain(&self.observers);
         all.any(|it| it.node == node && it.caught_up_ms >= since_ms)
     }
 }
 
+/// Describes the quorum.
+///
 /// # Errors
-/// No broker answers, or the quorum has no leader.
+///
+/// Fails if no broker responds or the quorum has no leader.
 pub fn describe(cluster: &mut Cluster) -> Result<QuorumInfo, ClientError> {
     let partitions = [PartitionData { partition_index: 0 }];
     let topics = [TopicData { topic_name: METADATA_TOPIC, partitions: Array::new(&partitions) }];
@@ -90,7 +94,7 @@ pub fn describe(cluster: &mut Cluster) -> Result<QuorumInfo, ClientError> {
     let partition = response.topics.iter().flat_map(|topic| topic.partitions).next();
     let partition = partition.ok_or_else(|| ClientError::refused(what(), -1, None))?;
     ClientError::check(partition.error_code, what)?;
-    // The leader reports its own clock as its last fetch, so the clock of this machine does not count.
+    // The leader reports its current time as its own last fetch. Using that avoids clock skew.
     let now = partition.current_voters.iter().map(|it| it.last_fetch_timestamp).max().unwrap_or(0);
     let high_watermark = partition.high_watermark;
     let replica = |state: ReplicaState| {
@@ -121,10 +125,12 @@ pub fn describe(cluster: &mut Cluster) -> Result<QuorumInfo, ClientError> {
     })
 }
 
-/// The address with which a controller has registered. Only controller listeners tell it.
+/// Looks up the address that controller `node` has registered. Only a controller listener, here
+/// `asked`, provides it.
 ///
 /// # Errors
-/// The controller at `asked` does not answer.
+///
+/// Fails if the controller at `asked` does not respond.
 pub fn controller_address(
     cluster: &mut Cluster,
     asked: &Address,
@@ -138,8 +144,11 @@ pub fn controller_address(
         .and_then(|it| Some(Address { host: it.host.to_owned(), port: it.port.try_into().ok()? })))
 }
 
+/// Promotes an observer to a voter.
+///
 /// # Errors
-/// The leader refuses, or does not answer.
+///
+/// Fails if the leader rejects the request or does not respond.
 pub fn add_voter(
     cluster: &mut Cluster,
     observer: &QuorumReplica,
@@ -162,8 +171,11 @@ pub fn add_voter(
     })
 }
 
+/// Removes a voter from the quorum.
+///
 /// # Errors
-/// The leader refuses, or does not answer.
+///
+/// Fails if the leader rejects the request or does not respond.
 pub fn remove_voter(cluster: &mut Cluster, voter: &QuorumReplica) -> Result<(), ClientError> {
     let (voter_id, voter_directory_id) = (voter.node, voter.directory);
     let request = RemoveRaftVoterRequest { cluster_id: None, voter_id, voter_directory_id };

@@ -13,28 +13,29 @@ use crate::protocol::messages::describe_client_quotas::{
 };
 use crate::types::CollectTree as _;
 
-/// Matches an entity of that name.
+/// Match type for an entity with exactly the given name.
 const EXACTLY: i8 = 0;
-/// Matches the default of that type.
+/// Match type for the default entity of a type.
 const DEFAULT: i8 = 1;
 
-/// Whom a quota is for: names by type, such as `user` and `client-id`; none for the default of
-/// that type.
+/// The subject of a quota. Maps entity types, such as `user` and `client-id`, to a name, or to
+/// `None` for the type's default.
 pub type Entity = BTreeMap<String, Option<String>>;
 
 /// The quotas of one entity.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Quotas {
-    /// Whom they are for.
     pub entity: Entity,
-    /// By name.
+    /// Quota values by name, such as `producer_byte_rate`.
     pub values: BTreeMap<String, f64>,
 }
 
-/// The quotas of entities that have at least these parts, all where there are none.
+/// Returns the quotas of all entities that include the components of `filter`. An empty filter
+/// matches every entity.
 ///
 /// # Errors
-/// No broker tells.
+///
+/// Fails if the request is rejected or no broker responds.
 pub fn describe(cluster: &mut Cluster, filter: &Entity) -> Result<Vec<Quotas>, ClientError> {
     let components: Vec<ComponentData<'_>> = filter
         .iter()
@@ -65,10 +66,11 @@ pub fn describe(cluster: &mut Cluster, filter: &Entity) -> Result<Vec<Quotas>, C
         .collect())
 }
 
-/// Gives an entity quotas, or takes away those without a value.
+/// Sets an entity's quotas. A value of `None` removes the quota.
 ///
 /// # Errors
-/// The controller refuses: then nothing has changed.
+///
+/// Fails if the controller rejects the request, in which case no quota changes.
 pub fn alter(
     cluster: &mut Cluster,
     entity: &Entity,

@@ -18,7 +18,8 @@ use crate::protocol::messages::list_partition_reassignments::{
 };
 use crate::protocol::{Array, ErrorCode};
 
-/// Partitions in one request: a controller limits the records of one change.
+/// Maximum number of partitions per request, because controllers limit the records in one metadata
+/// change.
 const PARTITIONS_MAX: usize = 1000;
 const RATES: [&str; 2] =
     ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
@@ -39,10 +40,11 @@ impl ReplicaMove {
     }
 }
 
-/// The reassignments in progress.
+/// Lists the reassignments in progress.
 ///
 /// # Errors
-/// The controller does not answer.
+///
+/// Fails if the controller does not respond.
 pub fn list(cluster: &mut Cluster) -> Result<Vec<ReplicaMove>, ClientError> {
     let request =
         ListPartitionReassignmentsRequest { timeout_ms: timeout_ms(cluster), topics: None };
@@ -70,14 +72,20 @@ pub fn list(cluster: &mut Cluster) -> Result<Vec<ReplicaMove>, ClientError> {
     })
 }
 
+/// Starts the moves.
+///
 /// # Errors
-/// The controller refuses a move; others may have begun.
+///
+/// Fails if the controller rejects a move. Other moves may have started.
 pub fn begin(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(), ClientError> {
     moves.chunks(PARTITIONS_MAX).try_for_each(|moves| alter(cluster, moves, false))
 }
 
+/// Cancels the moves.
+///
 /// # Errors
-/// The controller refuses to cancel a move; others may be cancelled.
+///
+/// Fails if the controller refuses to cancel a move. Other moves may have been cancelled.
 pub fn cancel(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(), ClientError> {
     moves.chunks(PARTITIONS_MAX).try_for_each(|moves| alter(cluster, moves, true))
 }
@@ -118,10 +126,12 @@ fn alter(cluster: &mut Cluster, moves: &[ReplicaMove], cancels: bool) -> Result<
     })
 }
 
-/// For each move, the bytes that its new replicas have, and the bytes that they need.
+/// Returns, for each move, the bytes already copied to its new replicas and the total bytes to
+/// copy.
 ///
 /// # Errors
-/// A broker does not answer.
+///
+/// Fails if a broker does not respond.
 pub fn copied_bytes(
     cluster: &mut Cluster,
     moves: &[ReplicaMove],
@@ -144,11 +154,12 @@ pub fn copied_bytes(
     Ok(moves.iter().map(of_move).collect())
 }
 
-/// Limits what each broker sends and fetches for these moves, with the settings that
-/// `kafka-reassign-partitions.sh --throttle` uses.
+/// Limits each broker's replication traffic for these moves, with the same settings as
+/// `kafka-reassign-partitions.sh --throttle`.
 ///
 /// # Errors
-/// The controller refuses, or does not answer.
+///
+/// Fails if the controller rejects a change or does not respond.
 pub fn throttle(
     cluster: &mut Cluster,
     moves: &[ReplicaMove],
@@ -169,11 +180,12 @@ pub fn throttle(
     Ok(())
 }
 
-/// Removes the throttle of those of the topics that no longer move, and with the last one the rates.
-/// Returns the topics that had one.
+/// Removes the throttle from each given topic that has no pending move, and the brokers' rate
+/// limits once no topic is throttled. Returns the topics whose throttle was removed.
 ///
 /// # Errors
-/// The controller refuses, or does not answer.
+///
+/// Fails if the controller rejects a change or does not respond.
 pub fn unthrottle(
     cluster: &mut Cluster,
     topics: &BTreeSet<String>,
@@ -204,11 +216,12 @@ fn set_rates(cluster: &mut Cluster, rate: Option<u64>) -> Result<(), ClientError
     })
 }
 
-/// Makes the preferred replicas the leaders, or with `is_unclean` any replica that runs. Returns why
-/// that failed for some of the partitions.
+/// Elects the preferred replicas as leaders or, with `is_unclean`, any running replica. Returns the
+/// errors of the partitions whose election failed.
 ///
 /// # Errors
-/// The controller does not answer.
+///
+/// Fails if the controller does not respond.
 pub fn elect_leaders(
     cluster: &mut Cluster,
     partitions: &[NamedPartition],

@@ -1,4 +1,4 @@
-//! Streams groups (KIP-1071), which brokers describe by an API of their own.
+//! Describes streams groups (KIP-1071), which have their own describe API.
 
 use super::groups::{Group, Member, NamedPartition, ask};
 use super::{ClientError, Cluster};
@@ -7,10 +7,11 @@ use crate::protocol::messages::streams_group_describe::{
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, Subtopology, TaskIds,
 };
 
-/// A group's state and members.
+/// Returns a group's state and members.
 ///
 /// # Errors
-/// Its coordinator does not tell, or it is no such group.
+///
+/// Fails if the coordinator rejects the request or the group is not of this type.
 pub(super) fn describe(cluster: &mut Cluster, id: &str) -> Result<Group, ClientError> {
     let ids = [id];
     let group_ids = Array::new(&ids);
@@ -32,14 +33,15 @@ pub(super) fn describe(cluster: &mut Cluster, id: &str) -> Result<Group, ClientE
         });
         Ok(Group {
             state: group.group_state.to_owned(),
-            // No other is there, and this version does not say so.
+            // The response does not name the assignor, and `sticky` is the only one.
             assignor: "sticky".to_owned(),
             members: members.collect(),
         })
     })
 }
 
-/// The partitions that tasks read: those of their number, of each topic of their subtopology.
+/// Returns the partitions that the tasks read. Task N reads partition N of each source topic of its
+/// subtopology.
 fn partitions(
     tasks: Array<'_, TaskIds<'_>>,
     topology: Array<'_, Subtopology<'_>>,

@@ -1,4 +1,4 @@
-//! Transactions as an operator sees them: at their coordinators and in partitions (KIP-664).
+//! Inspects and aborts transactions, at their coordinators and in partitions (KIP-664).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +23,7 @@ use crate::record::coordinator_partition;
 use crate::types::{CollectTree as _, Offset, Timestamp};
 
 const STATE_TOPIC: &str = "__transaction_state";
-/// Ids in one request: 4 MiB if all have the greatest length.
+/// Maximum number of ids per DescribeTransactions request, which is 4 MiB at the maximum id length.
 const DESCRIBED_MAX: usize = 128;
 
 /// A transactional id as its coordinator describes it.
@@ -36,7 +36,7 @@ pub struct TransactionInfo {
     pub producer_id: i64,
     pub producer_epoch: i16,
     pub timeout_ms: i32,
-    /// None unless a transaction is open or being completed.
+    /// Start time of the transaction, or `None` unless one is open or being completed.
     pub open_since: Option<Timestamp>,
     pub partitions: Vec<NamedPartition>,
 }
@@ -53,17 +53,18 @@ pub struct PartitionTransaction {
 }
 
 impl TransactionInfo {
-    /// Whether the coordinator will end this transaction in its partition.
+    /// Returns true if `open` is part of this transaction, so that the coordinator will end it.
     pub fn covers(&self, open: &PartitionTransaction) -> bool {
         self.producer_id == open.producer_id && self.partitions.contains(&open.partition)
     }
 }
 
-/// The transactional ids of all brokers, in these states and with these producer ids. An empty filter
-/// lets all pass.
+/// Lists the transactional ids of all brokers, filtered by state and by producer id. An empty
+/// filter matches every id.
 ///
 /// # Errors
-/// A broker does not answer.
+///
+/// Fails if a broker does not respond.
 pub fn list(
     cluster: &mut Cluster,
     states: &[&str],
@@ -101,8 +102,10 @@ fn list_at(
     describe_at(cluster, broker, &ids.collect::<Vec<_>>())
 }
 
-/// As [`list`], and fails unless every coordinator took part. A broker silently leaves out the partitions
-/// that it does not coordinate, so it is asked for an id of each, before and after its listing.
+/// Like [`list`], but fails unless the listing covers every partition of `__transaction_state`.
+///
+/// A broker silently omits the partitions that it does not coordinate. To detect that, each broker
+/// is probed with one id per partition before and after its listing.
 fn list_completely(
     cluster: &mut Cluster,
     producer_ids: &[i64],
@@ -119,7 +122,7 @@ fn list_completely(
     }
     let mut all = Vec::new();
     for broker in cluster.brokers()?.clone() {
-        // A broker that does not know the topic yet calls every id unknown.
+        // Probe only the leader: a broker without the topic would report any id as not found.
         let led = partitions.iter().filter(|it| it.leader == broker.0);
         let probes: Vec<&str> = led.filter_map(|it| Some(&**missing.get(&it.index)?)).collect();
         let before = coordinated(cluster, &broker.1, &probes)?;
@@ -133,7 +136,7 @@ fn list_completely(
     Err(ClientError::refused("could not tell which transactions hang", code, Some(&detail)))
 }
 
-/// Those of `ids` for which a broker answers as their coordinator.
+/// Returns the subset of `ids` that the broker at `address` coordinates.
 fn coordinated(
     cluster: &mut Cluster,
     address: &str,
@@ -147,12 +150,13 @@ fn coordinated(
     Ok(states.map(|it| it.transactional_id.to_owned()).collect_tree())
 }
 
-/// Describes a transactional id; none if it does not exist.
+/// Describes a transactional id. Returns `None` if it does not exist.
 ///
 /// # Errors
-/// Its coordinator does not answer.
+///
+/// Fails if the coordinator does not respond.
 pub fn describe(cluster: &mut Cluster, id: &str) -> Result<Option<TransactionInfo>, ClientError> {
-    // Fails at once if no broker is there.
+    // Fail immediately, without retries, if no broker is reachable.
     cluster.brokers()?;
     cluster.patience().retry(|| {
         let coordinator = find_coordinator(cluster, Coordinated::TransactionalId(id))?;
@@ -160,7 +164,7 @@ pub fn describe(cluster: &mut Cluster, id: &str) -> Result<Option<TransactionInf
     })
 }
 
-/// Leaves out the ids that do not exist.
+/// Describes the ids at one coordinator, omitting any that do not exist.
 fn describe_at(
     cluster: &mut Cluster,
     (node, address): &(i32, String),
@@ -200,10 +204,12 @@ fn describe_at(
     Ok(found)
 }
 
-/// The open transactions in the partitions of a topic; none if the topic does not exist.
+/// Lists the open transactions in a topic's partitions. The list is empty if the topic does not
+/// exist.
 ///
 /// # Errors
-/// A leader does not answer.
+///
+/// Fails if a leader does not respond.
 pub fn open_in(
     cluster: &mut Cluster,
     name: &str,
@@ -244,10 +250,11 @@ pub fn open_in(
     })
 }
 
-/// The open transactions in a topic that no coordinator will end.
+/// Lists a topic's hanging transactions: open ones that no coordinator will end.
 ///
 /// # Errors
-/// A broker or a coordinator does not answer.
+///
+/// Fails if a broker or coordinator does not respond.
 pub fn hanging_in(
     cluster: &mut Cluster,
     topic: &str,
@@ -259,28 +266,30 @@ pub fn hanging_in(
     let producer_ids: Vec<i64> = suspects.iter().map(|open| open.producer_id).collect();
     let known = cluster.through_failover(|cluster| list_completely(cluster, &producer_ids))?;
     suspects.retain(|open| !known.iter().any(|info| info.covers(open)));
-    // A coordinator forgets a partition after writing its marker, which may have happened meanwhile.
+    // Check again: a coordinator may have written a marker and dropped the partition meanwhile.
     let mut still_open = open_in(cluster, topic)?;
     let place = |open: &PartitionTransaction| (open.partition.1, open.start_offset);
     still_open.retain(|open| suspects.iter().any(|suspect| place(suspect) == place(open)));
     Ok(still_open)
 }
 
-/// Fences the producer of a transactional id, and waits until its transaction has ended: an open one is
-/// aborted, one that was being committed is completed.
+/// Fences the producer of a transactional id, and waits for its transaction to end. An open
+/// transaction is aborted, and a commit in progress is completed.
 ///
 /// # Errors
-/// The coordinator refuses, or does not answer.
+///
+/// Fails if the coordinator rejects the request or does not respond.
 pub fn fence(cluster: &mut Cluster, options: &TransactionOptions) -> Result<(), ClientError> {
     let patience = cluster.patience();
     Transactor::take_over(cluster, options, patience).map(drop)
 }
 
-/// Writes an abort marker to one partition, without the coordinator. It is not retried: a second marker
-/// could end the producer's next transaction.
+/// Writes an abort marker to one partition, bypassing the coordinator. The request is not retried,
+/// because a second marker could end the producer's next transaction.
 ///
 /// # Errors
-/// The leader refuses, or does not answer.
+///
+/// Fails if the leader rejects the request or does not respond.
 pub fn abort_hanging(
     cluster: &mut Cluster,
     open: &PartitionTransaction,
@@ -293,7 +302,7 @@ pub fn abort_hanging(
         producer_epoch: open.producer_epoch,
         transaction_result: false,
         topics: Array::new(&topics),
-        // It is -1 until a coordinator has written a marker for this producer.
+        // The epoch is -1 until a coordinator has written a marker for this producer.
         coordinator_epoch: open.coordinator_epoch.max(0),
         transaction_version: 0,
     }];

@@ -15,38 +15,39 @@ use crate::protocol::{Array, Request};
 use crate::record::Producer as Identity;
 use crate::types::{ProducerEpoch, ProducerId};
 
-/// How a producer runs transactions.
+/// The transaction settings of a producer.
 #[derive(Clone, Debug)]
 pub struct TransactionOptions {
     pub id: String,
-    /// The coordinator aborts a transaction that is open for longer.
+    /// The coordinator aborts a transaction that stays open longer than this.
     pub timeout: Duration,
-    /// The older protocol is used if this or the cluster's `transaction.version` says so.
+    /// Newest protocol to use. The cluster's `transaction.version` may force the older one.
     pub protocol_max: ProducerProtocol,
 }
 
 impl TransactionOptions {
-    /// The defaults of Kafka's Java client.
+    /// Creates options with the defaults of Kafka's Java client.
     pub fn new(id: impl Into<String>) -> Self {
         let (timeout, protocol_max) = (Duration::from_secs(60), ProducerProtocol::V2);
         Self { id: id.into(), timeout, protocol_max }
     }
 }
 
-/// The owner of a transactional id, which writes to one topic.
+/// The transaction state of a producer that owns a transactional id and writes to one topic.
 #[derive(Debug)]
 pub(super) struct Transactor {
     pub(super) id: String,
     pub(super) identity: Identity,
     pub(super) protocol: ProducerProtocol,
-    /// The coordinator's address, until a request to it fails.
+    /// The coordinator's cached address, cleared when a request fails.
     coordinator: Option<String>,
     /// The partitions of the open transaction.
     partitions: BTreeSet<i32>,
 }
 
 impl Transactor {
-    /// Takes over the id: fences its previous producer, and waits until that one's transaction has ended.
+    /// Takes over the id: fences its previous producer, and waits for that producer's transaction
+    /// to end.
     pub(super) fn take_over(
         cluster: &mut Cluster,
         options: &TransactionOptions,
@@ -71,7 +72,7 @@ impl Transactor {
         Ok(own)
     }
 
-    /// Call it before batches go to these partitions.
+    /// Adds partitions to the transaction. Must be called before batches are sent to them.
     pub(super) fn add(
         &mut self,
         cluster: &mut Cluster,
@@ -91,7 +92,7 @@ impl Transactor {
         Ok(())
     }
 
-    /// Commits or aborts the transaction, if one is open. The identity may change.
+    /// Commits or aborts the open transaction, if any. This may change the producer id or epoch.
     pub(super) fn end(&mut self, cluster: &mut Cluster, commits: bool) -> Result<(), ClientError> {
         if self.partitions.is_empty() {
             return Ok(());
@@ -108,7 +109,8 @@ impl Transactor {
         Ok(())
     }
 
-    /// Repeats a request until the coordinator accepts it. `read` returns its error code and result.
+    /// Retries a request until the coordinator accepts it. `read` extracts the error code and the
+    /// result from the response.
     fn ask<'a, R: Request<'a>, T>(
         &mut self,
         cluster: &mut Cluster,

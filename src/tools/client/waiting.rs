@@ -1,4 +1,4 @@
-//! Waits for a silent broker, but no longer than its cluster does.
+//! Waits for a silent broker only as long as the other brokers still list it.
 
 use core::time::Duration;
 use std::io;
@@ -11,15 +11,16 @@ use super::{ClientError, Connection};
 use crate::protocol::Array;
 use crate::protocol::messages::metadata::{MetadataRequest, MetadataResponse};
 
-/// A socket whose reads and writes return every second without progress.
+/// A socket wrapper that checks on the broker after each second in which a read or write makes no
+/// progress.
 pub(super) struct WatchedStream<'a> {
     pub(super) stream: &'a TcpStream,
     pub(super) address: &'a str,
     /// The addresses of all brokers of the cluster.
     pub(super) brokers: &'a [String],
-    /// The longest time without progress.
+    /// Maximum time to wait without progress.
     pub(super) limit: Duration,
-    /// Whether a long wait is normal for the request.
+    /// True if a long wait is normal for this request, which suppresses the notice.
     pub(super) is_usual: bool,
 }
 
@@ -34,7 +35,7 @@ impl WatchedStream<'_> {
             if left.is_zero() || !result.as_ref().is_err_and(is_silence) {
                 return result;
             }
-            // A fenced broker leads nothing any more, so its response is not worth waiting for.
+            // Give up if another broker no longer lists this one, which is then fenced.
             if others.next().is_some_and(|other| matches!(lists(other, address), Ok(false))) {
                 return result;
             }
@@ -62,7 +63,7 @@ impl io::Write for WatchedStream<'_> {
     }
 }
 
-/// Whether the metadata of the broker at `witness` has a broker at `address`.
+/// Returns true if the metadata of the broker at `witness` lists a broker at `address`.
 fn lists(witness: &str, address: &str) -> Result<bool, ClientError> {
     let request = MetadataRequest { topics: Some(Array::new(&[])), ..Default::default() };
     let answer = Connection::open(witness, SILENCE_MAX)?.call(&request)?;
@@ -89,7 +90,8 @@ mod tests {
 
     static METADATA_REQUESTS: AtomicUsize = AtomicUsize::new(0);
 
-    /// A broker whose first two Metadata responses have both ports, and later ones only the first.
+    /// A mock broker whose first two Metadata responses list both ports. Later responses list only
+    /// the first.
     fn serve(mut stream: TcpStream, ports: [u16; 2]) {
         let mut length = [0; 4];
         while stream.read_exact(&mut length).is_ok() {
@@ -133,7 +135,7 @@ mod tests {
         });
         let [first, second] = ports.map(|port| join("127.0.0.1", port.into()));
         let mut cluster = Cluster::new(&first).unwrap();
-        // In the second round the client knows already that the broker is gone.
+        // In the second round the client already knows that the broker is gone.
         for (brokers, requests) in [(2, 3), (1, 5)] {
             assert_eq!(cluster.brokers().unwrap().len(), brokers);
             let error = cluster.ask_at_most(&second, 9, &MetadataRequest::default()).unwrap_err();

@@ -1,4 +1,4 @@
-//! The clock of a run.
+//! Clocks for a benchmark run.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -6,8 +6,8 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::types::Instant;
 
-/// A clock that only goes forward and began with the time of day. All threads share one, so that
-/// what one writes into a record another can read.
+/// A monotonic clock anchored to the wall-clock time at its creation. All threads share one, so
+/// that a timestamp written into a record by one thread is comparable in another.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clock {
     start: std::time::Instant,
@@ -20,7 +20,7 @@ impl Clock {
         Self { start: std::time::Instant::now(), nanos: since.as_nanos() as u64 }
     }
 
-    /// Nanoseconds since 1970.
+    /// Returns the time in nanoseconds since 1970.
     pub(super) fn now(&self) -> Instant {
         Instant::new(self.nanos + self.start.elapsed().as_nanos() as u64)
     }

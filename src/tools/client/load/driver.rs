@@ -20,14 +20,14 @@ use crate::load::{Action, Fault, Generator, Observed, Topology, Window};
 use crate::record::Producer as Identity;
 use crate::types::{Instant, Offset};
 
-/// How long a command may wait.
+/// Maximum time blocked in `epoll_wait`, which bounds the delay before a command is seen.
 const WAIT_MAX: Duration = Duration::from_millis(50);
 const EVENTS_MAX: usize = 256;
 
-/// Where brokers are, by node id.
+/// Broker addresses by node id.
 pub(super) type Addresses = BTreeMap<i32, SocketAddr>;
 
-/// What a driver is told.
+/// A command from the coordinating thread to a driver.
 pub(super) enum Command {
     Topology(Arc<Topology>, Addresses),
     Identify {
@@ -39,27 +39,27 @@ pub(super) enum Command {
         partition: i32,
         position: Offset,
     },
-    /// The backlog is there: consumers begin.
+    /// The backlog has built up, so consumers may start.
     Consume,
-    /// Takes up no more records.
+    /// Stop generating records.
     Stop,
-    /// Ends, whatever is under way.
+    /// Exit now, abandoning any requests in flight.
     End,
 }
 
-/// What a driver tells.
+/// A message from a driver to the coordinating thread.
 pub(super) enum News {
-    /// What happened in a second, counted from the start of the window.
+    /// The measurements of one second, numbered from the start of the measurement window.
     Second { second: i64, observed: Box<Observed>, cpu: Duration },
-    /// Something that only the whole cluster can answer.
+    /// An action that needs a blocking cluster lookup, which the coordinating thread performs.
     Wants(Action),
-    /// It was told to stop, and all its records are acknowledged or given up.
+    /// The driver has stopped generating, and all its records are acknowledged or have failed.
     Idle,
-    /// It does no more.
+    /// The driver has exited.
     Ended,
 }
 
-/// A thread's generator, sockets and connections to the one that leads the run.
+/// The state of one load thread: its generator and its channels to the coordinating thread.
 pub(super) struct Driver {
     pub(super) generator: Generator,
     pub(super) addresses: Addresses,
@@ -67,13 +67,13 @@ pub(super) struct Driver {
     pub(super) window: Window,
     pub(super) commands: Receiver<Command>,
     pub(super) news: Sender<(usize, News)>,
-    /// Its number among all drivers.
+    /// Index of this driver among all drivers.
     pub(super) index: usize,
-    /// The core that it stays on.
+    /// The core to pin the thread to, if any.
     pub(super) cpu: Option<usize>,
 }
 
-/// The part that exists within the thread only.
+/// The I/O state that is created inside the driver's thread.
 struct Io {
     epoll: OwnedFd,
     sockets: Vec<Option<Socket>>,
@@ -81,14 +81,14 @@ struct Io {
 }
 
 impl Driver {
-    /// Drives until it is told to end.
+    /// Runs the event loop until [`Command::End`] arrives.
     pub(super) fn run(mut self) -> io::Result<()> {
         if let Some(cpu) = self.cpu {
             let mut cpus = CpuSet::new();
             cpus.set(cpu);
             sched_setaffinity(None, &cpus)?;
         }
-        // Sleeps end when they should, not up to 50 us later.
+        // Remove the default timer slack, which would end sleeps up to 50 us late.
         set_current_timer_slack(NonZeroU64::new(1))?;
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
         let shared = Vec::with_capacity(READ_BYTES);
@@ -98,7 +98,7 @@ impl Driver {
         loop {
             let now = self.clock.now();
             let current = second_of(now, self.window);
-            // One that was slept through is told of too, since others wait for it.
+            // Report skipped seconds too, because the results wait for every driver's report.
             for over in second.unwrap_or(current)..current {
                 self.report(over, &mut cpu);
             }
@@ -139,7 +139,7 @@ impl Driver {
     }
 
     fn tell(&self, news: News) {
-        // Nobody listens any more when the run was given up.
+        // The receiver is gone if the run was aborted.
         let _ = self.news.send((self.index, news));
     }
 
@@ -166,7 +166,7 @@ impl Driver {
         }
     }
 
-    /// Does what the generator wants.
+    /// Performs the generator's pending actions.
     fn act(&mut self, io: &mut Io) {
         loop {
             let actions = self.generator.take_actions();
@@ -190,7 +190,7 @@ impl Driver {
     }
 
     fn disconnect(&mut self, link: usize, fault: Fault, io: &mut Io) {
-        // Closing it takes it out of the poller.
+        // Closing the socket also removes it from epoll.
         if io.sockets[link].take().is_some() {
             self.generator.closed(link, fault, self.clock.now());
         }
@@ -247,7 +247,7 @@ impl Driver {
 }
 
 impl Io {
-    /// Begins to connect; `false` when that cannot even begin.
+    /// Starts a non-blocking connect. Returns false if it fails immediately.
     fn connect(&mut self, link: usize, address: Option<SocketAddr>) -> bool {
         if self.sockets.len() <= link {
             self.sockets.resize_with(link + 1, || None);
@@ -260,7 +260,7 @@ impl Io {
     }
 }
 
-/// The second from the start of the window on; those of the warm-up are negative.
+/// Returns the second of `now` relative to the start of the window. Warm-up seconds are negative.
 fn second_of(now: Instant, window: Window) -> i64 {
     (now.get() as i64 - window.from.get() as i64).div_euclid(1_000_000_000)
 }

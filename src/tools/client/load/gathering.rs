@@ -1,4 +1,4 @@
-//! Puts together what threads tell, second by second.
+//! Merges the per-second reports of the driver threads.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,29 +7,29 @@ use super::processes::{BrokerProcesses, CoreTime};
 use crate::load::Observed;
 use crate::load::report::{BrokerUse, Moment, NOT_CONSUMED, Part};
 
-/// What was told of a second.
+/// The merged reports for one second.
 #[derive(Debug, Default)]
 struct Second {
     observed: Observed,
     cpu: Duration,
-    /// How many threads have told.
+    /// Number of threads that have reported.
     count: usize,
 }
 
-/// What happened in a run so far.
+/// The accumulated measurements of a run.
 #[derive(Debug)]
 pub(super) struct Gathering {
     threads: usize,
-    /// Consumers receive each record so often.
+    /// Number of consumer groups, each of which receives every record.
     groups: usize,
-    /// Records that consumers have not received, for each group once.
+    /// Records not yet consumed, summed over all groups.
     behind: i64,
-    /// They began with records that are older than the run.
+    /// True if the consumers started with records from before the run.
     had_backlog: bool,
-    /// Those that not all threads have told of.
+    /// Seconds that some threads have not reported yet.
     seconds: BTreeMap<i64, Second>,
     brokers: BrokerProcesses,
-    /// When it was last looked, and when the first second that counts began.
+    /// The brokers' resource use at the latest sample, and at the start of the measurement window.
     brokers_used: Option<BrokerUse>,
     brokers_used_before: Option<BrokerUse>,
     total: Observed,
@@ -66,7 +66,7 @@ impl Gathering {
         }
     }
 
-    /// Takes what a thread tells of a second.
+    /// Adds one thread's report for a second.
     pub(super) fn add(&mut self, second: i64, observed: &Observed, cpu: Duration) {
         let gathered = self.seconds.entry(second).or_default();
         gathered.observed.add(observed);
@@ -74,7 +74,7 @@ impl Gathering {
         gathered.count += 1;
     }
 
-    /// The next second that all threads have told of, or that nobody will tell more of.
+    /// Completes the next second once all threads have reported it, or regardless if `is_over`.
     pub(super) fn next(&mut self, is_over: bool) -> Option<&Moment> {
         let entry = self.seconds.first_entry()?;
         if entry.get().count < self.threads && !is_over {
@@ -86,7 +86,7 @@ impl Gathering {
         if self.groups > 0 {
             self.behind += produced - observed.consumed.records as i64;
         }
-        // What is read again was counted before.
+        // Records that are read more than once can make the count negative.
         moment.behind = self.behind.max(0);
         let used = self.brokers.used();
         moment.broker_cpu =
@@ -109,7 +109,7 @@ impl Gathering {
         self.timeline.last()
     }
 
-    /// The run as a whole, of which so much time counts.
+    /// Builds the result of the run. `duration` is the length of the measured period.
     pub(super) fn finish(self, duration: Duration) -> Part {
         let mut part = Part::new(duration.as_secs_f64(), &self.total, self.timeline);
         part.brokers = self.brokers_total;

@@ -1,5 +1,6 @@
-//! Runs a workload against a cluster: threads that drive [`Generator`]s, and the calling thread,
-//! which prepares them, answers what only the whole cluster can answer, and gathers what happened.
+//! Runs a workload against a cluster. Driver threads each run a [`Generator`]. The calling thread
+//! coordinates: it prepares the drivers, performs their cluster lookups and merges their
+//! measurements.
 
 mod clock;
 mod driver;
@@ -26,38 +27,39 @@ use crate::prng::Prng;
 use crate::record::Producer as Identity;
 use crate::types::Instant;
 
-/// Connections are made in the time before the first record is due.
+/// Time allowed for connecting before the first record is due.
 const CONNECTING: Duration = Duration::from_millis(100);
-/// Last answers are awaited for so long behind the end.
+/// Maximum wait for outstanding responses after the run has stopped.
 const DRAIN_MAX: Duration = Duration::from_secs(30);
-/// Consumers that get nothing for so long behind the end have everything.
+/// After the run has stopped, consumers count as finished once they receive nothing for this long.
 const SILENCE: Duration = Duration::from_secs(3);
-/// The cluster is asked for what drivers want at most so often.
+/// Minimum interval between rounds of cluster lookups for the drivers.
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
-/// Threads that generate load.
+/// The number and placement of the load threads.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Threads {
-    /// How many.
     pub count: usize,
-    /// The cores that they stay on, in turn; empty to let the system choose.
+    /// Cores to pin the threads to, assigned round-robin. Empty means no pinning.
     pub cpus: Vec<usize>,
 }
 
-/// Whether to go on.
+/// Returned by the `watch` callback to continue or stop the run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Flow {
-    /// Until the time is over.
+    /// Continue until the duration has passed.
     GoOn,
-    /// No: the last answers are awaited.
+    /// Stop generating load and wait for outstanding responses.
     Stop,
 }
 
-/// Runs a workload over topics that exist. `watch` is given every second that is over, in order;
-/// those behind the duration hold late answers.
+/// Runs a workload on existing topics. `watch` receives each completed second in order. Seconds
+/// after the workload's duration hold late responses.
 ///
 /// # Errors
-/// The cluster does not answer at the start. What fails later is counted, and the run goes on.
+///
+/// Fails if the cluster does not respond during setup. Later failures are counted, and the run
+/// continues.
 pub fn run(
     cluster: &mut Cluster,
     topics: &[String],
@@ -77,7 +79,7 @@ pub fn run(
     let identities = (0..workload.producers).map(identify).collect::<Result<_, _>>()?;
     let (topology, addresses) = learn(cluster, &infos, workload, &ids)?;
     let brokers = BrokerProcesses::find(addresses.values());
-    // A whole millisecond: some records say in such only when they were due.
+    // Start on a whole millisecond, since some records carry their due time only in milliseconds.
     let start = clock.now().after(CONNECTING).get() / 1_000_000 * 1_000_000;
     let start = Instant::new(start);
     let from = start.after(workload.warm_up);
@@ -125,9 +127,9 @@ pub fn run(
     run.lead(window, handles, watch)
 }
 
-/// Who takes part.
+/// The producers and consumers of a run.
 struct Cast {
-    /// Of each producer.
+    /// The identity of each producer.
     identities: Vec<Identity>,
     transactional_ids: Vec<String>,
     members: Vec<Member>,
@@ -136,7 +138,8 @@ struct Cast {
 }
 
 impl Cast {
-    /// The part of one thread among several.
+    /// Builds the generator of thread `index` of `count`, with its share of the producers and
+    /// consumers.
     fn generator(
         &self,
         (index, count): (usize, usize),
@@ -174,21 +177,21 @@ impl Cast {
     }
 }
 
-/// A run under way, seen from the thread that leads it.
+/// The coordinating thread's state during a run.
 struct Run<'a> {
     cluster: &'a mut Cluster,
     workload: &'a Workload,
     topics: Vec<TopicInfo>,
     transactional_ids: Vec<String>,
-    /// The topic of each consumer, by thread and place there.
+    /// Topic index of each consumer, keyed by driver and by the consumer's index in that driver.
     consumers: BTreeMap<(usize, usize), usize>,
     commands: Vec<Sender<Command>>,
     news: Receiver<(usize, News)>,
     clock: Clock,
-    /// What drivers want and have not got yet. It is tried again and again.
+    /// Pending lookups, each with the requesting driver. They are retried until they succeed.
     wishes: Vec<(usize, Action)>,
     tried_at: Instant,
-    /// Records that consumers wait for before they begin; zero once they have.
+    /// Number of records that must accumulate before consumers start. Zero once they have started.
     backlog: f64,
     gathering: Gathering,
 }
@@ -211,7 +214,7 @@ impl Run<'_> {
             }
             if let Some(stopped_at) = stopped_at.filter(|_| !is_over) {
                 let is_silent = now.since(last_consumed_at.max(stopped_at)) > SILENCE;
-                // What lies there from before is not awaited.
+                // Without producers there are only older records, which are not waited for.
                 let awaits = self.workload.groups > 0 && self.workload.producers > 0;
                 let has_all = !awaits || is_silent;
                 let has_backlog = self.workload.backlog_bytes > 0;
@@ -241,7 +244,7 @@ impl Run<'_> {
                     }
                 }
                 Err(RecvTimeoutError::Timeout) => {}
-                // A thread failed, which its end tells.
+                // A thread has failed, and joining it below returns the error.
                 Err(RecvTimeoutError::Disconnected) => break,
             }
         }
@@ -261,7 +264,7 @@ impl Run<'_> {
         Ok(part)
     }
 
-    /// Lets consumers begin that wait for a backlog, if this says so.
+    /// If `is_there`, starts the consumers that are waiting for a backlog.
     fn consume_when(&mut self, is_there: bool) {
         if is_there && self.backlog > 0.0 {
             self.backlog = 0.0;
@@ -270,12 +273,12 @@ impl Run<'_> {
     }
 
     fn tell_all(&self, command: impl Fn() -> Command) {
-        // A thread that has failed says so at its end.
+        // Ignore send errors: a failed thread reports its error when it is joined.
         self.commands.iter().for_each(|commands| drop(commands.send(command())));
     }
 
     fn wish(&mut self, driver: usize, action: Action) {
-        // Leaders are learnt for all.
+        // One topology refresh serves all drivers, so merge their requests.
         let driver = if action == Action::LearnTopology { 0 } else { driver };
         if !self.wishes.contains(&(driver, action)) {
             self.wishes.push((driver, action));
@@ -292,7 +295,7 @@ impl Run<'_> {
         self.wishes.append(&mut wishes);
     }
 
-    /// Does for a driver what only the whole cluster can answer.
+    /// Performs a cluster lookup for a driver and sends it the result.
     fn help(&mut self, driver: usize, action: Action) -> Result<(), ClientError> {
         let command = match action {
             Action::LearnTopology => {

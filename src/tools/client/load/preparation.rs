@@ -1,4 +1,4 @@
-//! What a run has to know of the cluster before it begins.
+//! The cluster lookups that a run needs before it starts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,20 +15,20 @@ use crate::protocol::ApiKey;
 use crate::record::Producer as Identity;
 use crate::types::{Offset, Uuid};
 
-/// How long the cluster may take to answer something.
+/// Time limit for each lookup.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
-/// The last versions of Produce and Fetch that name topics instead of giving their ids.
+/// Last version of Produce and Fetch that identifies topics by name rather than by id.
 const LAST_VERSION_WITH_NAMES: i16 = 12;
 
-/// A consumer's part of a topic.
+/// A consumer's assigned partitions of one topic, with their start offsets.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) topic: usize,
     pub(super) partitions: Vec<(i32, Offset)>,
 }
 
-/// Deals the partitions of each topic out to the consumers of each group. Also returns how many
-/// records there are already that they will read.
+/// Assigns each topic's partitions to the consumers of each group. Also returns the number of
+/// existing records that the consumers will read.
 pub(super) fn members(
     cluster: &mut Cluster,
     topics: &mut [TopicInfo],
@@ -48,7 +48,7 @@ pub(super) fn members(
             offsets.values().map(|offset| offset.get()).sum::<i64>()
         };
         records += (sum(&ends) - sum(&positions)) * workload.groups as i64;
-        // Each topic has at least one consumer, and none has nothing to read.
+        // Each topic gets at least one consumer, and each consumer at least one partition.
         let share = (topic..workload.consumers).step_by(topics_len).len();
         let count = share.clamp(1, partitions.len());
         for member in (0..workload.groups).flat_map(|_| 0..count) {
@@ -60,13 +60,13 @@ pub(super) fn members(
     Ok((members, records))
 }
 
-/// The transactional id of each producer; none without transactions.
+/// Returns one transactional id per producer, or an empty list without transactions.
 pub(super) fn transactional_ids(workload: &Workload, seed: u64) -> Vec<String> {
     let count = workload.transactions.map_or(0, |_| workload.producers);
     (0..count).map(|number| format!("millstream-bench-{seed:x}-{number}")).collect()
 }
 
-/// A producer's identity, none without idempotence.
+/// Obtains a producer's id and epoch. Returns `Identity::NONE` without idempotence.
 pub(super) fn identity(
     cluster: &mut Cluster,
     workload: &Workload,
@@ -84,7 +84,8 @@ pub(super) fn identity(
     Ok(Identity { id, epoch, base_sequence: 0 })
 }
 
-/// Who leads what, where they are, and what all of them speak.
+/// Looks up partition leaders, transaction coordinators, broker addresses and the API versions that
+/// all brokers support.
 pub(super) fn learn(
     cluster: &mut Cluster,
     topics: &[TopicInfo],

@@ -1,4 +1,4 @@
-//! Brokers that run on this machine, watched through procfs.
+//! Measures the resource use of brokers on this machine through procfs.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,17 +10,18 @@ use rustix::param::clock_ticks_per_second;
 use crate::load::report::BrokerUse;
 use crate::types::CollectTree as _;
 
-/// The state of listening sockets in `/proc/net/tcp`.
+/// The state code of a listening socket in `/proc/net/tcp`.
 const LISTENING: &str = "0A";
 
-/// The processes that listen on some addresses, as far as they can be seen from here.
+/// The local processes that listen on the brokers' addresses.
 #[derive(Clone, Debug, Default)]
 pub struct BrokerProcesses {
     pids: BTreeSet<u32>,
 }
 
 impl BrokerProcesses {
-    /// Those behind these addresses. Brokers elsewhere, and those of other users, are not found.
+    /// Finds the processes that listen on these addresses. Brokers on other machines or of other
+    /// users are not found.
     pub fn find<'a>(addresses: impl IntoIterator<Item = &'a SocketAddr>) -> Self {
         let is_here = |ip: IpAddr| TcpListener::bind((ip, 0)).is_ok();
         let here = addresses.into_iter().filter(|address| is_here(address.ip()));
@@ -35,12 +36,11 @@ impl BrokerProcesses {
         Self { pids: pids.filter(|pid| has_one(*pid, &sockets)).collect_tree() }
     }
 
-    /// Their process ids.
     pub fn pids(&self) -> impl Iterator<Item = u32> {
         self.pids.iter().copied()
     }
 
-    /// What they have used so far, together; none when there are none.
+    /// Returns the cumulative resource use of all processes, or `None` if none was found.
     pub fn used(&self) -> Option<BrokerUse> {
         let mut all = None;
         for pid in &self.pids {
@@ -51,36 +51,37 @@ impl BrokerProcesses {
     }
 }
 
-/// What the cores of this machine have done since it was started, in ticks.
+/// Cumulative CPU time of all cores since boot, in clock ticks.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CoreTime {
     all: u64,
-    /// They had work, and the host of this virtual machine let others go first.
+    /// Steal time: the cores had work, but the hypervisor ran other virtual machines.
     stolen: u64,
 }
 
 impl CoreTime {
-    /// None where the system does not say.
+    /// Reads `/proc/stat`. Returns `None` if the counters are unavailable.
     pub(super) fn now() -> Option<Self> {
         Self::parse(&fs::read_to_string("/proc/stat").ok()?)
     }
 
-    /// Takes the line of all cores: user, nice, system, idle, iowait, irq, softirq, steal; guests are in
-    /// the first two.
+    /// Parses the aggregate `cpu` line: user, nice, system, idle, iowait, irq, softirq and steal.
+    /// Guest time is already included in the first two.
     fn parse(text: &str) -> Option<Self> {
         let fields = text.lines().next()?.strip_prefix("cpu ")?.split_whitespace().take(8);
         let ticks: Vec<u64> = fields.map_while(|field| field.parse().ok()).collect();
         Some(Self { all: ticks.iter().sum(), stolen: *ticks.get(7)? })
     }
 
-    /// The share of the time since an earlier moment that was stolen.
+    /// Returns the fraction of CPU time stolen since `earlier`.
     pub(super) fn stolen_share_since(self, earlier: Self) -> Option<f64> {
         let all = self.all.checked_sub(earlier.all).filter(|all| *all > 0)?;
         Some(self.stolen.saturating_sub(earlier.stolen) as f64 / all as f64)
     }
 }
 
-/// The inode of a line's socket if it listens on one of these ports.
+/// Parses a line of `/proc/net/tcp`. Returns `socket:[inode]` if the socket listens on one of
+/// `ports`.
 fn listener(line: &str, ports: &BTreeSet<u16>) -> Option<String> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let port = u16::from_str_radix(fields.get(1)?.rsplit(':').next()?, 16).ok()?;
@@ -97,7 +98,7 @@ fn has_one(pid: u32, sockets: &BTreeSet<String>) -> bool {
 fn used(pid: u32) -> Option<BrokerUse> {
     let directory = format!("/proc/{pid}");
     let stat = fs::read_to_string(Path::new(&directory).join("stat")).ok()?;
-    // The name in parentheses may hold spaces and parentheses itself.
+    // Skip the process name, which is in parentheses and may itself contain spaces and parentheses.
     let fields: Vec<&str> = stat.rsplit(')').next()?.split_whitespace().collect();
     let ticks = |at: usize| fields.get(at).and_then(|field| field.parse::<f64>().ok());
     let field = |file: &str, name: &str| {
@@ -113,7 +114,8 @@ fn used(pid: u32) -> Option<BrokerUse> {
     })
 }
 
-/// Those of all threads: the process's own file counts only its first one.
+/// Sums the context switches of all threads, because `/proc/PID/status` counts only the main
+/// thread.
 fn context_switches(pid: u32) -> u64 {
     let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
     let of_thread = |status: String| {

@@ -1,4 +1,4 @@
-//! A socket that never waits, and the bytes of a frame that has not come as a whole.
+//! A non-blocking socket that reassembles response frames.
 
 use std::io::{self, IoSlice, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -8,24 +8,23 @@ use rustix::io::{Errno, read};
 use smallvec::SmallVec;
 use socket2::{Domain, Socket as Socket2, Type};
 
-/// What is read at once. Frames up to this size are looked at where they were read to.
+/// Minimum buffer space for one read. Frames up to this size are usually parsed in place.
 pub(super) const READ_BYTES: usize = 256 << 10;
-/// Parts that are written at once.
+/// Maximum number of buffers in one vectored write.
 const PARTS_MAX: usize = 64;
 
-/// A connection's socket.
 #[derive(Debug)]
 pub(super) struct Socket {
     pub(super) stream: TcpStream,
-    /// The start of a frame.
+    /// The bytes received so far of an incomplete frame.
     partial: Vec<u8>,
     pub(super) is_open: bool,
-    /// It took less than there was: the poller says when it takes more.
+    /// True after a short write. Epoll reports when the socket is writable again.
     pub(super) is_full: bool,
 }
 
 impl Socket {
-    /// Begins to connect. The socket can be written to when that is done.
+    /// Starts a non-blocking connect. The socket becomes writable when it completes.
     pub(super) fn connect(address: SocketAddr) -> io::Result<Self> {
         let socket = Socket2::new(Domain::for_address(address), Type::STREAM, None)?;
         socket.set_nonblocking(true)?;
@@ -39,18 +38,18 @@ impl Socket {
         Ok(Self { stream, partial, is_open: false, is_full: true })
     }
 
-    /// Reads once, and hands over the frames that are whole, without their lengths. `shared` holds
-    /// what belongs to nobody once this returns.
+    /// Reads once and passes each complete frame, without its length prefix, to `take`. `shared` is
+    /// a scratch buffer common to all sockets, and is empty on return.
     pub(super) fn read(
         &mut self,
         shared: &mut Vec<u8>,
         mut take: impl FnMut(&[u8]),
     ) -> io::Result<()> {
-        // Whoever gets large frames reads into memory of its own from the second one on.
+        // A socket that has had a large or incomplete frame reads into its own buffer.
         let is_own = self.partial.capacity() >= READ_BYTES || !self.partial.is_empty();
         let buffer = if is_own { &mut self.partial } else { &mut *shared };
         if buffer.capacity() - buffer.len() < READ_BYTES {
-            // Memory grows with what has come, not with what is announced.
+            // Grow with the bytes received, instead of trusting the announced length.
             buffer.reserve(READ_BYTES.max(buffer.len()));
         }
         match read(&self.stream, spare_capacity(buffer)) {
@@ -75,7 +74,7 @@ impl Socket {
         Ok(())
     }
 
-    /// Writes once, as much as the socket takes.
+    /// Makes one vectored write and returns the number of bytes written.
     pub(super) fn write<'a>(&mut self, parts: impl Iterator<Item = &'a [u8]>) -> io::Result<usize> {
         let parts: SmallVec<[IoSlice<'_>; PARTS_MAX]> =
             parts.take(PARTS_MAX).map(IoSlice::new).collect();

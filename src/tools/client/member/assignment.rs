@@ -1,16 +1,16 @@
-//! Who consumes what, when this member leads its group: Kafka's assignors `range` and `roundrobin`.
+//! Kafka's `range` and `roundrobin` assignors, used when this member is the group leader.
 
 use std::collections::BTreeMap;
 
 use crate::client::groups::NamedPartition;
 use crate::types::CollectTree as _;
 
-/// The assignors that are known here, the preferred one first. Between them, nearly every client
-/// knows one.
+/// The supported assignors in order of preference. Nearly every client supports at least one of
+/// them.
 pub(super) const ASSIGNORS: [&str; 2] = ["range", "roundrobin"];
 
-/// What each member, by its id, gets of the topics that it wants. `partitions` has the number of
-/// each topic's partitions.
+/// Assigns partitions to members. `wanted` maps member ids to subscribed topics, and `partitions`
+/// maps topics to partition counts.
 pub(super) fn assign(
     assignor: &str,
     wanted: &BTreeMap<String, Vec<String>>,
@@ -72,7 +72,7 @@ mod tests {
         shares.values().map(text).collect()
     }
 
-    /// As Kafka's own assignors share the same topics out.
+    /// The expected assignments match those of Kafka's own assignors.
     #[test]
     fn every_partition_has_one_member_that_wants_it() {
         assert_eq!(shares("range"), ["x0 x1 y0 y1", "x2 y2", "y3"]);

@@ -1,4 +1,5 @@
-//! Tells the coordinator that a member lives, whatever the member is busy with.
+//! Sends a member's heartbeats from a background thread, so that they continue while the member is
+//! busy.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -12,11 +13,11 @@ use crate::protocol::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Beats until it is dropped, or the group wants its members to join again.
+/// The heartbeat thread's handle. Heartbeats stop when it is dropped or the member must rejoin.
 #[derive(Debug)]
 pub(super) struct Heart {
     stopped: Arc<AtomicBool>,
-    /// The thread hears when this is gone.
+    /// Dropping this sender stops the thread.
     _life: Sender<()>,
 }
 
@@ -32,7 +33,7 @@ impl Heart {
         Self { stopped, _life: life }
     }
 
-    /// Whether the member has to join again.
+    /// Returns true if heartbeats have stopped and the member must rejoin.
     pub(super) fn has_stopped(&self) -> bool {
         self.stopped.load(Ordering::Acquire)
     }
@@ -53,7 +54,7 @@ fn beat(mut cluster: Cluster, group: &str, member: &Membership, end: &Receiver<(
                 code => Err(ClientError::refused("heartbeat", code, None)),
             }
         });
-        // A broker that is away for a moment knows the member when it is back.
+        // Continue after a retriable error: the coordinator still knows the member when it returns.
         if beat.is_err_and(|error| !error.is_retriable()) {
             return;
         }

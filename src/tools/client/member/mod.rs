@@ -1,5 +1,5 @@
-//! A member of a consumer group, by the classic protocol: reads its share of topics, commits its
-//! progress, and continues through rebalances and restarts of brokers.
+//! A consumer group member that uses the classic protocol. It reads its assigned partitions,
+//! commits its progress, and survives rebalances and broker restarts.
 
 mod assignment;
 mod heart;
@@ -30,12 +30,13 @@ use crate::record::Record;
 use crate::types::{CollectTree as _, Offset};
 
 const PROTOCOL_TYPE: &str = "consumer";
-/// How long the others wait for a member that was killed. Brokers allow no less than 6 s.
+/// Time until the group evicts this member after it is killed. Brokers require at least 6 s by
+/// default.
 const SESSION_TIMEOUT_MS: i32 = 10_000;
-/// How long a rebalance may wait for this member: an answer that comes later is not waited for.
+/// Time that a rebalance waits for this member to rejoin before it continues without it.
 const REBALANCE_TIMEOUT_MS: i32 = 30_000;
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a member that leaves tries to commit.
+/// Time limit for the final commit when leaving.
 const LAST_COMMIT: Duration = Duration::from_secs(15);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -44,13 +45,13 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Member {
     group: String,
     topics: Vec<String>,
-    /// For the coordinator: the fetcher's connections wait for records.
+    /// Separate connections for the coordinator, because the fetcher's block in long polls.
     cluster: Cluster,
     fetcher: Fetcher,
-    /// Where each partition begins that the group has no offset of, and where it ends.
+    /// Each partition's end, and its start position if the group has no committed offset.
     places: BTreeMap<NamedPartition, Span>,
     membership: Membership,
-    /// None while it has to join.
+    /// The heartbeat thread, or `None` while the member has to join.
     heart: Option<Heart>,
     committed: BTreeMap<NamedPartition, Offset>,
     next_commit: Instant,
@@ -59,8 +60,9 @@ pub struct Member {
 }
 
 impl Member {
-    /// A member that has not joined. `places` are all partitions of the topics: where to begin where
-    /// the group has committed nothing, and where to stop. Gives up after `timeout` without success.
+    /// Creates a member that has not joined yet. `places` has a span for every partition of the
+    /// topics, whose start applies only if the group has no committed offset. The member gives up
+    /// after `timeout` without success.
     pub fn new(
         group: &str,
         cluster: Cluster,
@@ -87,23 +89,25 @@ impl Member {
         }
     }
 
-    /// Whether it is in the group now: who ends without [`Member::leave`] lets the others wait.
+    /// Returns true while the member is in the group. Exiting without [`Member::leave`] then makes
+    /// the others wait for the session timeout.
     pub fn has_joined(&self) -> bool {
         self.heart.is_some()
     }
 
-    /// What should be told to whoever reads.
+    /// Takes the pending warnings for the user.
     pub fn take_warnings(&mut self) -> Vec<String> {
         let mut warnings = std::mem::take(&mut self.warnings);
         warnings.extend(self.fetcher.take_warnings());
         warnings
     }
 
-    /// As [`Fetcher::poll`], for the partitions that the group assigns. What was handed over before
-    /// is taken for done with: it may be committed.
+    /// Like [`Fetcher::poll`], for the assigned partitions. Records from earlier calls count as
+    /// processed, and their offsets may be committed.
     ///
     /// # Errors
-    /// Nothing works in time, or the group does not take this member.
+    ///
+    /// Fails on timeout, or if the group rejects this member.
     pub fn poll(
         &mut self,
         wait: Duration,
@@ -112,7 +116,7 @@ impl Member {
         let wanted_again = self.heart.as_ref().is_some_and(Heart::has_stopped);
         if self.heart.is_some() && (wanted_again || self.next_commit <= Instant::now()) {
             self.next_commit = Instant::now() + COMMIT_INTERVAL;
-            // What is not committed comes again, to whoever gets the partition.
+            // After a failed commit, the partition's next owner reads those records again.
             if self.commit().is_err_and(|error| !error.is_retriable()) || wanted_again {
                 self.heart = None;
             }
@@ -132,10 +136,11 @@ impl Member {
         self.fetcher.poll(wait, take)
     }
 
-    /// Commits, and leaves the group.
+    /// Commits the current positions and leaves the group.
     ///
     /// # Errors
-    /// What was read last is not committed, and comes again.
+    ///
+    /// Fails if the commit fails. The group then reads the uncommitted records again.
     pub fn leave(mut self) -> Result<(), ClientError> {
         self.cluster.set_timeout(LAST_COMMIT);
         let mut patience = Patience::new(LAST_COMMIT);
@@ -165,13 +170,13 @@ impl Member {
         Ok(())
     }
 
-    /// Takes a failure to join: an error if it will not go away.
+    /// Handles a failed join. Returns an error only if a retry cannot help or the time is up.
     fn failed(&mut self, error: ClientError) -> Result<(), ClientError> {
-        // It may have joined without learning where to read.
+        // The join may have succeeded before fetching the offsets failed, so stop the heartbeats.
         self.heart = None;
         match error.code() {
             Some(ErrorCode::UnknownMemberId) => self.membership.id.clear(),
-            // The next generation has begun meanwhile.
+            // Another rebalance has started, so just join again.
             Some(ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration) => {}
             Some(ErrorCode::InconsistentGroupProtocol) => {
                 return Err(ClientError::Invalid(format!(
@@ -184,7 +189,7 @@ impl Member {
         Ok(())
     }
 
-    /// Joins the group, and learns what to read.
+    /// Joins the group, and assigns the resulting partitions to the fetcher.
     fn join(&mut self) -> Result<(), ClientError> {
         let (assignor, members) = self.ask_to_join()?;
         let shares = match members.is_empty() {
@@ -209,7 +214,7 @@ impl Member {
             let Some(topic) = self.topics.iter().position(|name| *name == partition.0) else {
                 continue;
             };
-            // One that was added since is read from its beginning.
+            // A partition added since startup is read from its beginning.
             let new = Span { topic, partition: partition.1, position: Offset::ZERO, end: None };
             let place = self.places.get(&partition).copied().unwrap_or(new);
             let offset = committed.get(&partition).copied();
@@ -220,8 +225,8 @@ impl Member {
         Ok(())
     }
 
-    /// Waits for the next generation. Answers the assignor, and for the leader what each member
-    /// wants.
+    /// Sends JoinGroup and waits for the next generation. Returns the assignor and, if this member
+    /// is the leader, every member's subscribed topics.
     fn ask_to_join(&mut self) -> Result<(String, BTreeMap<String, Vec<String>>), ClientError> {
         let topics: Vec<&str> = self.topics.iter().map(String::as_str).collect();
         let subscription =
@@ -263,7 +268,7 @@ impl Member {
         }
     }
 
-    /// As the leader: gives every member its share, as bytes.
+    /// Computes and encodes every member's assignment. Only the group leader calls this.
     fn share_out(
         &mut self,
         assignor: &str,
@@ -310,7 +315,7 @@ impl Member {
 }
 
 impl Drop for Member {
-    /// The others need not wait until the session has ended.
+    /// Sends LeaveGroup, so that the other members need not wait for the session timeout.
     fn drop(&mut self) {
         if self.membership.id.is_empty() {
             return;
@@ -322,21 +327,21 @@ impl Drop for Member {
         let members = Array::new(&members);
         let request = LeaveGroupRequest { group_id: &self.group, member_id, members };
         self.cluster.set_timeout(LEAVE_TIMEOUT);
-        // A broker that is away learns it by the silence.
+        // Ignore errors: the session timeout removes the member anyway.
         let _ = ask(&mut self.cluster, &self.group, &request, |answer| {
             answer.decode::<LeaveGroupResponse<'_>>().map(drop)
         });
     }
 }
 
-/// A message of the consumer protocol in its first version, which is written in front.
+/// Encodes a consumer protocol message in version 0, prefixed with the version number.
 fn versioned<'a>(message: &impl Message<'a>) -> Result<Vec<u8>, ClientError> {
     let mut writer = Writer::new();
     message.encode(0, &mut writer)?;
     Ok([&0i16.to_be_bytes(), writer.bytes()].concat())
 }
 
-/// What another member wants; nothing where its bytes are not those of a consumer.
+/// Decodes a member's subscribed topics. Returns none if the bytes are not in the consumer format.
 fn topics_wanted(metadata: &[u8]) -> Vec<String> {
     let subscription = metadata.get(2..).unwrap_or_default();
     let decoded = ConsumerProtocolSubscription::decode(subscription, 0);
