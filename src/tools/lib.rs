@@ -1,4 +1,4 @@
-//! The client side: what the commands use to talk to a cluster.
+//! The client side of the commands: a Kafka client, the load generator and record verification.
 
 pub mod client;
 pub mod load;

@@ -9,7 +9,8 @@ use crate::record::BatchHeader;
 /// The aborted transactions of one partition in one fetch response.
 #[derive(Debug)]
 pub struct AbortedFilter {
-    /// First offset and producer id of those that no batch has reached yet, the earliest last.
+    /// First offset and producer id of each aborted transaction not reached yet, in descending
+    /// order.
     ahead: Vec<(i64, i64)>,
     /// Producers whose batches are skipped until their next marker.
     aborting: BTreeSet<i64>,
@@ -23,7 +24,8 @@ impl AbortedFilter {
         Self { ahead, aborting: BTreeSet::new() }
     }
 
-    /// Whether a batch is a marker or aborted. Call it for every batch of the response, in order.
+    /// Returns true if the batch is a marker or is aborted. Must be called for every batch of the
+    /// response, in order.
     pub fn hides(&mut self, header: &BatchHeader) -> bool {
         let last = header.last_offset().get();
         while let Some((_, producer)) = self.ahead.pop_if(|(first, _)| *first <= last) {

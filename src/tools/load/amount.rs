@@ -1,7 +1,7 @@
-//! Numbers of bytes and rates as people write them.
+//! Parses sizes and rates with units.
 
-/// A number with a unit behind it: `k`, `m`, `g` for powers of 1,000, `KiB`, `MiB`, `GiB` for those
-/// of 1,024; a `B` may follow the former.
+/// Parses a number with an optional unit: `k`, `m` or `g` (optionally followed by `B`) for powers
+/// of 1,000, and `KiB`, `MiB` or `GiB` for powers of 1,024.
 fn number(text: &str) -> Option<f64> {
     let text = text.trim();
     let unit_at = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
@@ -20,10 +20,11 @@ fn number(text: &str) -> Option<f64> {
     (number.is_finite() && number >= 0.0).then_some(number * factor)
 }
 
-/// A number of bytes, such as `100`, `16KiB` or `1MB`.
+/// Parses a size such as `100`, `16KiB` or `1MB`.
 ///
 /// # Errors
-/// It is none, or not below 2 GiB, which nothing in Kafka's protocol can be larger than.
+///
+/// Fails if the text is not a size, or is 2 GiB or more, the limit of Kafka's protocol.
 pub fn bytes(text: &str) -> Result<usize, String> {
     match number(text) {
         Some(number) if number < 2_147_483_648.0 => Ok(number as usize),
@@ -32,7 +33,7 @@ pub fn bytes(text: &str) -> Result<usize, String> {
     }
 }
 
-/// How much a second.
+/// A rate in records or bytes per second.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum PerSecond {
     Records(f64),
@@ -41,7 +42,7 @@ pub enum PerSecond {
 }
 
 impl PerSecond {
-    /// In records of so many bytes on average.
+    /// Converts the rate to records per second, given the average record size.
     pub fn records(self, record_bytes: f64) -> f64 {
         match self {
             Self::Records(records) => records,

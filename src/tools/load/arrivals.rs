@@ -1,4 +1,4 @@
-//! When records are due, whatever the broker does meanwhile: an open loop.
+//! The open-loop schedule: records become due at set times, regardless of the broker's speed.
 
 use core::time::Duration;
 
@@ -7,50 +7,49 @@ use rand_distr::{Distribution as _, Exp1};
 use crate::prng::Prng;
 use crate::types::Instant;
 
-/// How fast records come.
+/// The speed at which records are generated.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Pace {
-    /// As fast as they are acknowledged: a closed loop.
+    /// Closed loop: records are sent as fast as they are acknowledged.
     Unlimited,
-    /// So many a second.
+    /// Open loop at the given rate.
     Rate(Rate),
 }
 
-/// Records per second, possibly growing or shrinking at first.
+/// A rate in records per second, with an optional linear ramp at the start.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Rate {
-    /// At the beginning.
+    /// The rate at the start of the ramp.
     pub from: f64,
-    /// After the ramp.
+    /// The rate after the ramp.
     pub to: f64,
-    /// How long the ramp is.
+    /// Duration of the ramp.
     pub ramp: Duration,
-    /// How records lie in time.
     pub spacing: Spacing,
 }
 
-/// How records lie in time.
+/// The distribution of the intervals between records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Spacing {
-    /// Equally far from each other.
+    /// Constant intervals.
     Even,
-    /// Independent of each other, as those of many users are: a Poisson process.
+    /// A Poisson process, which models many independent users.
     Poisson,
 }
 
 impl Rate {
-    /// The same number all the time.
+    /// Creates a rate without a ramp.
     pub fn constant(per_second: f64, spacing: Spacing) -> Self {
         Self { from: per_second, to: per_second, ramp: Duration::ZERO, spacing }
     }
 
-    /// The same curve with a part of the records, from 0 to 1.
+    /// Returns the rate multiplied by `part`, a fraction from 0 to 1.
     #[must_use]
     pub fn scaled(self, part: f64) -> Self {
         Self { from: self.from * part, to: self.to * part, ..self }
     }
 
-    /// Seconds until so many records are due: the inverse of the rate's integral.
+    /// Returns the seconds until `count` records are due, by inverting the integral of the rate.
     fn seconds_until(&self, count: f64) -> f64 {
         let ramp = self.ramp.as_secs_f64();
         let in_ramp = (self.from + self.to) / 2.0 * ramp;
@@ -58,25 +57,26 @@ impl Rate {
             return ramp + (count - in_ramp) / self.to;
         }
         let slope = (self.to - self.from) / ramp;
-        // The form of the quadratic's root that also holds for a slope near zero.
+        // This form of the quadratic formula stays accurate for a slope near zero.
         2.0 * count / (self.from + (self.from * self.from + 2.0 * slope * count).sqrt())
     }
 }
 
-/// The times at which records are due, one after the other.
+/// Generates the due times of successive records.
 #[derive(Clone, Debug)]
 pub struct Arrivals {
     rate: Rate,
     start: Instant,
-    /// Records due before the next one; with a fraction where they are spread at random.
+    /// Position of the next record in the schedule, in records. Fractional with a phase or Poisson
+    /// spacing.
     count: f64,
     next: Instant,
     prng: Prng,
 }
 
 impl Arrivals {
-    /// Records from `start` on. `phase`, from 0 to 1, shifts the even ones of several generators
-    /// against each other.
+    /// Creates a schedule from `start`. With even spacing, `phase` (0 to 1) shifts it by that
+    /// fraction of an interval, so that several generators interleave.
     pub fn new(rate: Rate, start: Instant, phase: f64, prng: Prng) -> Self {
         let mut arrivals = Self { rate, start, count: phase, next: start, prng };
         if rate.spacing == Spacing::Poisson {
@@ -88,12 +88,12 @@ impl Arrivals {
         arrivals
     }
 
-    /// When the next record is due.
+    /// Returns the due time of the next record.
     pub fn next(&self) -> Instant {
         self.next
     }
 
-    /// Goes on to the record behind.
+    /// Advances to the following record.
     pub fn advance(&mut self) {
         self.count += match self.rate.spacing {
             Spacing::Even => 1.0,
@@ -104,7 +104,7 @@ impl Arrivals {
 
     fn due(&self) -> Instant {
         let nanos = self.rate.seconds_until(self.count) * 1e9;
-        // A rate of zero is due never, which the conversion saturates to.
+        // A zero rate gives an infinite time, which the cast saturates to "never".
         Instant::new(self.start.get().saturating_add(nanos as u64))
     }
 }
@@ -154,7 +154,7 @@ mod tests {
         let gaps: Vec<f64> = times.windows(2).map(|pair| pair[1] - pair[0]).collect();
         let mean = gaps.iter().sum::<f64>() / gaps.len() as f64;
         let variance = gaps.iter().map(|gap| (gap - mean).powi(2)).sum::<f64>() / gaps.len() as f64;
-        // An exponential distribution's deviation is its mean.
+        // The standard deviation of an exponential distribution equals its mean.
         assert!((variance.sqrt() / mean - 1.0).abs() < 0.05);
     }
 

@@ -1,39 +1,38 @@
-//! The search for the highest rate at which a cluster keeps its objectives.
+//! Searches for the highest rate at which a cluster meets its objectives.
 
-/// Rates that lie closer to each other than this are the same to people.
+/// The bisection stops once its bounds differ by no more than this fraction.
 const PRECISION: f64 = 0.05;
-/// Below this share of the ceiling nobody looks further.
+/// The search gives up below this fraction of the ceiling.
 const FLOOR: f64 = 1.0 / 256.0;
 
-/// What to try next.
+/// The next step of the search.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Step {
-    /// So many records a second.
+    /// Run at this rate, in records per second.
     Try(f64),
-    /// It is found; none when no rate held.
+    /// The search is over. Holds the highest rate that passed, or `None` if all failed.
     Found(Option<f64>),
 }
 
-/// A bisection between the highest rate that held and the lowest that did not. A rate is believed
-/// when it held twice, since a quiet moment proves nothing.
+/// A bisection between the highest passing and the lowest failing rate. The final rate must pass
+/// twice, because a single pass may be luck.
 #[derive(Clone, Debug)]
 pub struct CapacitySearch {
     ceiling: f64,
     held: f64,
     failed: f64,
     trying: f64,
-    /// The highest rate held a second time.
+    /// True once the highest passing rate has passed a second time.
     is_confirmed: bool,
 }
 
 impl CapacitySearch {
-    /// Searches below what a closed loop reached.
+    /// Starts a search below `ceiling`, the rate reached in a closed loop.
     pub fn new(ceiling: f64) -> Self {
         let trying = ceiling / 2.0;
         Self { ceiling, held: 0.0, failed: ceiling, trying, is_confirmed: false }
     }
 
-    /// What to try next.
     pub fn next(&self) -> Step {
         if self.trying > 0.0 {
             return Step::Try(self.trying);
@@ -41,7 +40,7 @@ impl CapacitySearch {
         Step::Found((self.held > 0.0).then_some(self.held))
     }
 
-    /// What came of the last try.
+    /// Records whether the last rate met the objectives.
     pub fn tried(&mut self, holds: bool) {
         let tried = core::mem::take(&mut self.trying);
         if holds {
@@ -50,7 +49,7 @@ impl CapacitySearch {
         } else {
             self.failed = tried;
             if tried == self.held {
-                // It was luck: the search goes on below it.
+                // The first pass was luck, so continue below this rate.
                 (self.held, self.is_confirmed) = (0.0, false);
             }
         }
@@ -95,7 +94,7 @@ mod tests {
 
     #[test]
     fn luck_is_not_believed() {
-        // Once, a rate above the limit seems to hold.
+        // The first rate above the limit passes once, by luck.
         let mut lucky = true;
         let (found, _) = search(100_000.0, |rate| rate <= 40_000.0 || core::mem::take(&mut lucky));
         let found = found.unwrap();

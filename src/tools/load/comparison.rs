@@ -1,77 +1,76 @@
-//! Whether two results differ by more than noise: Welch's test on the logarithms of repeated
-//! measurements, since latencies and rates differ by factors.
+//! Tests whether two results differ by more than noise. Welch's t-test is applied to the logarithms
+//! of repeated measurements, since latencies and rates vary multiplicatively.
 
 use std::collections::BTreeSet;
 
 use super::report::{Manifest, Moment, Part, Report};
 use crate::types::CollectTree as _;
 
-/// Student's t for 99 % and so many degrees of freedom, from one on.
+/// Critical values of Student's t at 99 % confidence, for 1 to 30 degrees of freedom.
 const STUDENT_T: [f64; 30] = [
     63.657, 9.925, 5.841, 4.604, 4.032, 3.707, 3.499, 3.355, 3.250, 3.169, 3.106, 3.055, 3.012,
     2.977, 2.947, 2.921, 2.898, 2.878, 2.861, 2.845, 2.831, 2.819, 2.807, 2.797, 2.787, 2.779,
     2.771, 2.763, 2.756, 2.750,
 ];
 const STUDENT_T_BEYOND: f64 = 2.7;
-/// A run that was not repeated is cut into so many pieces.
+/// Number of samples into which a single run is split if it was not repeated.
 const PIECES: usize = 5;
-/// Up to this share of the larger one, two rates count as the same.
+/// Two offered rates count as equal if they differ by at most this fraction of the larger one.
 const OFFERS_DIFFER_MAX: f64 = 0.05;
 
-/// Whether more of something is better.
+/// The direction in which a measure improves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Better {
     More,
     Less,
 }
 
-/// How a change is to be taken.
+/// The verdict on a change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Finding {
-    /// More than noise, and good.
+    /// A significant improvement.
     Better,
-    /// More than noise, and bad.
+    /// A significant regression.
     Worse,
-    /// It may as well be noise.
+    /// The difference is not significant.
     Noise,
-    /// There are too few measurements to know.
+    /// There are too few samples, or the latencies were measured at different rates.
     Unknown,
 }
 
-/// What became of one measure.
+/// The change of one measure between the two results.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Change {
-    /// The part of the benchmark.
+    /// Name of the benchmark part.
     pub part: String,
     pub measure: &'static str,
-    /// Its mean before, the geometric one.
+    /// Geometric mean of the "before" samples.
     pub before: f64,
-    /// The same after.
+    /// Geometric mean of the "after" samples.
     pub after: f64,
-    /// The change in percent lies between these, with 99 % confidence.
+    /// The 99 % confidence interval of the change, in percent.
     pub percent: Option<(f64, f64)>,
-    /// What that means.
     pub finding: Finding,
 }
 
-/// Two results beside each other.
+/// The comparison of two sets of results.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Comparison {
-    /// What is not the same around the measurements: subject, name, and both values.
+    /// Differences in the setup, as (subject, name, before, after).
     pub circumstances: Vec<(String, String, String, String)>,
-    /// What became of the figures.
+    /// The change of each measure in each part.
     pub changes: Vec<Change>,
-    /// One run each: what differs from run to run is not known.
+    /// True if either side has only one run, so that run-to-run variation is unknown.
     pub is_single: bool,
 }
 
 struct Measure {
     name: &'static str,
-    /// It says how long something took, which depends on how much is going on.
+    /// True for latencies, which are comparable only at the same offered rate.
     is_latency: bool,
     better: Better,
     of_part: fn(&Part) -> f64,
-    /// For pieces of a run; none where a second says too little.
+    /// Extracts the value of one second, or `None` if the measure is not available per second.
     of_moment: Option<fn(&Moment) -> f64>,
 }
 
@@ -156,7 +155,7 @@ const MEASURES: [Measure; 11] = [
 ];
 
 impl Comparison {
-    /// Compares what was measured before and after; each may be several results.
+    /// Compares the reports from before and after a change. Each side may have several.
     pub fn new(before: &[Report], after: &[Report]) -> Self {
         let mut changes = Vec::new();
         let mut is_single = false;
@@ -216,7 +215,8 @@ fn change(part: &str, measure: &Measure, before: &[Part], after: &[Part]) -> Opt
     })
 }
 
-/// Whether both were offered the same: a broker that is asked for more may well take longer.
+/// Returns true if both sides were offered about the same rate. A higher load alone can raise
+/// latency.
 fn offers_are_alike(before: &[Part], after: &[Part]) -> bool {
     let mean = |parts: &[Part]| {
         let offered = parts.iter().filter_map(|part| part.offered_per_second);
@@ -226,7 +226,7 @@ fn offers_are_alike(before: &[Part], after: &[Part]) -> bool {
     (before - after).abs() <= before.max(after) * OFFERS_DIFFER_MAX
 }
 
-/// The logarithms of repeated measurements: of runs, or of pieces of the only one.
+/// Returns the logarithms of the samples: one per run, or one per slice if there is only one run.
 fn samples(measure: &Measure, parts: &[Part]) -> Vec<f64> {
     let values: Vec<f64> = match (parts, measure.of_moment) {
         ([part], Some(of_moment)) => {
@@ -235,18 +235,18 @@ fn samples(measure: &Measure, parts: &[Part]) -> Vec<f64> {
             };
             let moments: Vec<f64> = part.timeline.iter().filter(counts).map(of_moment).collect();
             let piece = moments.len().div_ceil(PIECES).max(1);
-            // Neighbouring seconds are alike, which longer pieces are less.
+            // Average over slices, because consecutive seconds are strongly correlated.
             let mean = |piece: &[f64]| piece.iter().sum::<f64>() / piece.len() as f64;
             moments.chunks(piece).map(mean).collect()
         }
         _ => parts.iter().map(measure.of_part).collect(),
     };
-    // What was not measured is zero.
+    // A value of zero means "not measured".
     let positive = values.into_iter().filter(|value| *value > 0.0);
     positive.map(f64::ln).collect()
 }
 
-/// The mean, and the variance where there is more than one value.
+/// Returns the mean and, with at least two values, the sample variance.
 fn mean_and_spread(values: &[f64]) -> (f64, Option<f64>) {
     let count = values.len() as f64;
     let mean = values.iter().sum::<f64>() / count;
@@ -254,7 +254,8 @@ fn mean_and_spread(values: &[f64]) -> (f64, Option<f64>) {
     (mean, (values.len() > 1).then(|| squares / (count - 1.0)))
 }
 
-/// How far the true difference may lie from the measured one (Welch and Satterthwaite).
+/// Returns the half-width of the confidence interval of the difference, with Welch-Satterthwaite
+/// degrees of freedom.
 fn reach((one, one_count): (f64, usize), (two, two_count): (f64, usize)) -> f64 {
     let (one, two) = (one / one_count as f64, two / two_count as f64);
     let variance = one + two;

@@ -1,5 +1,5 @@
-//! A consumer as Kafka's clients are: one fetch at a time from each leader, in a fetch session
-//! (KIP-227), so that a request names only what has changed.
+//! A consumer that behaves like Kafka's clients: one fetch in flight per leader, in a fetch session
+//! (KIP-227) so that requests list only changed partitions.
 
 use core::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::types::{Instant, Offset};
 
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// What all consumers have in common.
+/// Settings shared by all consumers.
 #[derive(Debug)]
 pub(super) struct ConsumerRules {
     /// `fetch.max.wait.ms`.
@@ -28,26 +28,28 @@ pub(super) struct ConsumerRules {
     pub(super) bytes_max: i32,
     /// `max.partition.fetch.bytes`.
     pub(super) partition_bytes_max: i32,
-    /// Bytes of an average record, for those that nobody decompresses.
+    /// Average record size, used to estimate the bytes of compressed batches without decompressing
+    /// them.
     pub(super) record_bytes: f64,
     pub(super) read_committed: bool,
-    /// What is there is read again and again, as nobody produces.
+    /// If set, consumers restart from their first position at the end of the log. Used without
+    /// producers.
     pub(super) again: bool,
     pub(super) window: Window,
 }
 
-/// A partition that is read.
+/// A consumer's state for one partition.
 #[derive(Clone, Copy, Debug)]
 struct Reading {
     partition: i32,
     position: Offset,
-    /// The first position.
+    /// The initial position.
     from: Offset,
-    /// Its place in [`Consumer::nodes`].
+    /// Index of the partition's leader in [`Consumer::nodes`].
     node: Option<usize>,
-    /// The broker knows another position, or none.
+    /// True if the fetch session lacks the current position, so the next request must include it.
     is_news: bool,
-    /// The position is not in the log: somebody has to look for another.
+    /// True after OFFSET_OUT_OF_RANGE, until `seek` provides a new position.
     is_lost: bool,
 }
 
@@ -56,9 +58,9 @@ struct Reading {
 struct Node {
     id: i32,
     session: i32,
-    /// Zero asks for a new session.
+    /// The fetch session epoch. Zero requests a new session.
     epoch: i32,
-    /// After an answer with errors.
+    /// End of the backoff after an error response.
     paused_until: Instant,
 }
 
@@ -85,12 +87,11 @@ impl Consumer {
         Self { topic, partitions, nodes: Vec::new() }
     }
 
-    /// How many nodes are known.
     pub(super) fn nodes_len(&self) -> usize {
         self.nodes.len()
     }
 
-    /// Learns who leads what. Returns the nodes that were not known before.
+    /// Updates the partition leaders. Returns the ids of the nodes not seen before.
     pub(super) fn lead(&mut self, topic: &Topic) -> Vec<i32> {
         let mut new = Vec::new();
         for reading in &mut self.partitions {
@@ -105,7 +106,7 @@ impl Consumer {
                 })
             });
             if reading.node != node {
-                // Both sessions begin again, without it and with it.
+                // Restart the fetch sessions of both the old and the new leader.
                 for node in [reading.node, node].into_iter().flatten() {
                     self.nodes[node].epoch = 0;
                 }
@@ -115,13 +116,14 @@ impl Consumer {
         new
     }
 
-    /// When the next fetch may go to a node; none while it leads nothing that is read.
+    /// Returns the earliest time for the next fetch from a node, or `None` if it leads no readable
+    /// partition.
     pub(super) fn next_at(&self, node: usize) -> Option<Instant> {
         let reads = |reading: &Reading| reading.node == Some(node) && !reading.is_lost;
         self.partitions.iter().any(reads).then(|| self.nodes[node].paused_until)
     }
 
-    /// The next fetch from a node, written to `frame`, which is empty.
+    /// Encodes the next fetch request for a node into the empty `frame`.
     pub(super) fn request(
         &mut self,
         mut frame: Writer,
@@ -168,7 +170,7 @@ impl Consumer {
         Request { frame, batches: Vec::new(), correlation, is_answered: true, made_at: now }
     }
 
-    /// A node answered. Returns whether partitions seem to have moved.
+    /// Handles a fetch response. Returns true if leaders may have changed.
     pub(super) fn answered(
         &mut self,
         node: usize,
@@ -178,7 +180,7 @@ impl Consumer {
         observed: &mut Observed,
     ) -> bool {
         if response.error_code != 0 {
-            // Sessions are given up by brokers that have too many: no reason to complain.
+            // Brokers evict sessions when they have too many, so this does not count as an error.
             let session_ended = matches!(
                 ErrorCode::from_code(response.error_code),
                 Some(ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch)
@@ -213,18 +215,18 @@ impl Consumer {
         moved
     }
 
-    /// The session with a node is gone.
+    /// Resets the fetch session with a node.
     pub(super) fn disconnected(&mut self, node: usize) {
         (self.nodes[node].session, self.nodes[node].epoch) = (0, 0);
     }
 
-    /// Partitions whose position is not in their log.
+    /// Returns the partitions whose position is out of range.
     pub(super) fn lost(&self) -> Vec<i32> {
         let lost = self.partitions.iter().filter(|reading| reading.is_lost);
         lost.map(|reading| reading.partition).collect()
     }
 
-    /// Goes on elsewhere in a partition.
+    /// Sets a new position for a partition.
     pub(super) fn seek(&mut self, partition: i32, position: Offset) {
         for reading in self.partitions.iter_mut().filter(|it| it.partition == partition) {
             (reading.position, reading.from) = (position, position);
@@ -244,7 +246,7 @@ fn read(
     for batch in Batches::new(data.records.map_or(&[][..], |records| records.bytes())) {
         let header = batch.header();
         let is_hidden = aborted.hides(header);
-        // A batch may begin before the position when that is in its midst.
+        // The first batch may start before the position, so compare its end.
         if header.next_offset() > reading.position {
             (reading.position, reading.is_news) = (header.next_offset(), true);
             if !is_hidden {
@@ -259,8 +261,8 @@ fn read(
     }
 }
 
-/// Counts a batch and how long its records took. Those that do not say when they were due, as they
-/// are compressed or small, are taken to be as old as the batch's timestamp, in milliseconds.
+/// Records a batch's size and end-to-end latencies. Records that are compressed or too small to
+/// carry their due time use the batch's millisecond timestamp instead.
 fn observe(batch: &Batch<'_>, now: Instant, rules: &ConsumerRules, observed: &mut Observed) {
     let header = batch.header();
     let mut latency = |due: Instant, count: u64| {
@@ -279,7 +281,7 @@ fn observe(batch: &Batch<'_>, now: Instant, rules: &ConsumerRules, observed: &mu
     }
     let Ok(records) = batch.records(0, &mut scratch) else { return };
     let mut amount = Amount::default();
-    // Records that were due together are counted together.
+    // Record each run of equal due times with one histogram update.
     let (mut due, mut alike) = (of_header, 0);
     for record in records.map_while(Result::ok) {
         let value = record.value.unwrap_or_default();

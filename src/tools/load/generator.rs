@@ -1,5 +1,5 @@
-//! Producers and consumers that one thread drives: a state machine. Time, connections and answers
-//! go in; bytes to write and what else is wanted come out.
+//! The producers and consumers of one thread, as a state machine without I/O. Its inputs are the
+//! time, connection events and responses. Its outputs are bytes to write and [`Action`]s.
 
 use core::cmp::Reverse;
 use core::time::Duration;
@@ -23,41 +23,41 @@ use crate::types::{Instant, Offset};
 
 mod coordinators;
 
-/// Records that wait for a broker. More stay in the schedule, which takes no memory and forgets no
-/// time.
+/// Maximum number of records waiting to be batched. Further records stay in the schedule, which
+/// needs no memory and preserves their due times.
 const RECORDS_WAITING_MAX: usize = 4 << 20;
-/// With a linger time records are taken up together, which saves wake-ups.
+/// With a linger time, due records are collected for up to this long, which saves wake-ups.
 const GATHERING: Duration = Duration::from_micros(100);
-/// `request.timeout.ms` of Kafka's clients.
+/// The default `request.timeout.ms` of Kafka's clients.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// What a generator wants of whoever drives it.
+/// A request from a generator to its driver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Action {
-    /// A connection to this node.
+    /// Open a connection to the node.
     Connect {
-        /// Which of its connections.
+        /// Index of the connection.
         link: usize,
         node: i32,
     },
-    /// An end of a connection; [`Generator::closed`] is called for it.
+    /// Close a connection, and then call [`Generator::closed`].
     Disconnect {
-        /// Which of its connections.
+        /// Index of the connection.
         link: usize,
-        /// Why.
+        /// The reason for closing.
         fault: Fault,
     },
-    /// There are bytes to be written.
+    /// Write the connection's pending bytes.
     Write {
-        /// Which of its connections.
+        /// Index of the connection.
         link: usize,
     },
-    /// Partitions seem to have moved.
+    /// Refresh the metadata, because leaders may have changed.
     LearnTopology,
-    /// A producer needs a new identity.
+    /// Obtain a new producer id or epoch for the producer.
     Identify { producer: usize },
-    /// A consumer's position is not in the log.
+    /// Look up a new position for a consumer whose offset is out of range.
     Locate { consumer: usize, partition: i32 },
 }
 
@@ -71,20 +71,20 @@ enum Owner {
         index: usize,
         node: usize,
     },
-    /// A producer, for the requests to its transaction coordinator.
+    /// A producer's connection to its transaction coordinator.
     Coordinator {
         index: usize,
     },
 }
 
-/// What all generators of a run share.
+/// Settings shared by all generators of a run.
 #[derive(Debug)]
 pub struct Rules {
     pub(super) producers: ProducerRules,
     pub(super) consumers: ConsumerRules,
     pub(super) keys: Keys,
     pub(super) transactions: Option<TransactionShape>,
-    /// Requests of a producer that a broker may have at once.
+    /// Maximum number of requests in flight from one producer to one broker.
     pub(super) in_flight_max: usize,
 }
 
@@ -93,7 +93,7 @@ pub struct Rules {
 pub struct Generator {
     rules: Arc<Rules>,
     topology: Arc<Topology>,
-    /// None in a closed loop.
+    /// The schedule of records, or `None` in a closed loop.
     arrivals: Option<Arrivals>,
     keys: KeyDrawer,
     prng: Prng,
@@ -103,25 +103,25 @@ pub struct Generator {
     next_producer: usize,
     links: Vec<Link>,
     owners: Vec<Owner>,
-    /// When links have something to do, at the latest.
+    /// Min-heap of (wake-up time, link index).
     timers: BinaryHeap<Reverse<(Instant, usize)>>,
     start: Instant,
-    /// Consumers wait until a backlog is there.
+    /// True while consumers wait for a backlog to build up.
     holds_consumers: bool,
-    /// Records that are due then or later do not come.
+    /// Records due at or after this time are not generated.
     until: Instant,
-    /// So many records wait that no more are taken up.
+    /// True while `RECORDS_WAITING_MAX` records are waiting, which pauses the schedule.
     is_full: bool,
     next_check: Instant,
-    /// Memory of frames that were answered.
+    /// Pool of request buffers for reuse.
     frames: Vec<Writer>,
     observed: Observed,
     actions: Vec<Action>,
 }
 
 impl Generator {
-    /// A generator without producers and consumers, which connects before it produces from `start`
-    /// on. Without arrivals it is a closed loop.
+    /// Creates a generator without producers or consumers. It connects immediately and produces
+    /// from `start` on. Without `arrivals` it runs as a closed loop.
     pub fn new(
         rules: Arc<Rules>,
         topology: Arc<Topology>,
@@ -152,7 +152,7 @@ impl Generator {
         }
     }
 
-    /// Adds a producer to a topic. `first` is the partition that it begins with.
+    /// Adds a producer for a topic. `first` selects the partition of its first batch.
     pub fn add_producer(&mut self, topic: usize, identity: Identity, first: usize) {
         let partitions = self.topology.topics[topic].leaders.len();
         let only_full = self.fills_batches();
@@ -160,23 +160,23 @@ impl Generator {
         self.lead_producer(self.producers.len() - 1);
     }
 
-    /// Whether this is a closed loop of batches, and not of transactions.
+    /// Returns true for a closed loop without transactions, which sends only full batches.
     fn fills_batches(&self) -> bool {
         self.arrivals.is_none() && self.rules.transactions.is_none()
     }
 
-    /// Adds a consumer of partitions of a topic, each from an offset on.
+    /// Adds a consumer for partitions of a topic, each with its start offset.
     pub fn add_consumer(&mut self, topic: usize, partitions: &[(i32, Offset)]) {
         self.consumers.push(Consumer::new(topic, partitions));
         self.lead_consumer(self.consumers.len() - 1);
     }
 
-    /// Lets consumers wait until [`Generator::release_consumers`].
+    /// Pauses consumers until [`Generator::release_consumers`] is called.
     pub fn hold_consumers(&mut self) {
         self.holds_consumers = true;
     }
 
-    /// Lets consumers begin that were held.
+    /// Starts the consumers paused by [`Generator::hold_consumers`].
     pub fn release_consumers(&mut self, now: Instant) {
         self.holds_consumers = false;
         self.pump_all(now);
@@ -208,7 +208,7 @@ impl Generator {
         self.pump_at(Instant::new(0), self.links.len() - 1);
     }
 
-    /// Does what is due now.
+    /// Generates the records that are due and handles expired timers.
     pub fn turn(&mut self, now: Instant) {
         self.take_arrivals(now);
         if now >= self.until {
@@ -218,7 +218,7 @@ impl Generator {
             && at <= now
         {
             self.timers.pop();
-            // An earlier one may have taken its place.
+            // Skip stale entries, which an earlier timer has replaced.
             if self.links[link].timer == Some(at) {
                 self.links[link].timer = None;
                 self.pump(link, now);
@@ -230,7 +230,8 @@ impl Generator {
         }
     }
 
-    /// A silent node may have been replaced: then its requests go to the new leaders at once.
+    /// Closes timed-out connections, and silent ones to nodes that no longer lead anything, so that
+    /// their requests go to the new leaders. Requests new metadata if any node looks unavailable.
     fn check_links(&mut self, now: Instant) {
         let mut is_in_doubt = self.topology.needs(-1);
         for (link, of) in self.links.iter().enumerate() {
@@ -272,12 +273,12 @@ impl Generator {
         }
     }
 
-    /// When the next record is due, if one comes at all.
+    /// Returns the due time of the next record, or `None` if no more are scheduled.
     fn next_arrival(&self) -> Option<Instant> {
         self.arrivals.as_ref().map(Arrivals::next).filter(|at| *at < self.until)
     }
 
-    /// When the next turn is due, at the latest.
+    /// Returns the latest time at which [`Generator::turn`] must be called again.
     pub fn deadline(&self) -> Instant {
         let timer = self.timers.peek().map_or(self.next_check, |Reverse((at, _))| *at);
         let gathering = GATHERING.min(self.rules.producers.linger);
@@ -286,7 +287,7 @@ impl Generator {
         timer.min(next).min(self.next_check)
     }
 
-    /// Looks at a connection again then, unless that happens earlier anyway.
+    /// Schedules a `pump` of the link at `at`, unless one is already scheduled earlier.
     fn pump_at(&mut self, at: Instant, link: usize) {
         let timer = &mut self.links[link].timer;
         if timer.is_none_or(|earlier| at < earlier) {
@@ -295,7 +296,7 @@ impl Generator {
         }
     }
 
-    /// Sends what may be sent over a connection.
+    /// Advances a link: connects it if needed, or queues the requests that are ready.
     fn pump(&mut self, link: usize, now: Instant) {
         let of = &mut self.links[link];
         if let Some(at) = of.wants_connection_at() {
@@ -329,7 +330,8 @@ impl Generator {
         }
     }
 
-    /// Returns when there will be more to send.
+    /// Queues Produce requests up to the in-flight limit. Returns when the next batch will be
+    /// ready.
     fn pump_producer(
         &mut self,
         link: usize,
@@ -347,7 +349,7 @@ impl Generator {
                 if self.rules.keys == Keys::None {
                     producer.fill(node, now, rules);
                 } else {
-                    // Until one of the partitions here has a batch.
+                    // Add records until one of this node's partitions has a batch ready.
                     while producer.next_at(node).is_none_or(|at| at > now)
                         && producer.records_waiting < RECORDS_WAITING_MAX
                     {
@@ -395,13 +397,13 @@ impl Generator {
         None
     }
 
-    /// A connection is made.
+    /// Handles a newly established connection.
     pub fn opened(&mut self, link: usize, now: Instant) {
         self.links[link].opened();
         self.pump(link, now);
     }
 
-    /// A connection ended, or could not be made.
+    /// Handles a connection that was closed or could not be established.
     pub fn closed(&mut self, link: usize, fault: Fault, now: Instant) {
         self.observed.fault(fault);
         self.actions.push(Action::LearnTopology);
@@ -425,7 +427,7 @@ impl Generator {
         self.pump(link, now);
     }
 
-    /// Bytes to be written to a connection.
+    /// Returns the pending bytes to write to a connection.
     pub fn outgoing(&self, link: usize) -> impl Iterator<Item = &[u8]> {
         self.links[link].outgoing()
     }
@@ -444,14 +446,15 @@ impl Generator {
         self.pump_at(now, link);
     }
 
-    /// A frame came over a connection, without its length.
+    /// Handles a response frame, given without its length prefix.
     pub fn received(&mut self, link: usize, frame: &[u8], now: Instant) {
         if self.answered(link, frame, now).is_none() {
             self.actions.push(Action::Disconnect { link, fault: Fault::Malformed });
         }
     }
 
-    /// None when the frame is no answer to the oldest request.
+    /// Processes a response. Returns `None` if the frame is not a valid response to the oldest
+    /// request.
     fn answered(&mut self, link: usize, frame: &[u8], now: Instant) -> Option<()> {
         let (api, version) = match self.owners[link] {
             Owner::Producer { .. } => (ApiKey::Produce, self.topology.produce_version),
@@ -462,7 +465,7 @@ impl Generator {
         };
         let (header, body) = ResponseHeader::split_frame(frame, api, version).ok()?;
         let mut request = self.links[link].answered(header.correlation_id)?;
-        // Requests to coordinators take no frame from the pool, so they return none.
+        // Coordinator requests do not take their buffers from the pool, so they return none to it.
         if matches!(api, ApiKey::Produce | ApiKey::Fetch) {
             request.frame.clear();
             self.frames.push(request.frame);
@@ -515,7 +518,7 @@ impl Generator {
         Some(())
     }
 
-    /// Whether partitions seem to have moved.
+    /// Handles a Produce response. Returns true if leaders may have changed.
     fn produced(
         &mut self,
         index: usize,
@@ -526,7 +529,7 @@ impl Generator {
         let (producer, rules) = (&mut self.producers[index], &self.rules.producers);
         let mut moved = false;
         self.observed.requests += 1;
-        // Brokers answer in the order of the request, so that the last one is always wanted next.
+        // Responses follow the request order, so after reversing, each match is the last batch.
         batches.reverse();
         for answer in response.responses.iter().flat_map(|topic| topic.partition_responses) {
             let found = batches.iter().rposition(|batch| batch.partition == answer.index);
@@ -555,13 +558,13 @@ impl Generator {
         self.pump_all(now);
     }
 
-    /// Says where a consumer goes on in a partition.
+    /// Sets a consumer's position in a partition.
     pub fn seek(&mut self, consumer: usize, partition: i32, position: Offset, now: Instant) {
         self.consumers[consumer].seek(partition, position);
         self.pump_all(now);
     }
 
-    /// Says what the cluster looks like now. Topics and partitions are the same.
+    /// Applies new cluster metadata. The topics and partitions must be unchanged.
     pub fn learn_topology(&mut self, topology: Arc<Topology>, now: Instant) {
         self.topology = topology;
         self.next_check = self.next_check.min(now.after(CHECK_EVERY / 5));
@@ -574,20 +577,20 @@ impl Generator {
         (0..self.links.len()).for_each(|link| self.pump(link, now));
     }
 
-    /// No more records become due; those that are will still be sent.
+    /// Stops generating records. Records that are already due are still sent.
     pub fn stop(&mut self, now: Instant) {
         self.until = self.until.min(now);
         self.producers.iter_mut().for_each(|producer| producer.stop(&self.rules.producers));
         (0..self.producers.len()).for_each(|index| self.advance_transaction(index, now));
     }
 
-    /// Whether all records are acknowledged or given up.
+    /// Returns true once all records are acknowledged or abandoned.
     pub fn is_idle(&self) -> bool {
         self.next_arrival().is_none() && self.producers.iter().all(Producer::is_idle)
     }
 
-    /// Gives up what is not acknowledged. The time that it waited so far counts, since it would
-    /// have been longer still.
+    /// Abandons all unacknowledged records. Their wait so far is recorded as their latency, since
+    /// it is a lower bound.
     pub fn abandon(&mut self, now: Instant) {
         let rules = Arc::clone(&self.rules);
         while let Some(at) = self.next_arrival() {
@@ -604,12 +607,12 @@ impl Generator {
         }
     }
 
-    /// What is wanted of the driver.
+    /// Takes the pending actions for the driver.
     pub fn take_actions(&mut self) -> Vec<Action> {
         core::mem::take(&mut self.actions)
     }
 
-    /// What was observed since this was last asked.
+    /// Takes the measurements made since the previous call.
     pub fn take_observed(&mut self) -> Observed {
         core::mem::take(&mut self.observed)
     }

@@ -1,4 +1,4 @@
-//! Which keys records have. A key is a number in eight hexadecimal digits.
+//! Generates record keys. A key is a number written as eight hexadecimal digits.
 
 use core::fmt;
 use core::str::FromStr;
@@ -9,20 +9,21 @@ use crate::prng::Prng;
 
 pub(super) const KEY_BYTES: usize = 8;
 
-/// A choice of keys.
+/// The distribution of record keys.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Keys {
-    /// None: records go to the partitions in turn, a batch each.
+    /// No keys. Batches go to the partitions round-robin.
     None,
-    /// So many, one after the other.
+    /// Cycles through the given number of keys.
     RoundRobin(u32),
-    /// So many, each as likely as another.
+    /// Draws uniformly from the given number of keys.
     Random(u32),
-    /// So many, of which few are frequent: the frequency falls with this power of the rank.
+    /// Draws from the given number of keys, with a frequency that falls with the given power of the
+    /// rank.
     Zipf(u32, f64),
 }
 
-/// Draws keys.
+/// Draws keys from a [`Keys`] distribution.
 #[derive(Clone, Debug)]
 pub(super) struct KeyDrawer {
     keys: Keys,
@@ -31,7 +32,7 @@ pub(super) struct KeyDrawer {
 }
 
 impl KeyDrawer {
-    /// One that begins in turn at a place of its own.
+    /// Creates a drawer. For round-robin keys, `seed` selects the first key.
     pub(super) fn new(keys: Keys, seed: u64) -> Self {
         let zipf = match keys {
             Keys::Zipf(count, power) => Zipf::new(f64::from(count), power).ok(),
@@ -44,7 +45,7 @@ impl KeyDrawer {
         Self { keys, zipf, next }
     }
 
-    /// The next record's key, if it has one.
+    /// Returns the next record's key, or `None` for [`Keys::None`].
     pub(super) fn draw(&mut self, prng: &mut Prng) -> Option<u32> {
         match self.keys {
             Keys::None => None,

@@ -1,7 +1,7 @@
-//! A load generator without its sockets: when records are due, what they look like, what producers
-//! and consumers do, and what is observed. `client/load` drives it.
+//! The load generator, without any I/O: record schedules and contents, producer and consumer state
+//! machines, and measurements. `client/load` drives it with sockets.
 //!
-//! Instants are nanoseconds since 1970 here, so that records can carry them.
+//! Instants in this module are nanoseconds since 1970, so that records can carry them.
 
 mod aborted;
 mod amount;
@@ -38,7 +38,7 @@ pub use template::RecordShape;
 pub use topology::{Topic, Topology, TransactionCoordinators};
 pub use workload::{FetchShape, TransactionShape, Workload};
 
-/// What brokers are told that the clients are called.
+/// The `client.id` of all generated requests.
 const CLIENT_ID: &str = "millstream-bench";
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Service level objectives: `ack.p99.9<5ms`.
+//! Latency objectives (SLOs), such as `ack.p99.9<5ms`.
 
 use core::fmt;
 use core::str::FromStr;
@@ -7,44 +7,41 @@ use serde::{Deserialize, Serialize};
 
 use super::report::{Distribution, NOT_CONSUMED, Part};
 
-/// A rate counts as kept when so much of it was acknowledged in time.
+/// Fraction of the offered rate that must be acknowledged for a run to pass.
 const KEPT: f64 = 0.98;
 
-/// What a latency is from: the moment at which a record was due.
+/// The kind of latency. Both kinds start when the record was due to be sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Measure {
-    /// Until the broker acknowledges it.
+    /// Ends when the broker acknowledges the record.
     Ack,
-    /// Until a consumer has it.
+    /// Ends when a consumer receives the record.
     EndToEnd,
 }
 
-/// A limit to a latency.
+/// An upper limit on a latency quantile.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Objective {
-    /// Which latency.
     pub measure: Measure,
-    /// The share of records, from 0 to 1, that has to stay below the limit.
+    /// The fraction of records, from 0 to 1, that must stay below the limit.
     pub share: f64,
-    /// The limit in milliseconds.
     pub limit_ms: f64,
     text: String,
 }
 
-/// An objective beside what was measured.
+/// The result of checking one objective.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Judgement {
-    /// The objective as it was written.
+    /// The objective as the user wrote it.
     pub objective: String,
-    /// The limit in milliseconds.
     pub limit_ms: f64,
-    /// The latency in milliseconds; none when no record was measured.
+    /// The measured latency, or `None` if too few records arrived to determine it.
     pub measured_ms: Option<f64>,
     pub holds: bool,
 }
 
 impl Measure {
-    /// Its latencies in a run.
+    /// Returns this latency's distribution in a run.
     pub fn of(self, part: &Part) -> &Distribution {
         match self {
             Self::Ack => &part.ack,
@@ -54,10 +51,10 @@ impl Measure {
 }
 
 impl Objective {
-    /// Whether a run holds it. One that measured nothing does not.
+    /// Checks the objective against a run. A run without measurements fails.
     pub fn judge(&self, part: &Part) -> Judgement {
         let latencies = self.measure.of(part);
-        // Records that never came would have been the slowest.
+        // Records that were never consumed count as the slowest.
         let missing = match self.measure {
             Measure::Ack => 0,
             Measure::EndToEnd => part.errors.get(NOT_CONSUMED).copied().unwrap_or(0),
@@ -106,7 +103,7 @@ impl fmt::Display for Objective {
     }
 }
 
-/// Whether a run held all its objectives, at the rate that it was offered.
+/// Returns true if a run sustained the offered rate and met all its objectives.
 pub fn holds(part: &Part) -> bool {
     let reached = part.acknowledged.records_per_second;
     let keeps_up = part.offered_per_second.is_none_or(|offered| reached >= offered * KEPT);

@@ -1,4 +1,4 @@
-//! What happened during a part of a run: how much, how long it took, what went wrong.
+//! The measurements of a run: throughput, latencies and errors.
 
 use core::fmt;
 use core::time::Duration;
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::ErrorCode;
 use crate::types::Instant;
 
-/// Latencies in nanoseconds, to three digits, from a microsecond to an hour.
+/// A latency histogram in nanoseconds, with three significant digits from 1 us to one hour.
 #[derive(Clone, Debug)]
 pub struct Latencies(Histogram<u64>);
 
@@ -22,17 +22,16 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    /// Counts the same latency several times.
+    /// Records `count` samples of the same latency.
     pub fn record(&mut self, latency: Duration, count: u64) {
         self.0.saturating_record_n(latency.as_nanos() as u64, count);
     }
 
-    /// Adds those of another histogram.
+    /// Merges another histogram into this one.
     pub fn add(&mut self, other: &Self) {
         self.0 += &other.0;
     }
 
-    /// The histogram itself.
     pub fn histogram(&self) -> &Histogram<u64> {
         &self.0
     }
@@ -41,18 +40,17 @@ impl Latencies {
         self.0.len()
     }
 
-    /// The latency that this share, from 0 to 1, does not exceed.
+    /// Returns the latency at quantile `share`, from 0 to 1.
     pub fn quantile(&self, share: f64) -> Duration {
         Duration::from_nanos(self.0.value_at_quantile(share))
     }
 
-    /// The largest.
     pub fn max(&self) -> Duration {
         Duration::from_nanos(self.0.max())
     }
 }
 
-/// A number of records with their bytes.
+/// A record count and the records' total size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Amount {
     pub records: u64,
@@ -67,20 +65,20 @@ impl core::ops::AddAssign for Amount {
     }
 }
 
-/// Something that went wrong.
+/// A kind of error counted during a run.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Fault {
-    /// A broker answered with this code.
+    /// A broker responded with this error code.
     Refused(i16),
-    /// A connection could not be made.
+    /// A connection could not be established.
     Unreachable,
-    /// A connection ended with requests under way.
+    /// An open connection was lost.
     Disconnected,
-    /// A request was not answered in time.
+    /// A request timed out.
     Unanswered,
-    /// Bytes came that are no answer to a request.
+    /// A response could not be decoded or did not match its request.
     Malformed,
-    /// Records were given up.
+    /// A record was abandoned without an acknowledgement.
     GivenUp,
     /// A transaction could not be committed.
     Aborted,
@@ -103,35 +101,35 @@ impl fmt::Display for Fault {
     }
 }
 
-/// What was observed.
+/// The measurements of one time interval.
 #[derive(Clone, Debug, Default)]
 pub struct Observed {
     /// Records that were acknowledged, or with `acks=0` sent.
     pub acknowledged: Amount,
-    /// The requests that carried them.
+    /// Number of completed Produce requests.
     pub requests: u64,
     /// Records that consumers received.
     pub consumed: Amount,
-    /// From when a record should have been sent until it was acknowledged.
+    /// Latency from a record's due time to its acknowledgement.
     pub ack: Latencies,
-    /// From when a record should have been sent until a consumer had it.
+    /// Latency from a record's due time to its arrival at a consumer.
     pub end_to_end: Latencies,
-    /// How much later than they should have been records were taken up here.
+    /// Delay from a record's due time until the generator created it.
     pub schedule_lag: Latencies,
     /// Transactions that were committed within the window.
     pub transactions: u64,
-    /// From a transaction's last record until its commit was acknowledged.
+    /// Latency from a transaction's last record to the acknowledgement of its commit.
     pub commit: Latencies,
-    /// The part of that from the first EndTxn request on.
+    /// The part of `commit` that starts with the first EndTxn request.
     pub end_request: Latencies,
-    /// How often each thing went wrong.
+    /// Number of errors by kind.
     pub faults: BTreeMap<Fault, u64>,
-    /// How long brokers told clients to wait for their quotas, all clients together.
+    /// Quota throttle time that brokers imposed, summed over all clients.
     pub throttled: Duration,
 }
 
 impl Observed {
-    /// Counts something that went wrong.
+    /// Counts one error.
     pub fn fault(&mut self, fault: Fault) {
         self.faults_of(fault, 1);
     }
@@ -140,13 +138,14 @@ impl Observed {
         *self.faults.entry(fault).or_default() += count;
     }
 
-    /// Counts records that nobody acknowledged while somebody waited for it.
+    /// Counts abandoned records as errors, and records their wait so far as acknowledgement
+    /// latency.
     pub(super) fn give_up(&mut self, due: &[Instant], now: Instant, window: Window) {
         self.faults_of(Fault::GivenUp, due.len() as u64);
         self.waited(due, now, window);
     }
 
-    /// Counts how long records waited for their acknowledgement.
+    /// Records the acknowledgement latencies of the records that were due within `window`.
     pub(super) fn waited(&mut self, due: &[Instant], now: Instant, window: Window) {
         for alike in due.chunk_by(|one, other| one == other) {
             if window.contains(alike[0]) {
@@ -155,7 +154,7 @@ impl Observed {
         }
     }
 
-    /// Adds what somebody else observed.
+    /// Merges other measurements into these.
     pub fn add(&mut self, other: &Self) {
         self.acknowledged += other.acknowledged;
         self.requests += other.requests;
@@ -173,17 +172,17 @@ impl Observed {
     }
 }
 
-/// The time whose records count: those due before are the warm-up, those due behind it nobody's.
+/// The measurement period. Only records due within it count; earlier ones are the warm-up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Window {
-    /// The first instant.
+    /// Inclusive start.
     pub from: Instant,
-    /// The first instant behind it.
+    /// Exclusive end.
     pub until: Instant,
 }
 
 impl Window {
-    /// Whether a record that was due then counts.
+    /// Returns true if a record with this due time is measured.
     pub fn contains(&self, due: Instant) -> bool {
         self.from <= due && due < self.until
     }

@@ -1,4 +1,4 @@
-//! What stands in records' values.
+//! Generates the contents of record values.
 
 use core::fmt;
 use std::sync::Arc;
@@ -7,16 +7,17 @@ use rand::Rng as _;
 
 use crate::prng::Prng;
 
-/// What values are made of.
+/// The source of the bytes in record values.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Payload {
-    /// A share of random bytes, from 0 to 1, and zeros behind them: what compresses to that share.
+    /// The given fraction (0 to 1) of random bytes, followed by zeros. A value compresses to about
+    /// that fraction.
     Random(f64),
-    /// Consecutive pieces of something else, such as a file; from its start again behind its end.
+    /// Consecutive slices of the given bytes, such as a file, wrapping around at the end.
     Bytes(Arc<[u8]>),
 }
 
-/// Makes values.
+/// Generates values from a [`Payload`].
 #[derive(Clone, Debug)]
 pub(super) struct PayloadWriter {
     payload: Payload,

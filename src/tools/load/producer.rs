@@ -1,5 +1,6 @@
-//! A producer as Kafka's clients are: records wait for a batch to fill or for the linger time,
-//! batches go to the leaders of their partitions, and what failed is sent again in its order.
+//! A producer that behaves like Kafka's clients. Records wait until their batch is full or the
+//! linger time has passed, batches go to the partition leaders, and failed batches are retried in
+//! order.
 
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
@@ -20,51 +21,54 @@ use crate::types::Instant;
 
 mod transaction;
 
-/// What one request carries: `max.request.size` of Kafka's producer.
+/// A request takes no further batch once it reaches this size, the default `max.request.size` of
+/// Kafka's producer.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 const RETRY_AFTER: Duration = Duration::from_millis(100);
-/// How long a broker may wait for replicas.
+/// The Produce request's `timeout_ms`: the time that the leader waits for replicas.
 const REPLICATION_TIMEOUT_MS: i32 = 30_000;
 
-/// What all producers have in common.
+/// Settings shared by all producers.
 #[derive(Debug)]
 pub(super) struct ProducerRules {
     pub(super) templates: Vec<Template>,
     pub(super) linger: Duration,
-    /// As on the wire: 0, 1, or -1 for all.
+    /// The request's `acks` field: 0, 1, or -1 for all.
     pub(super) acks: i16,
-    /// Records are given up after so long.
+    /// A failed batch is abandoned once its first record is older than this.
     pub(super) delivery_timeout: Duration,
     pub(super) window: Window,
 }
 
-/// A partition's part of a producer.
+/// The producer's state for one partition.
 #[derive(Debug)]
 struct Lane {
-    /// Its place in [`Producer::nodes`]; none without a leader.
+    /// Index of the leader in [`Producer::nodes`], or `None` if the partition has no leader.
     node: Option<usize>,
-    /// Records that no batch has yet.
+    /// Records that are not in a batch yet.
     records: VecDeque<Due>,
-    /// Batches that failed, in their order. While there are any, one is under way at a time.
+    /// Failed batches to retry, in their original order. While any exist, only one batch is in
+    /// flight at a time.
     again: VecDeque<Outgoing>,
     again_at: Instant,
-    /// Batches are in flight to the previous leader; later ones must not overtake them.
+    /// True while batches are in flight to the previous leader. Later batches must not overtake
+    /// them.
     awaits_old_leader: bool,
     under_way: u32,
     next_sequence: i32,
-    /// The template of its next batch.
+    /// Index of the template for the next batch, modulo the number of templates.
     template: usize,
-    /// Under which time it waits at its node.
+    /// The time under which this lane is queued in `Node::waiting`, if it is queued.
     waits_until: Option<Instant>,
 }
 
-/// The partitions that one node leads.
+/// A broker and the partitions that it leads.
 #[derive(Debug)]
 struct Node {
     id: i32,
     link: usize,
     lanes: Vec<usize>,
-    /// Lanes with something to send, by when it may go.
+    /// Lanes with records to send, ordered by the time at which they may be sent.
     waiting: BTreeSet<(Instant, usize)>,
     next: usize,
 }
@@ -73,23 +77,26 @@ struct Node {
 #[derive(Debug)]
 pub(super) struct Producer {
     pub(super) topic: usize,
-    /// Without idempotence [`Identity::NONE`].
+    /// The producer id and epoch, or [`Identity::NONE`] without idempotence.
     identity: Identity,
-    /// Sequences no longer fit what the broker has: nothing goes out until there is a new identity.
+    /// True if the sequence numbers no longer match the broker's. Sending pauses until a new
+    /// identity arrives.
     lost_identity: bool,
-    /// Somebody was asked for another identity.
+    /// True once a new identity has been requested from the driver.
     asked_identity: bool,
     lanes: Vec<Lane>,
     nodes: Vec<Node>,
-    /// In a closed loop only full batches go, and their records are due when they go.
+    /// True in a closed loop: only full batches are sent, and their records count as due at send
+    /// time.
     only_full: bool,
-    /// The lane of records without a key.
+    /// Index of the lane that receives records without a key.
     sticky: usize,
     next_number: u64,
     under_way: u32,
-    /// Records that no batch has yet.
+    /// Number of records that are not in a batch yet.
     pub(super) records_waiting: usize,
-    /// Set when a lane may send to its new leader, whose connection does not know that yet.
+    /// Set when a lane may start sending to its new leader, so that the generator pumps that
+    /// connection.
     pub(super) has_resumed: bool,
     spare: Vec<Outgoing>,
     pub(super) transactional: Option<Transactional>,
@@ -111,7 +118,7 @@ impl Producer {
             awaits_old_leader: false,
             under_way: 0,
             next_sequence: 0,
-            // Not all partitions begin with the same bytes.
+            // Start each partition at a different template, so that their bytes differ.
             template: partition,
             waits_until: None,
         });
@@ -133,7 +140,6 @@ impl Producer {
         }
     }
 
-    /// How many nodes are known.
     pub(super) fn nodes_len(&self) -> usize {
         self.nodes.len()
     }
@@ -142,8 +148,8 @@ impl Producer {
         self.nodes[node].link
     }
 
-    /// Learns who leads what. Returns the nodes that were not known before: their connections are
-    /// counted from `next_link` on.
+    /// Updates the partition leaders. Returns the ids of the nodes not seen before, whose links are
+    /// numbered from `next_link`.
     pub(super) fn lead(
         &mut self,
         topic: &Topic,
@@ -182,7 +188,7 @@ impl Producer {
         new
     }
 
-    /// Takes a record. Returns a connection that may have something to send now.
+    /// Accepts a record. Returns the link that may now have a request to send.
     pub(super) fn accept(
         &mut self,
         at: Instant,
@@ -221,7 +227,7 @@ impl Producer {
         self.lanes[index].node.map(|node| self.nodes[node].link)
     }
 
-    /// Puts a lane where it belongs among those that wait.
+    /// Recomputes when a lane may send, and updates its entry in the node's `waiting` queue.
     fn refresh(&mut self, index: usize, rules: &ProducerRules) {
         let lane = &mut self.lanes[index];
         let Some(node) = lane.node else { return };
@@ -245,7 +251,7 @@ impl Producer {
         waiting.extend(wanted.map(|at| (at, index)));
     }
 
-    /// No more records come. Those that a closed loop drew only to fill other batches are dropped.
+    /// Ends the input. In a closed loop, drops the records left over in incomplete batches.
     pub(super) fn stop(&mut self, rules: &ProducerRules) {
         if self.only_full {
             self.records_waiting = 0;
@@ -254,14 +260,14 @@ impl Producer {
         }
     }
 
-    /// When the next batch may go to a node.
+    /// Returns the earliest time at which a batch may be sent to the node.
     pub(super) fn next_at(&self, node: usize) -> Option<Instant> {
         let next = self.nodes[node].waiting.first().map(|(at, _)| *at);
         let is_held = self.transactional.as_ref().is_some_and(Transactional::holds_batches);
         next.filter(|_| !self.lost_identity && !is_held)
     }
 
-    /// Makes one request of what may go to a node.
+    /// Collects the batches that are ready for a node into one request.
     pub(super) fn request(
         &mut self,
         node: usize,
@@ -278,7 +284,7 @@ impl Producer {
             let batch = self.carry(lane, now, rules);
             bytes += batch.bytes.len();
             batches.push(batch);
-            // A request has one batch of a partition: what is left there waits for the next.
+            // A request holds one batch per partition, so requeue the lane only after the loop.
             taken.push(lane);
         }
         for lane in taken {
@@ -287,7 +293,7 @@ impl Producer {
         batches
     }
 
-    /// Makes a full batch of records that are due now, for the node's next partition.
+    /// Generates a full batch of records, due now, for the node's next partition.
     pub(super) fn fill(&mut self, node: usize, now: Instant, rules: &ProducerRules) {
         let node = &mut self.nodes[node];
         for _ in 0..node.lanes.len() {
@@ -319,7 +325,7 @@ impl Producer {
             lane.records.range_mut(..count).for_each(|record| record.at = now);
         }
         let mut batch = self.spare.pop().unwrap_or_default();
-        // The bytes of an earlier batch may be as good as those of the next template.
+        // If the spare buffer already holds a full template, reuse that one to avoid a copy.
         let held =
             batch.holds.filter(|(of, count)| *count == full && rules.templates[*of].len() == full);
         let held = held.map_or(0, |(of, count)| {
@@ -345,7 +351,7 @@ impl Producer {
         batch
     }
 
-    /// A broker answered for a batch. Returns whether its partition seems to have moved.
+    /// Handles the broker's response for a batch. Returns true if the leader may have changed.
     pub(super) fn answered(
         &mut self,
         batch: Outgoing,
@@ -371,7 +377,7 @@ impl Producer {
                 | ErrorCode::InvalidTxnState
                 | ErrorCode::TransactionAbortable,
             ) => {
-                // Behind a batch that failed this is expected. Otherwise the broker has forgotten.
+                // This is expected after a failed batch; otherwise the identity is invalid.
                 self.lost_identity |= !after_another;
                 self.failed(batch, now, rules, observed);
                 false
@@ -381,7 +387,7 @@ impl Producer {
                 code != ErrorCode::ConcurrentTransactions
             }
             _ => {
-                // They are never stored, however soon that was clear.
+                // These records are never stored, so charge them the full delivery timeout.
                 observed.give_up(&batch.due, now.after(rules.delivery_timeout), rules.window);
                 self.skip(&batch, rules);
                 false
@@ -389,7 +395,7 @@ impl Producer {
         }
     }
 
-    /// A batch is stored, or with `acks=0` sent.
+    /// Completes a batch that was acknowledged, or sent with `acks=0`.
     pub(super) fn acknowledged(
         &mut self,
         batch: Outgoing,
@@ -404,7 +410,8 @@ impl Producer {
         self.spare.push(batch);
     }
 
-    /// A batch is not stored as far as we know: it is sent again, before all behind it.
+    /// Queues a failed batch for a retry ahead of later batches, unless its delivery timeout has
+    /// passed.
     pub(super) fn failed(
         &mut self,
         batch: Outgoing,
@@ -424,7 +431,8 @@ impl Producer {
         self.settled(index, rules);
     }
 
-    /// A batch is not sent again: its sequence numbers are missing from now on.
+    /// Drops a batch for good. With idempotence, the gap in the sequence numbers requires a new
+    /// identity.
     fn skip(&mut self, batch: &Outgoing, rules: &ProducerRules) {
         self.lost_identity |= self.identity != Identity::NONE;
         self.settled(batch.partition as usize, rules);
@@ -441,14 +449,14 @@ impl Producer {
         }
     }
 
-    /// Whether it needs a new identity now; says so once.
+    /// Returns true, only once, when the producer needs a new identity and has nothing in flight.
     pub(super) fn asks_identity(&mut self) -> bool {
         let asks = self.lost_identity && self.under_way == 0 && !self.asked_identity;
         self.asked_identity |= asks;
         asks
     }
 
-    /// Goes on under another identity, whose sequences start from zero.
+    /// Switches to a new identity and restarts the sequence numbers at zero.
     pub(super) fn identify(&mut self, identity: Identity) {
         (self.lost_identity, self.asked_identity) = (false, false);
         self.restart_sequences(identity);
@@ -474,7 +482,7 @@ impl Producer {
         }
     }
 
-    /// Forgets the records that wait. Returns when each was due.
+    /// Discards all waiting records and returns their due times.
     pub(super) fn abandon(&mut self) -> Vec<Instant> {
         (self.records_waiting, self.under_way) = (0, 0);
         let mut due = Vec::new();
@@ -489,7 +497,7 @@ impl Producer {
         due
     }
 
-    /// Whether everything it took is acknowledged or given up.
+    /// Returns true once all accepted records are acknowledged or abandoned.
     pub(super) fn is_idle(&self) -> bool {
         self.under_way == 0
             && self.records_waiting == 0
@@ -498,7 +506,7 @@ impl Producer {
     }
 }
 
-/// The request that carries these batches, written to `frame`, which is empty.
+/// Encodes a Produce request for these batches into the empty `frame`.
 pub(super) fn produce_request(
     mut frame: Writer,
     batches: Vec<Outgoing>,

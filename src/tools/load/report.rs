@@ -1,4 +1,4 @@
-//! The result of a benchmark, as it is written to files, read again, drawn and compared.
+//! The benchmark result: the format that is saved as JSON, charted and compared.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -9,10 +9,10 @@ use super::objective::Judgement;
 use super::observed::{Amount, Latencies, Observed};
 use crate::types::CollectTree as _;
 
-/// The version of the format, raised when old files can no longer be read.
+/// Version of the result format. Increase it when old files can no longer be read.
 pub const FORMAT: u32 = 1;
 
-/// The quantiles that people look at, with their names.
+/// The reported quantiles, with their names.
 pub const QUANTILES: [(&str, f64); 8] = [
     ("p50", 0.5),
     ("p75", 0.75),
@@ -24,95 +24,96 @@ pub const QUANTILES: [(&str, f64); 8] = [
     ("max", 1.0),
 ];
 
-/// Lines of a histogram file for each halving of the distance to 100 %.
+/// Lines in an `.hgrm` file for each halving of the distance to 100 %.
 const HGRM_TICKS: u32 = 5;
 /// Cells of the heat map for each doubling of the latency.
 const CELLS_PER_OCTAVE: f64 = 4.0;
 
-/// What was measured, where, and with what settings.
+/// A complete benchmark result: the measurements and the setup that produced them.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Report {
-    /// [`FORMAT`]
+    /// The [`FORMAT`] version with which the report was written.
     pub format: u32,
-    /// When it began, in UTC.
+    /// Start time of the benchmark, in UTC.
     pub started_at: String,
-    /// What may make a difference, by subject and name.
+    /// The machine, brokers and settings used.
     pub manifest: Manifest,
-    /// One after the other.
+    /// The parts in the order in which they ran.
     pub parts: Vec<Part>,
-    /// What was found when the highest rate was searched at which the objectives hold.
+    /// The result of `--find-capacity`, if that search completed.
     pub capacity: Option<Capacity>,
 }
 
-/// The result of a search.
+/// The result of a capacity search.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Capacity {
-    /// Records per second; none when no rate held.
+    /// The highest rate that met the objectives, or `None` if no rate did.
     pub records_per_second: Option<f64>,
 }
 
-/// Subjects such as the machine, and for each the names and values of what may make a difference.
+/// Details of the setup that can affect results, as name-value pairs grouped by subject, such as
+/// "machine".
 pub type Manifest = BTreeMap<String, BTreeMap<String, String>>;
 
 /// A run of one workload at one pace.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Part {
-    /// What people call it; parts with the same name are repetitions.
+    /// Display name. Parts with the same name are repetitions.
     pub name: String,
-    /// Records per second that were due, none in a closed loop.
+    /// The target rate in records per second, or `None` in a closed loop.
     pub offered_per_second: Option<f64>,
-    /// How long it took, without the warm-up.
+    /// Duration of the measurement, excluding the warm-up.
     pub seconds: f64,
-    /// Records and bytes that were acknowledged in that time.
+    /// Records and bytes acknowledged during the measurement.
     pub acknowledged: Throughput,
-    /// Records and bytes that consumers received in that time.
+    /// Records and bytes consumed during the measurement.
     pub consumed: Throughput,
-    /// From when a record was due until it was acknowledged.
+    /// Latency from a record's due time to its acknowledgement.
     pub ack: Distribution,
-    /// From when a record was due until a consumer had it.
+    /// Latency from a record's due time to its arrival at a consumer.
     pub end_to_end: Distribution,
-    /// How late the generator itself was.
+    /// Delay from a record's due time until the generator created it.
     pub schedule_lag: Distribution,
-    /// None in a run without transactions.
+    /// Transaction statistics, if the run used transactions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transactions: Option<TransactionFigures>,
-    /// Which objectives held.
+    /// The result for each objective.
     pub judgements: Vec<Judgement>,
-    /// How often each thing went wrong, the warm-up included.
+    /// Number of errors by kind, including the warm-up.
     pub errors: BTreeMap<String, u64>,
-    /// How long brokers told clients to wait for their quotas, all clients together.
+    /// Quota throttle time that brokers imposed, summed over all clients.
     pub throttled_seconds: f64,
     pub generator_cpu_seconds: f64,
-    /// What the brokers used, where they run on this machine.
+    /// The brokers' resource use, if they run on this machine.
     pub brokers: Option<BrokerUse>,
-    /// The share of the generator's cores that their host gave to others, 0 to 1: latencies contain it.
+    /// CPU steal on the generator's machine, from 0 to 1. The measured latencies include this time.
     #[serde(default)]
     pub stolen_share: Option<f64>,
-    /// Second by second.
+    /// The measurements of each second.
     pub timeline: Vec<Moment>,
 }
 
-/// The transactions of a run.
+/// The transaction statistics of a run.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct TransactionFigures {
     pub committed: u64,
     pub per_second: f64,
-    /// From a transaction's last record until its commit was acknowledged: the time that
-    /// `commitTransaction()` of Kafka's Java client takes.
+    /// Latency from a transaction's last record to the acknowledgement of its commit. This
+    /// corresponds to `commitTransaction()` in Kafka's Java client.
     pub commit: Distribution,
-    /// The EndTxn request alone.
+    /// Latency of the EndTxn request alone.
     pub end_request: Distribution,
 }
 
-/// What processes used, all together.
+/// The combined resource use of the broker processes.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct BrokerUse {
     pub cpu_seconds: f64,
-    /// Bytes that were sent to devices.
+    /// Bytes written to block devices.
     pub device_bytes: u64,
-    /// Memory that they hold.
+    /// Resident memory.
     pub resident_bytes: u64,
-    /// Context switches of all their threads.
+    /// Context switches of all threads.
     pub context_switches: u64,
 }
 
@@ -126,7 +127,7 @@ impl core::ops::AddAssign for BrokerUse {
 }
 
 impl BrokerUse {
-    /// What was used since an earlier moment. Memory is that of now.
+    /// Returns the use since `earlier`. `resident_bytes` keeps its current value.
     #[must_use]
     pub fn since(self, earlier: Self) -> Self {
         Self {
@@ -138,63 +139,62 @@ impl BrokerUse {
     }
 }
 
-/// How much in all, and in a second.
+/// Totals and per-second rates of records and bytes.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Throughput {
     pub records: u64,
     /// Bytes of keys and values.
     pub bytes: u64,
     pub records_per_second: f64,
-    /// 1,000,000 bytes per second.
+    /// Rate in MB/s, where 1 MB is 1,000,000 bytes.
     pub mb_per_second: f64,
 }
 
 /// A distribution of latencies.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Distribution {
-    /// How many latencies.
+    /// Number of samples.
     pub count: u64,
-    /// Their mean in milliseconds.
     pub mean_ms: f64,
-    /// Milliseconds by the names of [`QUANTILES`].
+    /// Latencies keyed by the names in [`QUANTILES`].
     pub quantiles_ms: BTreeMap<String, f64>,
-    /// Upper bounds in milliseconds, and how many latencies lie below each and above the last one.
+    /// Histogram buckets in ascending order, as (upper bound in milliseconds, number of samples in
+    /// the bucket).
     pub buckets: Vec<(f64, u64)>,
 }
 
-/// A second of a run.
+/// The measurements of one second of a run.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Moment {
-    /// Counted from the end of the warm-up.
+    /// Seconds since the end of the warm-up. Negative during the warm-up.
     pub second: i64,
     pub acknowledged: Amount,
-    /// What was received.
     pub consumed: Amount,
-    /// Records in the log that consumers had not received at the end of it, for each group once.
+    /// Consumer lag in records at the end of this second, summed over all groups.
     pub behind: i64,
-    /// Milliseconds: median, p99 and maximum.
+    /// Median, p99 and maximum acknowledgement latency.
     pub ack_ms: [f64; 3],
-    /// The same from end to end.
+    /// Median, p99 and maximum end-to-end latency.
     pub end_to_end_ms: [f64; 3],
-    /// Acknowledgement latencies by cell: the cell's upper bound in milliseconds, and the count.
+    /// Heat map cells of acknowledgement latency, as (upper bound in milliseconds, count).
     pub ack_cells: Vec<(f64, u64)>,
-    /// The same from end to end.
+    /// Heat map cells of end-to-end latency, in the same form.
     pub end_to_end_cells: Vec<(f64, u64)>,
-    /// Things that went wrong.
+    /// Number of errors in this second.
     pub errors: u64,
-    /// Cores that the generator used.
+    /// CPU use of the generator, in cores.
     pub generator_cpu: f64,
-    /// Cores that the brokers used, where they run on this machine.
+    /// CPU use of the brokers in cores, if they run on this machine.
     pub broker_cpu: Option<f64>,
 }
 
 fn millis(duration: Duration) -> f64 {
-    // To a microsecond, which is more than the histogram tells anyway.
+    // Round to a microsecond, which is finer than the histogram's resolution.
     (duration.as_secs_f64() * 1e6).round() / 1e3
 }
 
 impl Distribution {
-    /// What a histogram tells.
+    /// Summarizes a histogram.
     pub fn of(latencies: &Latencies) -> Self {
         if latencies.count() == 0 {
             return Self::default();
@@ -213,9 +213,9 @@ impl Distribution {
         }
     }
 
-    /// The latency in milliseconds that this share, from 0 to 1, does not exceed.
+    /// Returns the latency in milliseconds at quantile `share`, from 0 to 1.
     pub fn quantile_ms(&self, share: f64) -> f64 {
-        // 0.999 * 1000 is a little more than 999.
+        // The epsilon keeps a product such as 0.999 * 1000 from rounding up past 999.
         let wanted = (share * self.count as f64 - 1e-6).ceil().max(1.0) as u64;
         let mut seen = 0;
         let found = self.buckets.iter().find(|(_, count)| {
@@ -227,7 +227,7 @@ impl Distribution {
 }
 
 impl Distribution {
-    /// The distribution in the form of HdrHistogram's tools: milliseconds by percentile.
+    /// Formats the distribution as HdrHistogram's percentile output, in milliseconds.
     pub fn hgrm(&self) -> String {
         let mut latencies = Latencies::default();
         for (bound, count) in &self.buckets {
@@ -265,7 +265,7 @@ impl Throughput {
 }
 
 impl Moment {
-    /// A second of a run, in which the generator used so much CPU time.
+    /// Summarizes one second. `cpu` is the generator's CPU time in that second.
     pub fn new(second: i64, observed: &Observed, cpu: Duration) -> Self {
         let three = |latencies: &Latencies| {
             [latencies.quantile(0.5), latencies.quantile(0.99), latencies.max()].map(millis)
@@ -297,25 +297,24 @@ fn cells(latencies: &Latencies) -> Vec<(f64, u64)> {
     cells.into_iter().map(|(cell, count)| (bound(cell), count)).collect()
 }
 
-/// How often this went wrong: records that no consumer had when the run was over.
+/// Key in [`Part::errors`] for the number of records still unconsumed at the end of the run.
 pub const NOT_CONSUMED: &str = "records not consumed";
 
 impl Part {
-    /// Seconds of CPU time that the brokers took for each GiB that was produced, consumers
-    /// included; none where it is not known.
+    /// Returns the brokers' CPU seconds per GiB produced, including the work for consumers. Returns
+    /// `None` if unknown.
     pub fn broker_cpu_per_gib(&self) -> Option<f64> {
         let gib = self.gib();
         self.brokers.filter(|_| gib > 0.0).map(|brokers| brokers.cpu_seconds / gib)
     }
 
-    /// GiB that were produced, however often they were consumed; without producers those that were
-    /// consumed.
+    /// Returns the GiB produced or, in a run without producers, the GiB consumed.
     pub fn gib(&self) -> f64 {
         let of = if self.acknowledged.bytes > 0 { self.acknowledged } else { self.consumed };
         of.bytes as f64 / f64::from(1 << 30)
     }
 
-    /// A run from all that was observed in it and its seconds.
+    /// Builds a part from a run's total measurements and its per-second timeline.
     pub fn new(seconds: f64, total: &Observed, timeline: Vec<Moment>) -> Self {
         let counts = |moment: &&Moment| moment.second >= 0 && (moment.second as f64) < seconds;
         let (mut acknowledged, mut consumed) = (Amount::default(), Amount::default());

@@ -1,4 +1,4 @@
-//! How large records' values are.
+//! Size distributions for record values.
 
 use core::fmt;
 use core::str::FromStr;
@@ -11,21 +11,21 @@ use crate::prng::Prng;
 /// A distribution of sizes in bytes.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Sizes {
-    /// All alike.
+    /// Every value has this size.
     Fixed(usize),
-    /// Any size from the first to the last, each as often as another.
+    /// Uniform between the two sizes, inclusive.
     Uniform(usize, usize),
-    /// Around a mean with this standard deviation.
+    /// Normal distribution with the given mean and standard deviation.
     Normal(usize, usize),
-    /// Many small and few large ones with this mean.
+    /// Exponential distribution with the given mean: many small values and few large ones.
     Exponential(usize),
-    /// Sizes with how often each comes in relation to the others.
+    /// A weighted choice among (size, weight) pairs.
     Mix(Vec<(usize, f64)>),
 }
 
 impl Sizes {
     pub fn draw(&self, prng: &mut Prng) -> usize {
-        // What lies far out in a distribution's tail must still fit into a batch.
+        // Cap the tail at ten times the mean, so that a value still fits into a batch.
         let bounded = |size: f64, mean: usize| size.clamp(0.0, 10.0 * mean as f64) as usize;
         match self {
             Self::Fixed(size) => *size,

@@ -1,6 +1,6 @@
-//! Batches made before the load begins. What is sent is a copy of one, as far as there are records
-//! for it, with their times and keys written into place: a few nanoseconds a record and one
-//! checksum a batch.
+//! Batches prebuilt before the load starts. Each batch sent is a copy of a template, cut to its
+//! record count and patched with due times and keys. That costs a few nanoseconds per record and
+//! one checksum per batch.
 
 use core::num::NonZeroU32;
 
@@ -14,51 +14,51 @@ use crate::record::{
 };
 use crate::types::{Instant, LeaderEpoch, Offset, Timestamp};
 
-/// Templates together have about so many bytes: random enough, and small enough for a cache.
+/// Approximate total size of all templates: large enough for varied data, and small enough for the
+/// CPU cache.
 const POOL_BYTES: usize = 2 << 20;
 const TEMPLATES_MIN: usize = 8;
 const TEMPLATES_MAX: usize = 256;
-/// The bytes at the start of a value that say when the record was due.
+/// Size of the due time stored at the start of a value.
 pub(super) const STAMP_BYTES: usize = 8;
 
-/// The records that templates are made of.
+/// The parameters from which templates are built.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RecordShape {
-    /// Bytes of the values.
+    /// Size distribution of the values.
     pub sizes: Sizes,
     pub payload: Payload,
     /// Whether records have keys.
     pub keyed: bool,
-    /// A batch has as many records as fit into so many bytes, at least one.
+    /// Maximum batch size. A batch always holds at least one record.
     pub batch_bytes: usize,
-    /// How batches are compressed.
     pub compression: Compression,
 }
 
-/// A batch without its own times and keys.
+/// A prebuilt batch with placeholders for due times and keys.
 #[derive(Clone, Debug)]
 pub(super) struct Template {
-    /// Room for a header, and then the records.
+    /// The uncompressed batch: space for the header, followed by the records.
     bytes: Vec<u8>,
     records: Vec<Place>,
     compression: Compression,
-    /// The same with all records compressed.
+    /// The full batch with its records compressed, or empty without compression.
     compressed: Vec<u8>,
     pub(super) is_transactional: bool,
 }
 
-/// Where a record's parts are within the batch.
+/// The byte positions of one record's parts within the batch.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     key_at: Option<NonZeroU32>,
-    /// None in values that are too small.
+    /// Position of the due time, or `None` if the value is too small to hold it.
     stamp_at: Option<NonZeroU32>,
     end: u32,
-    /// Bytes of keys and values up to here.
+    /// Cumulative bytes of keys and values, up to and including this record.
     payload_end: u32,
 }
 
-/// A record to be sent: when it was due, and its key.
+/// A record to be sent: its due time and its key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Due {
     pub(super) at: Instant,
@@ -79,7 +79,7 @@ impl Template {
         let key = key_bytes(0);
         loop {
             let value = values.value(shape.sizes.draw(prng), prng);
-            // Lengths and deltas take a few bytes more.
+            // Allow 16 bytes for the record's lengths and deltas.
             let more = value.len() + KEY_BYTES + 16;
             if !ends.is_empty() && builder.total_bytes() + more > shape.batch_bytes {
                 break;
@@ -100,21 +100,21 @@ impl Template {
         Self { bytes, records, compression: shape.compression, compressed, is_transactional: false }
     }
 
-    /// How many records it has.
+    /// Returns the number of records.
     pub(super) fn len(&self) -> usize {
         self.records.len()
     }
 
-    /// Bytes of keys and values of the first `count` records.
+    /// Returns the total size of the keys and values of the first `count` records.
     pub(super) fn payload_bytes(&self, count: usize) -> u64 {
         count.checked_sub(1).map_or(0, |last| u64::from(self.records[last].payload_end))
     }
 
-    /// Writes a batch of these records, at most as many as the template has, to `out`. That holds
-    /// the first `held` records of this template already. Returns how many it holds then; none
-    /// when they are compressed.
+    /// Writes a batch of `records`, which must not outnumber the template's, to `out`. The copy is
+    /// skipped if `out` already holds enough of this template: its first `held` records. Returns
+    /// the number of records now in `out`, or `None` if they are compressed.
     ///
-    /// Compressed records do not say when they were due: the header does, to a millisecond.
+    /// Consumers take the due time of compressed records from the header, to the millisecond.
     pub(super) fn write(
         &self,
         records: impl ExactSizeIterator<Item = Due> + Clone,
@@ -172,7 +172,7 @@ impl Template {
     }
 }
 
-/// Copies a batch with its records compressed.
+/// Appends a copy of `batch` with its records compressed.
 fn compress_section(compression: Compression, batch: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(&batch[..HEADER_BYTES]);
     compress(compression, &batch[HEADER_BYTES..], out);

@@ -1,4 +1,4 @@
-//! Generators against a broker of a few lines, in a time of their own.
+//! Tests generators against a minimal mock broker, in simulated time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,19 +28,20 @@ const FETCH_VERSION: i16 = 12;
 struct Log {
     batches: Vec<(i64, Vec<u8>)>,
     end: i64,
-    /// By producer id.
+    /// The next expected sequence number, by producer id.
     next_sequences: BTreeMap<i64, i32>,
 }
 
-/// One broker with one topic. It answers produce requests after a delay, unless it is stalled.
+/// A mock broker with one topic. It responds to Produce requests after `delay`, unless it is
+/// stalled.
 struct Broker {
     logs: Vec<Log>,
     delay: Duration,
     stalled: bool,
-    /// Refuses so many produce requests with this code.
+    /// Number of upcoming Produce requests to reject, and the error code to use.
     refuses: (usize, ErrorCode),
     throttle_ms: i32,
-    /// Answers, by when they go.
+    /// Pending responses, as (send time, link, frame).
     answers: Vec<(Instant, usize, Vec<u8>)>,
 }
 
@@ -155,14 +156,14 @@ impl World {
         }
     }
 
-    /// Ends a connection. Answers that are under way are lost.
+    /// Closes a connection and drops its pending responses.
     fn disconnect(&mut self, link: usize) {
         self.broker.answers.retain(|(_, of, _)| *of != link);
         self.generator.closed(link, Fault::Disconnected, self.now);
         self.act();
     }
 
-    /// Stops, and goes on until all is acknowledged.
+    /// Stops the generator and runs until all records are acknowledged.
     fn finish(&mut self) {
         self.generator.stop(self.now);
         for _ in 0..100 {
@@ -321,7 +322,7 @@ fn without_producers_the_same_records_are_read_again() {
     let mut world = World::new(&of_old);
     world.broker.logs = writer.broker.logs;
     world.run(Duration::from_millis(100));
-    // A fetch takes 2 ms and gives all that there is.
+    // A fetch takes 2 ms and returns all records.
     assert!((40_000..=100_000).contains(&world.observed.consumed.records));
     assert_eq!(world.observed.faults.len(), 0);
 }
@@ -335,7 +336,7 @@ fn a_stall_counts_for_every_record_that_was_due_in_it() {
     world.broker.delay = Duration::from_millis(2);
     world.run(Duration::from_secs(1));
     world.finish();
-    // Both producers wait half a second for one answer: a thousand records were due meanwhile.
+    // Both producers wait 500 ms for one response, during which 1,000 records become due.
     let slow = world.observed.ack.histogram().count_between(250_000_000, u64::MAX);
     assert!((450..=600).contains(&slow), "{slow}");
 }
@@ -410,7 +411,7 @@ fn a_closed_loop_fills_batches_and_keeps_within_what_may_be_under_way() {
         assert!(world.broker.answers.len() <= 10);
         world.finish();
         let batches: usize = world.broker.logs.iter().map(|log| log.batches.len()).sum();
-        // Two producers with five requests each every two milliseconds.
+        // Each of the two producers completes five requests every 2 ms.
         assert!((350..=550).contains(&batches), "{batches}");
         assert!(world.stored() as usize / batches >= 14);
     }
@@ -433,7 +434,7 @@ fn without_acknowledgements_what_is_written_is_done() {
     let mut workload = workload(constant(1_000.0));
     (workload.acks, workload.idempotent) = (0, false);
     let mut world = World::new(&workload);
-    // Nobody reads an answer, so the broker's are dropped.
+    // With `acks=0` the producer expects no responses, so drop the mock's.
     for _ in 0..100 {
         world.run(Duration::from_millis(1));
         world.broker.answers.clear();

@@ -1,45 +1,45 @@
-//! What a generator has to know of the cluster.
+//! The cluster metadata that a generator needs.
 
 use std::collections::BTreeMap;
 
 use crate::types::Uuid;
 
-/// Topics and who leads their partitions.
+/// The topics, their partition leaders and the API versions to use.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Topology {
-    /// In the order in which they are counted everywhere here.
+    /// The topics. Producers and consumers refer to them by index.
     pub topics: Vec<Topic>,
-    /// The version of Produce that all brokers speak.
+    /// The Produce version that all brokers support.
     pub produce_version: i16,
-    /// The same of Fetch.
+    /// The Fetch version that all brokers support.
     pub fetch_version: i16,
     pub coordinators: TransactionCoordinators,
 }
 
 impl Topology {
-    /// Whether this node leads a partition or coordinates a producer; -1 asks for partitions without a
-    /// leader.
+    /// Returns true if the node leads a partition or coordinates a producer. With -1, returns true
+    /// if any partition has no leader.
     pub(super) fn needs(&self, node: i32) -> bool {
         self.topics.iter().any(|topic| topic.leaders.contains(&node))
             || self.coordinators.nodes.values().any(|coordinator| *coordinator == node)
     }
 }
 
-/// Where transactional producers send their requests, and in which versions.
+/// The coordinators of the transactional producers, and the API versions to use with them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TransactionCoordinators {
-    /// By transactional id.
+    /// The coordinator's node id, by transactional id.
     pub nodes: BTreeMap<String, i32>,
     pub add_partitions_version: i16,
     pub end_version: i16,
 }
 
-/// A topic.
+/// A topic and its partition leaders.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Topic {
     pub name: String,
-    /// The id, zero where brokers have none.
+    /// The topic id, or zero if the brokers do not support ids.
     pub id: Uuid,
-    /// The node that leads each partition, -1 where there is none.
+    /// The leader's node id for each partition, or -1 if it has none.
     pub leaders: Vec<i32>,
 }

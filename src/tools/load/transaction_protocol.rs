@@ -1,4 +1,4 @@
-//! The two protocols in which a producer runs transactions, and the requests to its coordinator.
+//! The two transaction protocols of producers, and builders for the requests to the coordinator.
 
 use crate::protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic,
@@ -8,20 +8,21 @@ use crate::protocol::{ApiKey, Array, ErrorCode};
 use crate::record::Producer as Identity;
 use crate::types::{ProducerEpoch, ProducerId};
 
-/// Numbered as the levels of the feature `transaction.version`.
+/// A transaction protocol, numbered like the levels of the `transaction.version` feature.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ProducerProtocol {
     /// The producer adds each partition with AddPartitionsToTxn.
     V1 = 1,
-    /// Produce adds partitions, and each transaction has a new epoch (KIP-890).
+    /// Produce requests add partitions implicitly, and each transaction has a new epoch (KIP-890).
     V2 = 2,
 }
 
 impl ProducerProtocol {
-    /// The highest version of a request in this protocol: brokers choose the rules by the version.
+    /// Returns the highest version of a request that this protocol may use. Brokers infer the
+    /// protocol from the request version.
     pub fn version_max(self, api: ApiKey) -> i16 {
         match (self, api) {
-            // Later versions are for brokers.
+            // Later versions are only for requests between brokers.
             (_, ApiKey::AddPartitionsToTxn) => 3,
             (Self::V1, ApiKey::Produce) => 11,
             (Self::V1, ApiKey::EndTxn) => 4,
@@ -44,7 +45,7 @@ pub fn add_partitions_request<'a>(
     }
 }
 
-/// The error code of the partition that made the request fail, or 0.
+/// Returns the error code of the partition that caused the request to fail, or 0 on success.
 pub fn add_partitions_error(response: &AddPartitionsToTxnResponse<'_>) -> i16 {
     let topics = response.results_by_topic_v3_and_below.iter();
     let codes = topics.flat_map(|it| it.results_by_partition).map(|it| it.partition_error_code);
@@ -57,7 +58,8 @@ pub fn end_request(id: &str, identity: Identity, committed: bool) -> EndTxnReque
     EndTxnRequest { transactional_id: id, producer_id, producer_epoch, committed }
 }
 
-/// The identity for the next transaction, whose sequences start at zero; none in the older protocol.
+/// Returns the identity for the next transaction, whose sequences start at zero. Returns `None` in
+/// the older protocol.
 pub fn next_identity(response: &EndTxnResponse) -> Option<Identity> {
     (response.producer_id >= 0).then(|| Identity {
         id: ProducerId::new(response.producer_id),

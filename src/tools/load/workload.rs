@@ -1,4 +1,4 @@
-//! What a run offers to a cluster, as its user says it.
+//! The workload of a run, as configured by the user.
 
 use core::time::Duration;
 
@@ -12,45 +12,45 @@ use super::template::{RecordShape, Template};
 use super::transaction_protocol::ProducerProtocol;
 use crate::prng::Prng;
 
-/// How records are produced and consumed.
+/// The parameters of a run's producers and consumers.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Workload {
-    /// How fast records come, all producers together.
+    /// The combined rate of all producers.
     pub pace: Pace,
-    /// What they look like, and how large batches are.
+    /// Record contents and batch size.
     pub records: RecordShape,
     pub keys: Keys,
-    /// Producers, spread over the topics.
+    /// Number of producers, spread over the topics.
     pub producers: usize,
-    /// As on the wire: 0, 1, or -1 for all.
+    /// The request's `acks` field: 0, 1, or -1 for all.
     pub acks: i16,
-    /// Whether brokers store each batch once, however often it is sent.
+    /// Enables idempotence, so that brokers store a retried batch only once.
     pub idempotent: bool,
-    /// With transactions, consumers read committed records only.
+    /// If set, producers use transactions and consumers use `read_committed`.
     pub transactions: Option<TransactionShape>,
-    /// How long a record waits for others.
+    /// Time that a record waits for its batch to fill (`linger.ms`).
     pub linger: Duration,
-    /// Requests that a producer has under way at each broker.
+    /// Maximum number of requests in flight from one producer to one broker.
     pub in_flight_max: usize,
-    /// Records are given up after so long without success.
+    /// Time after which an undelivered record is abandoned.
     pub delivery_timeout: Duration,
-    /// How often each record is consumed.
+    /// Number of consumer groups. Each group consumes every record.
     pub groups: usize,
-    /// Consumers of each group, spread over the topics.
+    /// Number of consumers per group, spread over the topics.
     pub consumers: usize,
     pub fetch: FetchShape,
-    /// Whether they begin with the oldest records instead of with new ones. Without producers they
-    /// read those again and again.
+    /// If set, consumers start at the oldest records instead of at the end. Without producers they
+    /// reread those records in a loop.
     pub from_beginning: bool,
-    /// Consumers begin when they are so many bytes behind, all groups together.
+    /// Consumers start once their lag, summed over all groups, reaches this many bytes.
     pub backlog_bytes: u64,
-    /// The time before anything counts.
+    /// Time to run before the measurement starts.
     pub warm_up: Duration,
-    /// The time that counts.
+    /// Length of the measurement.
     pub duration: Duration,
 }
 
-/// How producers group records into transactions.
+/// The transaction settings of the producers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TransactionShape {
     /// Records in each transaction, at least one.
@@ -58,7 +58,7 @@ pub struct TransactionShape {
     pub protocol: ProducerProtocol,
 }
 
-/// How consumers fetch, by Kafka's settings.
+/// The consumers' fetch settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FetchShape {
     /// `fetch.max.wait.ms`
@@ -83,7 +83,7 @@ impl Default for FetchShape {
 }
 
 impl Rules {
-    /// Makes the records of a workload, and what else its generators share.
+    /// Builds the batch templates and the other state that a workload's generators share.
     pub fn new(workload: &Workload, window: Window, seed: u64) -> Self {
         let mut templates = Template::pool(&workload.records, &mut Prng::new(seed));
         for template in &mut templates {
@@ -116,7 +116,7 @@ impl Rules {
         }
     }
 
-    /// Bytes of the key and value of an average record.
+    /// Returns the average size of a record's key and value.
     pub fn record_bytes(&self) -> f64 {
         self.consumers.record_bytes
     }

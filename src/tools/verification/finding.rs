@@ -1,4 +1,4 @@
-//! What can be wrong with records that come back.
+//! The errors that verification can detect in consumed records.
 
 use core::fmt;
 use core::ops::Range;
@@ -6,40 +6,41 @@ use core::ops::Range;
 use super::Identity;
 use crate::types::Offset;
 
-/// Something that is wrong.
+/// An error detected by verification.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Finding {
-    /// Records that were acknowledged are not there.
+    /// Acknowledged records are missing.
     Lost {
-        /// Who wrote them.
+        /// The producer that wrote the records.
         producer: u32,
-        /// Where they belong.
+        /// The partition that they were written to.
         partition: i32,
         numbers: Range<u64>,
-        /// They belong in front of this offset; none when the partition ends before them.
+        /// The records are missing before this offset, or at the end of the partition if `None`.
         before: Option<Offset>,
     },
-    /// A record is there twice.
+    /// A record was read twice.
     Doubled {
         identity: Identity,
-        /// Where it is again.
+        /// Offset of the duplicate.
         offset: Offset,
     },
-    /// A record stands behind a later one of the same producer.
+    /// A record appears after a later record of the same producer.
     Late { identity: Identity, offset: Offset },
-    /// A record stands in another partition than it was written to.
+    /// A record appears in a different partition than it was written to.
     Misplaced { identity: Identity, partition: i32, offset: Offset },
-    /// A record was changed.
+    /// A record's contents fail the checksum.
     Damaged { partition: i32, offset: Offset },
     /// A record of an aborted transaction was read.
     Aborted { partition: i32, offset: Offset },
-    /// Transactions wrote equally many records to two partitions, and different numbers were read.
+    /// A transaction is not atomic: it wrote the same number of records to two partitions, but
+    /// different numbers were read.
     Torn { producer: u32, partitions: [i32; 2], records: [u64; 2] },
-    /// The last stable offset stays below the high watermark.
+    /// A transaction never ends: the last stable offset stays below the high watermark.
     Unstable { partition: i32, offset: Offset },
-    /// There are records that nobody has written.
+    /// Records were read that their producer never sent.
     Invented {
-        /// Who should have written them.
+        /// The producer named in the records.
         producer: u32,
         partition: i32,
         numbers: Range<u64>,

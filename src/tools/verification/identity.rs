@@ -1,37 +1,37 @@
-//! A value that says who wrote it, and whether it is whole.
+//! Self-identifying record values, protected by a checksum.
 
 use crate::record::Crc32c;
 
-/// Other records in the same topic do not begin like this.
+/// Prefix that distinguishes verification values from other records in the topic.
 const MAGIC: [u8; 4] = *b"MSv1";
-/// Magic, run, producer, partition, number, checksum.
+/// Size of the header: magic, run, producer, partition, number and checksum.
 const HEAD_BYTES: usize = 4 + 8 + 4 + 4 + 8 + CHECKSUM_BYTES;
 const CHECKSUM_BYTES: usize = 4;
 
-/// Which record it is.
+/// The unique identity of a verification record, encoded in its value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Identity {
-    /// Tells the records of one verification from those of others.
+    /// Id that distinguishes this run's records from those of other runs.
     pub run: u64,
-    /// Who wrote it.
+    /// The producer that wrote the record.
     pub producer: u32,
-    /// Where it belongs.
+    /// The partition that the record was written to.
     pub partition: i32,
-    /// The how many-th it is of this producer in this partition, from 0 on.
+    /// The record's sequence number for this producer and partition, starting at 0.
     pub number: u64,
 }
 
-/// A value that began as one of ours and is not whole.
+/// Error: a value starts with the magic prefix but is truncated or corrupt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Damaged;
 
 impl Identity {
-    /// The number of each record in a transaction that its producer will abort.
+    /// The `number` of every record in a transaction that its producer is going to abort.
     pub const ABORTED: u64 = 1 << 63;
     /// The length of a value without filler.
     pub const BYTES_MIN: usize = HEAD_BYTES;
 
-    /// A value of this identity, `filler_bytes` longer than it must be.
+    /// Encodes the identity as a value, padded with `filler_bytes` bytes.
     pub fn encode(self, filler_bytes: usize) -> Vec<u8> {
         let mut value = Vec::with_capacity(HEAD_BYTES + filler_bytes);
         value.extend_from_slice(&MAGIC);
@@ -46,10 +46,11 @@ impl Identity {
         value
     }
 
-    /// The identity that a value has; none when it is somebody else's.
+    /// Decodes a value's identity. Returns `None` if it is not a verification value.
     ///
     /// # Errors
-    /// It is one of ours, and was changed or cut.
+    ///
+    /// Fails if the value has the magic prefix but is truncated or corrupt.
     pub fn decode(value: &[u8]) -> Result<Option<Self>, Damaged> {
         if !value.starts_with(&MAGIC) {
             return Ok(None);
@@ -64,7 +65,7 @@ impl Identity {
     }
 }
 
-/// Of everything but the checksum itself.
+/// Computes the CRC32C of the whole value except its checksum field.
 fn checksum(value: &[u8]) -> u32 {
     let mut checksum = Crc32c::new();
     checksum.update(&value[..HEAD_BYTES - CHECKSUM_BYTES]);

@@ -1,4 +1,4 @@
-//! What was read of one verification, compared with what was written.
+//! Compares the records read in a verification run with those written.
 
 use core::ops::Range;
 use std::collections::BTreeMap;
@@ -8,21 +8,22 @@ use serde::{Deserialize, Serialize};
 use super::{Finding, Identity};
 use crate::types::Offset;
 
-/// So many findings are kept; the others are counted.
+/// Maximum number of findings stored. Further findings are only counted.
 const FINDINGS_MAX: usize = 1_000;
-/// A reader that missed more pieces of one producer's records than this has lost them.
+/// Maximum number of gaps tracked per producer. With more gaps than this, records have certainly
+/// been lost.
 const GAPS_MAX: usize = 100_000;
 
-/// What a producer knows of its records. Each writes to one partition.
+/// A producer's write progress. Each producer writes to one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Written {
     pub partition: i32,
-    /// Numbers below this are acknowledged.
+    /// All record numbers below this are acknowledged.
     pub acknowledged: u64,
-    /// No number from this on was ever sent.
+    /// No record with this number or a higher one was ever sent.
     pub end: u64,
-    /// The producer that has equally many records in each transaction. Only the first of the two names
-    /// the other.
+    /// The paired producer, which writes the same number of records in each transaction. Set only
+    /// on the first of the pair.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub twin: Option<u32>,
 }
@@ -30,19 +31,19 @@ pub struct Written {
 /// Whether a record may be read more than once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Repeats {
-    /// Yes: members of a group read again what nobody committed.
+    /// Repeats are allowed: group members reread records whose offsets were not committed.
     Expected,
     Wrong,
 }
 
-/// Numbers that were passed over.
+/// A range of record numbers that was skipped.
 #[derive(Clone, Debug)]
 struct Gap {
     numbers: Range<u64>,
     before: Offset,
 }
 
-/// What was read of one producer.
+/// The read progress for one producer's records.
 #[derive(Clone, Debug, Default)]
 struct Reading {
     next: u64,
@@ -50,7 +51,7 @@ struct Reading {
 }
 
 impl Reading {
-    /// Takes a number out of a gap that it was missing in.
+    /// Removes `number` from the gap that contains it. Returns false if no gap does.
     fn fill(&mut self, number: u64) -> bool {
         let Some(at) = self.gaps.iter().position(|gap| gap.numbers.contains(&number)) else {
             return false;
@@ -65,7 +66,7 @@ impl Reading {
     }
 }
 
-/// Takes records as a consumer gets them.
+/// Checks records in the order in which a consumer receives them, and collects the findings.
 #[derive(Clone, Debug)]
 pub struct Ledger {
     run: u64,
@@ -77,13 +78,13 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// An empty one for the records of this run.
+    /// Creates an empty ledger for the records of `run`.
     pub fn new(run: u64, repeats: Repeats) -> Self {
         let (readings, findings) = (BTreeMap::new(), Vec::new());
         Self { run, repeats, readings, findings, findings_count: 0, records: 0 }
     }
 
-    /// A record was read. Those of others are passed over.
+    /// Checks one consumed record. Records of other runs or applications are ignored.
     pub fn take(&mut self, partition: i32, offset: Offset, value: Option<&[u8]>) {
         let identity = match Identity::decode(value.unwrap_or_default()) {
             Ok(Some(identity)) if identity.run == self.run => identity,
@@ -115,7 +116,7 @@ impl Ledger {
         }
     }
 
-    /// Notes something that is wrong.
+    /// Records a finding.
     pub fn found(&mut self, finding: Finding) {
         self.findings_count += 1;
         if self.findings.len() < FINDINGS_MAX {
@@ -123,12 +124,12 @@ impl Ledger {
         }
     }
 
-    /// Records of this run that were read, each time counted.
+    /// Returns the number of this run's records that were read, including repeats.
     pub fn records(&self) -> u64 {
         self.records
     }
 
-    /// Whether everything that was acknowledged has been read.
+    /// Returns true if every acknowledged record has been read.
     pub fn has_all(&self, written: &BTreeMap<u32, Written>) -> bool {
         written.iter().all(|(producer, written)| {
             let reading = self.readings.get(producer);
@@ -137,7 +138,8 @@ impl Ledger {
         })
     }
 
-    /// What is wrong now that no more is read: the first findings, and how many there are.
+    /// Runs the final checks after reading has ended. Returns the stored findings and the total
+    /// number of findings.
     pub fn judge(mut self, written: &BTreeMap<u32, Written>) -> (Vec<Finding>, usize) {
         for (producer, reading) in core::mem::take(&mut self.readings) {
             let Written { partition, end, .. } =

@@ -1,4 +1,4 @@
-//! Records that say who wrote them, and a ledger that finds what is wrong with those that come back.
+//! Self-identifying records, and a ledger that detects lost, duplicated, reordered or corrupt ones.
 
 mod finding;
 mod identity;

@@ -9,7 +9,8 @@ fn identity(number: u64) -> Identity {
     Identity { run: RUN, producer: 3, partition: 1, number }
 }
 
-/// Reads these numbers at offsets from 0 on, and judges them by ten acknowledged ones of twelve.
+/// Reads these record numbers at offsets from 0, and checks them against 12 sent records, of which
+/// 10 were acknowledged.
 fn judged(numbers: impl IntoIterator<Item = u64>, repeats: Repeats) -> Vec<String> {
     let mut ledger = Ledger::new(RUN, repeats);
     for (offset, number) in (0..).zip(numbers) {
@@ -26,7 +27,7 @@ fn judged(numbers: impl IntoIterator<Item = u64>, repeats: Repeats) -> Vec<Strin
 
 #[test]
 fn what_is_whole_holds() {
-    // The last two were never acknowledged: they may be there or not.
+    // The last two records were never acknowledged, so they may or may not be present.
     for read in 10..=12 {
         assert_eq!(judged(0..read, Repeats::Wrong), [""; 0]);
     }
@@ -65,7 +66,7 @@ fn every_fault_is_named_with_its_place() {
 #[test]
 fn groups_may_read_again_but_miss_nothing() {
     assert_eq!(judged([0, 1, 2, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9], Repeats::Expected), [""; 0]);
-    // Another member had those in the middle, and tells of them later.
+    // Another member read the records in the middle, and reports them later.
     assert_eq!(judged([0, 1, 2, 6, 7, 8, 9, 4, 3, 5], Repeats::Expected), [""; 0]);
     assert_eq!(judged([0, 1, 2, 6, 7, 8, 9, 4, 5], Repeats::Expected).len(), 1);
 }

@@ -6,7 +6,8 @@ use crate::load::producer::Transactional;
 use crate::types::Instant;
 
 impl Generator {
-    /// Gives the producer that was added last its transactional id, if the workload has transactions.
+    /// Assigns a transactional id to the most recently added producer, if the workload has
+    /// transactions.
     pub fn make_transactional(&mut self, id: &str) {
         let Some(shape) = self.rules.transactions else { return };
         let (index, link) = (self.producers.len() - 1, self.links.len());
@@ -14,7 +15,7 @@ impl Generator {
         self.add_link(Owner::Coordinator { index }, self.topology.coordinators.nodes[id]);
     }
 
-    /// Connects anew if a producer's coordinator has moved.
+    /// Reconnects if a producer's coordinator has moved.
     pub(super) fn follow_coordinator(&mut self, index: usize) {
         let Some(own) = &self.producers[index].transactional else { return };
         let (link, node) = (own.link, self.topology.coordinators.nodes[&own.id]);
@@ -24,14 +25,15 @@ impl Generator {
         }
     }
 
-    /// Lets a producer's transaction take its next step, if it has one.
+    /// Runs the next step of a producer's transaction, if it is transactional.
     pub(super) fn advance_transaction(&mut self, index: usize, now: Instant) {
         if let Some(own) = &self.producers[index].transactional {
             self.pump(own.link, now);
         }
     }
 
-    /// Returns when a refused request may be sent again.
+    /// Fills the transaction and sends the next coordinator request. Returns the retry time after a
+    /// rejected request.
     pub(super) fn pump_coordinator(
         &mut self,
         link: usize,
@@ -42,8 +44,8 @@ impl Generator {
         let (producer, rules) = (&mut self.producers[index], &self.rules.producers);
         let own = producer.transactional.as_ref()?;
         let (room, retry_at) = (own.room(), own.retry_at);
-        // All records of a transaction are due at once, so that one request carries the batches of all
-        // its partitions. Kafka handles the requests of a connection one after the other.
+        // Generate all records of a transaction at once, so that one request carries the batches of
+        // all its partitions. Kafka handles the requests of a connection one at a time.
         if self.arrivals.is_none() && !is_last {
             for _ in 0..room {
                 producer.accept(now, self.keys.draw(&mut self.prng), rules);

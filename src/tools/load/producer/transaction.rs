@@ -1,5 +1,5 @@
-//! A producer's transactions, as Kafka's Java client runs them: one at a time, and a commit first sends
-//! all records without lingering, waits for their acknowledgements, and then sends EndTxn.
+//! Runs a producer's transactions one at a time, like Kafka's Java client. A commit flushes all
+//! records without lingering, waits for their acknowledgements, and then sends EndTxn.
 
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
@@ -19,19 +19,19 @@ use crate::protocol::messages::end_txn::EndTxnResponse;
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _, Writer, write_request};
 use crate::types::Instant;
 
-/// The pause of Kafka's Java client while the previous transaction is being completed.
+/// Backoff after CONCURRENT_TRANSACTIONS, as in Kafka's Java client.
 const CONCURRENT_RETRY_AFTER: Duration = Duration::from_millis(20);
 
-/// The transactional part of a producer.
+/// The transaction state of a producer.
 #[derive(Debug)]
 pub(in crate::load) struct Transactional {
     pub(in crate::load) id: String,
-    /// The connection to the coordinator.
+    /// Index of the connection to the coordinator.
     pub(in crate::load) link: usize,
-    /// No request goes to the coordinator before this.
+    /// Earliest time for the next request to the coordinator.
     pub(in crate::load) retry_at: Instant,
     shape: TransactionShape,
-    /// Due time and key of the records that wait for a transaction with room.
+    /// Due time and key of each record that is waiting for room in a transaction.
     pub(super) backlog: VecDeque<(Instant, Option<u32>)>,
     current: CurrentTransaction,
 }
@@ -40,12 +40,13 @@ pub(in crate::load) struct Transactional {
 struct CurrentTransaction {
     records: usize,
     lanes: BTreeSet<usize>,
-    /// Partitions that the coordinator has not confirmed. The first `adding` are in a request.
+    /// Partitions that the coordinator has not confirmed yet. The first `adding` of them are in the
+    /// request in flight.
     unadded: Vec<i32>,
     adding: usize,
-    /// When it took its last record.
+    /// Time at which the transaction took its last record and began to commit.
     commit_began: Option<Instant>,
-    /// When EndTxn was first sent.
+    /// Time at which EndTxn was first sent.
     end_sent: Option<Instant>,
 }
 
@@ -55,7 +56,7 @@ impl Transactional {
         Self { id, link, retry_at: Instant::new(0), shape, backlog, current }
     }
 
-    /// How many more records the current transaction takes.
+    /// Returns the number of records that still fit into the current transaction.
     pub(in crate::load) fn room(&self) -> usize {
         if self.is_committing() { 0 } else { self.shape.records - self.current.records }
     }
@@ -117,7 +118,8 @@ impl Producer {
         }
     }
 
-    /// The next request to the coordinator. Call it when none is in flight.
+    /// Builds the next coordinator request, if one is due. Must not be called while one is in
+    /// flight.
     pub(in crate::load) fn coordinator_request(
         &mut self,
         topology: &Topology,
@@ -145,18 +147,18 @@ impl Producer {
             return None;
         };
         written.expect("names are far below the limits");
-        // Counted like a batch, so that the identity does not change before the response.
+        // Count the request as in flight, so that the identity cannot change before the response.
         self.under_way += 1;
         Some(Request { frame, batches: Vec::new(), correlation, is_answered: true, made_at: now })
     }
 
-    /// The request to the coordinator will get no response, and is sent again.
+    /// Handles a lost coordinator request, which will be sent again.
     pub(in crate::load) fn coordinator_failed(&mut self) {
         self.under_way -= 1;
     }
 
-    /// Takes the coordinator's response. Returns whether the coordinator seems to have moved, and the
-    /// throttle time; none if the bytes are not such a response.
+    /// Handles the coordinator's response. Returns whether the coordinator may have moved, and the
+    /// throttle time. Returns `None` if the response cannot be decoded.
     pub(in crate::load) fn coordinator_answered(
         &mut self,
         (body, version): (&[u8], i16),
@@ -189,11 +191,11 @@ impl Producer {
         Some((self.take_code(response.error_code, now, observed), response.throttle_time_ms))
     }
 
-    /// Returns whether the coordinator seems to have moved.
+    /// Handles a coordinator's error code. Returns true if the coordinator may have moved.
     fn take_code(&mut self, code: i16, now: Instant, observed: &mut Observed) -> bool {
         match ErrorCode::from_code(code) {
             Some(ErrorCode::None) => false,
-            // Not an error: Kafka answers this at the start of most transactions.
+            // Not an error: Kafka returns this code at the start of most transactions.
             Some(ErrorCode::ConcurrentTransactions) => {
                 self.transactional_mut().retry_at = now.after(CONCURRENT_RETRY_AFTER);
                 false
@@ -207,7 +209,8 @@ impl Producer {
         }
     }
 
-    /// A new identity has aborted the transaction. Its unacknowledged records begin the next one.
+    /// Starts a new transaction with the unacknowledged records of the one that a new identity has
+    /// aborted.
     pub(super) fn restart_transaction(&mut self) {
         let Some(own) = &mut self.transactional else { return };
         for at in core::mem::take(&mut own.current).lanes {
