@@ -1,4 +1,5 @@
-//! Made-up CPU times and extra transfers, so that partitions and connections change shards all the time.
+//! Fake CPU times and forced transfers, so that partitions and connections change shards
+//! constantly.
 
 use core::time::Duration;
 
@@ -10,8 +11,8 @@ use crate::prng::Prng;
 use crate::shard::Shard;
 use crate::types::{Instant, ShardId};
 
-/// Whether a run balances, from dice of its own. Made-up replicas talk to a partition's home, so runs with
-/// those do not.
+/// The balancing configuration of a run, drawn from a separate generator. Runs with simulated
+/// replicas never balance, because those replicas talk to a partition's home shard.
 pub(super) fn config(seed: u64) -> Option<BalanceConfig> {
     let mut prng = Prng::new(seed ^ 0xba1a);
     let pace = if seed >= FIRST_CLUSTER_SEED { CLUSTER_PACE } else { 1 };
@@ -44,7 +45,7 @@ impl SimLoads {
         Self { prng: Prng::new(seed), threads: vec![SimThread::default(); shards] }
     }
 
-    /// The CPU time of a shard that asks for it.
+    /// Returns fake CPU times for `shard`. On the first shard, sometimes also forces a transfer.
     pub(super) fn measure(&mut self, now: Instant, shard: &mut Shard) -> ThreadTimes {
         let shards = self.threads.len() as u64;
         if shard.id() == ShardId::FIRST && self.prng.percent(25) {

@@ -1,4 +1,4 @@
-//! A broker in the simulator: its shards, and what they want, turned into events.
+//! A simulated broker: runs its shards and turns their effects into events.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,13 +17,13 @@ use crate::store::{CompactionLimits, Owner, StoreConfig};
 use crate::types::{ConnectionId, NodeId, Now, ShardId};
 use crate::wal::WalLimits;
 
-/// The listener of every client.
+/// The listener that all clients use.
 pub(super) const LISTENER: &str = "PLAINTEXT";
 
-/// Something that a shard wants and that takes time.
+/// An effect of a shard that the world carries out after a simulated delay.
 #[derive(Debug)]
 pub(super) enum Wish {
-    /// A disk request, on its way under this number.
+    /// A disk request in flight, identified by `number`.
     Disk {
         shard: u16,
         owner: u32,
@@ -37,7 +37,7 @@ pub(super) enum Wish {
         to: u16,
         message: Message,
     },
-    /// A computation.
+    /// A job for a worker thread.
     Job {
         shard: u16,
         job: Box<Job>,
@@ -50,44 +50,44 @@ pub(super) enum Wish {
     Close {
         connection: u64,
     },
-    /// A connection is to be read from again.
+    /// Reading from a connection resumes.
     Resume {
         connection: u64,
     },
-    /// A connection goes to the shard `to`.
+    /// A connection moves to the shard `to`.
     HandOver {
         connection: u64,
         to: u16,
         state: Box<TransferredConnection>,
     },
-    /// The answer to a shard that measures its load.
+    /// The CPU times that a shard has requested.
     CpuTime {
         shard: u16,
         times: ThreadTimes,
     },
-    /// The shard accepts connections.
+    /// The shard starts accepting connections.
     Listen {
         shard: u16,
     },
-    /// The shard is done.
+    /// The shard has stopped.
     Exit {
         shard: u16,
         exit: Exit,
     },
-    /// An effect that only the world of a cluster needs.
+    /// An effect that only the cluster simulation handles.
     Other(Effect),
 }
 
-/// About one turn in this many is late.
+/// On average, one turn in `LATE_TURN_EVERY` exceeds its time budget.
 const LATE_TURN_EVERY: u64 = 7;
-/// Memory for requests.
+/// A shard's memory for requests.
 const REQUEST_MEMORY_BYTES: usize = 128 << 10;
-/// The same where batches are brought into another codec: enough for several at a time.
+/// Request memory in runs that recompress batches: enough for several batches at a time.
 const RECOMPRESSION_MEMORY_BYTES: usize = 256 << 20;
-/// The part of it that may be lent to other cores.
+/// A shard may lend 1/`LENT_SHARE` of its request memory to other cores.
 const LENT_SHARE: usize = 4;
 
-/// Sizes small enough that everything happens often.
+/// Shard configurations with limits so small that runs reach them often.
 pub(super) fn shard_configs(
     shards: u16,
     prng: &mut Prng,
@@ -104,10 +104,10 @@ pub(super) fn shard_configs(
     };
     let tail_bytes_max: usize = 128 << 10 << prng.below(4);
     let map_bytes_max = tail_bytes_max / 64;
-    // As a real broker's: what a start replays fits into the tails.
+    // As in a real broker, the data replayed at startup must fit into the tails.
     wal.bytes_max = wal.bytes_max.min((tail_bytes_max as u64 / 2).max(4 * wal.first_file_bytes));
     let checkpoint_bytes = 16 << 10 << prng.below(4);
-    // From what each append reaches to what none does.
+    // From a threshold that every append reaches to one that none does.
     let group_bytes_min = 256 << (2 * prng.below(6));
     let recompresses = settings.topic_defaults.compression != Compression::Producer;
     let request_memory_bytes =
@@ -157,13 +157,13 @@ pub(super) fn shard_configs(
         .collect()
 }
 
-/// A broker that runs.
+/// A running broker.
 #[derive(Debug)]
 pub(super) struct SimBroker {
     pub(super) shards: Vec<Option<Shard>>,
-    /// Which shard a connection is with.
+    /// The shard that serves each connection.
     pub(super) homes: BTreeMap<u64, u16>,
-    /// What each shard may lend to other cores.
+    /// Bytes that each shard may lend to other cores.
     pub(super) lent_bytes_max: usize,
     loads: SimLoads,
     effects: Vec<Effect>,
@@ -187,12 +187,12 @@ impl SimBroker {
         self.shards.get_mut(usize::from(shard))?.as_mut()
     }
 
-    /// The partitions that have changed shards.
+    /// Number of partition transfers between shards.
     pub(super) fn partition_transfers(&self) -> u64 {
         self.shards.iter().flatten().map(|shard| shard.metrics().partition_transfers).sum()
     }
 
-    /// Gives a shard an input, and collects what follows at once: bytes for clients.
+    /// Passes an input to a shard, and collects the bytes that it sends to clients immediately.
     pub(super) fn handle(
         &mut self,
         now: Now,
@@ -206,7 +206,7 @@ impl SimBroker {
         self.flush(now, shard, disks, wishes);
     }
 
-    /// Ends a shard's turn, and collects everything that it wants.
+    /// Ends a shard's turn and collects all its effects.
     pub(super) fn end_turn(
         &mut self,
         now: Now,
@@ -218,7 +218,7 @@ impl SimBroker {
         let mut effects = std::mem::take(&mut self.effects);
         if let Some(running) = self.shard(shard) {
             running.take_effects(&mut effects);
-            // As under a crowd, some turns have no time for requests and leave them to the backlog.
+            // As under heavy load, some turns run out of time and leave requests to the backlog.
             if now.instant.get() % LATE_TURN_EVERY == 1 {
                 running.turn_is_late();
             }
@@ -288,7 +288,7 @@ impl SimBroker {
     }
 }
 
-/// The bytes that wait, files' included.
+/// The bytes in the outbox, including those of file ranges.
 fn content(outbox: &Outbox, disks: &Disks) -> Vec<u8> {
     let mut bytes = Vec::new();
     for piece in outbox.pieces() {

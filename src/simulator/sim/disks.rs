@@ -6,15 +6,15 @@ use crate::io::simulated::{DiskCounts, SimDisk, disk_of};
 use crate::io::{DiskDone, DiskError, DiskOp, DiskResult, EntryKind, FileHandle, FileName};
 use crate::prng::Prng;
 
-/// What a request takes that is about none of the disks that are there.
+/// Latency of a request whose path is not on a present disk.
 const ELSEWHERE_NANOS: u64 = 10_000;
 
-/// What a program sees where a disk should be.
+/// How a missing disk appears to the broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Absence {
-    /// No such directory.
+    /// The directory does not exist.
     Gone,
-    /// The empty one that it is mounted on.
+    /// The directory is an empty mount point.
     Unmounted,
 }
 
@@ -22,17 +22,17 @@ pub(super) enum Absence {
 pub(super) struct Disks {
     disks: Vec<(String, SimDisk)>,
     absent: BTreeMap<usize, Absence>,
-    /// The answers to requests that are about none of the disks that are there.
+    /// The results of pending requests whose path is not on a present disk.
     elsewhere: BTreeMap<u64, DiskResult>,
     next_elsewhere: u64,
-    /// Something was written where a disk should be.
+    /// An illegal operation on the mount point of a missing disk, if there was one.
     trespass: Option<String>,
-    /// How many requests each had failed when the broker began to start.
+    /// Each disk's count of failed syncs and writes when the broker last started.
     failed_before: Vec<u64>,
 }
 
 impl Disks {
-    /// An empty disk of `capacity` bytes for each of these directories.
+    /// Creates an empty disk of `capacity` bytes for each of the `roots`.
     pub(super) fn new(roots: &[String], capacity: u64, prng: &mut Prng) -> Self {
         let disk = |(number, root): (usize, &String)| {
             (root.clone(), SimDisk::new(number, root, capacity, prng.fork()))
@@ -47,23 +47,23 @@ impl Disks {
         }
     }
 
-    /// A broker begins to start.
+    /// Call when the broker starts; resets the baseline of `is_sound`.
     pub(super) fn begin_life(&mut self) {
         self.failed_before = self.disks.iter().map(|(_, disk)| disk.counts.syncs_failed).collect();
     }
 
-    /// Whether a disk has done everything that it was asked for since.
+    /// Whether a disk is present, and no sync or write has failed on it since the broker started.
     pub(super) fn is_sound(&self, number: usize) -> bool {
         let failed = self.disks[number].1.counts.syncs_failed > self.failed_before[number];
         !failed && !self.absent.contains_key(&number)
     }
 
-    /// The number of the disk with this directory.
+    /// The index of the disk that is mounted at `root`.
     pub(super) fn number_of_root(&self, root: &str) -> Option<usize> {
         self.disks.iter().position(|(own, _)| own == root)
     }
 
-    /// A disk is not there, until it is plugged in again.
+    /// Removes a disk until it is plugged in again.
     pub(super) fn unplug(&mut self, number: usize, absence: Absence) {
         self.absent.insert(number, absence);
     }
@@ -76,12 +76,12 @@ impl Disks {
         self.absent.remove(&number);
     }
 
-    /// What was written where a disk should be.
+    /// Takes the illegal operation on a missing disk's mount point, if there was one.
     pub(super) fn trespass(&mut self) -> Option<String> {
         self.trespass.take()
     }
 
-    /// The answer of the place where a disk should be.
+    /// The result of an operation on a missing disk.
     fn answer_absent(&mut self, absence: Absence, op: &DiskOp) -> DiskResult {
         match op {
             DiskOp::List { .. } if absence == Absence::Unmounted => {
@@ -109,7 +109,8 @@ impl Disks {
         self.disks.len()
     }
 
-    /// The disk that a request is for: none for the directory that all are mounted in.
+    /// The index of the disk that a request targets; `None` for the parent directory of the mount
+    /// points.
     fn number_of(&self, op: &DiskOp) -> Option<usize> {
         let path = match op {
             DiskOp::Write { file, .. }
@@ -137,7 +138,7 @@ impl Disks {
         self.disks.iter().position(inside)
     }
 
-    /// Takes a request on; answers its number and how long it will take, in nanoseconds.
+    /// Accepts a request. Returns its number and its latency in nanoseconds.
     pub(super) fn submit(&mut self, op: DiskOp) -> (u64, u64) {
         let count = self.disks.len() as u64 + 1;
         let disk = self.number_of(&op);
@@ -152,10 +153,11 @@ impl Disks {
         (self.next_elsewhere * count + count - 1, ELSEWHERE_NANOS)
     }
 
-    /// Carries a request out.
+    /// Performs a submitted request.
     ///
     /// # Errors
-    /// As its disk would.
+    ///
+    /// Returns the error of the simulated disk.
     pub(super) fn complete(&mut self, number: u64) -> DiskResult {
         let count = self.disks.len() as u64 + 1;
         match self.disks.get_mut((number % count) as usize) {
@@ -176,13 +178,13 @@ impl Disks {
         self.perform(DiskOp::SyncDirectory { path });
     }
 
-    /// The answer to a request of the operator, if it succeeds.
+    /// Performs an operator's request immediately; `None` if it fails.
     pub(super) fn attempt(&mut self, op: DiskOp) -> Option<DiskDone> {
         let (number, _) = self.submit(op);
         self.complete(number).ok()
     }
 
-    /// Copies a directory with all that it holds to other disks, as a backup does.
+    /// Copies a directory recursively to other disks, as a backup does.
     pub(super) fn copy_to(&mut self, target: &mut Self, directory: &FileName) {
         let DiskDone::Listed(entries) = self.perform(DiskOp::List { path: directory.clone() })
         else {
@@ -202,43 +204,44 @@ impl Disks {
         target.perform(DiskOp::SyncDirectory { path: directory.clone() });
     }
 
-    /// A part of a file as a reader sees it now.
+    /// Reads a range of a file immediately, as a reader would see it now.
     pub(super) fn peek(&self, file: &FileHandle, position: u64, len: u64) -> Vec<u8> {
         self.disks[disk_of(file)].1.peek(file, position, len)
     }
 
-    /// Puts index files of other content beside some segments. Answers beside how many.
+    /// Puts index files with wrong content next to some segments. Returns the number of those
+    /// segments.
     pub(super) fn plant_indexes(&mut self, prng: &mut Prng) -> u64 {
         self.all().map(|disk| disk.plant_indexes(prng)).sum()
     }
 
-    /// The process that asked is gone.
+    /// Completes all requests in flight without reporting them, because the process has died.
     pub(super) fn abandon(&mut self) {
         self.all().for_each(SimDisk::abandon);
     }
 
-    /// All of them need space for what is written, wherever it goes.
+    /// Makes all disks copy-on-write, so that overwrites need free space too.
     pub(super) fn copy_on_write(&mut self) {
         self.all().for_each(SimDisk::copy_on_write);
     }
 
-    /// The power goes.
+    /// Cuts the power.
     pub(super) fn cut(&mut self) {
         self.all().for_each(SimDisk::cut);
     }
 
-    /// Nothing is refused any more.
+    /// Stops injecting failures.
     pub(super) fn stop_failing(&mut self) {
         self.all().for_each(SimDisk::stop_failing);
     }
 
-    /// All of them work again and are as large as at first.
+    /// Stops injecting failures and resets every disk to `capacity`.
     pub(super) fn mend(&mut self, capacity: u64) {
         self.stop_failing();
         self.all().for_each(|disk| disk.set_capacity(capacity));
     }
 
-    /// What has happened to all of them.
+    /// The counters of all disks, summed.
     pub(super) fn counts(&self) -> DiskCounts {
         let mut counts = DiskCounts::default();
         self.disks.iter().for_each(|(_, disk)| counts.add(&disk.counts));

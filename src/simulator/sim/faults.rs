@@ -1,31 +1,32 @@
-//! What goes wrong in a run, as a list made from the seed, so that it can be shortened.
+//! The faults of a single-node run. They are a list derived from the seed, so that a failing run
+//! can be shrunk.
 
 use crate::prng::Prng;
 
-/// Something that goes wrong.
+/// A fault of a single-node run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault {
-    /// The power goes, at the next commit on its way.
+    /// The power fails while the next commit is in flight.
     CutInCommit,
-    /// The power goes, whatever is going on.
+    /// The power fails immediately.
     CutAnytime,
-    /// The power goes after so many disk requests of the next start.
+    /// The broker is killed, and the power fails after this many disk requests of the next startup.
     CutInRecovery(u32),
-    /// The broker is stopped, and the power goes after so many more disk requests.
+    /// The broker is asked to stop, and the power fails after this many further disk requests.
     CutInStop(u32),
-    /// The process is killed; the disk keeps what it has.
+    /// The process is killed; no written data is lost.
     Kill,
-    /// The broker is stopped as it should be.
+    /// The broker is stopped gracefully.
     Stop,
     /// Connections break.
     Disconnect,
     /// The disk is slow for a while.
     SlowDisk,
-    /// One sync or write in many fails, until one has.
+    /// Syncs and writes fail at random, until one has failed.
     FailingDisk,
     /// The disk is full for a while.
     FullDisk,
-    /// The process is killed, and a disk is not there when it starts again.
+    /// The process is killed, and a disk is missing when it restarts.
     MissingDisk,
 }
 
@@ -44,7 +45,7 @@ impl Fault {
         "full disk",
         "missing disk",
     ];
-    /// Which of them cannot happen in which phase.
+    /// Pairs of a fault kind and a phase in which it cannot happen.
     pub const NEVER: [(&str, &str); 4] = [
         ("stop", "starting"),
         ("stop", "stopping"),
@@ -52,7 +53,7 @@ impl Fault {
         ("cut in a recovery", "stopping"),
     ];
 
-    /// Its number among the kinds.
+    /// The fault's index in `KINDS`.
     pub fn kind(self) -> usize {
         match self {
             Self::CutInCommit => 0,
@@ -69,7 +70,8 @@ impl Fault {
         }
     }
 
-    /// What happens in its place where a broker must not lose its memory.
+    /// The substitute for this fault in runs where the broker must not lose data that is only in
+    /// memory.
     pub(super) fn sparing_memory(self) -> Self {
         match self {
             Self::Disconnect | Self::SlowDisk => self,
@@ -77,16 +79,16 @@ impl Fault {
         }
     }
 
-    /// Whether the power goes.
+    /// Whether the fault is a power cut.
     pub fn is_cut(self) -> bool {
         self.kind() < 4
     }
 }
 
-/// A fault and when it comes, in nanoseconds after the one before.
+/// A scheduled fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Planned {
-    /// After the one before.
+    /// Nanoseconds after the previous fault.
     pub after: u64,
     pub fault: Fault,
 }
@@ -96,7 +98,7 @@ pub fn plan(prng: &mut Prng, count: u32) -> Vec<Planned> {
     let mut stopping = false;
     (0..count)
         .map(|_| {
-            // Some come so soon after the one before that the broker is still starting or stopping.
+            // Some faults follow so closely that the broker is still starting or stopping.
             let soon = prng.percent(if stopping { 60 } else { 15 });
             let most = if soon { 3_000_000 } else { 60_000_000 };
             let after = 200_000 + prng.below(most);

@@ -1,4 +1,5 @@
-//! The deterministic simulator: the same shards on a disk and a network that misbehave, from a seed.
+//! The deterministic simulator: runs the real shards on faulty disks and networks, driven by a
+//! seed.
 
 mod balancing;
 mod broker;
@@ -40,10 +41,11 @@ pub fn config_of(seed: u64, faults: u32) -> RunConfig {
     RunConfig { seed, faults, producers, consumers }
 }
 
-/// Runs a world to its end.
+/// Runs a single-node simulation to its end.
 ///
 /// # Errors
-/// The property that was broken, and how.
+///
+/// Returns the first violated property.
 pub fn run(config: RunConfig) -> Result<RunReport, Violation> {
     world::World::new(config).run()
 }

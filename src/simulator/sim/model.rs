@@ -1,4 +1,4 @@
-//! What clients know to be true: which record stands at which offset.
+//! The clients' model of the broker: which record is at which offset.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,17 +9,17 @@ use crate::metadata::Image;
 use crate::record::Record;
 use crate::types::Uuid;
 
-/// Which record it is: who wrote it, and the how many-th of that writer in its partition.
+/// Identifies a record by its writer and its position among that writer's records.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) struct Identity {
-    /// The client that wrote it.
+    /// The client that wrote the record.
     pub(super) client: u32,
-    /// Counts the client's records of one partition.
+    /// The record's number among the client's records in the partition.
     pub(super) number: u64,
 }
 
 impl Identity {
-    /// As the start of a record's value.
+    /// Encodes the identity as the prefix of a record's value.
     pub(super) fn encode(self) -> [u8; 12] {
         let mut bytes = [0; 12];
         bytes[..4].copy_from_slice(&self.client.to_be_bytes());
@@ -27,8 +27,8 @@ impl Identity {
         bytes
     }
 
-    /// Its key, where topics are compacted: mostly one of few, so that the record is replaced soon,
-    /// and sometimes one that no other record has, which is missed when it is lost.
+    /// The record's key in compacted topics. Most records share a few keys and are soon replaced;
+    /// every fifth has a unique key, so that its loss is detected.
     pub(super) fn key(self) -> [u8; 12] {
         if self.number.is_multiple_of(5) {
             return self.encode();
@@ -38,17 +38,17 @@ impl Identity {
         key
     }
 
-    /// Whether its key may be that of others.
+    /// Whether other records may have the same key.
     pub(super) fn shares_key(self) -> bool {
         self.key() != self.encode()
     }
 
-    /// Whether it deletes its key.
+    /// Whether the record is a tombstone in compacted topics.
     pub(super) fn is_tombstone(self) -> bool {
         self.number % 11 == 3
     }
 
-    /// From the start of a record's value.
+    /// Decodes the identity from the prefix of a record's value.
     pub(super) fn decode(value: &[u8]) -> Option<Self> {
         let (client, rest) = value.split_first_chunk()?;
         let (number, _) = rest.split_first_chunk()?;
@@ -56,7 +56,7 @@ impl Identity {
     }
 }
 
-/// The key of the header that says which record it is: tombstones have no value for that.
+/// Key of the header that holds the record's identity, since tombstones have no value.
 pub(super) const IDENTITY_HEADER: &[u8] = b"identity";
 
 pub(super) fn identity_of(record: &Record<'_>) -> Option<Identity> {
@@ -67,21 +67,20 @@ pub(super) fn identity_of(record: &Record<'_>) -> Option<Identity> {
 /// A partition of one incarnation of a topic.
 pub(super) type Key = (Uuid, i32);
 
-/// What the topics of a run lose on purpose.
+/// Which records the topics of a run remove on purpose.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Cleanup {
-    /// Nothing.
     #[default]
     Nothing,
     /// Old segments, by age or size.
     Retention,
-    /// What a client deletes.
+    /// Records that a client deletes with DeleteRecords.
     Deletion,
-    /// Records whose key has a later one.
+    /// Records that a later record of the same key replaces.
     Compaction,
-    /// The same, and what says that a key is deleted, some time after a compaction saw it.
+    /// As `Compaction`, and tombstones expire some time after a compaction has seen them.
     CompactionAndExpiry,
-    /// What compaction removes and what a client deletes.
+    /// Both `Compaction` and `Deletion`.
     CompactionAndDeletion,
 }
 
@@ -95,42 +94,43 @@ impl Cleanup {
     }
 }
 
-/// What is known of one partition.
+/// The clients' knowledge of one partition.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PartitionModel {
     /// Records that were acknowledged, by offset.
     pub(super) acknowledged: BTreeMap<i64, Identity>,
-    /// Records that a consumer was shown, by offset.
+    /// Records that a consumer has seen, by offset.
     pub(super) shown: BTreeMap<i64, Identity>,
-    /// Deletions up to here were answered.
+    /// The highest log start offset that DeleteRecords has acknowledged.
     pub(super) deleted_to: i64,
-    /// And up to here some may have happened.
+    /// The highest offset that DeleteRecords has requested, whether or not it took effect.
     pub(super) asked_to: i64,
 }
 
-/// What is known of a group: of the topic that it reads, by partition.
+/// The clients' knowledge of a group. Maps are by partition of the topic that the group reads.
 #[derive(Clone, Debug, Default)]
 pub(super) struct GroupModel {
     /// The topic, once a member knows it.
     pub(super) topic: Option<Uuid>,
-    /// How far the group has committed, as members were told.
+    /// The highest committed offsets that were reported to members.
     pub(super) committed: BTreeMap<i32, i64>,
-    /// How many commits of an offset of a partition were sent and not refused.
+    /// For each partition and offset, the number of commits that were sent and not rejected.
     pub(super) sent: BTreeMap<(i32, i64), u32>,
     /// The offsets that members have read.
     pub(super) processed: BTreeMap<i32, BTreeSet<i64>>,
-    /// The member that was last told that a partition is its own, and when.
+    /// The member that was last assigned each partition, and when.
     pub(super) owners: BTreeMap<i32, (u32, u64)>,
 }
 
-/// Clients of a cluster are this many times slower: a failover takes much longer than a restart.
+/// Factor by which clients run slower in a cluster, since a failover takes much longer than a
+/// restart.
 pub(super) const CLUSTER_PACE: u64 = 20;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct ClusterModel {
     /// The newest committed metadata.
     pub(super) image: Option<Arc<Image>>,
-    /// The world waits for the cluster to heal, so the operator starts nothing new.
+    /// Set while the world waits for the cluster to heal; the operator then starts nothing new.
     pub(super) is_healing: bool,
     /// The topic that CreateTopics has just returned.
     pub(super) created: Option<Uuid>,
@@ -139,36 +139,36 @@ pub(super) struct ClusterModel {
     pub(super) has_rotten_segments: bool,
 }
 
-/// All that is known.
+/// Everything that clients know, against which the properties are checked.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Model {
     pub(super) partitions: BTreeMap<Key, PartitionModel>,
-    /// Topics that were deleted, or may be: nothing is promised of them any more.
+    /// Topics that were or may have been deleted. Their records are no longer checked.
     pub(super) deleted: BTreeSet<Uuid>,
     pub(super) groups: BTreeMap<&'static str, GroupModel>,
     pub(super) transactions: TransactionModel,
-    /// None in the world of a single node.
+    /// `None` in single-node runs.
     pub(super) cluster: Option<ClusterModel>,
-    /// What is lost on purpose.
     pub(super) cleanup: Cleanup,
-    /// Topics have a compression of their own, for which large batches are prepared by jobs. Producers
-    /// read back what they have just written.
+    /// Set if topics have their own codec, so that worker jobs recompress large batches. Producers
+    /// then also read back their writes.
     pub(super) recompresses: bool,
-    /// Logs are truncated, and batches may be refused although they stay in the log.
+    /// Set if partitions are replicated: logs may be truncated, and a batch may get an error
+    /// although it stays in the log.
     pub(super) has_replicas: bool,
-    /// Clients that write with idempotence.
+    /// The idempotent producers.
     pub(super) idempotent: BTreeSet<u32>,
-    /// The first record that got OUT_OF_ORDER_SEQUENCE_NUMBER behind a retriable refusal.
+    /// The first record that got OUT_OF_ORDER_SEQUENCE_NUMBER after a retriable error.
     pub(super) out_of_order: Option<(Key, Identity)>,
-    /// The first thing that was wrong.
+    /// The first violation of the run.
     pub(super) violation: Option<Violation>,
-    /// Batches acknowledged.
+    /// Number of acknowledged batches.
     pub(super) batches: u64,
-    /// Offsets that groups have committed.
+    /// Number of offsets that groups have committed.
     pub(super) commits: u64,
     /// How often a member left its group, died or froze.
     pub(super) absences: u64,
-    /// How often a consumer began again where a log starts, as its position was gone.
+    /// How often a consumer was out of range and reset its position to the log start.
     pub(super) resets: u64,
 }
 
@@ -177,7 +177,7 @@ impl Model {
         self.cluster.as_ref().is_some_and(|cluster| cluster.has_rotten_segments)
     }
 
-    /// The factor from the clients' time to the brokers'.
+    /// The factor by which broker time runs faster than client time.
     pub(super) fn pace(&self) -> u64 {
         if self.cluster.is_some() { CLUSTER_PACE } else { 1 }
     }
@@ -186,24 +186,24 @@ impl Model {
         self.cluster.as_ref()?.image.clone()
     }
 
-    /// Notes that an answer is wrong, unless something was before.
+    /// Records an invalid response, unless there is an earlier violation.
     pub(super) fn violated(&mut self, what: String) {
         self.broken("answers", what);
     }
 
-    /// Notes which property is broken, unless one was before.
+    /// Records a violation of `property`, unless there is an earlier violation.
     pub(super) fn broken(&mut self, property: &'static str, message: String) {
         self.violation.get_or_insert(Violation { property, message });
     }
 
-    /// Notes the result of a property's check.
+    /// Records a violation of `property` if `result` is an error.
     pub(super) fn judge(&mut self, property: &'static str, result: Result<(), String>) {
         if let Err(message) = result {
             self.broken(property, message);
         }
     }
 
-    /// A batch was acknowledged.
+    /// Records an acknowledged batch, and checks it against the records known at its offsets.
     pub(super) fn acknowledge(&mut self, key: Key, base_offset: i64, identities: &[Identity]) {
         self.batches += 1;
         let mut violation = None;
@@ -226,7 +226,7 @@ impl Model {
         violation.into_iter().for_each(|violation| self.broken("acknowledged", violation));
     }
 
-    /// A consumer was shown a record.
+    /// Records that a consumer saw a record, and checks it against the record known at that offset.
     pub(super) fn show(&mut self, key: Key, offset: i64, identity: Identity) {
         let partition = self.partitions.entry(key).or_default();
         let acknowledged = partition.acknowledged.get(&offset).copied();

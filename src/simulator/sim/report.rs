@@ -1,4 +1,4 @@
-//! What a run did, counted, and how it failed.
+//! The results of a run: its counters, or the violated property.
 
 use core::fmt;
 
@@ -8,19 +8,19 @@ use super::model::Model;
 use super::transactions::TransactionCounts;
 use crate::io::simulated::DiskCounts;
 
-/// What a broker was doing when a fault came.
+/// The broker's phase when a fault hit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Phase {
-    /// It does not serve yet.
+    /// The broker does not serve yet.
     Starting,
     Serving,
-    /// It was asked to stop.
+    /// The broker was asked to stop.
     Stopping,
 }
 
 const PHASES: [&str; 3] = ["starting", "serving", "stopping"];
 
-/// What a run did.
+/// The counters of one or more runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RunReport {
     /// Batches acknowledged.
@@ -29,11 +29,11 @@ pub struct RunReport {
     pub commits: u64,
     /// How often a member left its group, died or froze.
     pub absences: u64,
-    /// How often a consumer's position was gone, and it began again where the log starts.
+    /// How often a consumer was out of range and reset its position to the log start.
     pub resets: u64,
     /// Power cuts.
     pub cuts: u64,
-    /// Of them while a commit was on its way.
+    /// Power cuts while a commit was in flight.
     pub cuts_in_commit: u64,
     /// Truncations that removed records.
     pub truncations: u64,
@@ -43,39 +43,39 @@ pub struct RunReport {
     pub fail_stops: u64,
     /// Log directories that went offline while others were served.
     pub offline: u64,
-    /// Starts that a full disk prevented.
+    /// Startups that failed on a full disk.
     pub full_starts: u64,
-    /// Starts that could not make a log directory.
+    /// Startups that could not create a log directory.
     pub refused_starts: u64,
-    /// Index files of other content that were found beside segments.
+    /// Index files with wrong content that were planted next to segments.
     pub foreign_indexes: u64,
     pub foreign_segments: u64,
-    /// Starts that ended at a damaged metadata snapshot.
+    /// Startups that failed on a damaged metadata snapshot.
     pub damaged_snapshots: u64,
     /// Segments that compaction replaced.
     pub compacted: u64,
-    /// Partitions that went on in another log directory.
+    /// Partitions that moved to another log directory.
     pub moved: u64,
-    /// Partitions of standalone brokers, replicas in clusters and connections that went to another shard.
+    /// Transfers between shards: of partitions in standalone brokers, of replicas in clusters, and
+    /// of connections.
     pub partition_transfers: u64,
     pub replica_transfers: u64,
     pub connection_transfers: u64,
-    /// Acknowledged tombstones that went when nothing was left for them to delete.
+    /// Acknowledged tombstones that expired after all older records of their key were gone.
     pub expired: u64,
-    /// Segments that were removed before a log start.
+    /// Segments that were removed because they were below the log start offset.
     pub removed: u64,
     pub transactions: TransactionCounts,
     pub cluster: ClusterCounts,
     pub events: u64,
     pub happened: [[u64; PHASES.len()]; Fault::KINDS.len()],
-    /// What the disk did.
     pub disk: DiskCounts,
     /// A hash of everything that happened, in order.
     pub trace: u64,
 }
 
 impl RunReport {
-    /// Mixes an event into the trace.
+    /// Mixes an event into the trace hash.
     pub(super) fn note(&mut self, what: u64) {
         self.trace = (self.trace ^ what).wrapping_mul(0x100_0000_01b3).rotate_left(7);
     }
@@ -94,7 +94,7 @@ impl RunReport {
         self.happened[fault.kind()][phase as usize] += 1;
     }
 
-    /// Every count with its name; the ones that a large number of runs cannot leave at zero.
+    /// The named counters that must be nonzero after a large number of runs.
     pub fn counters(&self) -> Vec<(String, u64)> {
         let mut counters: Vec<(String, u64)> = [
             ("batches", self.batches),
@@ -140,7 +140,7 @@ impl RunReport {
         counters
     }
 
-    /// Adds another run's counts. Traces are mixed, whatever the order.
+    /// Adds another run's counts. The combined trace hash does not depend on the order of runs.
     pub fn add(&mut self, other: &Self) {
         self.batches += other.batches;
         self.commits += other.commits;
@@ -178,14 +178,14 @@ impl RunReport {
 /// A property that does not hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
-    /// Its name: a file of `sim/check/`, or how the run itself ended.
+    /// The property's name: a file of `sim/check/`, or a name for how the run itself failed.
     pub property: &'static str,
-    /// What was seen.
+    /// Describes the violation.
     pub message: String,
 }
 
 impl Violation {
-    /// For `map_err`: names the property that a check is about.
+    /// For `map_err`: turns a check's message into a violation of `property`.
     pub(super) fn of(property: &'static str) -> impl Fn(String) -> Self {
         move |message| Self { property, message }
     }

@@ -1,12 +1,12 @@
-//! The settings of a run, made from its seed.
+//! The settings of a run, derived from its seed. Most choices have their own random generator, so
+//! that adding one does not change the others for an existing seed.
 
 use super::client::SESSION_MILLIS;
 use super::model::Cleanup;
 use crate::config::{BrokerSettings, Machine, Sources};
 use crate::prng::Prng;
 
-/// What the topics of a run lose, and the settings for it. From its own dice, so that a seed that
-/// loses nothing goes as it did before there was anything to lose.
+/// The cleanup policy of a run, and the broker settings for it.
 pub(super) fn cleanup(seed: u64) -> (Cleanup, Vec<String>) {
     let mut prng = Prng::new(seed ^ 0xc1ea);
     let cleanup = match prng.below(10) {
@@ -42,9 +42,8 @@ pub(super) fn cleanup(seed: u64) -> (Cleanup, Vec<String>) {
     (cleanup, settings)
 }
 
-/// The members of groups in a run, each with its group and whether it speaks the classic protocol, and
-/// the settings for them. From dice of their own again; none in most runs, and where logs lose their
-/// starts.
+/// The group members of a run, as pairs of a group and whether the member is classic, and the
+/// broker settings for them. Most runs have no members; runs that move log start offsets never do.
 pub(super) fn members(seed: u64, cleanup: Cleanup) -> (Vec<(&'static str, bool)>, Vec<String>) {
     let mut prng = Prng::new(seed ^ 0x3e3b);
     if cleanup.moves_starts() || loses_memory(seed) || prng.below(5) >= 2 {
@@ -52,7 +51,7 @@ pub(super) fn members(seed: u64, cleanup: Cleanup) -> (Vec<(&'static str, bool)>
     }
     let mut members = Vec::new();
     for group in ["red", "blue"].iter().take(1 + prng.below(2) as usize) {
-        // All of one protocol, or some of each.
+        // All members use one protocol, or the group mixes both.
         let classic_percent = [100, 0, 50][prng.below(3) as usize];
         let count = 2 + prng.below(2);
         members.extend((0..count).map(|_| (*group, prng.percent(classic_percent))));
@@ -75,7 +74,8 @@ pub fn has_transactions(seed: u64) -> bool {
     matches!(seed % 10, 0 | 3 | 7)
 }
 
-/// Whether partitions soon forget idle producers. Plain producers would write duplicates then.
+/// Whether partitions expire idle producers quickly. Only in runs without plain producers, which
+/// would then write duplicates.
 fn forgets_producers(seed: u64, plain_producers: u32) -> bool {
     plain_producers == 0 && Prng::new(seed ^ 0xe791).percent(30)
 }
@@ -99,7 +99,7 @@ pub(super) fn modes(seed: u64, plain_producers: u32) -> impl Iterator<Item = Str
     settings.into_iter().map(str::to_owned)
 }
 
-/// The log directories of a run: one in most, each on a disk of its own. From dice of their own too.
+/// The log directories of a run, each on its own disk. Most runs have one.
 pub(super) fn directories(seed: u64) -> Vec<String> {
     let count = match Prng::new(seed ^ 0xd15c).below(10) {
         0..6 => 1,
@@ -109,36 +109,37 @@ pub(super) fn directories(seed: u64) -> Vec<String> {
     ["/data", "/b", "/c"].iter().take(count).map(|path| (*path).to_owned()).collect()
 }
 
-/// Whether the disks of a run copy on write. From dice of its own too.
+/// Whether the disks of a run are copy-on-write.
 pub(super) fn copies_on_write(seed: u64) -> bool {
     Prng::new(seed ^ 0xc095).percent(20)
 }
 
-/// Whether somebody sets the wall clock in a run. From dice of their own too.
+/// Whether the wall clock jumps during a run.
 pub(super) fn sets_clock(seed: u64) -> bool {
     Prng::new(seed ^ 0xc10c).percent(20)
 }
 
-/// Whether a run's broker acknowledges from memory. From dice of its own too.
+/// Whether a run uses `ack.durability=memory`.
 pub(super) fn acknowledges_from_memory(seed: u64) -> bool {
     Prng::new(seed ^ 0xac4e).percent(10)
 }
 
-/// Whether such a broker loses its memory by power cuts and kills. All records are transactional then.
+/// Whether a run with `ack.durability=memory` also has power cuts and kills. All its records are
+/// then transactional.
 pub(super) fn loses_memory(seed: u64) -> bool {
     acknowledges_from_memory(seed) && has_transactions(seed)
 }
 
-/// The compression of all topics in a run whose producers also read back what they have just written;
-/// none in most. From dice of its own too.
+/// The `compression.type` of all topics; `None` in most runs. If set, producers also read back
+/// their writes.
 pub(super) fn compression(seed: u64) -> Option<&'static str> {
     let mut prng = Prng::new(seed ^ 0xc0de);
-    // Not zstd, which clients of old versions are refused.
+    // Not zstd, which the broker refuses for old request versions.
     let codecs = ["gzip", "snappy", "lz4", "uncompressed"];
     prng.percent(20).then(|| codecs[prng.below(codecs.len() as u64) as usize])
 }
 
-/// A broker's settings with sizes small enough that everything happens often.
+/// Broker settings with limits so small that runs reach them often.
 pub(super) fn settings(
     prng: &mut Prng,
     directories: &[String],

@@ -22,7 +22,8 @@ fn finds_checkpoint(disk: &mut SimDisk, mut replay: Replay) -> bool {
     }
 }
 
-/// A broker is killed before it has synced its checkpoint, and the power fails soon after the next start.
+/// A broker is killed before it has synced its checkpoint, and the power fails soon after the next
+/// startup.
 #[test]
 fn the_checkpoint_that_a_start_has_read_survives_a_power_cut() {
     let survives = |seed, replay: fn(FileName) -> Replay| {

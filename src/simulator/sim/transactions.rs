@@ -1,5 +1,5 @@
-//! What clients know of transactions. An outcome is unknown until there is evidence of it: the
-//! response to EndTxn, a record that a reader is shown or spared, an offset of a group.
+//! The clients' model of transactions. An outcome is unknown until there is evidence: the response
+//! to EndTxn, a record that a reader sees or skips, or a group's offset.
 
 use std::collections::BTreeMap;
 
@@ -14,13 +14,13 @@ pub(super) struct KnownTransaction {
     pub(super) id: &'static str,
     /// The producer id and epoch.
     pub(super) producer: (i64, i16),
-    /// The producer has sent a request to commit.
+    /// Set once the producer has sent a commit request.
     pub(super) may_commit: bool,
-    /// A newer producer had taken over the id before that request was sent.
+    /// Set if a newer producer had taken over the id before the commit request was sent.
     pub(super) is_fenced: bool,
-    /// Whether it is committed, and the first evidence of that.
+    /// Whether the transaction committed, with the first evidence; `None` while unknown.
     pub(super) outcome: Option<(bool, String)>,
-    /// The input offsets of the records that it copies.
+    /// The input offsets of the records that the transaction copies.
     pub(super) copies: Vec<i64>,
 }
 
@@ -30,11 +30,11 @@ impl KnownTransaction {
     }
 }
 
-/// A commit of a group's offset. Its metadata is its index in [`KnownId::offsets`].
+/// An offset commit. The commit's metadata string is its index in [`KnownId::offsets`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OffsetWrite {
     pub(super) offset: i64,
-    /// None for a plain commit.
+    /// `None` for a commit outside a transaction.
     pub(super) transaction: Option<TransactionNumber>,
     pub(super) first_sent: Option<u64>,
     pub(super) acknowledged: Option<u64>,
@@ -48,31 +48,31 @@ pub(super) struct KnownId {
     /// When each client last got an epoch; `u64::MAX` while it is asking for one.
     pub(super) claims: BTreeMap<u32, u64>,
     pub(super) offsets: Vec<OffsetWrite>,
-    /// Where a copier has found the end of its input.
+    /// The offset at which a copier reached the end of its input.
     pub(super) copied_to: Option<i64>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct TransactionModel {
-    /// The id and partition count of the two lasting topics. Empty until they and the coordinators
-    /// exist.
+    /// The id and partition count of the two permanent topics. Empty until the topics and the
+    /// coordinators exist.
     pub(super) topics: BTreeMap<&'static str, (Uuid, i32)>,
     pub(super) ids: BTreeMap<&'static str, KnownId>,
     pub(super) all: Vec<KnownTransaction>,
     pub(super) of_record: BTreeMap<Identity, TransactionNumber>,
-    /// The highest last stable offset that each partition has shown.
+    /// The highest last stable offset seen for each partition.
     pub(super) stable: BTreeMap<Key, i64>,
-    /// The same for the high watermark.
+    /// The highest high watermark seen for each partition.
     pub(super) high_watermarks: BTreeMap<Key, i64>,
-    /// The wall clocks of the nodes are apart.
+    /// Set once the wall clocks of the nodes disagree.
     pub(super) clocks_differ: bool,
-    /// The coordinator epoch in the last marker that was read of each producer.
+    /// For each producer, the coordinator epoch in its most recently read marker.
     pub(super) coordinator_epochs: BTreeMap<i64, i32>,
     /// Requests that the network delays, each with the time at which it arrives.
     pub(super) delayed: Vec<(u64, Vec<u8>)>,
-    /// Topics acknowledge from memory, and the power is cut nevertheless.
+    /// Set if the run has power cuts despite `ack.durability=memory`.
     pub(super) loses_memory: bool,
-    /// All producers have stopped, and no partition has an open transaction.
+    /// Set once all producers have stopped and no partition has an open transaction.
     pub(super) have_ended: bool,
     pub(super) counts: TransactionCounts,
 }
@@ -88,7 +88,7 @@ impl TransactionModel {
     }
 }
 
-/// What the transactions of a run did.
+/// The transaction counters of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TransactionCounts {
     pub(super) committed: u64,

@@ -1,4 +1,4 @@
-//! Every acknowledged record is there, exactly at its offset.
+//! Every acknowledged record is in the log, at its acknowledged offset.
 
 use super::Contents;
 use super::kept::{Starts, may_be_gone};

@@ -4,7 +4,8 @@ use super::{isolated, one_owner};
 use crate::sim::model::Model;
 use crate::sim::transactions::TransactionNumber;
 
-/// Takes evidence that a transaction is committed, or that it is aborted.
+/// Records evidence that a transaction is committed or aborted, and checks it against earlier
+/// evidence.
 pub(in crate::sim) fn observe(
     model: &mut Model,
     number: TransactionNumber,

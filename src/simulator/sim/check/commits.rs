@@ -1,11 +1,12 @@
-//! What a group has committed is what one of its members sent, and never goes back.
+//! A group's committed offset was sent by one of its members, and never decreases.
 
 use std::collections::BTreeMap;
 
 use crate::protocol::ErrorCode;
 use crate::sim::model::GroupModel;
 
-/// Errors by which a group says that it takes nothing of a commit. After any other one it may have.
+/// Errors that guarantee that a commit was rejected. After any other error it may have been
+/// applied.
 const REFUSALS: [ErrorCode; 6] = [
     ErrorCode::UnknownMemberId,
     ErrorCode::IllegalGeneration,
@@ -15,22 +16,22 @@ const REFUSALS: [ErrorCode; 6] = [
     ErrorCode::GroupIdNotFound,
 ];
 
-/// A member sends a commit: from here on its offsets may be shown, answered or not.
+/// Records a sent commit. From now on its offsets may be visible, even without a response.
 pub(in crate::sim) fn sent(group: &mut GroupModel, offsets: &BTreeMap<i32, i64>) {
     for (partition, offset) in offsets {
         *group.sent.entry((*partition, *offset)).or_default() += 1;
     }
 }
 
-/// A commit was answered. One that was refused is as if it had not been sent.
+/// Records the response to a commit. A rejected commit counts as never sent.
 pub(in crate::sim) fn answered(group: &mut GroupModel, partition: i32, offset: i64, error: i16) {
     if REFUSALS.iter().any(|refusal| refusal.code() == error) {
         *group.sent.get_mut(&(partition, offset)).expect("it was sent") -= 1;
     }
 }
 
-/// An offset was acknowledged or shown as committed, in answer to a request that was sent when the
-/// group was known to be at `known`.
+/// Checks an offset that was acknowledged or fetched as committed. `known` is the group's committed
+/// offset at the time the request was sent.
 pub(in crate::sim) fn check(
     group: &mut GroupModel,
     partition: i32,
@@ -43,7 +44,7 @@ pub(in crate::sim) fn check(
         ));
     }
     if offset < 0 {
-        // Nothing is: no offset expires in the time of a run.
+        // Nothing is committed yet; offsets never expire within a run.
         return Ok(());
     }
     if group.sent.get(&(partition, offset)).is_none_or(|count| *count == 0) {

@@ -19,7 +19,8 @@ struct CommittedEnd {
 #[derive(Debug, Default)]
 pub(in crate::sim) struct CommittedEnds(BTreeMap<TopicPartition, CommittedEnd>);
 
-/// None if the record before `end` is deleted or may be compacted away.
+/// The leader epoch of the record before `end`; `None` if that record is deleted or may have been
+/// compacted.
 fn epoch_before(replica: &Partition, end: Offset) -> Option<LeaderEpoch> {
     let is_kept = end > replica.log.start_offset().max(replica.first_dirty_offset);
     is_kept.then(|| replica.epochs.epoch_at(Offset::new(end.get() - 1))).flatten()
@@ -30,7 +31,7 @@ impl CommittedEnds {
         self.0.get(&id).map_or(Offset::ZERO, |end| end.offset)
     }
 
-    /// Takes a replica's high watermark. Returns whether it is the highest so far.
+    /// Records a replica's high watermark. Returns whether it is the highest so far.
     pub(in crate::sim) fn note(&mut self, witness: NodeId, replica: &Partition) -> bool {
         let (known, offset) =
             (self.0.entry(replica.id).or_default(), replica.high_watermark().offset);
@@ -43,7 +44,7 @@ impl CommittedEnds {
         has_risen
     }
 
-    /// Returns the offset below which the election cannot have cost a record.
+    /// Records an unclean election. Returns the offset below which it cannot have lost a record.
     pub(in crate::sim) fn elected_uncleanly(
         &mut self,
         id: TopicPartition,

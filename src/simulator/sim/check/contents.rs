@@ -1,4 +1,4 @@
-//! Reads everything that is on the disk, by a broker started for that alone and killed afterwards.
+//! Reads all logs from the disks, using a broker that is started only for that and then discarded.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +20,8 @@ use crate::types::{Instant, Now, Offset, ShardId, Timestamp};
 
 const SECTION_BYTES_MAX: usize = 1 << 20;
 
-/// What one shard brought back, read while nothing else happens.
+/// Recovers the disks with a single-shard broker, and returns the records and log start offset of
+/// each partition.
 pub(in crate::sim) fn read(
     disks: &mut Disks,
     settings: Arc<BrokerSettings>,
@@ -166,7 +167,7 @@ pub(in crate::sim) fn decode(
         if !batch.checksum_holds() {
             return Err(format!("the batch at {} is damaged", header.base_offset));
         }
-        // A read may begin with a batch that the one before ended with.
+        // A read may repeat the last batch of the previous read.
         if next.is_some_and(|next| header.base_offset < next) {
             continue;
         }

@@ -1,5 +1,5 @@
-//! The committed transactions of a copier hold each committed input record once, in order. That
-//! their records are in the output follows from `atomic` and `acknowledged`.
+//! A copier's committed transactions contain each committed input record exactly once, in order.
+//! The properties `atomic` and `acknowledged` ensure that those records are in the output.
 
 use super::Contents;
 use super::kept::may_be_gone_elsewhere;
@@ -14,7 +14,7 @@ pub(in crate::sim) fn check(model: &Model, contents: &Contents) -> Result<(), St
         if let Some(pair) = copies.windows(2).find(|pair| pair[0] >= pair[1]) {
             return Err(format!("{id} has copied offset {} after {}", pair[1], pair[0]));
         }
-        // A copier skips what retention has removed, and a power cut may bring that back.
+        // A copier skips records that retention removed; a power cut may bring them back.
         if model.cleanup == Cleanup::Retention {
             continue;
         }

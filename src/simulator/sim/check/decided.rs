@@ -1,4 +1,4 @@
-//! A change of the metadata is committed before a client is told of it.
+//! A metadata change is committed before it is reported to a client.
 
 use std::collections::BTreeSet;
 

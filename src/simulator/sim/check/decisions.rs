@@ -1,4 +1,4 @@
-//! Each committed image is consistent in itself, and its epochs follow from the image before it.
+//! Each committed image is internally consistent, and its epochs follow from the previous image.
 
 use super::partitions_in;
 use crate::metadata::{Image, NO_LEADER, PartitionState};

@@ -1,4 +1,4 @@
-//! An idempotent producer's record is there once.
+//! No record of an idempotent producer appears twice in a log.
 
 use std::collections::BTreeMap;
 

@@ -4,7 +4,7 @@
 use crate::shard::Shard;
 use crate::sim::client::TIMEOUT_MILLIS_MAX;
 
-/// How long after the last fault a transaction may be open.
+/// Longest time that a transaction may stay open after the last fault.
 pub(in crate::sim) const WITHIN_NANOS: u64 = (TIMEOUT_MILLIS_MAX + 10_000) * 1_000_000;
 
 pub(in crate::sim) fn check(shard: &Shard) -> Result<(), String> {

@@ -1,12 +1,12 @@
-//! The replicas of a partition hold the same batches, byte for byte. Each replica deletes and compacts in
-//! its own time.
+//! The replicas of a partition hold the same batches, byte for byte, except that each replica
+//! deletes and compacts on its own schedule.
 
 use std::collections::BTreeMap;
 
 use crate::record::Batches;
 use crate::types::NodeId;
 
-/// Takes the log start offset and the batches of each replica.
+/// `replicas` has the node, log start offset and batches of each replica.
 pub(in crate::sim) fn check(
     replicas: &[(NodeId, i64, Vec<u8>)],
     is_compacted: bool,

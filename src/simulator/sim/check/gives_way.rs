@@ -1,4 +1,5 @@
-//! A full disk blocks no partition that other brokers could serve: its replica neither leads nor stays in sync.
+//! A full disk does not block a partition that other brokers could serve: the replica on it gives
+//! up leadership and leaves the in-sync set.
 
 use crate::metadata::PartitionState;
 use crate::shard::Shard;
@@ -22,7 +23,7 @@ pub(in crate::sim) fn check(
     if !is_full || known != Some(state.partition_epoch) || others < in_sync_min {
         return Ok(());
     }
-    // A follower reports nothing while records that it has taken cannot become durable.
+    // A follower stops fetching while records that it has appended cannot become durable.
     let may_fetch =
         store.partitions().filter_map(|it| store.slot(it.id)).all(|it| store.is_settled(it));
     if state.leader == node {

@@ -8,7 +8,8 @@ use crate::shard::Shard;
 use crate::types::NodeId;
 
 pub(in crate::sim) const WITHIN_NANOS: u64 = 60_000_000_000;
-/// A follower that cannot fetch leaves the in-sync sets in this time: several `replica.lag.time.max.ms`.
+/// Time within which a follower that cannot fetch must leave the in-sync sets: several times
+/// `replica.lag.time.max.ms`.
 pub(in crate::sim) const OUT_OF_SYNC_WITHIN_NANOS: u64 = 10_000_000_000;
 
 /// Checks a node's first shard against the newest image.

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-/// For each producer, the first batch that a reader has passed since the producer's last marker, and
-/// whether the index hid it.
+/// For each producer: the offset of the first batch read since the producer's last marker, and
+/// whether the aborted-transaction index hid that batch.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct AwaitedMarkers(BTreeMap<i64, (i64, bool)>);
 
@@ -36,7 +36,7 @@ impl AwaitedMarkers {
         }
     }
 
-    /// The reader has reached the high watermark.
+    /// Call when the reader has reached the high watermark: no batch may still await its marker.
     pub(in crate::sim) fn check_end(&self) -> Result<(), String> {
         match self.0.values().next() {
             Some((first, _)) => Err(format!("the batch at {first} is stable and has no marker")),

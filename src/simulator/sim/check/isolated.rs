@@ -1,5 +1,5 @@
-//! A `read_committed` reader is shown nothing of open or aborted transactions, and misses nothing of
-//! committed ones.
+//! A `read_committed` reader sees no record of an open or aborted transaction, and every record of
+//! a committed one.
 
 use core::ops::Range;
 
@@ -14,7 +14,8 @@ pub(super) fn check(transaction: &KnownTransaction) -> Result<(), String> {
     Ok(())
 }
 
-/// A reader has received a record, which the list of aborted transactions hides or not.
+/// Records that a reader received `record`. `is_hidden` is set if the list of aborted transactions
+/// covers it.
 pub(in crate::sim) fn received(
     model: &mut Model,
     key: Key,
@@ -27,8 +28,8 @@ pub(in crate::sim) fn received(
     atomic::observe(model, *number, !is_hidden, || format!("offset {offset} of {key:?} is {verb}"));
 }
 
-/// A reader has moved over `range` and was shown the ascending offsets `shown`. A missing record
-/// that compaction cannot have replaced has to be aborted.
+/// Checks that a reader skipped nothing in `range`, of which it saw the ascending offsets `shown`.
+/// A missing record must be aborted, unless compaction may have replaced it.
 pub(in crate::sim) fn passed(model: &mut Model, key: Key, range: Range<i64>, shown: &[i64]) {
     let Some(partition) = model.partitions.get(&key) else { return };
     let missing = partition.acknowledged.range(range).filter(|(offset, record)| {

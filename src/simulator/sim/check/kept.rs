@@ -1,15 +1,16 @@
-//! What is gone may be gone: it lies before the log start, a later record of its key is there, or it
-//! is aborted and its topic compacted.
+//! A record may be missing only if it is before the log start offset or, in a compacted topic, if
+//! it is aborted or a later record has the same key.
 
 use std::collections::BTreeMap;
 
 use super::Contents;
 use crate::sim::model::{Cleanup, Identity, Key, Model, PartitionModel};
 
-/// Where each partition's log starts in the end.
+/// The final log start offset of each partition.
 pub(in crate::sim) type Starts = BTreeMap<Key, i64>;
 
-/// The log starts where deletions that were answered left it, or where one that was not may have.
+/// Each log start offset covers all acknowledged deletions, and goes no further than the requested
+/// ones.
 pub(in crate::sim) fn check_starts(model: &Model, starts: &Starts) -> Result<(), String> {
     for (key, start) in starts {
         let Some(partition) = model.partitions.get(key) else { continue };
@@ -24,8 +25,8 @@ pub(in crate::sim) fn check_starts(model: &Model, starts: &Starts) -> Result<(),
     Ok(())
 }
 
-/// A consumer was out of range at `position`, and was told that the log starts at `start` after that:
-/// the records between were deleted, or it would be out of range there again.
+/// Checks the log start offset `start` that a consumer got after it was out of range at `position`.
+/// The records in between must have been deleted; otherwise it would be out of range again.
 pub(in crate::sim) fn check_reset(
     model: &Model,
     key: Key,
@@ -34,7 +35,7 @@ pub(in crate::sim) fn check_reset(
 ) -> Result<(), String> {
     let most =
         latest_start(model, model.partitions.get(&key).unwrap_or(&PartitionModel::default()));
-    // In a cluster another replica may have answered, which has deleted less.
+    // In a cluster the response may come from another replica that has deleted less.
     let least = if model.cluster.is_some() { 0 } else { position + 1 };
     if !(least..=most).contains(&start) {
         return Err(format!(
@@ -44,7 +45,7 @@ pub(in crate::sim) fn check_reset(
     Ok(())
 }
 
-/// How far the start of a log may have moved by now.
+/// The highest offset to which the log start may have advanced by now.
 fn latest_start(model: &Model, partition: &PartitionModel) -> i64 {
     if model.cleanup == Cleanup::Retention { i64::MAX } else { partition.asked_to }
 }
@@ -63,7 +64,7 @@ pub(in crate::sim) fn may_be_gone(
     let follows = |log: &BTreeMap<i64, Identity>| {
         log.range(offset + 1..).any(|(_, later)| later.key() == identity.key() && is_visible(later))
     };
-    // A tombstone that nobody was told of may have deleted it, and be gone itself.
+    // An unacknowledged tombstone may have deleted the record and then expired.
     let expires = model.cleanup == Cleanup::CompactionAndExpiry;
     let deleted = expires && (identity.is_tombstone() || identity.shares_key());
     let is_obsolete = || !is_visible(&identity) || log.is_some_and(follows);
@@ -81,8 +82,8 @@ pub(super) fn may_be_gone_elsewhere(
         && may_be_gone(model, (logs, &Starts::new()), key, offset, logs[key][&offset])
 }
 
-/// Compaction takes a key's records from the oldest on: nothing that was replaced or deleted stays
-/// when what did that is gone. Answers how many tombstones have expired.
+/// Compaction removes a key's records oldest first: no record remains once a later one of its key
+/// is gone. Returns the number of expired tombstones.
 pub(in crate::sim) fn check_order(model: &Model, contents: &Contents) -> Result<u64, String> {
     let mut expired = 0;
     let is_visible = |(_, record): &(&i64, &Identity)| model.transactions.is_visible(**record);

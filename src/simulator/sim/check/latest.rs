@@ -2,7 +2,7 @@
 
 use crate::sim::model::{Key, Model};
 
-/// The lowest offset that a request sent now may be told.
+/// The lowest latest offset that a ListOffsets request sent now may return.
 pub(in crate::sim) fn known_end(model: &Model, key: Key) -> i64 {
     let records =
         model.partitions.get(&key).into_iter().flat_map(|it| [&it.acknowledged, &it.shown]);

@@ -2,10 +2,10 @@
 
 use crate::sim::broker::SimBroker;
 
-/// What the bounds leave out: one append that was admitted below the bound, chunks still referred
-/// to by a send.
+/// Allowed excess over the bound: one append that was admitted below the bound, and chunks that a
+/// send still references.
 const SLACK_BYTES: usize = 256 << 10;
-/// One request, which may be larger than all that may be lent.
+/// The largest request. A single request may exceed the lending limit.
 const REQUEST_BYTES_MAX: usize = 96 << 10;
 
 pub(in crate::sim) fn check(broker: Option<&mut SimBroker>) -> Result<(), String> {

@@ -1,4 +1,4 @@
-//! The properties, one file each.
+//! The properties that the simulator checks, one per file.
 
 pub(super) mod acknowledged;
 pub(super) mod atomic;
@@ -44,10 +44,10 @@ use super::report::Violation;
 use crate::metadata::{Image, PartitionState};
 use crate::types::TopicPartition;
 
-/// What every partition holds in the end, by offset.
+/// The final records of every partition, by offset.
 pub(super) type Contents = BTreeMap<Key, BTreeMap<i64, Identity>>;
 
-/// Checks the final logs against all that clients were told.
+/// Checks the final logs against everything that was acknowledged or shown to clients.
 pub(super) fn promises(
     model: &Model,
     logs: &Contents,

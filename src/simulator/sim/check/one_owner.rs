@@ -1,14 +1,14 @@
-//! Once InitProducerId is answered, no earlier producer of the transactional id can commit.
+//! Once InitProducerId has succeeded, no earlier producer of the transactional id can commit.
 
 use crate::sim::transactions::{KnownId, KnownTransaction, TransactionModel, TransactionNumber};
 
-/// An InitProducerId request that was first sent at `sent` has succeeded.
+/// Records the success of an InitProducerId request that was first sent at `sent`.
 pub(in crate::sim) fn initialized(id: &mut KnownId, sent: u64) {
     id.fenced_before = id.fenced_before.max(sent);
 }
 
-/// A producer that was initialized at `since` sends a commit. Retries do not count, since the first
-/// request may have succeeded.
+/// Records a commit request from a producer that was initialized at `since`. Retries are ignored,
+/// because the first request may have succeeded.
 pub(in crate::sim) fn commit_sent(
     model: &mut TransactionModel,
     number: TransactionNumber,

@@ -1,10 +1,10 @@
-//! Everything is served whose disk is in order, whatever happens to others.
+//! Every partition on a healthy disk is served, even if other disks have failed.
 
 use crate::shard::Shard;
 use crate::sim::disks::Disks;
 use crate::types::{PartitionIndex, TopicPartition};
 
-/// Checks a shard that serves.
+/// Checks a shard that has finished starting.
 pub(in crate::sim) fn check(shard: &Shard, disks: &Disks) -> Result<(), String> {
     let image = shard.image();
     let directories = image.brokers.values().flat_map(|broker| &broker.log_directories);

@@ -1,5 +1,5 @@
-//! A producer's records stand in the order in which it wrote them, without a hole before one that
-//! was written with idempotence.
+//! A producer's records are in the log in the order in which it wrote them. An idempotent
+//! producer's records have no gaps.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,8 @@ pub(in crate::sim) fn check(model: &Model, contents: &Contents) -> Result<(), St
     Ok(())
 }
 
-/// In a cluster, a request that a producer without sequences has given up on may arrive after later ones.
+/// In a cluster, a request that a non-idempotent producer has given up on may arrive after later
+/// ones.
 fn may_be_late(model: &Model, key: &Key, offset: i64, record: Identity) -> bool {
     model.cluster.is_some()
         && !model.idempotent.contains(&record.client)

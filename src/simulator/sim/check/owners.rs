@@ -1,14 +1,14 @@
-//! No two members of a group use one partition at the same time. One that has not heard yet that the
-//! group went on without it may think it still has one, but what it commits does not count.
+//! No two members of a group own a partition at the same time. A fenced member may still believe
+//! that it owns one, but its commits must be rejected.
 
 use crate::sim::model::GroupModel;
 
-/// A member was told that a partition is its own.
+/// Records that `client` was assigned `partition` at `now`.
 pub(in crate::sim) fn took(group: &mut GroupModel, partition: i32, client: u32, now: u64) {
     group.owners.insert(partition, (client, now));
 }
 
-/// A commit of a member that was sent at some time was accepted.
+/// Checks an accepted commit that `client` sent at `sent`.
 pub(in crate::sim) fn check(
     group: &GroupModel,
     partition: i32,

@@ -1,5 +1,5 @@
-//! A group shows the offset of a transaction only when that is committed, and of several commits the
-//! one that was written last.
+//! A group returns a transaction's offset only after the transaction has committed. Of several
+//! commits, it returns the one written last.
 
 use super::atomic;
 use crate::sim::model::Model;

@@ -1,10 +1,10 @@
-//! Groups read everything at least once, and come to the end when nothing goes wrong any more.
+//! Groups read every record at least once, and reach the end of the log once the faults stop.
 
 use super::Contents;
 use super::kept::may_be_gone_elsewhere;
 use crate::sim::model::Model;
 
-/// Whether every group has committed the end of what was acknowledged.
+/// Checks that every group has committed past the last acknowledged record.
 pub(in crate::sim) fn check_end(model: &Model) -> Result<(), String> {
     for (name, group) in &model.groups {
         let Some(topic) = group.topic else { return Err(format!("group {name} has not begun")) };
@@ -22,7 +22,7 @@ pub(in crate::sim) fn check_end(model: &Model) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether each acknowledged record that is there in the end was read by a member.
+/// Checks that a member has read each acknowledged record that is in the final logs.
 pub(in crate::sim) fn check(model: &Model, contents: &Contents) -> Result<(), String> {
     for (name, group) in &model.groups {
         for (key, log) in contents.iter().filter(|(key, _)| Some(key.0) == group.topic) {

@@ -1,4 +1,4 @@
-//! No producer id is handed out twice, by whichever brokers.
+//! No producer id is handed out twice, even by different brokers.
 
 use crate::sim::model::Model;
 

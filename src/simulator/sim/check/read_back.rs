@@ -1,8 +1,9 @@
-//! A client finds what it wrote by the next request of its connection.
+//! A request sees the writes of earlier requests on the same connection.
 
 use crate::sim::model::Key;
 
-/// A partition is said to end at `end` after batches up to `written` were acknowledged on the connection.
+/// Checks the end offset `end` that ListOffsets returned after batches up to `written` were
+/// acknowledged on the same connection.
 pub(in crate::sim) fn check(key: Key, written: i64, end: i64) -> Result<(), String> {
     if end < written {
         return Err(format!("{key:?} is said to end at {end}, after {written} was acknowledged"));

@@ -1,4 +1,4 @@
-//! Recovery changes nothing: a second one finds what the first one left.
+//! Recovery is idempotent: a second recovery finds the same records as the first.
 
 use super::Contents;
 

@@ -1,4 +1,5 @@
-//! A damaged segment gets its bytes back from another replica, and an intact one is never taken for damaged.
+//! A damaged segment is repaired from another replica, and an intact one is never reported as
+//! damaged.
 
 use crate::io::simulated::{Rot, SimDisk};
 use crate::sim::model::Model;

@@ -1,7 +1,8 @@
-//! A batch behind a retriable refusal gets a retriable error, never OUT_OF_ORDER_SEQUENCE_NUMBER.
+//! A batch that follows a retriably rejected one gets a retriable error, never
+//! OUT_OF_ORDER_SEQUENCE_NUMBER.
 //!
-//! The producer reacts to that error as librdkafka does, and the run goes on: doubled records are the worse
-//! finding, so this property is checked last.
+//! The producer reacts to that error as librdkafka does, and the run continues. Duplicate records
+//! are the more serious finding, so this property is checked last.
 
 use crate::sim::model::Model;
 

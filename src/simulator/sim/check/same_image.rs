@@ -1,4 +1,5 @@
-//! One offset of the metadata log gives one image: on every node, after restarts and from snapshots.
+//! The same offset of the metadata log yields the same image: on every node, after restarts and
+//! from snapshots.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
-//! A leader needs no session for `acks=1` while its in-sync followers fetch. It refuses once it is stranded,
-//! and without a session if an unclean election could replace it unnoticed.
+//! A leader accepts `acks=1` without a broker session as long as its in-sync followers fetch. It
+//! must refuse once it is stranded, or if it has no session and an unclean election could replace
+//! it unnoticed.
 
 use std::collections::BTreeMap;
 
@@ -8,16 +9,16 @@ use crate::protocol::messages::produce::ProduceResponse;
 use crate::protocol::{ApiKey, ErrorCode, Message, ResponseHeader};
 use crate::types::{LeaderEpoch, TopicPartition};
 
-/// What a replica has to do with a batch of `acks=1`.
+/// How a replica must respond to a batch with `acks=1`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Duty {
     Accept(LeaderEpoch),
     Refuse,
-    /// The session may end at any moment, and decides.
+    /// The outcome depends on the session, which may expire at any moment.
     Either,
 }
 
-/// The duty of each node's replicas, and since when they have it.
+/// The duty of each replica, by node and partition, and the time at which it last changed.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct LeaderDuties(BTreeMap<(usize, TopicPartition), (Duty, u64)>);
 

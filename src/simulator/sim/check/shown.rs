@@ -1,4 +1,4 @@
-//! An offset that a consumer was shown never changes its meaning.
+//! The record that a consumer saw at an offset never changes.
 
 use super::Contents;
 use super::kept::{Starts, may_be_gone};

@@ -1,12 +1,12 @@
-//! The last stable offset never goes back and never exceeds the high watermark, and `read_committed`
-//! fetches end at it.
+//! The last stable offset never decreases and never exceeds the high watermark, and
+//! `read_committed` fetches stop at it.
 
 use crate::protocol::messages::fetch::PartitionData;
 use crate::sim::model::Key;
 use crate::sim::transactions::TransactionModel;
 
-/// Checks a fetch response whose batches end at `read_to`. The request was sent when the partition
-/// was `known` to be stable up to that offset.
+/// Checks a fetch response whose batches end at `read_to`. `known` is the last stable offset that
+/// was known when the request was sent.
 pub(in crate::sim) fn check(
     model: &mut TransactionModel,
     key: Key,
@@ -21,7 +21,7 @@ pub(in crate::sim) fn check(
     if read_to > stable {
         return Err(format!("{key:?} is stable up to {stable}, and shows records up to {read_to}"));
     }
-    // A log start that has passed an open transaction may be back after a power cut.
+    // A power cut may undo a move of the log start past an open transaction.
     if stable > data.log_start_offset {
         let highest = model.stable.entry(key).or_default();
         *highest = stable.max(*highest);

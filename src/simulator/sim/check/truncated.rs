@@ -1,4 +1,5 @@
-//! A truncation removes the records from its offset on for good, and no final one.
+//! A truncation permanently removes the records from its offset on, and never removes a record that
+//! is durable and replicated.
 
 use super::Contents;
 use crate::partition::Partition;
@@ -15,7 +16,7 @@ pub(in crate::sim) fn check_end(partition: &Partition, replicated: Offset) -> Re
     Ok(())
 }
 
-/// `removed` has records that completed truncations covered, and that no client writes again.
+/// `removed` lists the records that completed truncations covered and that no client resends.
 pub(in crate::sim) fn check(
     removed: &[(Key, Offset, Identity)],
     contents: &Contents,

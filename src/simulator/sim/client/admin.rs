@@ -1,4 +1,4 @@
-//! An administrator: deletes a topic now and then, and makes it again.
+//! An admin client that repeatedly deletes and recreates a topic.
 
 use super::{FLEETING, Stream, View, Wants, response};
 use crate::protocol::messages::create_topics::{
@@ -28,7 +28,7 @@ enum Asked {
 pub(in crate::sim) struct Admin {
     stream: Option<Stream>,
     asked: Option<(i32, Asked)>,
-    /// The topic as it is known to be now.
+    /// The topic's id, if the topic is known to exist.
     topic: Option<Uuid>,
 }
 
@@ -106,7 +106,7 @@ impl Admin {
         }
         let asked = match (self.topic, view.prng.below(10)) {
             (Some(id), 0..3) => {
-                // From here on nothing is promised of it, whatever comes of the request.
+                // From now on the topic's records may vanish, even if the request fails.
                 view.model.deleted.insert(id);
                 let topics = [DeleteTopicState { name: None, topic_id: id }];
                 let topics = Array::new(&topics);

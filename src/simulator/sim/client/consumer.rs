@@ -1,4 +1,4 @@
-//! A consumer: reads every partition from its start, again and again, and knows what it was shown.
+//! A consumer that repeatedly reads every partition from its start and records what it sees.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ use crate::types::Uuid;
 
 const METADATA_VERSION: i16 = 12;
 const OFFSETS_VERSION: i16 = 7;
-/// Asks where a log starts.
+/// The ListOffsets timestamp that requests the log start offset.
 pub(super) const EARLIEST: i64 = -2;
 const TOPIC_IDS_FROM: i16 = 13;
 pub(super) const SECTION_BYTES_MAX: usize = 1 << 20;
@@ -30,7 +30,7 @@ pub(super) const SECTION_BYTES_MAX: usize = 1 << 20;
 enum Asked {
     Metadata,
     Fetch,
-    /// Where a partition starts.
+    /// ListOffsets for a partition's log start offset.
     Start(Key),
 }
 
@@ -41,15 +41,15 @@ pub(in crate::sim) struct Consumer {
     asked: Option<(i32, Asked)>,
     topics: BTreeMap<String, (Uuid, i32)>,
     positions: BTreeMap<Key, i64>,
-    /// Where a position was out of range: it asks for another one, as real consumers do.
+    /// Partitions whose position was out of range and must be reset, as in real consumers.
     lost: BTreeSet<Key>,
-    /// Where nothing is left to read, as far as it was told.
+    /// Partitions that were read up to the high watermark of their last response.
     at_end: BTreeSet<Key>,
-    /// In the end it has read everything.
+    /// Set when the run is winding down and all partitions are read to their end.
     is_done: bool,
     session: (i32, i32),
     bytes_max: i32,
-    /// Since this, everything was at its end.
+    /// Set if the metadata must be refreshed before the next fetch.
     refresh: bool,
 }
 
@@ -77,7 +77,7 @@ impl Consumer {
     pub(super) fn connected(&mut self, view: &mut View<'_>) -> Wants {
         self.stream = Some(Stream::new(view.now));
         self.asked = None;
-        // A log start that moved right before a power cut may be back where it was.
+        // A power cut may have undone a recent move of the log start.
         self.lost.clear();
         self.refresh = true;
         self.work(view)
@@ -110,7 +110,7 @@ impl Consumer {
                 let response: MetadataResponse<'_> =
                     response(frame, METADATA_VERSION, correlation)?;
                 self.topics.clear();
-                // By name a topic may be another incarnation by the time a fetch arrives.
+                // A name may refer to a recreated topic by the time a fetch arrives.
                 let by_id = self.version >= TOPIC_IDS_FROM;
                 for topic in response.topics {
                     let known = topic.name.filter(|name| by_id || *name != FLEETING);
@@ -137,7 +137,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Begins again where the log starts by now.
+    /// Resets the position to the current log start offset.
     fn found_start(
         &mut self,
         view: &mut View<'_>,
@@ -153,7 +153,7 @@ impl Consumer {
             other => return Err(format!("a consumer got {other:?} for the start of {key:?}")),
         }
         self.lost.remove(&key);
-        // By its name it may be another incarnation.
+        // The name of a deleted topic may now refer to a recreated one.
         if !view.model.deleted.contains(&key.0) {
             let position = self.positions.insert(key, found.offset).unwrap_or(0);
             view.model.resets += 1;
@@ -209,8 +209,8 @@ impl Consumer {
             }
             other => return Err(format!("a consumer got {other:?} for {key:?}")),
         }
-        // A fetch by name may speak of another incarnation of the topic: it says nothing. Nor may what
-        // is left of it keep others out of the answer.
+        // A fetch by name may have read a recreated topic, so its records prove nothing. Skip to
+        // the end, so that they do not crowd other partitions out of responses.
         if view.model.deleted.contains(&key.0) {
             self.positions.insert(key, data.high_watermark);
             return Ok(());
@@ -268,8 +268,8 @@ impl Consumer {
         self.asked = Some((correlation, Asked::Start(key)));
     }
 
-    /// A partition whose start it has to ask for, and its topic's name. Those of topics that it no
-    /// longer knows are forgotten.
+    /// The next partition whose position must be reset, with its topic's name. Forgets partitions
+    /// of topics that are no longer known.
     fn next_lost(&mut self) -> Option<(String, Key)> {
         let topics = &self.topics;
         let name = |id: Uuid| topics.iter().find(|(_, topic)| topic.0 == id).map(|(name, _)| name);
@@ -279,7 +279,7 @@ impl Consumer {
 
     fn fetch(&mut self, view: &mut View<'_>, wants: &mut Wants) {
         if view.prng.percent(3) && !view.winding_down {
-            // An empty log ends where it starts: nothing more is said of it.
+            // An empty log stays at its end: incremental fetches will not mention it again.
             self.at_end.retain(|key| self.positions.get(key) == Some(&0));
             self.positions.clear();
         }
@@ -324,7 +324,8 @@ impl Consumer {
     }
 }
 
-/// Where a sector may have rotted, a client rejects a damaged batch and fetches it again.
+/// The records of a response. If a sector may be corrupt, they end before the first damaged batch,
+/// which the client will fetch again.
 pub(super) fn intact_records<'a>(model: &Model, data: &PartitionData<'a>) -> &'a [u8] {
     let bytes = data.records.map_or(&[][..], |records| records.bytes());
     if !model.has_rotten_segments() {
@@ -337,8 +338,8 @@ pub(super) fn intact_records<'a>(model: &Model, data: &PartitionData<'a>) -> &'a
     &bytes[..intact.map(|batch| batch.bytes().len()).sum()]
 }
 
-/// Takes what a fetch shows of a partition from a position on, which moves behind it. Answers the
-/// offsets of the records that were there.
+/// Checks and records the fetched batches of a partition, and advances `position` past them.
+/// Returns the offsets of the records from the old position on.
 pub(super) fn take_batches(
     view: &mut View<'_>,
     key: Key,

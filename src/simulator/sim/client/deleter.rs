@@ -1,4 +1,4 @@
-//! A client that deletes records: moves the log start offset of a topic's partitions, now and then.
+//! A client that periodically advances the log start offsets of a topic with DeleteRecords.
 
 use super::{Stream, TOPICS, View, Wants, response};
 use crate::protocol::messages::delete_records::{
@@ -12,7 +12,7 @@ use crate::sim::model::Key;
 use crate::types::Uuid;
 
 const METADATA_VERSION: i16 = 12;
-/// A topic that is never deleted, so that its name always means the same one.
+/// A topic that is never deleted, so that its name is unambiguous.
 const TOPIC: &str = TOPICS[0];
 
 #[derive(Clone, Copy, Debug)]
@@ -113,7 +113,7 @@ impl Deleter {
             Some((id, partitions)) => {
                 let index = view.prng.below(partitions as u64) as i32;
                 let partition = view.model.partitions.entry((id, index)).or_default();
-                // An acknowledged record is visible, so the offset behind it may be asked for.
+                // An acknowledged record is visible, so the offset after it is valid.
                 let end = partition.acknowledged.keys().last().map_or(0, |last| last + 1);
                 let all = view.prng.percent(20);
                 let offset = if all { -1 } else { view.prng.below(end as u64 + 1) as i64 };

@@ -1,4 +1,4 @@
-//! Clients of the simulated broker: they speak Kafka's protocol by our own codec.
+//! Clients of the simulated broker. They speak Kafka's protocol using our own codec.
 
 mod admin;
 mod consumer;
@@ -28,37 +28,37 @@ pub(super) use self::producer::Producer;
 pub(super) use self::scripted::{Script, ScriptedClient};
 pub(super) use self::transactional::{INPUT, TIMEOUT_MILLIS_MAX, transactional_clients};
 
-/// The topics that exist, or may be made.
+/// All topics that clients may create.
 pub(super) const TOPICS: [&str; 3] = ["one", "two", "fleeting"];
-/// The topic that is deleted now and then.
+/// The topic that is repeatedly deleted and recreated.
 pub(super) const FLEETING: &str = "fleeting";
-/// A client that hears nothing for this long looks for another connection.
+/// A client reconnects if it receives nothing for this long.
 const PATIENCE_NANOS: u64 = 3_000_000_000;
 
-/// What a client sees of the world.
+/// The parts of the world that a client can access.
 pub(super) struct View<'a> {
-    /// The time in nanoseconds.
+    /// The simulated time in nanoseconds.
     pub(super) now: u64,
-    /// The same as clients' clocks show it.
+    /// The current time on the clients' wall clock.
     pub(super) timestamp: Timestamp,
     pub(super) prng: &'a mut Prng,
     pub(super) model: &'a mut Model,
-    /// No more work: finish what has begun.
+    /// Set at the end of a run: clients finish pending work and start nothing new.
     pub(super) winding_down: bool,
 }
 
-/// What a client wants.
+/// The actions that a client requests from the world.
 #[derive(Debug, Default)]
 pub(super) struct Wants {
     /// Bytes to send.
     pub(super) bytes: Vec<u8>,
     /// Close the connection.
     pub(super) disconnect: bool,
-    /// Come back after so many nanoseconds.
+    /// Wake the client after this many nanoseconds.
     pub(super) wake_after: Option<u64>,
 }
 
-/// A connection as its client sees it.
+/// The client's end of a connection.
 #[derive(Debug, Default)]
 pub(super) struct Stream {
     received: Vec<u8>,
@@ -67,12 +67,11 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    /// A new connection.
     fn new(now: u64) -> Self {
         Self { heard: now, ..Self::default() }
     }
 
-    /// Writes a request; answers its correlation id.
+    /// Writes a request and returns its correlation id.
     fn send<'a, M: Request<'a>>(&mut self, wants: &mut Wants, version: i16, request: &M) -> i32 {
         let correlation = self.next_correlation;
         self.next_correlation += 1;
@@ -103,7 +102,7 @@ impl Stream {
     }
 }
 
-/// The response in a frame, checked for its correlation id.
+/// Decodes the response in a frame and checks its correlation id.
 fn response<'a, M: Response<'a>>(
     frame: &'a [u8],
     version: i16,
@@ -119,7 +118,7 @@ fn response<'a, M: Response<'a>>(
     M::decode(body, version).map_err(|error| format!("{name}: {error}"))
 }
 
-/// A client of one kind or another.
+/// Any simulated client.
 #[derive(Debug)]
 pub(super) enum Client {
     Producer(Box<Producer>),
@@ -141,7 +140,7 @@ impl Client {
         matches!(self, Self::Scripted(client) if client.may_write())
     }
 
-    /// A connection stands.
+    /// Called when the connection is established.
     pub(super) fn connected(&mut self, view: &mut View<'_>) -> Wants {
         match self {
             Self::Producer(client) => client.connected(view),
@@ -154,7 +153,7 @@ impl Client {
         }
     }
 
-    /// The connection is gone.
+    /// Called when the connection is closed.
     pub(super) fn disconnected(&mut self, view: &mut View<'_>) {
         match self {
             Self::Producer(client) => client.disconnected(view),
@@ -167,7 +166,7 @@ impl Client {
         }
     }
 
-    /// Bytes have come.
+    /// Called when bytes arrive.
     pub(super) fn received(&mut self, view: &mut View<'_>, bytes: &[u8]) -> Wants {
         match self {
             Self::Producer(client) => client.received(view, bytes),
@@ -180,7 +179,7 @@ impl Client {
         }
     }
 
-    /// The time asked for has come.
+    /// Called when the delay in `Wants::wake_after` has passed.
     pub(super) fn woken(&mut self, view: &mut View<'_>) -> Wants {
         match self {
             Self::Producer(client) => client.woken(view),

@@ -8,7 +8,7 @@ use crate::protocol::messages::alter_replica_log_dirs::{
 use crate::protocol::{Array, ErrorCode};
 
 const VERSION: i16 = 2;
-/// No topic of a run has more partitions.
+/// Upper bound on the partitions of any topic in a run.
 const PARTITIONS_MAX: u64 = 4;
 
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl Mover {
                 view.model.violated(violation);
             }
         }
-        // Sometimes before the last move is done.
+        // The delay is sometimes shorter than the previous move takes.
         Wants { wake_after: Some(1_000_000 + view.prng.below(25_000_000)), ..Wants::default() }
     }
 

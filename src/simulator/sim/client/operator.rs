@@ -36,7 +36,7 @@ use crate::protocol::{ApiKey, Array, ErrorCode, Request};
 use crate::types::Uuid;
 
 const TIMEOUT_MILLIS: i32 = 1000;
-/// Refusals that follow from a race with an earlier request, or from brokers that are away.
+/// Expected errors, caused by a race with an earlier request or by brokers that are down.
 const REFUSALS: [ErrorCode; 6] = [
     ErrorCode::TopicAlreadyExists,
     ErrorCode::InvalidReplicationFactor,
@@ -60,9 +60,9 @@ pub(in crate::sim) struct Operator {
     pending: ApiKey,
     /// The voters and their directories, if the previous round has described the quorum.
     voters: BTreeMap<i32, Uuid>,
-    /// All voters whose removal it has ever asked for.
+    /// All voters whose removal the operator has ever requested.
     removed: BTreeSet<(i32, Uuid)>,
-    /// The partition that it has last reassigned, with the replicas that it had.
+    /// The most recently reassigned partition, with its previous replicas.
     moved: Option<(String, i32, Vec<i32>)>,
 }
 
@@ -106,7 +106,7 @@ impl Operator {
     fn reassign(&mut self, view: &mut View<'_>, round: &mut Round, image: &Image) {
         let back = self.moved.take().filter(|(.., before)| before.len() >= self.rules.replicas_min);
         let (name, partition_index, replicas) = match back.filter(|_| view.prng.percent(60)) {
-            // Without replicas the request cancels.
+            // A request without replicas cancels the reassignment.
             Some((name, index, before)) => (name, index, view.prng.percent(70).then_some(before)),
             None => {
                 let chosen = view.prng.below(image.topic_count().max(1) as u64) as usize;
@@ -124,11 +124,11 @@ impl Operator {
         self.send(round, &AlterPartitionReassignmentsRequest { topics, ..Default::default() });
     }
 
-    /// Throttles all replicas of a topic, or sets the rate of all brokers.
+    /// Throttles all replicas of a topic, or sets the throttle rate of all brokers.
     fn throttle(&mut self, view: &mut View<'_>, round: &mut Round) {
         let (resource_type, resource_name, suffix, value) = match view.prng.below(4) as usize {
             topic @ 0..2 => (resource_type::TOPIC, TOPICS[topic], "replicas", "*"),
-            // Well above what the producers write, or no follower would catch up.
+            // Well above the producers' rate; otherwise no follower would catch up.
             _ => (resource_type::BROKER, "", "rate", "600000"),
         };
         let names =

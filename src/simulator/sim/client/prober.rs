@@ -1,4 +1,5 @@
-//! Asks the brokers of a cluster for what must survive a failover: latest offsets and new producer ids.
+//! Probes the brokers of a cluster for state that must survive a failover: latest offsets and new
+//! producer ids.
 
 use super::producer::{INIT_VERSION, LATEST, LIST_VERSION};
 use super::scripted::{ResponseFrame, Round, Script};
@@ -14,7 +15,8 @@ use crate::sim::model::Key;
 
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Prober {
-    /// The partitions of this round with their known ends; empty if it asks for a producer id.
+    /// The partitions of this round with their known end offsets; empty if the round requests a
+    /// producer id.
     listed: Vec<(Key, i64)>,
 }
 

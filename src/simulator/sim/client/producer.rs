@@ -1,5 +1,5 @@
-//! A producer: up to five requests under way, idempotent or not, retries in order. Like librdkafka, it
-//! answers OUT_OF_ORDER_SEQUENCE_NUMBER behind a failed batch with a new epoch.
+//! A producer, idempotent or not, with up to five requests in flight and in-order retries. Like
+//! librdkafka, it bumps its epoch on OUT_OF_ORDER_SEQUENCE_NUMBER after a failed batch.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -28,7 +28,7 @@ const TOPIC_IDS_FROM: i16 = 13;
 const METADATA_VERSION: i16 = 12;
 pub(super) const INIT_VERSION: i16 = 4;
 pub(super) const LIST_VERSION: i16 = 7;
-/// The end of a partition, as ListOffsets asks for it.
+/// The ListOffsets timestamp that requests the latest offset.
 pub(super) const LATEST: i64 = -1;
 
 /// A batch that has a sequence and is not acknowledged.
@@ -45,7 +45,7 @@ enum Asked {
     Metadata,
     ProducerId,
     Batch(Batch),
-    /// Where a partition ends, right after a batch for it.
+    /// ListOffsets for a partition's latest offset, sent right after a batch for that partition.
     End(Key),
 }
 
@@ -54,27 +54,27 @@ pub(in crate::sim) struct Producer {
     client: u32,
     idempotent: bool,
     version: i16,
-    /// With 1 an acknowledgement promises nothing.
+    /// With `acks=1`, acknowledged records may be lost and are not recorded in the model.
     pub(in crate::sim) acks: i16,
     stream: Option<Stream>,
     producer_id: Option<i64>,
     epoch: i16,
-    /// Nothing is sent until all responses have come; then the epoch is raised.
+    /// While set, nothing is sent. Once all responses have arrived, the epoch is bumped.
     is_draining: bool,
     topics: BTreeMap<String, (Uuid, i32)>,
-    /// In the order of the responses to come.
+    /// Requests in flight, oldest first.
     asked: VecDeque<(i32, Asked)>,
-    /// To be sent again, in order, before anything else.
+    /// Batches to retry, in order, before any new batch.
     again: VecDeque<Batch>,
     /// The first record numbers of all batches of each partition.
     made: BTreeMap<Key, Vec<u64>>,
-    /// The next sequence and number of each partition.
+    /// The next sequence number and record number of each partition.
     next: BTreeMap<Key, (i32, u64)>,
-    /// The offset behind the last batch that was acknowledged on this connection.
+    /// For each partition, the offset after the last batch acknowledged on this connection.
     written: BTreeMap<Key, i64>,
     refresh: bool,
     compression: Compression,
-    /// No batch may be larger.
+    /// The segment size, which no batch may exceed.
     segment_bytes: u64,
 }
 
@@ -122,8 +122,8 @@ impl Producer {
         self.work(view)
     }
 
-    /// What was under way may have arrived or not. Only with idempotence it can be sent again
-    /// without harm.
+    /// Batches in flight may or may not have been appended, so only an idempotent producer retries
+    /// them.
     pub(super) fn disconnected(&mut self, _view: &mut View<'_>) {
         self.stream = None;
         self.written.clear();
@@ -140,7 +140,7 @@ impl Producer {
         self.keep_order();
     }
 
-    /// Batches of one partition go out in the order of their sequences.
+    /// Sorts the retries, so that each partition's batches are sent in sequence order.
     fn keep_order(&mut self) {
         self.again.make_contiguous().sort_by_key(|batch| (batch.key, batch.identities[0].number));
     }
@@ -227,20 +227,20 @@ impl Producer {
         let code = ErrorCode::from_code(error);
         let gone = [ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId];
         if view.model.cluster.is_some() {
-            // A broker may not know of a topic yet, so its error does not prove a deletion.
+            // A broker may not know the topic yet, so its error does not prove a deletion.
             if view.model.deleted.contains(&batch.key.0) {
                 self.refresh = true;
                 return Ok(());
             }
         } else if code.is_some_and(|code| gone.contains(&code)) {
-            // The topic is deleted; a new one of its name is another.
+            // The topic was deleted; a new topic of that name is unrelated.
             self.refresh = true;
             self.again.retain(|waiting| waiting.key.0 != batch.key.0);
             self.next.retain(|key, _| key.0 != batch.key.0);
             return Ok(());
         }
         let is_out_of_order = code == Some(ErrorCode::OutOfOrderSequenceNumber);
-        // A partition remembers five batches. This one is in the log, as `check::order` will verify.
+        // A partition remembers only five batches. This one is in the log (see `check::order`).
         let later = self.made[&batch.key].iter().filter(|it| **it > batch.identities[0].number);
         if is_out_of_order && view.model.has_replicas && later.count() >= IN_FLIGHT_MAX {
             return Ok(());
@@ -313,15 +313,15 @@ impl Producer {
         }
         while self.asked.len() < IN_FLIGHT_MAX {
             let batch = match self.again.front() {
-                // Failed batches go again when nothing else is under way, so that order is kept.
+                // To keep the order, retry only when no later batch is in flight.
                 Some(_) if !self.asked.is_empty() && !self.resending() => return,
                 Some(_) => self.again.pop_front(),
                 None if view.winding_down || view.prng.percent(20) => None,
                 None => self.new_batch(view),
             };
             let Some(batch) = batch else { return };
-            // As after a retry that overtakes an answer: the copy arrives while the original's commit
-            // is on its way, or after it.
+            // Simulate a retry that overtakes the response: the duplicate arrives during or after
+            // the commit of the original.
             if self.idempotent && view.prng.percent(2) && self.asked.len() + 1 < IN_FLIGHT_MAX {
                 self.send(wants, batch.clone());
             }
@@ -333,7 +333,8 @@ impl Producer {
         }
     }
 
-    /// Numbers the unacknowledged batches of all partitions from 0, whether or not they were appended.
+    /// Bumps the epoch, and renumbers each partition's unacknowledged batches from sequence 0,
+    /// whether or not they were appended.
     fn raise_epoch(&mut self) {
         (self.epoch, self.is_draining) = (self.epoch + 1, false);
         self.next.values_mut().for_each(|(sequence, _)| *sequence = 0);
@@ -363,7 +364,7 @@ impl Producer {
         self.asked.push_back((correlation, Asked::End(key)));
     }
 
-    /// What is under way was all sent again: more of it may follow.
+    /// Whether the next retry may be sent now: no batch in flight follows it in the same partition.
     fn resending(&self) -> bool {
         let Some(next) = self.again.front() else { return false };
         self.asked.iter().all(|(_, asked)| match asked {
@@ -376,8 +377,8 @@ impl Producer {
     }
 
     fn new_batch(&mut self, view: &mut View<'_>) -> Option<Batch> {
-        // By name a topic may be another incarnation by the time a batch arrives: what its answer
-        // means could not be told.
+        // A name may refer to a recreated topic by the time a batch arrives, which would make the
+        // response ambiguous.
         let by_id = self.version >= TOPIC_IDS_FROM;
         let known = |name: &&String| by_id || name.as_str() != FLEETING;
         let names: Vec<&String> = self.topics.keys().filter(known).collect();
@@ -437,7 +438,7 @@ impl Producer {
     }
 }
 
-/// Appends a record that names its identity, with a key where topics are compacted.
+/// Appends a record that contains its identity, with a key if topics are compacted.
 pub(super) fn append_record(
     view: &mut View<'_>,
     builder: &mut BatchBuilder,

@@ -11,10 +11,10 @@ use crate::protocol::{Request, Response};
 const CHECK_NANOS: u64 = 500_000_000;
 
 pub(in crate::sim) trait Script: Debug {
-    /// Begins a round.
+    /// Sends the requests of a new round.
     fn ask(&mut self, view: &mut View<'_>, round: &mut Round);
 
-    /// Takes a response; an error says why no broker may send it.
+    /// Handles a response. Fails if no correct broker could have sent it.
     fn answered(&mut self, view: &mut View<'_>, frame: &ResponseFrame<'_>) -> Result<(), String>;
 
     fn is_done(&self) -> bool;
@@ -30,9 +30,9 @@ pub(in crate::sim) trait Script: Debug {
 pub(in crate::sim) struct Round {
     stream: Stream,
     wants: Wants,
-    /// The place in the round, version and correlation id of each pending request.
+    /// The index in the round, version and correlation id of each pending request.
     pending: VecDeque<(usize, i16, i32)>,
-    /// The least time from the start of this round to the next.
+    /// Minimum time from the start of this round to the start of the next.
     pub(super) rest_nanos: u64,
 }
 
@@ -57,7 +57,7 @@ impl Round {
 }
 
 pub(in crate::sim) struct ResponseFrame<'a> {
-    /// The place of the request in its round.
+    /// The index of the request in its round.
     pub(super) place: usize,
     /// When the request was sent.
     pub(super) sent: u64,

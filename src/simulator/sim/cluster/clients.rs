@@ -18,17 +18,18 @@ use crate::sim::model::{CLUSTER_PACE, Cleanup};
 use crate::sim::world::EPOCH_MILLIS;
 use crate::types::{NodeId, Timestamp, TopicPartition};
 
-/// Clients are on this many hosts, so that a partition can divide them.
+/// Number of client hosts; more than one, so that a network partition can separate clients.
 pub(super) const CLIENT_HOSTS: usize = 2;
 const REQUEST_TIMEOUT_NANOS: u64 = 1200 * MILLISECOND;
-/// An assignment that takes a whole session to arrive may be another member's by then.
+/// Timeout for a response with an assignment. After a whole session timeout, the partitions may
+/// belong to another member.
 const ASSIGNMENT_TIMEOUT_NANOS: u64 = SESSION_MILLIS * CLUSTER_PACE * MILLISECOND * 3 / 4;
 
 #[derive(Clone, Copy, Debug)]
 struct AwaitedResponse {
     node: usize,
     socket: SocketId,
-    /// The partition, the version and the time of a Produce request with `acks=1`.
+    /// For a Produce request with `acks=1`: its partition, version and send time.
     unreplicated_produce: Option<(TopicPartition, i16, u64)>,
 }
 
@@ -39,10 +40,10 @@ pub(super) struct RoutedClient {
     /// The requests of the next wave.
     queued: Vec<u8>,
     wave: VecDeque<AwaitedResponse>,
-    /// By node.
+    /// The open socket to each node.
     sockets: BTreeMap<usize, SocketId>,
     metadata: Option<Arc<Image>>,
-    /// Where the last batch for each partition went.
+    /// The broker to which the last batch of each partition was sent.
     leaders: BTreeMap<TopicPartition, NodeId>,
     refresh_at: u64,
     route_at: Option<u64>,
@@ -50,8 +51,8 @@ pub(super) struct RoutedClient {
 }
 
 impl RoutedClient {
-    /// A producer that knows no leader refreshes its metadata, and then stays with the broker that it
-    /// knew last: it never returns to an earlier leader.
+    /// The broker to produce to. If the client knows no leader, it refreshes its metadata and
+    /// otherwise keeps the last known leader; it never returns to an earlier one.
     fn leader_of(&mut self, id: TopicPartition, newest: &Arc<Image>, any: NodeId) -> NodeId {
         let leader =
             |image: &Image| Some(image.partition(id)?.leader).filter(|it| *it != NO_LEADER);
@@ -63,7 +64,7 @@ impl RoutedClient {
         *last
     }
 
-    /// The longest pause before a wave; it keeps a run small.
+    /// The longest pause before a wave. Pauses limit the number of events in a run.
     fn pause_nanos_max(&self, winding_down: bool) -> u64 {
         match self.client {
             Client::Consumer(_) | Client::Scripted(_) if winding_down && self.client.is_done() => {
@@ -80,7 +81,7 @@ impl ClusterWorld<'_> {
         let layout = self.layout.clone();
         let segment_bytes = self.nodes[0].settings.topic_defaults.segments.bytes_max;
         let (view, _) = &mut self.view();
-        // After an unclean election the other clients would rightly miss records.
+        // After an unclean election, the other clients would legitimately miss records.
         let is_clean = !layout.elects_uncleanly;
         let mut all = Vec::new();
         for index in 0..if layout.has_transactions { 1 } else { 2 } {
@@ -189,7 +190,7 @@ impl ClusterWorld<'_> {
         }
     }
 
-    /// None if a request has no broker to go to.
+    /// Sends the queued requests. Returns `None` if one of them cannot be routed to a broker.
     fn send_wave(&mut self, index: usize) -> Option<()> {
         let serving = self.layout.brokers().filter(|node| self.nodes[*node].is_serving());
         let serving: Vec<usize> = serving.collect();
@@ -236,7 +237,8 @@ impl ClusterWorld<'_> {
         Some(())
     }
 
-    /// A producer with `acks=1` notices no failover as long as its fenced leader believes that it leads.
+    /// A fenced broker that still believes it leads the request's partition. A producer with
+    /// `acks=1` does not notice the failover, and keeps sending there.
     fn zombie_for(&self, request: &FramedRequest<'_>) -> Option<NodeId> {
         self.seen.fenced.iter().copied().filter(|_| request.is_acks_one()).find(|id| {
             let node = node_index(*id).map(|index| &self.nodes[index]);
@@ -287,7 +289,7 @@ impl ClusterWorld<'_> {
         (routed.is_connected, routed.refresh_at) = (false, 0);
         routed.queued.clear();
         routed.wave.clear();
-        // Producers have sequences against late requests. A late commit would rightly replace a newer one.
+        // Sequences guard against late batches, but a late commit would overwrite a newer one.
         let may_arrive_late = matches!(routed.client, Client::Producer(_));
         for socket in std::mem::take(&mut routed.sockets).into_values() {
             if !may_arrive_late {

@@ -1,4 +1,4 @@
-//! Waits for the cluster to heal, and judges what its replicas hold in the end.
+//! Waits for the cluster to heal, and checks the final contents of its replicas.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ const CHECK_NANOS: u64 = 50 * MILLISECOND;
 pub(super) enum Expectation {
     Health,
     HealthBefore(ClusterFault),
-    /// The node behind this obstacle holds no high watermark back.
+    /// The node that this obstacle cuts off no longer holds back any high watermark.
     OutOfSync(usize, Obstacle),
     /// The full disk of this node blocks no partition that other nodes could serve.
     GivenWay(usize),
@@ -34,7 +34,7 @@ pub(super) enum Expectation {
 type ReplicaLogs = BTreeMap<TopicPartition, Vec<(NodeId, i64, Vec<u8>)>>;
 
 impl ClusterWorld<'_> {
-    /// Holds further faults back until `expectation` is met, `nanos` from now at the earliest.
+    /// Suspends further faults until `expectation` is met. The first check is `nanos` from now.
     pub(super) fn expect(&mut self, expectation: Expectation, nanos: u64) {
         self.tell(|_| format!("EXPECTING {expectation:?}"));
         let within = match expectation {
@@ -176,7 +176,8 @@ impl ClusterWorld<'_> {
         Ok(())
     }
 
-    /// Reads all replicas past their shards, which cannot go on afterwards.
+    /// Reads all replicas directly from their stores. This bypasses the shards, which cannot
+    /// continue afterwards.
     fn read_replicas(&mut self, image: &Image) -> Result<ReplicaLogs, String> {
         let mut logs = ReplicaLogs::new();
         for (id, state) in partitions_in(image) {
@@ -229,7 +230,8 @@ impl ClusterWorld<'_> {
         Ok(self.report)
     }
 
-    /// Each replica by itself has to keep what clients were told. Checks one of each partition.
+    /// Checks replica number `rank` of each partition: every replica on its own must have all
+    /// records that were acknowledged or shown.
     fn check_promises(&self, logs: &ReplicaLogs, rank: usize) -> Result<(), Violation> {
         let (mut all, mut starts) = (Contents::new(), Starts::new());
         for (id, replicas) in logs {

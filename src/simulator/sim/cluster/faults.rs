@@ -1,4 +1,5 @@
-//! What goes wrong in a cluster. Faults overlap, and each is repaired after its time.
+//! The faults of a simulated cluster. Faults may overlap, and each is repaired when its duration
+//! ends.
 
 use super::clients::CLIENT_HOSTS;
 use super::ending::Expectation;
@@ -12,9 +13,9 @@ use crate::sim::disks::Disks;
 use crate::sim::world::CAPACITY;
 
 const FAULTS: usize = 12;
-/// A broker has looked at its free space by then.
+/// Time within which a broker has checked its free space.
 const FULL_DISK_NOTICED_MILLIS: u64 = 600;
-/// Brokers refuse records that are an hour ahead of their clock.
+/// Largest clock error. Brokers refuse records that are an hour ahead of their clock.
 const CLOCK_ERROR_MILLIS_MAX: u64 = 55 * 60_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,7 +23,7 @@ pub enum ClusterFaultKind {
     /// The process is killed between two of its effects.
     Kill,
     PowerCut,
-    /// The process is killed, and the power fails during its next start.
+    /// The process is killed, and the power fails during its next startup.
     PowerCutInStart,
     /// All nodes lose power at once.
     Blackout,
@@ -44,19 +45,21 @@ pub enum ClusterFaultKind {
     FailingDisk,
     /// A node of a healthy cluster restarts with empty disks.
     EmptiedDisk,
-    /// The same with a backup that was taken while it ran, as by a snapshot of its volumes.
+    /// A node of a healthy cluster restarts from a backup that was taken while it ran, like a
+    /// volume snapshot.
     RestoredDisk,
     ClockJump,
-    /// The disks complete no request.
+    /// The disks stop completing requests.
     StalledDisk,
-    /// A sector of a segment changes under a running node of a healthy cluster.
+    /// A sector of a segment is corrupted on a running node of a healthy cluster.
     RottenSegment,
-    /// A sector of a file that a start reads changes while the node is down.
+    /// A sector of a file that startup reads is corrupted while the node is down.
     RottenFile,
 }
 
 impl ClusterFaultKind {
-    /// All kinds in their order, each with its weight. Those without one come with [`has_worn_disks`].
+    /// All kinds in declaration order, with their weights. Kinds of weight 0 occur only in runs
+    /// with [`has_worn_disks`].
     pub(super) const ALL: [(Self, usize); 21] = [
         (Self::Kill, 6),
         (Self::PowerCut, 6),
@@ -95,12 +98,13 @@ pub struct ClusterFault {
     /// The time since the previous fault.
     pub after_millis: u64,
     pub lasts_millis: u64,
-    /// Chooses the node and the details, whichever other faults the run has.
+    /// Seeds the choice of the node and other details, independently of the run's other faults.
     seed: u16,
 }
 
 impl ClusterFault {
-    /// Whether this is a disk of a healthy cluster that stays full until its replicas have given way.
+    /// Whether this fault fills a disk of a healthy cluster until its replicas have given up
+    /// leadership and left the in-sync sets.
     fn stays_full(self) -> bool {
         self.kind == ClusterFaultKind::FullDisk && self.seed.is_multiple_of(2)
     }
@@ -112,12 +116,12 @@ pub(super) enum Repair {
     Disks(usize),
 }
 
-/// Whether disks stall and rot in a run, and the nodes scrub them often.
+/// Whether a run has stalling disks, corrupt sectors and frequent scrubbing.
 pub(super) fn has_worn_disks(seed: u64) -> bool {
     Prng::new(seed ^ 0x5c7b).percent(30)
 }
 
-/// The faults of a seed. Each seed leaves some kinds out, so that the others meet more often.
+/// The faults of a seed. Each seed omits some kinds, so that the others overlap more often.
 pub fn cluster_faults(seed: u64) -> Vec<ClusterFault> {
     let mut prng = Prng::new(seed ^ 0x5eed);
     let mut kinds = vec![ClusterFaultKind::Kill];
@@ -236,7 +240,8 @@ impl ClusterWorld<'_> {
         self.plan_next_fault();
     }
 
-    /// Gives a stopped node empty disks, or its backup. Some operators forget to mark that as restored.
+    /// Gives a stopped node empty disks or its backup. The `restored` marker is sometimes omitted,
+    /// as an operator might forget it.
     pub(super) fn replace_disks(&mut self, index: usize, restores: bool, prng: &mut Prng) {
         let (node, directories) = (&mut self.nodes[index], &self.layout.directories);
         self.report.disk.add(&node.disks.counts());
@@ -289,7 +294,7 @@ impl ClusterWorld<'_> {
         let mut some = |percent| {
             (0..hosts).filter(|_| prng.percent(percent)).fold(0, |all, host| all | 1 << host)
         };
-        // Hosts on neither side reach both.
+        // Hosts on neither side can reach both sides.
         let inside: u32 = 1 << node | some(15);
         let mut sides = [inside, !inside & some(80)];
         sides.rotate_left(prng.below(2) as usize);
@@ -316,7 +321,7 @@ impl ClusterWorld<'_> {
             ClusterFaultKind::FullDisk => disk.set_capacity(disk.used() + prng.below(50_000)),
             _ => (disk.faults.sync_failures, disk.faults.write_failures) = (200_000, 50_000),
         }
-        // The other voters have to commit changes without the node.
+        // The other voters must be able to commit changes without this node.
         let has_quorum = !self.layout.is_controller(node) || self.layout.controllers().count() > 2;
         if fault.stays_full() && has_quorum {
             self.open_faults += 1;
@@ -343,7 +348,7 @@ impl ClusterWorld<'_> {
             Repair::Disks(node) => {
                 self.tell(|_| format!("REPAIRED disks of node {}", node_id(node)));
                 self.nodes[node].disks.mend(CAPACITY);
-                // An offline directory comes back with a restart.
+                // An offline directory comes back only with a restart.
                 if !self.nodes[node].has_sound_disks() {
                     self.stop(node, MILLISECOND);
                 }

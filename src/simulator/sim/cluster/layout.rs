@@ -1,4 +1,4 @@
-//! The nodes of a simulated cluster and their settings, made from the seed.
+//! The nodes of a simulated cluster and their settings, derived from the seed.
 
 use super::faults::has_worn_disks;
 use crate::balance::BalanceConfig;
@@ -15,11 +15,12 @@ use crate::types::{Address, NodeId};
 pub(super) const CLIENT_PORT: u16 = 9092;
 pub(super) const CONTROLLER_PORT: u16 = 9093;
 const BROKER_PORT: u16 = 9094;
-/// A name with the addresses of all controllers.
+/// A host name that resolves to the addresses of all controllers.
 pub(super) const SHARED_NAME: &str = "controllers";
 const RACK_AWARE: &str =
     "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";
-/// The roles of the nodes: `b`roker, `c`ontroller, or `x` for both.
+/// The possible clusters, with one letter per node: `b` for broker, `c` for controller, `x` for
+/// both.
 const SHAPES: [&str; 12] =
     ["x", "xx", "xxx", "xxx", "xxx", "xxx", "xbb", "cbb", "cbbb", "xxxb", "ccxbb", "xxxxx"];
 
@@ -32,7 +33,8 @@ pub(super) struct ClusterLayout {
     pub(super) replicas_min: usize,
     pub(super) min_in_sync: usize,
     pub(super) elects_uncleanly: bool,
-    /// Voters are removed and added. Disks are not emptied then, which could cost the majority.
+    /// If set, voters are removed and added. Such runs never empty a disk, which could cost the
+    /// majority.
     pub(super) changes_voters: bool,
     pub(super) session_millis: u64,
     pub(super) directories: Vec<String>,
@@ -41,7 +43,7 @@ pub(super) struct ClusterLayout {
     pub(super) has_transactions: bool,
     pub(super) balance: Option<BalanceConfig>,
     has_broker_listener: bool,
-    /// Every second broker has not moved to that listener yet.
+    /// If set, every second broker does not use the inter-broker listener yet.
     changes_broker_listener: bool,
     has_shared_name: bool,
     has_racks: bool,

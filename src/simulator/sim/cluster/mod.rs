@@ -31,13 +31,13 @@ use crate::shard::Input;
 pub use self::faults::{ClusterFault, ClusterFaultKind, cluster_faults};
 pub use self::story::{ClusterCounts, Narrator};
 
-/// Runs from this seed on are whole clusters.
+/// Seeds from this one on simulate clusters.
 pub const FIRST_CLUSTER_SEED: u64 = 2_000_001;
-/// More than any run takes that ends.
+/// Event limit that detects livelock; more than any terminating run needs.
 const EVENTS_MAX: u64 = 2_000_000;
 const MILLISECOND: u64 = 1_000_000;
 
-/// A shard of one process: events of an earlier process of the node are dropped.
+/// Identifies a shard of one process, so that events for a node's earlier processes can be dropped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct ShardPlace {
     node: usize,
@@ -55,7 +55,7 @@ enum ClusterEvent {
         number: u64,
     },
     Job(ShardPlace, Box<Job>),
-    /// The oldest packet that this socket has sent arrives.
+    /// The oldest packet in flight from this socket arrives.
     Packet(SocketId),
     Name(NameEvent),
     WakeClient(usize),
@@ -81,9 +81,9 @@ struct ClusterWorld<'a> {
     model: Model,
     seen: Observations,
     planned: VecDeque<ClusterFault>,
-    /// Faults that are not repaired yet.
+    /// Number of faults that are not repaired yet.
     open_faults: u32,
-    /// What has to become true before the run goes on, and until when.
+    /// The condition that must hold before the run continues, and its deadline.
     expected: Option<(Expectation, u64)>,
     winding_down: bool,
     is_finished: bool,
@@ -94,7 +94,8 @@ struct ClusterWorld<'a> {
 /// Runs a cluster to its end.
 ///
 /// # Errors
-/// The property that was broken, and how.
+///
+/// Returns the first violated property.
 pub fn run_cluster(
     seed: u64,
     faults: Vec<ClusterFault>,
@@ -150,7 +151,7 @@ impl<'a> ClusterWorld<'a> {
         }
         self.make_clients();
         self.plan_name_trouble();
-        // In the other runs the first faults hit the founding.
+        // In the other runs, the first faults hit while the cluster is forming.
         if self.prng.percent(70) {
             self.expect(Expectation::Health, 0);
         } else {

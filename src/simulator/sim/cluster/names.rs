@@ -1,6 +1,7 @@
-//! The name server of a simulated cluster, and its troubles. They come beside the planned faults.
+//! The name server of a simulated cluster and its faults, which occur in addition to the planned
+//! ones.
 //!
-//! Node `n` has the address `10.0.m.n` after `m` moves. Its earlier addresses lead nowhere.
+//! Node `n` has the address `10.0.m.n` after `m` moves. Its earlier addresses are unreachable.
 
 use core::net::{IpAddr, SocketAddr};
 use std::collections::BTreeSet;
@@ -14,14 +15,14 @@ use crate::protocol::CallFailure;
 use crate::shard::Input;
 use crate::types::ConnectionId;
 
-/// Longer than the calls of the quorum and the heartbeats wait.
+/// Delay of a slow lookup or connect; longer than the timeouts of quorum calls and heartbeats.
 const SLOW_NANOS: u64 = 700 * MILLISECOND;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum NameTrouble {
     /// Lookups fail after a long wait.
     ServerDown,
-    /// The name of one node has the address of another.
+    /// One node's name resolves to the address of another.
     Misdirected {
         name_of: usize,
         leads_to: usize,
@@ -44,7 +45,7 @@ pub(super) struct SimNames {
     is_slow: bool,
     trouble: Option<NameTrouble>,
     moves: Vec<u8>,
-    /// Lookups by node, process and name.
+    /// Lookups in flight, by node, process and name.
     pending: BTreeSet<(usize, u32, String)>,
 }
 
@@ -64,7 +65,7 @@ impl SimNames {
         (0..self.moves.len()).find(|node| self.address_of(*node).ip() == ip)
     }
 
-    /// A process may start at a new address, as a pod does.
+    /// Called when a node starts. It may get a new address, as a Kubernetes pod does.
     pub(super) fn starts(&mut self, node: usize) {
         if self.has_troubles && self.prng.percent(25) {
             self.moves[node] = self.moves[node].wrapping_add(1);
@@ -93,7 +94,7 @@ impl ClusterWorld<'_> {
         }
     }
 
-    /// Returns the node at an address. Without one, the shard is told that the connection has failed.
+    /// Returns the node at an address. If there is none, reports a failed connection to the shard.
     pub(super) fn reach(
         &mut self,
         place: ShardPlace,

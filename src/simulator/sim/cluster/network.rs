@@ -16,10 +16,10 @@ use crate::shard::{Input, TransferredConnection};
 use crate::sim::broker::Wish;
 use crate::types::ConnectionId;
 
-/// The connecting end is even, and its peer is the next number.
+/// Index of a socket. The connecting end has an even index, and its peer has the next one.
 pub(super) type SocketId = usize;
 
-/// Calls between nodes that are seldom in flight when a planned fault comes.
+/// Calls between nodes that are rarely in flight when a planned fault hits.
 const RARE_CALLS: [ApiKey; 8] = [
     ApiKey::AlterPartition,
     ApiKey::AllocateProducerIds,
@@ -51,17 +51,17 @@ pub(super) enum SocketUser {
 
 #[derive(Debug)]
 pub(super) struct SimSocket {
-    /// The index of a node; higher numbers are hosts of clients.
+    /// The index of a node; higher numbers are client hosts.
     pub(super) host: usize,
     port: u16,
-    /// The address that a node has connected to. The host may have moved before the packet arrives.
+    /// The address that the connecting node dialed. The host may move before the packet arrives.
     dialed: Option<SocketAddr>,
     pub(super) user: SocketUser,
-    /// Sent packets, each with its earliest arrival.
+    /// Sent packets, each with its earliest arrival time.
     in_flight: VecDeque<(u64, SimPacket)>,
-    /// An arrival is planned, or the socket is among the stalled ones.
+    /// Set while an arrival is scheduled or the socket is stalled.
     is_sending: bool,
-    /// Whether the connection was accepted, until the shard has been told.
+    /// Whether the connection was accepted; `None` once that has been reported to the shard.
     handshake: Option<bool>,
     is_established: bool,
     pub(super) received: Vec<u8>,
@@ -70,13 +70,13 @@ pub(super) struct SimSocket {
     pub(super) requests: SentRequests,
 }
 
-/// Packets that are held back or delayed. Hosts are bits.
+/// A rule that blocks or delays packets. `from` and `to` are bit sets of hosts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Obstacle {
     pub(super) from: u32,
     pub(super) to: u32,
     pub(super) traffic: AffectedTraffic,
-    /// The longest added delay; none if no packet passes.
+    /// The longest added delay; `None` if packets are blocked.
     pub(super) delay_nanos: Option<u64>,
 }
 
@@ -94,7 +94,7 @@ pub(super) struct SimNetwork {
     stalled: BTreeSet<SocketId>,
     backlog: Vec<SocketId>,
     latency_nanos_max: u64,
-    /// The share of [`RARE_CALLS`] whose connection breaks, throughout the run.
+    /// Percentage of [`RARE_CALLS`] whose connection breaks, throughout the run.
     broken_calls_percent: u64,
 }
 
@@ -193,7 +193,7 @@ impl ClusterWorld<'_> {
         self.transmit(socket, SimPacket::Close);
     }
 
-    /// Breaks a connection: both ends hear of it, each after its own delay.
+    /// Breaks a connection. Each end notices after its own delay.
     pub(super) fn reset(&mut self, socket: SocketId) {
         for end in [socket, socket ^ 1] {
             self.network.drop_unread(end);
@@ -201,7 +201,7 @@ impl ClusterWorld<'_> {
         }
     }
 
-    /// A process has ended. Without power its peers are not told.
+    /// Closes the sockets of a process that has ended. After a power cut, peers are not notified.
     pub(super) fn close_sockets_of(&mut self, node: usize) {
         for id in 0..self.network.sockets.len() {
             let socket = &mut self.network.sockets[id];
@@ -227,7 +227,7 @@ impl ClusterWorld<'_> {
         }
     }
 
-    /// Tries again what an obstacle or a host without power has held back.
+    /// Resends the packets that an obstacle or a host without power has blocked.
     pub(super) fn retransmit(&mut self) {
         for socket in std::mem::take(&mut self.network.stalled) {
             self.within(200 * MILLISECOND, ClusterEvent::Packet(socket));
@@ -277,7 +277,8 @@ impl ClusterWorld<'_> {
         }
     }
 
-    /// A process binds its ports first, and accepts much later.
+    /// Handles a connect. A process binds its ports at startup but accepts much later, so the
+    /// socket goes into the backlog.
     fn answer_connect(&mut self, id: SocketId) {
         let SimSocket { host, port, dialed, .. } = self.network.sockets[id];
         if dialed.is_some_and(|at| self.names.node_at(at.ip()) != Some(host)) {
@@ -344,12 +345,12 @@ impl ClusterWorld<'_> {
         self.notify_user(id);
     }
 
-    /// Gives a shard the news of one of its sockets.
+    /// Delivers a socket's pending events to its shard: connected, bytes, closed.
     pub(super) fn read_socket(&mut self, place: ShardPlace, id: SocketId, wishes: &mut Vec<Wish>) {
         let socket = &mut self.network.sockets[id];
         let SocketUser::Shard(user, connection) = socket.user else { return };
         if user != place {
-            // The news came before the socket was handed over.
+            // The event was queued before the socket moved to another shard.
             return;
         }
         let handshake = socket.handshake.take();

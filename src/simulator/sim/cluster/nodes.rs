@@ -18,7 +18,7 @@ use crate::types::{Instant, Now, ShardId, Timestamp, TopicPartition};
 
 /// Inputs that arrive within this time belong to one turn.
 const TURN_NANOS_MAX: u64 = 300_000;
-/// A shard that asks for this many turns in a row without an input or a pause is spinning.
+/// A shard whose deadline is in the past for more than this many consecutive turns is spinning.
 const BUSY_TURNS_MAX: u32 = 500;
 
 #[derive(Debug)]
@@ -36,11 +36,11 @@ pub(super) struct SimCore {
     timer_at: u64,
     busy_turns: u32,
     pub(super) is_listening: bool,
-    /// By connection id.
+    /// The shard's sockets, by connection id.
     pub(super) sockets: BTreeMap<u64, SocketId>,
 }
 
-/// How a process is ended from outside.
+/// How a process is killed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Crash {
     pub(super) cuts_power: bool,
@@ -55,10 +55,10 @@ pub(super) struct SimProcess {
     pub(super) listens_for_nodes: bool,
     pub(super) disk_requests: u32,
     pub(super) paused_until: u64,
-    /// Set once it was asked to stop: how long the node stays down afterwards.
+    /// Set once the process was asked to stop: nanoseconds that the node stays down afterwards.
     pub(super) stopping: Option<u64>,
     started: u64,
-    /// Requests that full disks had refused before it started.
+    /// Number of requests that full disks had refused before the process started.
     refused_before: u64,
 }
 
@@ -70,12 +70,12 @@ pub(super) struct SimNode {
     pub(super) starts: u32,
     pub(super) has_power: bool,
     pub(super) settings: Arc<BrokerSettings>,
-    /// The crash that comes after this number of further effects, in this process or the next.
+    /// A pending crash, and the number of effects until it happens, in this process or the next.
     pub(super) doom: Option<(u64, Crash)>,
     pub(super) clock_ahead_millis: i64,
     /// No new disk request completes before this time.
     pub(super) stalled_until: u64,
-    /// Disk requests take this many times as long as on a single node.
+    /// Factor by which disk requests are slower than in a single-node run.
     disk_slowness: u64,
 }
 
@@ -123,12 +123,12 @@ impl SimNode {
         self.shards().find_map(|it| Some(it.store().partition(it.store().slot(id)?)))
     }
 
-    /// Whether a replica is on its way from one shard to another, where no check can see it.
+    /// Whether a replica is in transit between shards, where no check can see it.
     pub(super) fn is_transferring(&self, id: TopicPartition) -> bool {
         self.replica(id).is_none() && self.shards().any(|it| it.placement().route(id).is_none())
     }
 
-    /// The monotonic clock begins anew with each process.
+    /// The node's clocks. The monotonic clock restarts with each process.
     pub(super) fn clock(&self, now: u64) -> Now {
         let started = self.process.as_ref().map_or(0, |process| process.started);
         let millis = EPOCH_MILLIS + (now / MILLISECOND) as i64 + self.clock_ahead_millis;
@@ -179,7 +179,7 @@ impl ClusterWorld<'_> {
 
     /// Restarts the standalone broker with the settings of a cluster.
     pub(super) fn grow(&mut self, node: usize) {
-        // A broker that has never served has nothing to found a cluster with.
+        // A broker that has never served has no data to found a cluster with.
         if !self.nodes[node].is_serving() {
             return self.after(200 * MILLISECOND, ClusterEvent::Grow(node));
         }
@@ -206,7 +206,7 @@ impl ClusterWorld<'_> {
         let Some(process) = node.process.take() else { return };
         self.report.replica_transfers += process.broker.partition_transfers();
         drop(process);
-        // A device that has dropped writes shows it only after a restart of the machine.
+        // Writes that a device has dropped become visible only after a reboot.
         if crash.cuts_power || !node.has_sound_disks() {
             node.disks.stop_failing();
             node.disks.cut();
@@ -243,7 +243,7 @@ impl ClusterWorld<'_> {
         }
     }
 
-    /// Gives a shard all that has arrived, and carries out its effects.
+    /// Passes all queued inputs to a shard, and carries out its effects.
     pub(super) fn turn(&mut self, place: ShardPlace) {
         let (now, clock) = (self.now, self.nodes[place.node].clock(self.now));
         let Some(process) = self.process_at(place) else { return };

@@ -1,4 +1,4 @@
-//! Sectors that change on a disk by themselves. The damaged node counts as the one lost copy.
+//! Silent corruption of disk sectors. The damaged node counts as the one copy that may be lost.
 
 use super::ending::Expectation;
 use super::layout::node_id;
@@ -9,12 +9,12 @@ use crate::prng::Prng;
 use crate::sim::client::TOPICS;
 use crate::sim::model::Cleanup;
 
-/// Parts of the paths of the files that a start reads.
+/// Path fragments of the files that are read at startup.
 const READ_AT_START: [&str; 4] = ["/wal/", "/metadata/", "/__cluster_metadata-0/", ".index"];
 
 impl ClusterWorld<'_> {
-    /// Damages a segment of a running node. Other replicas have to have the same batches, so logs must not be
-    /// compacted, and the file has to stay where it is.
+    /// Damages a segment of a running node. Repair needs identical batches on other replicas, so
+    /// this happens only in runs where logs are not cleaned up and files do not move.
     pub(super) fn rot_segment(&mut self, index: usize, prng: &mut Prng) {
         let is_stable =
             self.layout.cleanup == Cleanup::Nothing && self.layout.directories.len() == 1;
@@ -38,7 +38,8 @@ impl ClusterWorld<'_> {
         self.expect(Expectation::Health, 0);
     }
 
-    /// Damages a file while its node is down. The last commit of a log passes for a torn one then.
+    /// Damages a file while its node is down. Damage to a log's last commit then looks like a torn
+    /// write.
     pub(super) fn rot_file(&mut self, index: usize, crash: Crash, prng: &mut Prng) {
         self.crash(index, crash);
         let part = READ_AT_START[prng.below(READ_AT_START.len() as u64) as usize];
@@ -48,7 +49,7 @@ impl ClusterWorld<'_> {
         self.expect(Expectation::Health, crash.down_nanos);
     }
 
-    /// The operator's answer to a start that has found damage.
+    /// Empties a node's disks, as an operator does after startup has reported damage.
     pub(super) fn empty_damaged_node(&mut self, index: usize) {
         self.tell(|_| format!("node {} is emptied", node_id(index)));
         self.crash(index, Crash { cuts_power: false, down_nanos: 100 * MILLISECOND });

@@ -1,7 +1,8 @@
-//! Finds the broker for a client's request, as a client library does.
+//! Routes a client's request to a broker, as a client library does.
 //!
-//! Writes follow the client's own metadata, which may be stale, so they reach deposed leaders. Reads follow
-//! the newest metadata: the protocol allows a deposed leader to answer them with old state.
+//! Writes follow the client's own metadata, which may be stale, so they reach deposed leaders.
+//! Reads follow the newest metadata, because the protocol allows a deposed leader to serve them
+//! from old state.
 
 use crate::metadata::{Image, OFFSETS_TOPIC, PartitionState, TRANSACTIONS_TOPIC};
 use crate::prng::Prng;
@@ -19,7 +20,7 @@ use crate::protocol::{ApiKey, Array, Message, RequestHeader, Writer, write_reque
 use crate::record::coordinator_partition;
 use crate::types::{NodeId, PartitionIndex, TopicPartition, Uuid};
 
-/// Followers answer consumers from this version of Fetch on (KIP-392).
+/// First Fetch version in which followers serve consumers (KIP-392).
 const FOLLOWER_READS_FROM: i16 = 11;
 
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +59,7 @@ impl<'a> FramedRequest<'a> {
         M::decode(self.body, self.version).expect("clients send valid requests")
     }
 
-    /// Whether the response tells a member of a group which partitions it owns.
+    /// Whether the response carries a group member's assignment.
     pub(super) fn is_assigning(&self) -> bool {
         matches!(self.api, ApiKey::SyncGroup | ApiKey::ConsumerGroupHeartbeat)
     }
@@ -78,7 +79,8 @@ impl<'a> FramedRequest<'a> {
         self.is_assigning() || matches!(self.api, ApiKey::ListOffsets | ApiKey::OffsetFetch)
     }
 
-    /// The leader or coordinator, or -1. None if any broker will do.
+    /// The leader or coordinator for this request, or -1 if there is none. `None` if any broker
+    /// will do.
     pub(super) fn target(&self, image: &Image) -> Option<NodeId> {
         let leader = || {
             let (name, id, index) = self.partition()?;
@@ -143,8 +145,8 @@ impl<'a> FramedRequest<'a> {
         })
     }
 
-    /// Narrows a Fetch to the partitions of one broker, and adds their leader epochs. That broker is
-    /// `follower`, or else the leader of any of them.
+    /// Restricts a Fetch to the partitions of one broker, and adds their leader epochs. That broker
+    /// is `follower` if given, otherwise the leader of a random requested partition.
     pub(super) fn narrow_fetch(
         &self,
         image: &Image,

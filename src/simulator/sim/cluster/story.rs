@@ -1,4 +1,4 @@
-//! Tells what happens in a run, and counts it.
+//! The story (a readable event log) and the counters of a cluster run.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -13,17 +13,17 @@ use crate::protocol::{ApiKey, Message, Request, ResponseHeader, messages};
 use crate::sim::check::partitions_in;
 use crate::types::TopicPartition;
 
-/// Takes the lines of a run's story: faults, the nodes' logs, and changes of the metadata.
+/// Receives the lines of a run's story: faults, the nodes' logs, and metadata changes.
 pub struct Narrator<'a> {
     pub write: &'a mut dyn FnMut(String),
-    /// Requests and responses are told too.
+    /// If set, the story includes requests and responses.
     pub tells_messages: bool,
 }
 
 /// The API and version of a connection's requests, by correlation id.
 pub(super) type SentRequests = BTreeMap<i32, (ApiKey, i16)>;
 
-/// What the clusters of some runs went through.
+/// Counts of the faults and events in one or more cluster runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterCounts {
     pub(super) faults: [u64; ClusterFaultKind::ALL.len()],
@@ -206,7 +206,7 @@ impl ClusterWorld<'_> {
         }
     }
 
-    /// Tells the state of all voters and replicas, after a failure.
+    /// Adds the state of all voters and replicas to the story, after a failure.
     pub(super) fn tell_state(&mut self) {
         let mut lines = Vec::new();
         for (index, node) in self.nodes.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Looks into a shard after each of its turns, for the properties that no client can see.
+//! Inspects a shard after each of its turns, for the properties that no client can observe.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,12 +19,12 @@ pub(super) struct Observations {
     images: ImageHistory,
     leaders: QuorumLeaders,
     committed: CommittedEnds,
-    /// All topics that a committed image has had.
+    /// All topics that have appeared in a committed image.
     topics: BTreeSet<Uuid>,
-    /// A node that may have lost records without knowing, and so stays eligible. It counts as the one lost
-    /// copy until it has caught up.
+    /// A node that may have lost records without knowing, and so stays eligible. It counts as the
+    /// one copy that may be lost until it has caught up.
     pub(super) unknown_loss: Option<usize>,
-    /// A node with a damaged file.
+    /// A node with a damaged file, which may refuse to start.
     pub(super) may_refuse_start: Option<usize>,
     pub(super) rotten_segment: Option<(usize, Rot)>,
     pub(super) fenced: BTreeSet<NodeId>,
@@ -137,7 +137,7 @@ impl ClusterWorld<'_> {
         }
     }
 
-    /// Gives up the promises for the records that the new leader may lack.
+    /// Forgets the acknowledgements of records that the new leader may lack.
     fn elected_uncleanly(&mut self, id: TopicPartition, state: &PartitionState) {
         self.report.cluster.unclean_elections += 1;
         let leader = node_index(state.leader).and_then(|node| self.nodes[node].replica(id));

@@ -1,5 +1,5 @@
-//! Between two runs of the broker, the operator may put a foreign segment into a partition. A start has to
-//! set that aside, and nothing that the broker wrote itself.
+//! Between two runs of the broker, the operator may put a foreign segment into a partition. Startup
+//! must set that segment aside, but nothing that the broker wrote itself.
 
 use super::{FIRST_REPLICATED_SEED, World};
 use crate::io::{DiskDone, DiskOp, FileName};
@@ -12,12 +12,12 @@ use crate::sim::settings::directories;
 use crate::trace::Event;
 use crate::types::{Offset, Timestamp};
 
-/// Far beyond the end of any simulated log.
+/// The foreign segment's base offset, far beyond the end of any simulated log.
 const BASE: Offset = Offset::new(1 << 40);
 
 #[derive(Debug, Default)]
 pub(super) struct ForeignSegments {
-    /// The partition's directory that has got one. A run has at most one.
+    /// The partition directory that received the foreign segment. A run has at most one.
     planted: Option<FileName>,
 }
 
@@ -38,7 +38,8 @@ impl World {
         }
     }
 
-    /// An unfinished truncation or move takes all files of its directory along, so those runs get none.
+    /// Sometimes plants a foreign segment. Runs with truncations or moves get none, because an
+    /// unfinished one takes all files of its directory with it.
     pub(super) fn plant_segment(&mut self) {
         let seed = self.config.seed;
         let [root] = &directories(seed)[..] else { return };
@@ -62,14 +63,15 @@ impl World {
         }
     }
 
-    /// A crash can leave the directory of a deleted topic without its id. The next topic of that name cannot
-    /// tell whose segments those are.
+    /// A crash can leave the directory of a deleted topic without its id. A new topic of that name
+    /// cannot tell which topic those segments belong to.
     fn is_of_deleted_topic(&mut self, directory: &str) -> bool {
         directory.contains(FLEETING)
             && !self.names_in(&FileName::new(directory)).iter().any(|name| name == METADATA_FILE)
     }
 
-    /// After a failed sync, a power cut may bring back files that the broker took for removed.
+    /// Reports a violation if the broker sets its own segments aside. Not after a failed sync: a
+    /// power cut may then bring back files that the broker had removed.
     pub(super) fn note_stray(&mut self, event: &Event) {
         if let Event::StraySegments { from, .. } = event
             && self.foreign.planted.as_deref() != Some(from)

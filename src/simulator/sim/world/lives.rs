@@ -1,4 +1,4 @@
-//! How a broker's life ends, and what goes wrong in it.
+//! Injects the faults of a single-node run, and handles the end of each broker process.
 
 use std::collections::BTreeSet;
 
@@ -28,24 +28,24 @@ impl World {
                 }
                 Ok(())
             }
-            // Without the first disk nothing goes on.
+            // The broker cannot continue without the first disk.
             Exit::Failed(_) if !self.disks.is_sound(FIRST) => {
                 self.report.fail_stops += 1;
                 self.disks.stop_failing();
-                // The device has dropped what it could not sync; a restart of the machine shows it.
+                // The device has dropped the unsynced writes; a reboot reveals that.
                 self.disks.cut();
                 self.gone();
                 Ok(())
             }
-            // A device without room for a write-ahead log is no place to start, though there may be
-            // some again by now.
+            // Startup may fail if there was no room for a write-ahead log, even if space has been
+            // freed since.
             Exit::Failed(reason) if !self.is_serving() && self.was_full(&reason) => {
                 self.report.full_starts += 1;
                 self.disks.abandon();
                 self.gone();
                 Ok(())
             }
-            // Somebody has to bring the file back from a copy.
+            // The operator must restore the file from a copy.
             Exit::Failed(reason) if !self.is_serving() && self.is_about_rot(&reason) => {
                 self.report.damaged_snapshots += 1;
                 self.restore_snapshot();
@@ -67,19 +67,19 @@ impl World {
         }
     }
 
-    /// Whether a start that failed for this reason could not make a log directory.
+    /// Whether startup failed because it could not create a log directory on a faulty disk.
     fn was_refused(&self, reason: &str) -> bool {
         let failed = (0..self.disks.len()).any(|disk| !self.disks.is_sound(disk));
         failed && reason.contains("cannot be used")
     }
 
-    /// Whether a start that failed for this reason met a full device.
+    /// Whether startup failed because a device was full.
     fn was_full(&self, reason: &str) -> bool {
         let named = ["no room", "no space"].iter().any(|words| reason.contains(words));
         named && self.disks.counts().refused_full > self.refused_before
     }
 
-    /// Whether a start that failed for this reason names the snapshot that is damaged.
+    /// Whether the reason for a failed startup names the damaged snapshot.
     fn is_about_rot(&self, reason: &str) -> bool {
         self.rot.as_ref().is_some_and(|rot| reason.contains(&*rot.path))
     }
@@ -104,14 +104,14 @@ impl World {
         }
     }
 
-    /// The broker is gone, with its connections.
+    /// Cleans up after the broker has ended, closes its connections, and schedules a restart.
     pub(super) fn gone(&mut self) {
         self.count_cleanup();
         self.broker = None;
         self.life += 1;
         self.change_disks();
         if self.coming == Some(Fault::CutInCommit) {
-            // The life ended otherwise before the cut came: it is the next one's.
+            // The process ended before the power cut, so the cut hits the next one.
             self.expect_cut();
         }
         for connection in self.links.keys().copied().collect::<Vec<_>>() {
@@ -147,7 +147,7 @@ impl World {
         self.plan_next_fault();
     }
 
-    /// Cuts the power at the next commit; should none come, soon.
+    /// Cuts the power during the next commit, or after 200 ms if there is none.
     fn expect_cut(&mut self) {
         self.cut_at_commit = true;
         let (life, most) = (self.life, 200_000_000);
@@ -169,7 +169,7 @@ impl World {
         }
     }
 
-    /// Stops the broker as it should be, if it serves.
+    /// Stops the broker gracefully, if it is serving.
     pub(super) fn stop(&mut self) {
         if self.is_serving() {
             self.stopping = true;
@@ -192,7 +192,7 @@ impl World {
             self.report.happened(fault, self.phase());
         }
         match fault {
-            // These plan the next one when they have happened.
+            // Power cuts schedule the next fault when they happen.
             Fault::CutInCommit => self.expect_cut(),
             Fault::CutAnytime => {
                 self.cut();
@@ -201,7 +201,7 @@ impl World {
                 self.recovery_steps = Some(steps);
                 self.disks.abandon();
                 self.gone();
-                // Should the start take fewer steps, the cut comes while the broker serves.
+                // If startup takes fewer steps, the cut comes while the broker serves.
             }
             Fault::Kill => {
                 self.disks.abandon();
@@ -248,7 +248,7 @@ impl World {
         }
     }
 
-    /// Between two lives somebody may have mended what was broken.
+    /// Repairs some disks and plants new damage between two runs of the broker.
     fn change_disks(&mut self) {
         for disk in self.disks.absent() {
             if self.winding_down || self.prng.percent(60) {
@@ -260,7 +260,7 @@ impl World {
                 self.disks.disk(disk).stop_failing();
             }
         }
-        // From dice of their own, so that a life without goes as it did.
+        // A separate generator, so that these choices do not shift the rest of the run.
         let mut prng = Prng::new(self.config.seed ^ u64::from(self.life) << 32);
         if prng.percent(5) {
             self.report.foreign_indexes += self.disks.plant_indexes(&mut prng);
@@ -272,7 +272,7 @@ impl World {
         }
     }
 
-    /// The broker is killed, and one of the other disks is not there when it starts again.
+    /// Kills the broker, and removes a disk other than the first before it restarts.
     fn lose_disk(&mut self) {
         let disk = self.any_disk_in_use();
         self.disks.abandon();
@@ -284,7 +284,8 @@ impl World {
         self.plan_next_fault();
     }
 
-    /// One of the other disks that has partitions: where there are none, a missing directory is made anew.
+    /// A random disk, other than the first, that holds partitions. A missing directory without
+    /// partitions would just be recreated.
     fn any_disk_in_use(&mut self) -> Option<usize> {
         let shards = self.broker.iter().flat_map(|broker| broker.shards.iter().flatten());
         let image = shards.map(|shard| shard.image()).max_by_key(|image| image.at.index)?;
@@ -299,21 +300,21 @@ impl World {
         disks.get(index as usize).copied()
     }
 
-    /// Whether a directory is offline: it comes back with the next start.
+    /// Whether a log directory is offline. It comes back at the next startup.
     pub(super) fn has_offline(&self) -> bool {
         let shard = self.broker.iter().flat_map(|broker| broker.shards.iter().flatten()).next();
         let brokers = shard.iter().flat_map(|shard| shard.image().brokers.values());
         brokers.flat_map(|broker| &broker.log_directories).any(|it| !it.is_online)
     }
 
-    /// Whether a partition is to be in another log directory than it is.
+    /// Whether a partition has a pending move to another log directory.
     pub(super) fn has_moves(&self) -> bool {
         let shard = self.broker.iter().flat_map(|broker| broker.shards.iter().flatten()).next();
         let topics = shard.iter().flat_map(|shard| shard.image().topics());
         topics.flat_map(|topic| &topic.partitions).any(|state| state.next_log_directory.is_some())
     }
 
-    /// The disk that something happens to. With one there are no dice to throw.
+    /// A random disk for a fault. Draws no random number if there is only one.
     fn any_disk(&mut self) -> usize {
         if self.disks.len() == 1 { 0 } else { self.prng.below(self.disks.len() as u64) as usize }
     }

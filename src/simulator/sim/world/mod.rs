@@ -1,5 +1,5 @@
-//! The world of one run: a broker, its disk, clients, and time that only moves when something
-//! happens. Everything follows from the seed.
+//! The world of a single-node run: a broker, its disks, clients, and a clock that jumps from event
+//! to event. Everything is determined by the seed.
 
 mod foreign;
 mod lives;
@@ -32,23 +32,23 @@ use crate::types::{Instant, Now, ShardId, Timestamp};
 
 pub use self::replicas::FIRST_REPLICATED_SEED;
 
-/// How long the wind-down may take: everything finishes in this time.
+/// Time limit for the wind-down, and for a broker to stop and start.
 const FINISH_NANOS: u64 = 30_000_000_000;
-/// Inputs that come within this time belong to one turn.
+/// Inputs that arrive within this time belong to one turn.
 const TURN_NANOS_MAX: u64 = 60_000;
-/// More than any run takes that ends.
+/// Event limit that detects livelock; more than any terminating run needs.
 const EVENTS_MAX: u64 = 1_500_000;
 pub(super) const CAPACITY: u64 = 256 << 20;
-/// Looking at every partition takes longer than most events.
+/// Events between checks of all partitions, which cost more than most events.
 const CHECKED_EVENTS: u64 = 100;
-/// The wall clock at the start.
+/// The wall clock at the start of a run.
 pub(super) const EPOCH_MILLIS: i64 = 1_700_000_000_000;
-/// How far somebody sets it forward: more than records are kept for.
+/// How far the wall clock jumps forward: longer than records are retained.
 const AHEAD_MILLIS: i64 = 30 * 86_400_000;
-/// How long it is right after a start.
+/// How long the wall clock stays correct after the broker starts.
 const RIGHT_NANOS: u64 = 5_000_000;
 
-/// What happens at some time.
+/// A scheduled event.
 #[derive(Debug)]
 enum Event {
     Disk { life: u32, shard: u16, owner: u32, token: u32, number: u64, commit: bool },
@@ -71,7 +71,8 @@ enum Event {
 }
 
 impl Event {
-    /// For the trace: two runs of a seed do the same, with the same bytes.
+    /// The event's contribution to the trace hash, which shows that two runs of a seed are
+    /// identical, down to the bytes.
     fn digest(&self) -> u64 {
         match self {
             Self::Disk { shard, owner, token, number, .. } => {
@@ -88,19 +89,20 @@ impl Event {
     }
 }
 
-/// How a run is made up.
+/// The parameters of a single-node run.
 #[derive(Clone, Debug)]
 pub struct RunConfig {
     pub seed: u64,
     /// The faults, in order.
     pub faults: Vec<Planned>,
-    /// Whether disks fill up and fail is decided by the faults; this many clients of each kind.
+    /// The numbers of plain producers and consumers.
     pub producers: u32,
     pub consumers: u32,
 }
 
 impl RunConfig {
-    /// The faults, with milder ones where acknowledged records would be lost with the memory.
+    /// The faults, replaced by milder ones if they would lose records that were acknowledged from
+    /// memory.
     fn planned(&self) -> VecDeque<Planned> {
         let mut planned: VecDeque<Planned> = self.faults.iter().copied().collect();
         if acknowledges_from_memory(self.seed) && !loses_memory(self.seed) {
@@ -110,12 +112,12 @@ impl RunConfig {
     }
 }
 
-/// A connection on its way through the network.
+/// The network state of a connection.
 #[derive(Debug)]
 struct Link {
     client: usize,
     to_broker: VecDeque<u8>,
-    /// The broker does not read now.
+    /// Set while the broker does not read from the connection.
     asleep: bool,
     delivering: bool,
 }
@@ -128,7 +130,7 @@ pub(super) struct World {
     events: BTreeMap<(u64, u64), Event>,
     disks: Disks,
     broker: Option<SimBroker>,
-    /// Counts starts, so that what was wanted in an earlier life is not done in a later.
+    /// Identifies the current broker process, so that events for earlier processes are dropped.
     life: u32,
     shards: u16,
     listening: Vec<bool>,
@@ -137,20 +139,20 @@ pub(super) struct World {
     turn_at: Vec<Option<u64>>,
     commits_on_way: u32,
     cut_at_commit: bool,
-    /// The cut that is coming, for the report.
+    /// The pending power cut, for the report.
     coming: Option<Fault>,
     recovery_steps: Option<u32>,
-    /// The metadata snapshot that is damaged.
+    /// The damaged metadata snapshot, if any.
     rot: Option<Rot>,
     foreign: foreign::ForeignSegments,
-    /// Requests that a full disk had refused when the broker began to start.
+    /// Number of requests that a full disk had refused before the broker last started.
     refused_before: u64,
     stopping: bool,
     /// When the broker last served.
     served: u64,
-    /// When it last started.
+    /// When the broker last started.
     started: u64,
-    /// Somebody sets the wall clock.
+    /// Whether the wall clock jumps in this run.
     sets_clock: bool,
     clients: Vec<Client>,
     /// Each client's connection.
@@ -271,8 +273,8 @@ impl World {
         self.events.insert((self.now + nanos, self.sequence), event);
     }
 
-    /// What the broker's clocks say. In some runs somebody sets the wall clock forward while a broker
-    /// runs; a restart brings the right time.
+    /// The broker's clocks. In some runs the wall clock jumps forward while the broker runs; a
+    /// restart corrects it.
     fn clock(&self) -> Now {
         let is_wrong = self.sets_clock && self.now > self.started + RIGHT_NANOS;
         let ahead_millis = if is_wrong { AHEAD_MILLIS } else { 0 };
@@ -280,7 +282,7 @@ impl World {
         Now::new(Instant::new(self.now), Timestamp::new(millis))
     }
 
-    /// Runs to the end.
+    /// Runs the simulation to its end.
     pub(super) fn run(mut self) -> Result<RunReport, Violation> {
         let mut deadline = None;
         loop {
@@ -327,7 +329,8 @@ impl World {
         self.finish()
     }
 
-    /// What to blame: a group that does not come to its end where everybody else has.
+    /// The violation for a run that does not finish. Blames a group if it is the only client that
+    /// is not done.
     fn unfinished(&self, what: &str) -> Violation {
         let is_done = |client: &Client| matches!(client, Client::Member(_)) || client.is_done();
         match check::processed::check_end(&self.model) {
@@ -371,7 +374,8 @@ impl World {
             && (!acknowledges_from_memory(self.config.seed) || self.is_all_on_disk())
     }
 
-    /// What was acknowledged from memory follows by itself.
+    /// Whether all appends are durable. Records acknowledged from memory must reach the disk
+    /// without further requests.
     fn is_all_on_disk(&mut self) -> bool {
         let now = self.clock();
         let mut shards =
@@ -379,7 +383,8 @@ impl World {
         shards.all(|shard| shard.report(now).waiting_appends == 0)
     }
 
-    /// The last look: everything that was promised is there, and a restart changes nothing.
+    /// The final checks: the logs hold all that was acknowledged or shown, and a restart changes
+    /// nothing.
     fn finish(mut self) -> Result<RunReport, Violation> {
         self.count_cleanup();
         self.report.count_clients(&self.model);
@@ -468,7 +473,8 @@ impl World {
         }
     }
 
-    /// Gives a shard an input; its turn ends a little later, so that several come together.
+    /// Passes an input to a shard. Its turn ends slightly later, so that several inputs can share a
+    /// turn.
     fn give(&mut self, shard: u16, input: Input) {
         let now = self.clock();
         let Some(broker) = &mut self.broker else { return };
@@ -487,7 +493,7 @@ impl World {
         }
     }
 
-    /// Lets a shard's turn end at a time, unless it does so earlier.
+    /// Schedules the end of a shard's turn at `at`, unless an earlier one is scheduled.
     fn plan_turn(&mut self, shard: u16, at: u64) {
         let planned = &mut self.turn_at[usize::from(shard)];
         if planned.is_none_or(|planned| at < planned) {
@@ -499,7 +505,7 @@ impl World {
 
     fn end_turn(&mut self, shard: u16) -> Result<(), Violation> {
         if self.turn_at[usize::from(shard)] != Some(self.now) {
-            // Another one was planned before it.
+            // An earlier turn end has superseded this event.
             return Ok(());
         }
         let now = self.clock();
@@ -511,7 +517,7 @@ impl World {
         let exits = self.grant(&mut wishes);
         self.wishes = wishes;
         for (shard, exit) in exits {
-            // A broker that is gone already has nothing more to say.
+            // Ignore the exits of other shards once the broker is gone.
             if self.broker.is_some() {
                 self.exited(shard, exit)?;
             }
@@ -540,7 +546,7 @@ impl World {
                     self.after(nanos, Event::Disk { life, shard, owner, token, number, commit });
                 }
                 Wish::Message { from, to, message } => {
-                    // In order between each two shards, as their queues are.
+                    // A fixed delay keeps messages between two shards in order, like their queues.
                     self.after(20_000, Event::Message { life, from, to, message });
                 }
                 Wish::Job { shard, job } => {

@@ -1,4 +1,4 @@
-//! The network: connections between clients and the broker, and when clients get their turn.
+//! The simulated network: connections between clients and the broker, and the clients' timers.
 
 use std::collections::VecDeque;
 
@@ -46,7 +46,7 @@ impl World {
         self.with_client(client, |client, view| client.connected(view));
     }
 
-    /// A connection arrives at another shard. Its client may have left meanwhile.
+    /// Hands a transferred connection to its new shard. The client may have disconnected meanwhile.
     pub(super) fn adopt(&mut self, shard: u16, connection: u64, state: Box<TransferredConnection>) {
         let id = ConnectionId::new(connection);
         self.report.connection_transfers += 1;
@@ -123,7 +123,7 @@ impl World {
         self.with_client(client, |client, view| client.received(view, bytes));
     }
 
-    /// Wakes a client at a time, unless it is woken earlier.
+    /// Schedules a client's wake-up at `at`, unless an earlier one is scheduled.
     fn plan_wake(&mut self, client: usize, at: u64) {
         let planned = &mut self.wake_at[client];
         if planned.is_none_or(|planned| at < planned) {
@@ -134,7 +134,7 @@ impl World {
 
     pub(super) fn wake(&mut self, client: usize) {
         if self.wake_at[client] != Some(self.now) {
-            // Another one was planned before it.
+            // An earlier wake-up has superseded this event.
             return;
         }
         self.wake_at[client] = None;
@@ -143,7 +143,7 @@ impl World {
         }
     }
 
-    /// The client's side ends a connection.
+    /// Closes a connection from the client's side.
     pub(super) fn disconnect(&mut self, connection: u64) {
         if let Some(broker) = &mut self.broker
             && let Some(shard) = broker.homes.remove(&connection)

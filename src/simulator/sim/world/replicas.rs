@@ -1,6 +1,6 @@
-//! The other replicas of every partition, as far as one broker notices them: they hold the high watermark
-//! back, win elections with a shorter log, and send batches of their own. Elections are clean, so a log is
-//! never cut below what was replicated.
+//! Simulates the other replicas of every partition, as seen by one broker: they hold the high
+//! watermark back, win elections with a shorter log, and send their own batches. Elections are
+//! clean, so a log is never truncated below the replicated offset.
 
 use std::collections::BTreeMap;
 
@@ -17,24 +17,24 @@ use crate::sim::settings::has_transactions;
 use crate::store::{Batch, Outcome};
 use crate::types::{Offset, TopicPartition};
 
-/// Runs from this seed on have other replicas.
+/// Seeds from this one on simulate other replicas.
 pub const FIRST_REPLICATED_SEED: u64 = 1_000_001;
-/// The writer of the records that other leaders send.
+/// The client number in the records that other leaders send.
 const OTHER_LEADER: u32 = 1_000_000;
-/// Power cuts in truncations, on top of the planned faults of a run.
+/// Maximum power cuts during truncations, in addition to the planned faults of a run.
 const CUTS_MAX: u64 = 6;
-/// About the disk requests that all shards complete during one truncation.
+/// Approximate number of disk requests that all shards complete during one truncation.
 const TRUNCATION_REQUESTS: u64 = 120;
 
 #[derive(Debug, Default)]
 struct PartitionPeers {
     replicated: Offset,
-    /// Durable ends above that, seen since the last start or truncation.
+    /// Durable end offsets above `replicated`, seen since the last startup or truncation.
     ends: Vec<Offset>,
     stalled_until: u64,
     /// The offset of the pending truncation.
     cut: Option<Offset>,
-    /// Records of other leaders that are not final.
+    /// Records from other leaders that are not fully replicated yet.
     sent: Vec<(Offset, Identity)>,
 }
 
@@ -53,7 +53,7 @@ impl World {
         self.config.seed >= FIRST_REPLICATED_SEED
     }
 
-    /// A broker is about to start.
+    /// Call before a broker starts: makes its stores wait for other replicas.
     pub(super) fn expect_replicas(&mut self) {
         if !self.has_replicas() {
             return;
@@ -66,8 +66,9 @@ impl World {
         }
     }
 
-    /// All partitions are recovered. Their high watermarks lag until the other replicas report, except where
-    /// clients demand a last stable offset that never goes back, or delete up to what was acknowledged.
+    /// Call when all partitions are recovered. High watermarks lag until the other replicas report,
+    /// unless clients rely on a last stable offset that never decreases, or delete up to
+    /// acknowledged offsets.
     pub(super) fn replicas_connect(&mut self) {
         if !self.has_replicas() || self.listening.contains(&true) {
             return;
@@ -142,7 +143,8 @@ impl World {
         Ok(())
     }
 
-    /// The cut may lie within a batch or a gap, at the log end, or below a pending one.
+    /// Truncates at a random offset, which may be inside a batch or a gap, at the log end, or below
+    /// a pending truncation.
     fn diverge(&mut self, id: TopicPartition, peers: &mut PartitionPeers, end: Offset) {
         let kept = self.prng.below(1 + end.get().abs_diff(peers.replicated.get()));
         let cut = peers.replicated.plus(kept as i64);
@@ -154,7 +156,8 @@ impl World {
         }
     }
 
-    /// Appends a batch as a follower does; after a gap, where topics are compacted.
+    /// Appends another leader's batch as a follower. In compacted topics it may follow an offset
+    /// gap.
     fn send_as_leader(&mut self, id: TopicPartition, peers: &mut PartitionPeers, end: Offset) {
         let name = self.topic_name(id);
         if !TOPICS.contains(&name) || name == FLEETING || has_transactions(self.config.seed) {
@@ -201,7 +204,8 @@ impl World {
         }
     }
 
-    /// Whether every truncation has ended and the records of clients are final. Coordinators never rest.
+    /// Whether every truncation has ended and all records of clients are replicated. Internal
+    /// topics are exempt, because coordinators keep writing.
     pub(super) fn replicas_are_equal(&self) -> bool {
         !self.has_replicas()
             || self.partition_ids().into_iter().filter_map(|id| self.partition(id)).all(

@@ -16,7 +16,8 @@ impl World {
         }
     }
 
-    /// Notices when all transactions have ended, `calm_nanos` after the last fault.
+    /// Notes when all transactions have ended, and fails if that takes too long. `calm_nanos` is
+    /// the time since the last fault.
     pub(super) fn await_transactions(&mut self, calm_nanos: u64) -> Result<(), Violation> {
         let known = &self.model.transactions;
         if known.ids.is_empty() || known.have_ended || !self.is_serving() {

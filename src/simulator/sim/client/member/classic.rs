@@ -1,4 +1,4 @@
-//! The classic protocol: members gather for a generation, and their leader assigns.
+//! The classic group protocol: members join a generation, and their leader assigns partitions.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ const HEARTBEAT_VERSION: i16 = 4;
 const LEAVE_VERSION: i16 = 5;
 
 impl Member {
-    /// Asks for what comes next, if anything does.
+    /// Sends the next group request. Returns false if none is due.
     pub(super) fn ask_classic(
         &mut self,
         view: &View<'_>,
@@ -58,7 +58,7 @@ impl Member {
     }
 
     fn join(&mut self, wants: &mut Wants, pace: i32) {
-        // Whatever it has is the group's again.
+        // An eager rebalance revokes all partitions.
         self.positions.clear();
         let topics = Array::new(&[TOPIC]);
         let metadata = versioned(&ConsumerProtocolSubscription { topics, ..Default::default() });
@@ -76,7 +76,7 @@ impl Member {
         self.ask(wants, JOIN_VERSION, &request, Asked::Join);
     }
 
-    /// A generation has begun, or the broker has given out a name to join with.
+    /// Handles a JoinGroup response: either a new generation, or a member id to rejoin with.
     pub(super) fn joined(&mut self, frame: &[u8], correlation: i32) -> Result<(), String> {
         let answer: JoinGroupResponse<'_> = response(frame, JOIN_VERSION, correlation)?;
         let needs_id = answer.error_code == ErrorCode::MemberIdRequired.code();
@@ -91,7 +91,7 @@ impl Member {
         Ok(())
     }
 
-    /// Asks for its share. The leader says who gets what: every so many-th partition.
+    /// Sends SyncGroup. The leader assigns the partitions round-robin.
     fn sync(&mut self, wants: &mut Wants, partitions: i32) {
         let members = self.members.clone();
         let share = |(at, _): (usize, &String)| {
@@ -144,7 +144,8 @@ impl Member {
         Ok(())
     }
 
-    /// When the group gathers again, it may commit before it gives everything up.
+    /// Handles a Heartbeat response. On a rebalance, the member may commit before it gives up its
+    /// partitions.
     pub(super) fn beaten(
         &mut self,
         view: &mut View<'_>,
@@ -158,7 +159,7 @@ impl Member {
     }
 }
 
-/// A message of the first version, which is written in front.
+/// Encodes a message in version 0, with the version as a prefix.
 fn versioned<'a>(message: &impl Message<'a>) -> Vec<u8> {
     let mut writer = Writer::new();
     message.encode(0, &mut writer).expect("it is small");

@@ -1,4 +1,5 @@
-//! The consumer protocol: the broker assigns, and members follow by their heartbeats.
+//! The consumer protocol (KIP-848): the broker assigns partitions, and members learn of them
+//! through heartbeats.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,7 @@ const VERSION: i16 = 1;
 const LEAVE_EPOCH: i32 = -1;
 
 impl Member {
-    /// Sends a heartbeat, if it is time for one.
+    /// Sends a heartbeat. Returns false if none is due.
     pub(super) fn ask_consumer(
         &mut self,
         view: &mut View<'_>,
@@ -27,7 +28,7 @@ impl Member {
         if self.id.is_empty() {
             self.id = format!("{}-{}", self.client, view.now);
         }
-        // After an answer that was lost, only who says everything is told everything.
+        // After a lost response, only a full request gets the full assignment again.
         let says_all = self.epoch == 0 || view.prng.percent(50);
         let (id, indexes) = (self.id.clone(), self.positions.keys().copied().collect::<Vec<_>>());
         let (topic_id, _) = self.topic.expect("asked for first");
@@ -47,7 +48,7 @@ impl Member {
         true
     }
 
-    /// Takes over what the broker assigns. Before it gives anything up it may commit.
+    /// Accepts the broker's assignment. The member may commit before it gives up partitions.
     pub(super) fn heartbeat_answered(
         &mut self,
         view: &mut View<'_>,

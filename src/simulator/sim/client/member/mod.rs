@@ -1,5 +1,5 @@
-//! A member of a group: reads its share of a topic, and commits how far it is. Now and then it leaves,
-//! dies, or freezes until the group has gone on without it.
+//! A group member that reads its partitions and commits its positions. It occasionally leaves,
+//! dies, or freezes until the group has removed it.
 
 mod classic;
 mod consumer;
@@ -32,7 +32,7 @@ const METADATA_VERSION: i16 = 12;
 const FIND_VERSION: i16 = 6;
 const OFFSETS_VERSION: i16 = 9;
 const FETCH_VERSION: i16 = 12;
-/// As short as lives are: groups go on without a member that is silent for this long.
+/// The session timeout; short, because a simulated broker runs only briefly between faults.
 pub(in crate::sim) const SESSION_MILLIS: u64 = 20;
 /// How long a rebalance waits for a member.
 const REBALANCE_MILLIS: i32 = 40;
@@ -46,19 +46,19 @@ enum Asked {
     Metadata,
     Coordinator,
     Fetch,
-    /// With what was known to be committed before.
+    /// OffsetFetch, with the offsets known to be committed when it was sent.
     Committed(Offsets),
-    /// With the same, the offsets, and when it was sent.
+    /// OffsetCommit: the offsets known to be committed, the new offsets, and the send time.
     Commit(Offsets, Offsets, u64),
     Join,
     Sync,
     Beat,
     Leave,
-    /// Of the consumer protocol.
+    /// ConsumerGroupHeartbeat.
     Heartbeat,
 }
 
-/// What a member of the classic protocol has to do.
+/// The next request of a classic member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Next {
     Join,
@@ -72,27 +72,27 @@ pub(in crate::sim) struct Member {
     group: &'static str,
     stream: Option<Stream>,
     asked: Option<(i32, Asked)>,
-    /// The topic's id and partitions, once they are known.
+    /// The topic's id and partition count, once known.
     topic: Option<(Uuid, i32)>,
     has_coordinator: bool,
-    /// What it does next by the classic protocol; none with the other one.
+    /// The next step in the classic protocol; `None` if the member uses the consumer protocol.
     classic: Option<Next>,
-    /// As the leader: whom it assigns to.
+    /// The ids of all members, if this member is the leader.
     members: Vec<String>,
-    /// Its name in the group, and the generation or epoch.
+    /// The member id. `epoch` is its generation or member epoch.
     id: String,
     epoch: i32,
-    /// What it uses, and how far it has read once it knows where to begin.
+    /// The position in each owned partition; `None` until the committed offset is fetched.
     positions: BTreeMap<i32, Option<i64>>,
-    /// It is to use these instead, once it has committed or not.
+    /// A new assignment, which takes effect after an optional last commit.
     assigned: Option<BTreeSet<i32>>,
     commits_first: bool,
     leaves: bool,
     beat_at: u64,
     frozen_until: u64,
-    /// It takes its time before the next request.
+    /// Set if the member pauses before its next request.
     rests: bool,
-    /// It has seen what is committed since the faults stopped.
+    /// Set once the member has fetched the committed offsets after the faults stopped.
     has_looked: bool,
 }
 
@@ -204,18 +204,18 @@ impl Member {
         Ok(())
     }
 
-    /// Notes what a property has found.
+    /// Records a violation of `property` if `result` is an error.
     fn judge(&self, view: &mut View<'_>, property: &'static str, result: Result<(), String>) {
         if let Err(what) = result {
             view.model.broken(property, format!("group {}, {what}", self.group));
         }
     }
 
-    /// Whether there is no error; does what one asks for.
+    /// Returns true if there is no error. Otherwise reacts to the error as a consumer does.
     fn is_fine(&mut self, error: i16) -> Result<bool, String> {
         match ErrorCode::from_code(error) {
             Some(ErrorCode::None) => return Ok(true),
-            // The group has gone on without it.
+            // The group has removed this member.
             Some(ErrorCode::UnknownMemberId) => self.begin_anew(),
             Some(
                 ErrorCode::IllegalGeneration
@@ -235,7 +235,7 @@ impl Member {
         Ok(false)
     }
 
-    /// Whatever it had may be another one's.
+    /// Drops all partitions, which other members may own by now, and prepares to rejoin.
     fn lose_all(&mut self) {
         self.positions.clear();
         (self.assigned, self.commits_first, self.leaves) = (None, false, false);
@@ -243,19 +243,19 @@ impl Member {
         self.classic = self.classic.and(Some(Next::Join));
     }
 
-    /// It is another member from now on.
+    /// Rejoins as a new member with a new id.
     fn begin_anew(&mut self) {
         self.lose_all();
         self.id.clear();
     }
 
-    /// It has left, and another member comes after a while.
+    /// Handles a completed leave: a new member joins after a delay.
     fn left(&mut self, view: &mut View<'_>) {
         self.begin_anew();
         self.frozen_until = view.now + view.prng.below(SESSION_MILLIS * 1_000_000);
     }
 
-    /// It is told what to use.
+    /// Records a new assignment.
     fn assign(&mut self, view: &mut View<'_>, assigned: BTreeSet<i32>) {
         let group = view.model.groups.entry(self.group).or_default();
         for partition in assigned.iter().filter(|it| !self.positions.contains_key(it)) {
@@ -264,7 +264,7 @@ impl Member {
         self.assigned = Some(assigned);
     }
 
-    /// Counts what came as read, whatever becomes of this member.
+    /// Counts the fetched records as processed, even if this member never commits them.
     fn fetched(&mut self, view: &mut View<'_>, answer: &FetchResponse<'_>) -> Result<(), String> {
         let Some((id, _)) = self.topic else { return Ok(()) };
         let all = || answer.responses.iter().flat_map(|topic| topic.partitions);
@@ -281,14 +281,15 @@ impl Member {
             let group = view.model.groups.entry(self.group).or_default();
             group.processed.entry(index).or_default().extend(shown);
             if is_empty && view.winding_down && view.model.cleanup.compacts() {
-                // The last records are gone: nothing will come.
+                // Compaction removed the last records, so skip to the end.
                 *position = data.high_watermark.max(*position);
             }
         }
         Ok(())
     }
 
-    /// The group's offsets have come. Where it does not know how far it is, it begins with them.
+    /// Handles an OffsetFetch response. Partitions without a position start at the committed
+    /// offset.
     fn committed(
         &mut self,
         view: &mut View<'_>,
@@ -340,7 +341,7 @@ impl Member {
         wants
     }
 
-    /// Something happens to it, now and then.
+    /// Occasionally makes the member leave, crash or freeze.
     fn stumble(&mut self, view: &mut View<'_>, wants: &mut Wants) {
         if view.winding_down || self.positions.is_empty() {
             return;
@@ -350,7 +351,7 @@ impl Member {
         match chance {
             0 => self.leaves = true,
             1 => {
-                // Another one begins in its place; the group hears nothing of it.
+                // A crash: a new member takes over, and the group is not notified.
                 self.begin_anew();
                 wants.disconnect = true;
             }
@@ -362,7 +363,8 @@ impl Member {
         }
     }
 
-    /// One request at a time: what has to be known first, what the group wants, and then records.
+    /// Sends one request at a time: first metadata and coordinator lookup, then group requests,
+    /// then fetches.
     fn ask_next(&mut self, view: &mut View<'_>, wants: &mut Wants) {
         let Some((_, partitions)) = self.topic else {
             let topics = [MetadataRequestTopic { name: Some(TOPIC), topic_id: Uuid::ZERO }];
@@ -386,7 +388,7 @@ impl Member {
         };
         let read: Offsets = self.positions.iter().filter_map(moved).collect();
         if std::mem::take(&mut self.commits_first) {
-            // Also where others are further by now.
+            // Commit even where other members have advanced further.
             let all = self.positions.iter().filter_map(|(index, at)| Some((*index, (*at)?)));
             let all: Offsets = all.collect();
             if !all.is_empty() {
@@ -394,7 +396,7 @@ impl Member {
             }
         }
         if let Some(assigned) = self.assigned.take() {
-            // It begins where the group has committed.
+            // New partitions start at the group's committed offset.
             self.positions.retain(|partition, _| assigned.contains(partition));
             assigned.iter().for_each(|partition| {
                 self.positions.entry(*partition).or_default();
@@ -431,7 +433,8 @@ impl Member {
         self.asked = Some((stream.send(wants, version, request), asked));
     }
 
-    /// Reads what the group has committed. For its own beginnings it says who it is.
+    /// Fetches the group's committed offsets. A consumer-protocol member that needs start positions
+    /// includes its id and epoch.
     fn ask_committed(&mut self, wants: &mut Wants, known: Offsets, partitions: i32) {
         let is_new = self.classic.is_none() && self.positions.values().any(Option::is_none);
         let (id, indexes) = (self.id.clone(), (0..partitions).collect::<Vec<_>>());
@@ -448,7 +451,7 @@ impl Member {
         self.ask(wants, OFFSETS_VERSION, &request, Asked::Committed(known));
     }
 
-    /// Commits by the epoch that it believes in, which may be long over.
+    /// Commits with the member's current epoch, which may be long stale.
     fn commit(&mut self, view: &mut View<'_>, wants: &mut Wants, known: Offsets, offsets: Offsets) {
         commits::sent(view.model.groups.entry(self.group).or_default(), &offsets);
         let partition = |(index, offset): (&i32, &i64)| OffsetCommitRequestPartition {

@@ -1,5 +1,5 @@
-//! Delivers requests late and on another connection, as a network does after their sender has given
-//! up on them. Any response is fine; other clients notice if such a request does harm (KIP-890).
+//! Delivers requests late and on another connection, as a network may after the sender has given up
+//! on them. Any response is accepted; other clients detect if such a request does harm (KIP-890).
 
 use super::MILLISECOND;
 use crate::sim::client::View;

@@ -27,7 +27,7 @@ pub(super) struct CommittedCursor {
     topic: &'static str,
     key: Key,
     pub(super) position: i64,
-    /// The last fetch has reached the high watermark.
+    /// Set if the last fetch reached the high watermark.
     pub(super) is_at_end: bool,
     is_out_of_range: bool,
     /// The last stable offset that was known when the pending fetch was sent.
@@ -94,7 +94,7 @@ impl CommittedCursor {
         round.send(LIST_VERSION, &request);
     }
 
-    /// Returns the offsets of the records that an application would get.
+    /// Handles a response. Returns the offsets of the records that an application would see.
     pub(super) fn answered(
         &mut self,
         view: &mut View<'_>,
@@ -130,7 +130,7 @@ impl CommittedCursor {
         let result = stable::check(&mut model.transactions, key, &data, self.known_stable, read_to);
         model.judge("stable", result);
         if model.cleanup == Cleanup::CompactionAndExpiry {
-            // The batches of the previous fetch may be gone by now, and then their markers.
+            // The previous fetch's batches, and then their markers, may be compacted away by now.
             self.awaited = AwaitedMarkers::default();
         }
         let shown = self.filter(model, &data, from);

@@ -24,7 +24,7 @@ const OUTPUT: &str = TOPICS[0];
 pub(in crate::sim) const TIMEOUT_MILLIS_MAX: u64 = 400;
 const MILLISECOND: u64 = 1_000_000;
 
-/// Whether a request has succeeded; an error if it cannot be retried either.
+/// Returns true on success and false on a retriable error. Fails on any other error.
 pub(super) fn succeeded(api: &str, error: i16) -> Result<bool, String> {
     match ErrorCode::from_code(error) {
         Some(ErrorCode::None) => Ok(true),

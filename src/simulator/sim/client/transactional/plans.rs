@@ -11,7 +11,7 @@ use crate::sim::model::Identity;
 use crate::sim::transactions::{KnownTransaction, OffsetWrite, TransactionNumber};
 use crate::types::{ProducerEpoch, ProducerId};
 
-/// Records of a copier's batch: the smallest segments hold them.
+/// Maximum records in a copier's batch, so that it fits into the smallest segment.
 const COPIES_PER_BATCH: usize = 50;
 
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(super) struct PlannedBatch {
     pub(super) is_acknowledged: bool,
 }
 
-/// A step is repeated until it succeeds or fails for good.
+/// One step of a transactional producer. It is retried until it succeeds or fails permanently.
 #[derive(Debug)]
 pub(super) enum ProducerStep {
     /// The process dies, and a new one takes its place.
@@ -31,12 +31,12 @@ pub(super) enum ProducerStep {
     FetchOffset,
     ReadInput,
     AddPartition(NamedPartition),
-    /// The batches are in flight together.
+    /// Sends the batches pipelined, so that all are in flight at once.
     Produce(Vec<PlannedBatch>),
     /// The network delays the batch, and the producer does not wait for it.
     Delay(PlannedBatch),
     AddGroup,
-    /// By the index of the [`OffsetWrite`].
+    /// Commits the [`OffsetWrite`] with this index.
     CommitOffset(usize),
     Pause {
         nanos: u64,
@@ -136,8 +136,8 @@ impl TransactionPlan {
         }
     }
 
-    /// Aborts while batches may still arrive. Only a new epoch keeps them out of the next
-    /// transaction, and the older protocol has to ask for it (KIP-360).
+    /// Plans an abort while batches may still arrive. Only a new epoch keeps them out of the next
+    /// transaction, and the older protocol must request one explicitly (KIP-360).
     pub(super) fn abort_in_doubt(&mut self) {
         self.steps.push_back(ProducerStep::End { commit: false });
         if !self.session.is_v2() {
@@ -165,7 +165,7 @@ impl TransactionPlan {
         self.batch(view, partition, count as usize, bytes_max)
     }
 
-    /// Builds a batch, and plans to add its partition where the protocol needs that.
+    /// Builds a batch. Under the older protocol, also plans AddPartitionsToTxn for a new partition.
     fn batch(
         &mut self,
         view: &mut View<'_>,

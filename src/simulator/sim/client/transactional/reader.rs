@@ -1,5 +1,5 @@
-//! Creates the topics and coordinators, then reads partitions with `read_committed` and the offsets
-//! of groups. When all transactions have ended, it reads everything once more.
+//! Creates the topics and coordinators, then reads partitions with `read_committed` and fetches the
+//! offsets of groups. When all transactions have ended, it reads everything once more.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use crate::types::Uuid;
 
 const METADATA_VERSION: i16 = 12;
 const FIND_VERSION: i16 = 3;
-/// Of groups, and of transactions.
+/// Number of FindCoordinator key types: group and transaction.
 const KEY_TYPES: i8 = 2;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,7 +27,7 @@ enum ReaderRequest {
     #[default]
     Coordinator,
     Topics,
-    /// By the index of the cursor.
+    /// A fetch by the cursor with this index.
     Records(usize),
     Offset {
         group: &'static str,
@@ -40,7 +40,7 @@ pub(in crate::sim) struct CommittedReader {
     pending: ReaderRequest,
     coordinators_found: i8,
     cursors: Vec<CommittedCursor>,
-    /// What the last pass still has to read; none before that pass.
+    /// The remaining reads of the final pass; `None` until that pass starts.
     last_pass: Option<Vec<ReaderRequest>>,
 }
 

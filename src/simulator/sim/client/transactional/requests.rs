@@ -33,13 +33,13 @@ pub(super) type NamedPartition = (&'static str, i32);
 pub(super) const NO_PRODUCER: (i64, i16) = (-1, -1);
 const OFFSETS_VERSION: i16 = 7;
 
-/// What a producer says of itself in each request.
+/// The identity that a producer sends with each request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ProducerSession {
-    /// The transactional id, and the name of the group.
+    /// The transactional id, which is also the group id.
     pub(super) id: &'static str,
     pub(super) producer: (i64, i16),
-    /// The version of EndTxn, from which those of other requests follow.
+    /// The version of EndTxn, from which the versions of the other requests are derived.
     version: i16,
 }
 
@@ -48,7 +48,7 @@ impl ProducerSession {
         Self { id, producer: NO_PRODUCER, version: prng.below(10).min(5) as i16 }
     }
 
-    /// Whether it speaks transaction version 2 (KIP-890).
+    /// Whether the producer uses transaction version 2 (KIP-890).
     pub(super) fn is_v2(self) -> bool {
         self.version == 5
     }
@@ -141,7 +141,7 @@ impl ProducerSession {
         round.send(self.version, &request);
     }
 
-    /// The marker by which a coordinator ends this epoch's transaction under version 2.
+    /// Sends the marker with which a coordinator ends this epoch's transaction under version 2.
     pub(super) fn write_marker(
         self,
         round: &mut Round,

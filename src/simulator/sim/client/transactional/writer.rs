@@ -1,5 +1,5 @@
 //! A transactional producer. It writes new records or copies a partition, retries over new
-//! connections, and goes on as a zombie until it is told that it is fenced.
+//! connections, and continues as a zombie until it learns that it is fenced.
 
 use super::courier::delay;
 use super::cursor::CommittedCursor;
@@ -25,11 +25,12 @@ const NO_PARTITION: &str = "no partition in a response";
 pub(in crate::sim) struct ProducerRole {
     pub(in crate::sim) id: &'static str,
     pub(in crate::sim) copies: bool,
-    /// It takes the id from another producer now and then, and stops when the faults do.
+    /// A rival occasionally takes the transactional id from another producer, and stops when the
+    /// faults do.
     pub(in crate::sim) is_rival: bool,
 }
 
-/// What the responses of a round say of its step; the worst counts.
+/// The result of a step. Of the responses in a round, the worst (highest) outcome wins.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum StepOutcome {
     Unanswered,
@@ -44,17 +45,19 @@ pub(in crate::sim) struct TransactionWriter {
     role: ProducerRole,
     plan: TransactionPlan,
     outcome: StepOutcome,
-    /// When the present step was first tried.
+    /// When the current step was first tried.
     step_began: u64,
     transaction_began: u64,
-    /// When the last successful InitProducerId was first sent, and when it was answered.
+    /// When the last successful InitProducerId was first sent, and when its response arrived.
     initialized: (u64, u64),
     timeout_millis: u64,
-    /// Since then a transaction may have timed out, or has met a late marker or a deleted topic.
+    /// Set if, since the last InitProducerId, a transaction may have timed out or met a late marker
+    /// or a deleted topic.
     expects_refusal: bool,
-    /// A copier's position; none when it has to ask its group.
+    /// A copier's position; `None` if it must fetch the group's offset first.
     input: Option<CommittedCursor>,
-    /// It abandons its transaction when the faults stop. Others have to commit one more.
+    /// If set, the producer abandons its transaction when the faults stop. Otherwise it must commit
+    /// one more.
     abandons: bool,
     is_done: bool,
 }
@@ -79,7 +82,7 @@ impl TransactionWriter {
         }
     }
 
-    /// Gives the transaction up: by an abort, a new epoch, or a restart if that is refused too.
+    /// Gives up the transaction: aborts, requests a new epoch, or restarts if that is refused too.
     fn recover(&mut self, view: &mut View<'_>) {
         let failed = std::mem::take(&mut self.plan.steps).pop_front();
         match failed {
@@ -180,12 +183,13 @@ impl TransactionWriter {
         self.outcome_of(view, api, error)
     }
 
-    /// A refusal needs a cause: restarts of the broker alone must not cost a producer its transaction.
+    /// Maps an error code to an outcome. A fatal error needs a cause: broker restarts alone must
+    /// not cost a producer its transaction.
     fn outcome_of(&self, view: &View<'_>, api: &str, error: i16) -> Result<StepOutcome, String> {
         let mut claims = view.model.transactions.ids[self.role.id].claims.iter();
         let has_rival =
             claims.any(|(other, at)| *other != self.client && *at >= self.initialized.0);
-        // A coordinator forgets at a restart which InitProducerId would be a retry.
+        // After a restart, a coordinator no longer recognizes a retried InitProducerId.
         let recovers = matches!(self.plan.steps[0], ProducerStep::Initialize);
         match ErrorCode::from_code(error) {
             Some(ErrorCode::None) => Ok(StepOutcome::Done),
@@ -221,7 +225,7 @@ impl TransactionWriter {
 
     fn take_epoch(&mut self, view: &mut View<'_>, next: (i64, i16)) -> Result<(), String> {
         let before = std::mem::replace(&mut self.plan.session.producer, next);
-        // The highest epoch is kept for the marker that fences the producer.
+        // The highest epoch is reserved for the marker that fences the producer.
         if !(0..i16::MAX).contains(&next.1) || (next.0 == before.0 && next.1 <= before.1) {
             return Err(format!("{} got the id and epoch {next:?} after {before:?}", self.role.id));
         }
@@ -265,12 +269,12 @@ impl TransactionWriter {
         match ErrorCode::from_code(result.error_code) {
             Some(ErrorCode::None) => {}
             _ if partition.0 == FLEETING => return Ok(StepOutcome::Failed),
-            // The refusal of an earlier batch was final.
+            // An earlier batch has already failed permanently.
             Some(ErrorCode::OutOfOrderSequenceNumber) if self.outcome == StepOutcome::Failed => {
                 return Ok(StepOutcome::Failed);
             }
-            // If the marker that fenced it is truncated, the producer comes back from a snapshot, which has
-            // only its last batch. So this error is allowed where being fenced is.
+            // If the fencing marker is truncated, the producer is restored from a snapshot with
+            // only its last batch. So this error is allowed wherever being fenced is.
             Some(ErrorCode::OutOfOrderSequenceNumber) if view.model.has_replicas => {
                 let fenced = ErrorCode::InvalidProducerEpoch.code();
                 return self.outcome_of(view, "Produce (out of order)", fenced);
@@ -279,7 +283,7 @@ impl TransactionWriter {
         }
         let batch = &mut batches[frame.place];
         batch.is_acknowledged = true;
-        // The name of the fleeting topic does not say which incarnation took the batch.
+        // Skip the fleeting topic: its name does not identify which incarnation took the batch.
         if let Some((topic, _)) = view.model.transactions.topics.get(partition.0) {
             view.model.acknowledge((*topic, partition.1), result.base_offset, &batch.records);
             let session = self.plan.session;
@@ -332,7 +336,8 @@ impl TransactionWriter {
         Ok(0)
     }
 
-    /// Under version 2 a late copy of EndTxn or of a marker cannot end the next transaction.
+    /// Sometimes sends a late duplicate of EndTxn or of a marker. Under version 2, that must not
+    /// end the next transaction.
     fn repeat_end_late(&mut self, view: &mut View<'_>, commit: bool) {
         let session = self.plan.session;
         let epoch = view.model.transactions.coordinator_epochs.get(&session.producer.0).copied();
