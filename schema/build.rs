@@ -6,7 +6,7 @@ use std::{env, fs, io};
 
 mod compile;
 
-/// The repository, from the manifest of the crate that is built.
+/// The repository's root, relative to the manifest of the crate being built.
 const ROOT: &str = "../..";
 const DEFINITIONS: &str = "schema/kafka";
 
@@ -27,7 +27,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Writes the generated files, or returns what is wrong with the definitions.
+/// Writes the generated files, or returns the errors in the definitions.
 fn generate() -> io::Result<Vec<compile::Fault>> {
     env::set_current_dir(ROOT)?;
     let mut paths: Vec<PathBuf> =

@@ -1,4 +1,4 @@
-//! From what a file says to what it means. The first thing that makes no sense is reported.
+//! Semantic analysis: turns a syntax tree into a checked module. Stops at the first error.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ pub fn check(file: &syntax::File) -> Result<Module, Fault> {
 struct Checker<'a> {
     path: &'a str,
     structs: Vec<Struct>,
-    /// Where each struct stands in `structs`.
+    /// Index in `structs` by struct name.
     places: BTreeMap<String, usize>,
 }
 
@@ -55,7 +55,7 @@ impl Checker<'_> {
             let struct_name = format!("{}{suffix}", item.name);
             self.define(section.line, &struct_name, &[], &section.fields)?;
             let context = match role {
-                // Kafka tells keys apart by their type; they never got a second version.
+                // Kafka distinguishes keys by their type; no key has a second version.
                 Role::Key => {
                     Context { versions: Versions { first: 0, last: 0 }, flexible_from: None }
                 }
@@ -86,7 +86,7 @@ impl Checker<'_> {
         Ok(Context { versions, flexible_from })
     }
 
-    /// Takes in a struct and those defined inside of it.
+    /// Registers a struct and the structs defined inside it.
     fn define(
         &mut self,
         line: usize,
@@ -200,7 +200,7 @@ impl Checker<'_> {
         }
     }
 
-    /// Tells a struct, and all inside of it, under which versions it is encoded.
+    /// Adds `context` to a struct and, recursively, to the structs that it contains.
     fn spread(&mut self, name: &str, context: Context, way: &mut Vec<String>) -> Result<(), Fault> {
         let place = self.places[name];
         let line = self.structs[place].line;
@@ -281,7 +281,8 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// An element without bytes would let a count of two billion fit into nothing.
+    /// Rejects array elements that can be zero bytes long: a tiny message could then declare two
+    /// billion of them.
     fn check_elements(&self) -> Result<(), Fault> {
         for field in self.structs.iter().flat_map(|found| &found.fields) {
             if let Kind::Array(Type::Struct(name)) = &field.kind

@@ -1,9 +1,9 @@
-//! Which versions do something, as a condition in the generated code.
+//! Version conditions in the generated code.
 
 use super::tree::{Field, Struct};
 use super::versions::Versions;
 
-/// In which of its struct's versions something is so.
+/// The versions of a struct in which a property holds.
 pub enum When {
     Always,
     Never,
@@ -27,13 +27,13 @@ impl When {
         Self::among(field.versions, of.versions())
     }
 
-    /// Among the versions that have the field those in which it can be null.
+    /// The versions in which the field is nullable, among those that have it.
     pub fn nullable(field: &Field, of: &Struct) -> Self {
         let present = field.versions.intersection(of.versions()).unwrap_or(of.versions());
         field.nullable.map_or(Self::Never, |nullable| Self::among(nullable, present))
     }
 
-    /// An expression that is one thing or the other, by version.
+    /// An expression that is `yes` in these versions and `no` in the others.
     pub fn choose(&self, yes: &str, no: &str) -> String {
         match self {
             Self::Always => yes.to_owned(),
@@ -42,7 +42,7 @@ impl When {
         }
     }
 
-    /// `expression`, or nothing in the other versions.
+    /// Code that runs `expression` only in these versions.
     pub fn only(&self, expression: &str) -> String {
         match self {
             Self::Always => expression.to_owned(),
@@ -51,7 +51,7 @@ impl When {
         }
     }
 
-    /// A boolean expression that is also false in the other versions.
+    /// A boolean expression that is `expression` in these versions and false in the others.
     pub fn and(&self, expression: &str) -> String {
         match self {
             Self::Always => expression.to_owned(),

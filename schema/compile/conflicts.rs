@@ -1,11 +1,11 @@
-//! What two definitions must not share, be they in one file or in two.
+//! Checks that names and numbers are unique, within and across files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::fault::Fault;
 use super::tree::{Message, Module, Role};
 
-/// Definitions that take the name, key or type of another one.
+/// Reports definitions that reuse the name, API key or record type of another.
 pub fn conflicts(modules: &[Module]) -> Vec<Fault> {
     let mut faults = Vec::new();
     let (mut names, mut numbers) = (BTreeSet::new(), BTreeMap::new());
@@ -17,7 +17,7 @@ pub fn conflicts(modules: &[Module]) -> Vec<Fault> {
                 faults.push(fault(format!("`{name}` is defined elsewhere too")));
             }
             let Some(number) = message.number else { continue };
-            // Types of records are told apart within one topic, which is one file.
+            // Record types are unique only within a topic, and each topic is one file.
             let (word, space) = match message.role {
                 Role::Request => ("key", ""),
                 _ => ("type", module.name.as_str()),
@@ -30,7 +30,7 @@ pub fn conflicts(modules: &[Module]) -> Vec<Fault> {
     faults
 }
 
-/// Of the two messages of an API or a record the first.
+/// False for responses and values, so that each API or record is checked once.
 fn introduces(message: &Message) -> bool {
     !matches!(message.role, Role::Response | Role::Value)
 }

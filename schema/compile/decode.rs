@@ -1,11 +1,11 @@
-//! How a struct is read from bytes, and how it is passed over.
+//! Generates the code that reads or skips a struct.
 
 use super::condition::When;
 use super::names::{default_value, field_type, identifier, plain_type};
 use super::text::line;
 use super::tree::{Field, Kind, Struct, Type};
 
-/// The functions `read` and, for elements of arrays, `skip`.
+/// Emits the function `read`, and `skip` for elements of arrays.
 pub fn decode_functions(text: &mut String, found: &Struct, all: &[Struct]) {
     read_function(text, found);
     if is_element(found, all) {
@@ -46,7 +46,7 @@ fn signature(text: &mut String, name: &str, of: &str) {
         text,
         "fn {name}(reader: &mut Reader<'a>, format: Format) -> Result<{of}, DecodeError> {{"
     );
-    // A copy lives in registers, and nobody sees it after a fault.
+    // A local copy can stay in registers, and is discarded on an error.
     line!(text, "let mut copy = *reader;");
     line!(text, "let r = &mut copy;");
 }
@@ -64,7 +64,8 @@ fn read(field: &Field, found: &Struct) -> String {
     When::nullable(field, found).choose(&nullable, &present)
 }
 
-/// Whether arrays pass over the struct: then it is worth a way of doing so without building it.
+/// Whether the struct is part of an array element. Arrays skip elements, so it then gets a `skip`
+/// that does not build the struct.
 fn is_element(found: &Struct, all: &[Struct]) -> bool {
     all.iter().any(|outer| {
         outer.fields.iter().any(|field| match &field.kind {
@@ -81,7 +82,7 @@ fn skip_function(text: &mut String, found: &Struct, all: &[Struct]) {
     for field in found.fields.iter().filter(|field| field.tag.is_none()) {
         let present = When::present(field, found);
         if let (When::Always, Some(bytes)) = (&present, field.width()) {
-            // One check of the bounds for neighbours whose width is known.
+            // Adjacent fixed-width fields share one bounds check.
             width += bytes;
             continue;
         }
@@ -115,8 +116,8 @@ fn skip(field: &Field, found: &Struct, all: &[Struct]) -> String {
 
 const SKIP_UNKNOWN: &str = "r.skip_tagged_fields(format)?;";
 
-/// The tagged fields at the end of a struct: `take` for those that are defined, the others are
-/// passed over; `skip_unknown` where none is defined.
+/// Emits the loop over a struct's tagged fields: `take` generates the code for known tags, and
+/// unknown tags are skipped. Emits only `skip_unknown` if the struct defines no tags.
 fn tagged(text: &mut String, found: &Struct, skip_unknown: &str, take: impl Fn(&Field) -> String) {
     if !found.is_ever_flexible() {
         return;

@@ -1,4 +1,4 @@
-//! One Rust module per file: structs, how to read them, how to write them.
+//! Generates one Rust module per file: the structs with their decoders and encoders.
 
 use super::decode::decode_functions;
 use super::encode::encode_function;
@@ -7,12 +7,12 @@ use super::text::{doc, line};
 use super::tree::{Default, Message, Module, Role, Struct};
 use super::versions::Versions;
 
-/// The files whose messages are frequent or large. The others share one function for each type of field,
-/// which makes less code.
+/// Files whose messages are frequent or large, and get inlined field codecs. The others share one
+/// function per field type, which reduces code size.
 const INLINED: [&str; 6] =
     ["headers", "produce", "fetch", "metadata", "list_offsets", "offset_commit"];
 
-/// The module of one file.
+/// Generates the module of one file.
 pub fn module(module: &Module) -> String {
     let mut text = String::new();
     let single = module.doc.is_empty();

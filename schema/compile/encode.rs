@@ -1,11 +1,11 @@
-//! How a struct is written.
+//! Generates the code that writes a struct.
 
 use super::condition::When;
 use super::names::{default_value, identifier};
 use super::text::line;
 use super::tree::{Field, Struct};
 
-/// The function `write`.
+/// Emits the function `write`.
 pub fn encode_function(text: &mut String, found: &Struct) {
     line!(text, "fn write(&self, w: &mut Writer, format: Format) {{");
     for field in found.fields.iter().filter(|field| field.tag.is_none()) {

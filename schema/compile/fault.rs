@@ -1,6 +1,6 @@
 use std::fmt;
 
-/// Something wrong with a definition, and where.
+/// An error in a definition, with its location.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
     pub path: String,

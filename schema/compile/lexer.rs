@@ -2,11 +2,11 @@ use super::fault::Fault;
 
 const COLUMNS_MAX: usize = 100;
 
-/// A line that says something: its depth, its words and the comment behind them.
+/// A line with content: its indentation, its words and its comments.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Line {
     pub number: usize,
-    /// Steps of two spaces.
+    /// Indentation level; each level is two spaces.
     pub depth: usize,
     pub words: Vec<String>,
     pub comment: Option<String>,
@@ -14,7 +14,7 @@ pub struct Line {
     pub above: Vec<String>,
 }
 
-/// A file cut into lines.
+/// A file split into lines.
 #[derive(Debug)]
 pub struct Lines {
     /// The comment at the top that a blank line separates from everything else.
@@ -22,7 +22,7 @@ pub struct Lines {
     pub lines: Vec<Line>,
 }
 
-/// Cuts a text into lines, and gives each comment to what it belongs to.
+/// Splits a text into lines, and attaches each comment to the line that it describes.
 pub fn lines(path: &str, text: &str) -> Result<Lines, Fault> {
     let mut result = Lines { head: Vec::new(), lines: Vec::new() };
     let mut above: Vec<String> = Vec::new();

@@ -1,4 +1,4 @@
-//! What follows from a whole file: which structs borrow, and how small they can be.
+//! Derives which structs borrow from their input, and their minimum encoded size.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +47,7 @@ fn bytes_min(
             Kind::One(Type::Struct(name)) if field.nullable.is_none() => {
                 bytes_min(&structs[places[name]], version, context, structs, places)
             }
-            // A length, or the mark of a struct that is null.
+            // Without a fixed width: one byte for a compact length or a struct's null marker.
             _ => field.width().unwrap_or(1),
         }
     });

@@ -1,6 +1,6 @@
-//! From the definitions in `schema/kafka/` to Rust: lexer, parser, checks, emission.
+//! Compiles the definitions in `schema/kafka/` to Rust: lexer, parser, checks, code generation.
 
-// The build script and the tests are the only users; neither has an outside.
+// Used only by the build script and by tests, neither of which exports anything.
 #![allow(unreachable_pub)]
 
 mod check;
@@ -29,14 +29,14 @@ pub fn read(path: &str, text: &str) -> Result<Module, Fault> {
     check::check(&parser::parse(path, text)?)
 }
 
-/// The Rust text of all messages.
+/// Generates the Rust source of all messages.
 pub fn messages(modules: &[Module]) -> String {
     let mut text: String = modules.iter().map(emit::module).collect();
     text.push_str(&tables::catalogue(modules));
     text
 }
 
-/// The Rust text of the enum of API keys.
+/// Generates the Rust source of the `ApiKey` enum.
 pub fn api_keys(modules: &[Module]) -> String {
     tables::api_keys(modules)
 }

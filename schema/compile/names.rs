@@ -1,4 +1,4 @@
-//! Names, types and literals in Rust.
+//! Rust names, types and literals for the generated code.
 
 use super::tree::{Default, Field, Kind, Struct, Type};
 
@@ -32,13 +32,13 @@ fn element_type(of: &Type, structs: &[Struct]) -> String {
     }
 }
 
-/// A field's type.
+/// A field's Rust type, in an `Option` if the field is nullable.
 pub fn field_type(field: &Field, structs: &[Struct]) -> String {
     let plain = plain_type(field, structs);
     if field.nullable.is_some() { format!("Option<{plain}>") } else { plain }
 }
 
-/// A field's type where it is not null.
+/// A field's Rust type without the `Option`.
 pub fn plain_type(field: &Field, structs: &[Struct]) -> String {
     match &field.kind {
         Kind::One(of) => element_type(of, structs),
@@ -64,7 +64,7 @@ pub fn default_value(field: &Field) -> String {
         Default::Plain => plain.to_owned(),
         Default::Empty => format!("Some({plain})"),
         Default::True => "true".to_owned(),
-        // The least i64 has no literal with a sign in front.
+        // `i64::MIN` cannot be written as a negated positive `i64`.
         Default::Integer(i64::MIN) => "i64::MIN".to_owned(),
         Default::Integer(value) => value.to_string(),
     }

@@ -3,7 +3,7 @@ use super::lexer::{self, Line, Lines};
 use super::syntax::{Field, File, Flexible, Item, Keyword, Section};
 use super::versions::Versions;
 
-/// Reads one file.
+/// Parses one file.
 pub fn parse(path: &str, text: &str) -> Result<File, Fault> {
     let Lines { head, lines } = lexer::lines(path, text)?;
     let mut parser = Parser { path, lines: lines.into_iter().peekable() };
@@ -70,7 +70,7 @@ impl Parser<'_> {
         Ok(item)
     }
 
-    /// What follows the name: `key 0  versions 3-13  flexible 9+`.
+    /// Parses the attributes after the name, such as `key 0  versions 3-13  flexible 9+`.
     fn attributes(&self, line: &Line, item: &mut Item) -> Result<(), Fault> {
         let mut words = line.words[2..].iter();
         while let Some(word) = words.next() {

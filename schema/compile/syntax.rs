@@ -1,4 +1,4 @@
-//! What a file says, before anything is known to make sense.
+//! The syntax tree of a file, before semantic checks.
 
 use super::versions::Versions;
 
@@ -18,7 +18,7 @@ pub enum Keyword {
     Struct,
 }
 
-/// A definition that starts at the margin: `api`, `record`, `data` or `struct`.
+/// A top-level definition: `api`, `record`, `data` or `struct`.
 #[derive(Debug)]
 pub struct Item {
     pub line: usize,
@@ -53,10 +53,10 @@ pub struct Field {
     pub name: String,
     pub type_name: String,
     pub array: bool,
-    /// A `?` behind the type: null wherever the field exists.
+    /// A `?` after the type: nullable in all versions that have the field.
     pub optional: bool,
     pub versions: Option<Versions>,
-    /// `nullable 7+`: null in some versions only.
+    /// `nullable 7+`: nullable in some versions only.
     pub nullable: Option<Versions>,
     pub tag: Option<u32>,
     /// Keeps the classic encoding in flexible versions.

@@ -1,9 +1,9 @@
-//! What is known about all definitions together: the API keys, the list of messages.
+//! Generates the tables that span all definitions: the API keys and the list of messages.
 
 use super::text::{doc, line};
 use super::tree::{Message, Module, Role};
 
-/// The enum of API keys and the table behind it, in the order of the keys.
+/// Generates the `ApiKey` enum and the `APIS` table, ordered by key.
 pub fn api_keys(modules: &[Module]) -> String {
     let mut apis: Vec<&Message> = modules
         .iter()
@@ -32,7 +32,7 @@ pub fn api_keys(modules: &[Module]) -> String {
     text
 }
 
-/// The list of all messages: a constant, so that it is compiled only where it is used.
+/// Generates the list of all messages, as a constant so that it is compiled only where it is used.
 pub fn catalogue(modules: &[Module]) -> String {
     let mut text = String::new();
     line!(text, "/// Every message that is defined, for tools and tests that treat them alike.");

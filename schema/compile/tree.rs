@@ -1,15 +1,15 @@
-//! Definitions that are known to make sense: names resolved, ranges and defaults checked.
+//! Checked definitions: names are resolved, and ranges and defaults are valid.
 
 use super::versions::Versions;
 
-/// What one text file defines.
+/// The definitions of one file.
 #[derive(Debug)]
 pub struct Module {
     pub path: String,
     pub name: String,
     pub doc: Vec<String>,
     pub messages: Vec<Message>,
-    /// Messages and what is inside of them, in the order of the file.
+    /// The messages and their nested structs, in file order.
     pub structs: Vec<Struct>,
 }
 
@@ -22,7 +22,7 @@ pub enum Role {
     Data,
 }
 
-/// A struct that is encoded by itself, under a version.
+/// A top-level struct, which is encoded on its own in a given version.
 #[derive(Debug)]
 pub struct Message {
     pub line: usize,
@@ -63,12 +63,12 @@ pub struct Struct {
     pub contexts: Vec<Context>,
     /// Whether it holds borrowed data and so has a lifetime.
     pub borrows: bool,
-    /// The fewest bytes that it takes in any version.
+    /// Minimum encoded size in bytes over all versions.
     pub bytes_min: usize,
 }
 
 impl Struct {
-    /// The range around all contexts.
+    /// The smallest version range that covers all contexts.
     pub fn versions(&self) -> Versions {
         let mut ranges = self.contexts.iter().map(|context| context.versions);
         let first = ranges.next().unwrap_or(Versions::ALL);
@@ -83,7 +83,7 @@ impl Struct {
         fields
     }
 
-    /// The array of which nothing but unknown tagged fields can follow.
+    /// The last field, if it is an array that only unknown tagged fields can follow.
     pub fn array_at_end(&self) -> Option<&Field> {
         let last = self.fields.last()?;
         let plain = self.fields.iter().all(|field| field.tag.is_none() && !field.classic);
@@ -110,12 +110,12 @@ pub struct Field {
 }
 
 impl Field {
-    /// Whether it is one struct, which says "null" in a byte of its own.
+    /// Whether the field is a single struct, whose null marker is a separate byte.
     pub fn is_struct(&self) -> bool {
         matches!(self.kind, Kind::One(Type::Struct(_)))
     }
 
-    /// The bytes that it takes when they never differ.
+    /// The encoded size in bytes, if it is fixed.
     pub fn width(&self) -> Option<usize> {
         match &self.kind {
             Kind::One(of) => of.width(),
@@ -123,7 +123,7 @@ impl Field {
         }
     }
 
-    /// The format in the generated code.
+    /// The `Format` expression for this field in the generated code.
     pub fn format(&self) -> &'static str {
         if self.classic { "format.classic()" } else { "format" }
     }
@@ -160,7 +160,7 @@ pub enum Type {
 }
 
 impl Type {
-    /// The types that have a name in small letters.
+    /// The built-in types, by their lowercase names.
     pub const NAMED: [(&'static str, Type); 11] = [
         ("bool", Type::Bool),
         ("i8", Type::I8),
@@ -175,7 +175,7 @@ impl Type {
         ("records", Type::Records),
     ];
 
-    /// The bytes that a value takes when they never differ.
+    /// The encoded size in bytes, if it is fixed.
     pub fn width(&self) -> Option<usize> {
         match self {
             Self::Bool | Self::I8 => Some(1),
@@ -200,13 +200,13 @@ impl Type {
     }
 }
 
-/// The value of a field that the encoded version does not have.
+/// The value of a field in versions that do not encode it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Default {
-    /// Zero, false, empty; null for what may be null.
+    /// Zero, false or empty; null if the field is nullable.
     Plain,
     Integer(i64),
     True,
-    /// Not null although it could be.
+    /// Empty instead of null, for a nullable field.
     Empty,
 }

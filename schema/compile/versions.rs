@@ -8,7 +8,7 @@ pub struct Versions {
 }
 
 impl Versions {
-    /// The end of a range such as `5+`.
+    /// The value of `last` in an open range such as `5+`.
     pub const OPEN: i16 = i16::MAX;
 
     pub const ALL: Self = Self { first: 0, last: Self::OPEN };
@@ -32,13 +32,13 @@ impl Versions {
         (self.first..=self.last).contains(&version)
     }
 
-    /// The versions in both, none when they do not meet.
+    /// The versions in both ranges; `None` if they do not overlap.
     pub fn intersection(self, other: Self) -> Option<Self> {
         let both = Self { first: self.first.max(other.first), last: self.last.min(other.last) };
         (both.first <= both.last).then_some(both)
     }
 
-    /// The smallest range around both.
+    /// The smallest range that covers both.
     pub fn hull(self, other: Self) -> Self {
         Self { first: self.first.min(other.first), last: self.last.max(other.last) }
     }
