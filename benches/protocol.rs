@@ -1,4 +1,4 @@
-//! Decoding requests, encoding responses.
+//! Benchmarks of request decoding and response encoding.
 #![allow(clippy::unwrap_used)]
 
 use std::hint::black_box;
@@ -20,7 +20,7 @@ criterion_group!(benches, produce, fetch, metadata);
 
 const PARTITIONS: [usize; 3] = [1, 10, 1_000];
 
-/// Batches of 200 bytes, so that lengths take two bytes in flexible versions.
+/// A batch of more than 127 bytes, so that its length takes two bytes in flexible versions.
 const BATCH: [u8; 130] = [0; 130];
 
 fn encoded<'a>(message: &impl Message<'a>, version: i16) -> Vec<u8> {
@@ -51,7 +51,7 @@ fn produce_request(topics: usize, partitions: usize, version: i16) -> Vec<u8> {
     encoded(&request, version)
 }
 
-/// What a handler does first: decode and look at every partition.
+/// Decodes the request and visits every partition, as a handler does first.
 fn walk_produce(bytes: &[u8], version: i16) -> usize {
     let request = ProduceRequest::decode(bytes, version).unwrap();
     let mut records = 0;

@@ -1,4 +1,4 @@
-//! Record batches: what a produce costs beyond the checksum.
+//! Benchmarks of record batches: the cost of a produce beyond the checksum.
 
 use std::hint::black_box;
 
@@ -23,7 +23,7 @@ const RULES: Rules = Rules {
     now: NOW,
 };
 
-/// Words in random order, which every codec makes smaller.
+/// Words in random order, which every codec can compress.
 fn payload(bytes: usize) -> Vec<u8> {
     let words = "offset leader epoch segment batch record topic broker shard commit".split(' ');
     let words: Vec<&str> = words.collect();
@@ -72,7 +72,7 @@ fn checksum(c: &mut Criterion) {
     group.finish();
 }
 
-/// Validation beside the checksum that is a part of it.
+/// Compares validation with the checksum alone, which is one part of it.
 fn validation(c: &mut Criterion) {
     let mut group = c.benchmark_group("record/validate");
     for (bytes, value_bytes) in [(16 * KIB, KIB), (16 * KIB, 100), (KIB, KIB), (KIB * KIB, KIB)] {

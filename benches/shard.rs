@@ -1,4 +1,4 @@
-//! A shard from a client's bytes to its effects, without I/O: requests of 1 KiB.
+//! Benchmarks of a shard without I/O, from a client's bytes to effects. Requests are 1 KiB.
 
 use std::hint::black_box;
 
@@ -14,7 +14,7 @@ mod world;
 
 use world::World;
 
-/// Requests that arrive together, as from a client with so many under way.
+/// Number of requests that arrive together, as from a pipelining client.
 const TOGETHER: usize = 8;
 
 fn requests(criterion: &mut Criterion) {

@@ -1,4 +1,4 @@
-//! Bytes of other nodes: requests on the controller listener, and records of the metadata log.
+//! Fuzz targets for input from other nodes: controller requests and metadata log records.
 
 use millstream::controller::supported_features;
 use millstream::metadata::Loader;
@@ -11,7 +11,7 @@ const BROKERS: [i32; 3] = [2, 3, 6];
 const TOPIC: &str = "t";
 const METADATA: &str = "__cluster_metadata";
 
-/// A message or a part of one, with the given fields and defaults for the others.
+/// Builds a message or a nested struct from the given fields, with defaults for the others.
 macro_rules! with {
     ($($path:ident)::+ $(, $field:ident: $value:expr)*) => {{
         #[allow(clippy::needless_update)]
@@ -66,7 +66,7 @@ fn creation() -> Vec<u8> {
     frame(7, &with!(CreateTopicsRequest, topics: one(&topic)))
 }
 
-/// An active controller with three brokers and a topic. Its ids are the same each time.
+/// An active controller with three brokers and a topic. Its ids are deterministic.
 pub fn controller() -> World {
     let mut world = World::controller();
     for broker in BROKERS {
@@ -163,13 +163,14 @@ fn quorum_requests() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Requests that [`controller`] understands, without their lengths.
+/// Valid requests for [`controller`], without their length prefixes.
 pub fn request_seeds(world: &World) -> Vec<Vec<u8>> {
     let frames = [broker_requests(world), client_requests(), quorum_requests()].concat();
     frames.iter().map(|frame| frame[4..].to_vec()).collect()
 }
 
-/// A record after those of `before`. What the loader accepts comes back from a snapshot.
+/// Applies `value` after the records in `before`. If the loader accepts it, the image must survive
+/// a snapshot round trip.
 pub fn metadata_record(before: &[Vec<u8>], value: &[u8]) {
     let (mut loader, end) = (Loader::new(Uuid::ZERO), Offset::new(100));
     if loader.apply(end, 1, &[before, &[value.to_vec()]].concat()).is_ok() {

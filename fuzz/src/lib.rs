@@ -1,4 +1,4 @@
-//! What must survive any bytes: one function per target, from bytes to nothing. `tests/fuzz.rs` runs
+//! Fuzz targets: one function per target, which must not panic on any input. `tests/fuzz.rs` runs
 //! them over the corpus and over mutations of known seeds; cargo-fuzz runs them for hours.
 
 pub mod cluster;

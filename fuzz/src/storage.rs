@@ -1,4 +1,4 @@
-//! Bytes of disks: what is found in a write-ahead log's directory and in a partition's.
+//! Fuzz targets for files on disk: the directories of a write-ahead log and of a partition.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -124,7 +124,7 @@ impl Directory {
     }
 }
 
-/// A write-ahead log's file with a few commits, to be damaged.
+/// A valid write-ahead log file with a few commits, as a seed for mutations.
 pub fn wal_seed() -> Vec<u8> {
     let mut wal = Wal::new(7, &FileName::new("/wal"), WAL_LIMITS);
     let (mut directory, mut requests) = (Directory::default(), Vec::new());
@@ -161,7 +161,8 @@ pub fn wal_seed() -> Vec<u8> {
     longest.map(|file| content(file).clone()).expect("a file")
 }
 
-/// A write-ahead log's only file, and perhaps a slot: the first byte says how much of it is one.
+/// Replays a write-ahead log of one file and an optional checkpoint slot. The first byte of `data`
+/// is the slot's length. Returns the number of replayed entries.
 pub fn wal_replay(data: &[u8]) -> usize {
     let Some((slot_bytes, bytes)) = data.split_first() else { return 0 };
     let (slot, file) = bytes.split_at(bytes.len().min(usize::from(*slot_bytes)));
@@ -188,8 +189,8 @@ fn replay(directory: &mut Directory) -> Option<Replayed> {
     panic!("replay does not end");
 }
 
-/// A checkpoint's slot whose CRC is right, with these bytes as its only record; and the start that
-/// follows. Whether the partition came back.
+/// Recovers from a checkpoint slot that has a valid CRC and `record` as its only record. Returns
+/// true if the partition was recovered.
 pub fn checkpoint(record: &[u8]) -> bool {
     let mut slot = SlotWriter::default();
     slot.push(record);
@@ -230,7 +231,7 @@ fn restart(id: TopicPartition, source: PartitionSource, now: Now) -> bool {
     );
     let mut store = Store::new(store_config());
     store.open(now, vec![log_directory()]);
-    // Nothing but the recovery is answered.
+    // Discard the requests of `open`: only those of the recovery are performed.
     store.take_requests(&mut Vec::new());
     if store.recover(&mut recovery).is_err() {
         return false;
@@ -276,7 +277,8 @@ fn store_config() -> StoreConfig {
     }
 }
 
-/// A partition's directory: lengths of the parts, then segment, offset index, time index.
+/// Recovers a partition's directory. `data` is a header with the lengths of the files, followed by
+/// the segment, the offset index and the time index.
 pub fn log_recovery(data: &[u8]) {
     let Some((head, bytes)) = data.split_first_chunk::<8>() else { return };
     let part = |at: usize| usize::from(u16::from_be_bytes([head[at], head[at + 1]]));

@@ -1,4 +1,4 @@
-//! Bytes of clients: frames, requests, batches, compressed records.
+//! Fuzz targets for input from clients: frames, requests, batches, compressed records.
 
 use millstream::connection::{Inbox, Received, next_frame};
 use millstream::protocol::messages::MESSAGES;
@@ -15,7 +15,8 @@ const FRAME_BYTES_MAX: usize = 1 << 16;
 const SECTION_BYTES_MAX: usize = 1 << 20;
 const CRC_AT: usize = 17;
 
-/// Frames found in `bytes`, as far as they go.
+/// Adds the complete frames in `bytes` to `found`. Returns the number of bytes consumed, and false
+/// if a frame is invalid.
 fn split(bytes: &[u8], found: &mut Vec<Vec<u8>>) -> (usize, bool) {
     let mut handled = 0;
     loop {
@@ -30,7 +31,8 @@ fn split(bytes: &[u8], found: &mut Vec<Vec<u8>>) -> (usize, bool) {
     }
 }
 
-/// Frames are the same however the bytes are cut; the first byte seeds the cuts.
+/// Checks that framing does not depend on how the input is split into reads. The first byte seeds
+/// the split points.
 pub fn frames(data: &[u8]) {
     let Some((seed, bytes)) = data.split_first() else { return };
     let mut expected = Vec::new();
@@ -64,7 +66,8 @@ pub fn frames(data: &[u8]) {
     assert_eq!(found, expected, "cuts change nothing");
 }
 
-/// A header, and every message in every version: two bytes choose which.
+/// Decodes a request header, and round-trips a message. The first two bytes select the message and
+/// its version.
 pub fn messages(data: &[u8]) {
     if let Ok((header, body)) = RequestHeader::split_frame(data) {
         assert!(body.len() <= data.len());
@@ -83,14 +86,15 @@ pub fn messages(data: &[u8]) {
     }
 }
 
-/// A frame's body, handled by a whole shard.
+/// Sends `data` to a shard as the body of one frame.
 pub fn requests(world: &mut World, data: &[u8]) {
     let mut frame = u32::try_from(data.len()).expect("short").to_be_bytes().to_vec();
     frame.extend_from_slice(data);
     world.hostile(&frame);
 }
 
-/// A batch: as it is, and with a checksum that holds, so that what is behind it is reached.
+/// Validates a batch unchanged, then with a corrected length and checksum to reach the later
+/// checks.
 pub fn batches(data: &[u8]) {
     batch(data);
     if data.len() >= HEADER_BYTES {
@@ -131,7 +135,8 @@ fn batch(bytes: &[u8]) {
     }
 }
 
-/// Each decompressor, with a limit that holds.
+/// Checks that decompression respects its limit, and that streaming gives the same bytes. The first
+/// byte selects the codec.
 pub fn decompressors(data: &[u8]) {
     let Some((which, input)) = data.split_first() else { return };
     let codecs = [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
@@ -144,7 +149,7 @@ pub fn decompressors(data: &[u8]) {
     assert!(out.capacity() <= 4 * SECTION_BYTES_MAX, "the limit bounds memory as well");
     let mut pieces = Vec::new();
     let piecewise = decompress_pieces(codec, input, &mut pieces);
-    // Windows that are announced larger than may be do not matter where all output is at hand.
+    // Only the streaming decoder rejects a zstd frame that declares too large a window.
     assert!(whole.is_ok() == piecewise.is_ok() || (codec == Codec::Zstd && whole.is_ok()));
     assert!(piecewise.is_err() || pieces == out, "the same bytes, piece by piece");
 }

@@ -1,30 +1,31 @@
-//! The cases that decide.
+//! The benchmark cases on which the design of the write path is based.
 
 /// How batches reach their segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Route {
-    /// Through memory; full chunks by one direct write each.
+    /// Buffered in memory; each full chunk is one direct write.
     Chunks,
-    /// Each batch at once into the page cache.
+    /// Each batch is written to the page cache immediately.
     PageCache,
-    /// Each batch at once, direct and synced; the WAL only refers to it.
+    /// Each batch is written directly and synced immediately; the WAL only refers to it.
     Straight,
 }
 
-/// One run.
+/// The parameters of one run.
 #[derive(Clone, Debug)]
 pub(crate) struct Case {
     pub(crate) name: String,
     pub(crate) route: Route,
     pub(crate) partitions: usize,
     pub(crate) batch_bytes: usize,
-    /// Bytes per second of an open loop; `None` is 64 writers that wait for their acknowledgement.
+    /// Bytes per second of an open-loop load. `None` means 64 writers that each wait for their
+    /// acknowledgement.
     pub(crate) rate: Option<u64>,
     pub(crate) commit_bytes_max: usize,
     pub(crate) checkpoint_millis: u64,
     pub(crate) wal_bytes: u64,
     pub(crate) chunk_bytes: usize,
-    /// Direct reads beside it, bytes per second.
+    /// Bytes per second of concurrent direct reads.
     pub(crate) read_rate: u64,
 }
 

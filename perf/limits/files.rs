@@ -1,4 +1,4 @@
-//! The files of a run, and a thread that opens and removes segments beside the measured core.
+//! The files of a run, and a thread that opens and removes segments off the measured core.
 
 use std::fs;
 use std::io::Write as _;
@@ -43,7 +43,7 @@ impl Files {
         Self { directory, closer, tasks, prepared }
     }
 
-    /// WAL files of zeros, `bytes` in total, opened direct and synchronous.
+    /// Creates zero-filled WAL files of `bytes` in total, opened for direct, synchronous I/O.
     pub(crate) fn wal(&self, bytes: u64) -> Vec<FileHandle> {
         let zeros = vec![0u8; 1 << 20];
         (0..bytes / WAL_FILE_BYTES)
@@ -92,7 +92,7 @@ fn serve(queue: &Receiver<Task>, ready: &Sender<Prepared>, directory: &FileName,
         match task {
             Task::Prepare { partition, number, mode, len } => {
                 let path = directory.join(&format!("{partition}-{number}.log"));
-                // A first block of zeros: an empty file makes some file systems refuse O_DIRECT.
+                // Write a byte first: some file systems refuse O_DIRECT on an empty file.
                 let file = fs::File::create(&*path).expect("created");
                 file.write_all_at(&[0], 0).expect("written");
                 let flags = rustix::fs::FallocateFlags::empty();

@@ -1,6 +1,6 @@
-//! Measures the write path that the log is built on, before and apart from the broker: WAL
-//! commits, chunks to segments, checkpoints, unlinks and a read load, on the runtime's own ring.
-//! docs/decisions.md has what it printed.
+//! Measures the design of the write path in isolation from the broker, on the runtime's own ring:
+//! WAL commits, chunk writes to segments, checkpoints, unlinks and a read load. The results are in
+//! docs/decisions.md.
 
 mod cases;
 mod files;

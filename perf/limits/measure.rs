@@ -1,4 +1,4 @@
-//! Clocks, CPU seconds, device bytes, and the table's rows.
+//! Measurement of stalls, CPU time and device writes, and formatting of the result table.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ pub(crate) const HEADER: &str = "\
 | case | MB/s | ack ms p50 / p99 / p99.9 / max | longest stall of the core ms | CPU s/GiB | device bytes per byte |
 |---|---|---|---|---|---|";
 
-/// Keeps this thread on one core, as a shard is.
+/// Pins this thread to one core, like a shard's thread.
 pub(crate) fn pin_to(core: usize) {
     let mut set = rustix::thread::CpuSet::new();
     set.set(core);
@@ -54,7 +54,7 @@ impl Report {
     }
 }
 
-/// Finds when the core was away for longer than it meant to be.
+/// Records the longest time by which the thread overslept its timeout.
 pub(crate) struct StallWatch {
     planned: Option<Instant>,
     pub(crate) longest: Duration,

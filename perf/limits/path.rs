@@ -1,4 +1,4 @@
-//! A small write path of the design's shape, without network, validation and recovery.
+//! A minimal model of the broker's write path, without network, validation or recovery.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use crate::measure::{Report, StallWatch, consumed};
 
 const ENTRY_HEADER: [u8; 96] = [7; 96];
 const WRITERS: u64 = 64;
-/// As many as the store's checkpoint.
+/// Concurrent syncs of a checkpoint; the same limit as in the store.
 const SYNCS_AT_ONCE: usize = 16;
 const SEGMENTS_BYTES: u64 = 6 << 30;
 const READ_BYTES: usize = 256 << 10;
@@ -30,7 +30,7 @@ enum Name {
 
 struct Partition {
     chunk: Buffer,
-    /// Bytes of the chunk handed to the device.
+    /// Bytes of the chunk that have been submitted for writing.
     handed: usize,
     /// Where the chunk begins in its segment.
     position: u64,
@@ -46,7 +46,7 @@ struct Partition {
 struct Checkpoint {
     started_at: u64,
     waiting: VecDeque<usize>,
-    /// Their last writes are under way.
+    /// Partitions whose last writes are still in flight.
     writing: Vec<usize>,
     syncing: usize,
 }

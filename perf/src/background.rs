@@ -14,12 +14,12 @@ use crate::Result;
 use crate::site::Site;
 use crate::workload::Workload;
 
-/// In the paths of partitions whose data are cold.
+/// Path fragment that identifies the partitions whose data must stay out of the page cache.
 const OLD: &str = "/old-";
-/// A fast reader reads some hundred megabytes in that time.
+/// Time between evictions. A fast consumer reads a few hundred megabytes in that time.
 const INTERVAL: Duration = Duration::from_millis(300);
 
-/// Runs `work` beside the evictions and moves that the workload asks for.
+/// Runs `work` while another thread does the evictions and moves that the workload asks for.
 pub(crate) fn during<T>(
     workload: &Workload,
     site: &Site,
@@ -52,7 +52,7 @@ pub(crate) fn during<T>(
     })
 }
 
-/// Sends the topic's partitions to the other directory, once the previous move is complete.
+/// Moves the topic's partitions to the other log directory, unless a move is still in progress.
 fn keep_moving(cluster: &mut Cluster, topic: &str) -> Result<()> {
     let directories = describe(cluster, |_, _| ())?;
     let [first, second, ..] = &directories[..] else {

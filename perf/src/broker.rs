@@ -1,4 +1,4 @@
-//! A broker as a process of its own: started, watched through procfs, ended.
+//! Runs a broker as a child process and measures it through procfs.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -16,10 +16,10 @@ use rustix::thread::{CpuSet, sched_setaffinity};
 
 use crate::Result;
 
-/// How long a broker may take to answer, or to end.
+/// Timeout for a broker to respond or to exit.
 const PATIENCE: Duration = Duration::from_secs(120);
 const PORTS: Range<u32> = 20_000..30_000;
-/// Lines of its log that are shown when it does not start.
+/// Number of log lines shown when a broker fails to start.
 const LOG_LINES: usize = 10;
 
 /// A running broker. In a cluster it is the first node, and its methods cover all nodes.
@@ -31,8 +31,8 @@ pub(crate) struct Broker {
     other_nodes: Vec<Broker>,
 }
 
-/// An address on loopback that nobody uses. It is none of those that the kernel gives to clients:
-/// who tries to connect to such a port before the broker listens may get itself.
+/// Returns an unused loopback address. The port is outside the ephemeral range: otherwise a client
+/// that connects before the broker listens could connect to itself.
 pub(crate) fn free_address() -> Result<String> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let first = std::process::id();
@@ -47,8 +47,8 @@ pub(crate) fn free_address() -> Result<String> {
 }
 
 impl Broker {
-    /// Runs the command, whose broker will answer at this address, on some cores or on all. What it
-    /// says goes to `log`. Nothing has been awaited when this returns.
+    /// Spawns a broker that will listen on `address`, pinned to `cpus` unless that is empty. Its
+    /// output goes to `log`. Does not wait until the broker is ready.
     pub(crate) fn start(
         mut command: Command,
         address: &str,
@@ -58,7 +58,7 @@ impl Broker {
         let file = File::options().create(true).append(true).open(log)?;
         command.stdout(file.try_clone()?).stderr(file);
         end_with_this_process(&mut command, cpus);
-        // The kernel takes a killed process's ring apart, and with it the listener, after its end.
+        // The kernel frees a killed process's ring, and thus its listener, only after the exit.
         let asked = Instant::now();
         while TcpListener::bind(address).is_err() && asked.elapsed() < PATIENCE {
             std::thread::sleep(Duration::from_millis(1));
@@ -86,7 +86,7 @@ impl Broker {
         self.nodes().map(|node| node.child.id())
     }
 
-    /// Waits for the first ApiVersions answer; the time since the process was started.
+    /// Waits for the first ApiVersions response. Returns the time since the process was started.
     pub(crate) fn await_answer(&mut self) -> Result<Duration> {
         while Connection::open(&self.address, PATIENCE).is_err() {
             let ended = self.child.try_wait()?;
@@ -106,8 +106,8 @@ impl Broker {
         Ok(self.started.elapsed())
     }
 
-    /// Waits until it is a part of its cluster and says of every partition where it begins; the time
-    /// since the process was started.
+    /// Waits until all nodes have joined the cluster and every partition reports its start offset.
+    /// Returns the time since the process was started.
     pub(crate) fn await_topics(&self) -> Result<Duration> {
         let mut cluster = Cluster::new(&self.address)?;
         while cluster.brokers().map_or(0, BTreeMap::len) < self.nodes().count() {
@@ -130,12 +130,12 @@ impl Broker {
         Ok(self.started.elapsed())
     }
 
-    /// The most memory that the process held so far, in bytes.
+    /// Peak resident memory, in bytes.
     pub(crate) fn resident_bytes_max(&self) -> Result<u64> {
         self.memory("VmHWM:")
     }
 
-    /// The memory that it holds now, in bytes.
+    /// Current resident memory, in bytes.
     pub(crate) fn resident_bytes(&self) -> Result<u64> {
         self.memory("VmRSS:")
     }
@@ -150,7 +150,7 @@ impl Broker {
         self.pids().map(of_node).sum()
     }
 
-    /// Ends it in order.
+    /// Shuts all nodes down gracefully with SIGTERM.
     pub(crate) fn stop(mut self) -> Result<()> {
         for node in self.nodes() {
             kill_process(Pid::from_child(&node.child), Signal::TERM)?;
@@ -166,7 +166,7 @@ impl Broker {
     }
 }
 
-/// kill -9, which does no harm to a process that has ended.
+/// Sends SIGKILL, which is harmless if the process has already exited.
 impl Drop for Broker {
     fn drop(&mut self) {
         let _ = self.child.kill();
@@ -174,7 +174,7 @@ impl Drop for Broker {
     }
 }
 
-/// Lets a process end with this one, whatever ends that, and keeps it on some cores.
+/// Makes the child die with this process, however this one ends, and pins it to `cpus`.
 pub(crate) fn end_with_this_process(command: &mut Command, cpus: &[usize]) {
     let mut set = CpuSet::new();
     cpus.iter().for_each(|cpu| set.set(*cpu));
@@ -186,6 +186,6 @@ pub(crate) fn end_with_this_process(command: &mut Command, cpus: &[usize]) {
         }
         Ok(())
     };
-    // SAFETY: between fork and exec it makes two system calls and touches no memory but its own.
+    // SAFETY: between fork and exec, `prepare` only makes two system calls and reads its captures.
     unsafe { command.pre_exec(prepare) };
 }

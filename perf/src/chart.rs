@@ -1,11 +1,11 @@
-//! Results as a picture: for each figure a group of bars, one for each peer.
+//! Draws results as a bar chart: one group per figure, one bar per peer.
 
 use std::fmt::Write as _;
 
 use crate::figures::{Figures, medians};
 use crate::table::short;
 
-/// What a picture shows, as far as there is any of it, and which way is better.
+/// The figures that a chart shows if they were measured, and which direction is better.
 const SHOWN: [(&str, &str); 6] = [
     ("produced MB/s", "more is better"),
     ("consumed MB/s", "more is better"),
@@ -20,7 +20,7 @@ const NAMES_WIDTH: usize = 170;
 const BARS_WIDTH: usize = 480;
 const LINE_HEIGHT: usize = 22;
 
-/// An SVG document. Bars are medians; the longest of a group is the whole width.
+/// Returns an SVG document. Bars are medians, scaled to the longest bar of their group.
 pub(crate) fn chart(title: &str, peers: &[(String, Vec<Figures>)]) -> String {
     let medians: Vec<(&str, Figures)> =
         peers.iter().map(|(name, rounds)| (name.as_str(), medians(rounds))).collect();

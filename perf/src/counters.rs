@@ -11,7 +11,7 @@ use crate::broker::Broker;
 use crate::figures::{DEVICE_READS, Figures, PAGE_FAULTS};
 use crate::turn::Turn;
 
-/// The generator's first record is due at least this long after its start.
+/// Minimum delay between the start of the generator and its first record.
 const GENERATOR_START: Duration = Duration::from_millis(100);
 
 /// Summed over all nodes.
@@ -22,7 +22,7 @@ pub(crate) struct Counters {
 }
 
 impl Counters {
-    /// Cumulative since the start of the broker; none if a node has ended.
+    /// Cumulative since broker startup; `None` if a node has exited.
     fn read(broker: &Broker) -> Option<Self> {
         let mut sum = Self::default();
         for pid in broker.pids() {
@@ -46,14 +46,15 @@ impl Counters {
 
 /// Minor and major faults in the text of `/proc/PID/stat`.
 fn page_faults(stat: &str) -> Option<u64> {
-    // The name in parentheses may hold spaces and parentheses itself.
+    // The process name in parentheses may itself contain spaces and parentheses.
     let fields: Vec<&str> = stat.rsplit(')').next()?.split_whitespace().collect();
     let count = |at: usize| fields.get(at)?.parse::<u64>().ok();
     Some(count(7)? + count(9)?)
 }
 
-/// Counts during the measured seconds of a generator that has just started, while `work` waits for
-/// it. The window is early by the time that the generator takes to create its topics.
+/// Reads the counters over the measured seconds of a generator that has just started, while `work`
+/// waits for the generator. The window is early by the time that the generator takes to create its
+/// topics.
 pub(crate) fn watch<T>(
     broker: &Broker,
     turn: &Turn,

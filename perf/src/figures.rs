@@ -1,4 +1,4 @@
-//! What is told of a run, by names that are the same for all who run.
+//! The figures of a run, under names that are the same for all peers.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use millstream::load::report::{BrokerUse, Distribution, Moment, Part};
 
 use crate::Result;
 
-/// Figures by their names.
+/// Values by figure name.
 pub(crate) type Figures = BTreeMap<String, f64>;
 
-/// Their names in the order in which people read them.
+/// All figure names, in display order.
 pub(crate) const NAMES: [&str; 42] = [
     "topics made ms",
     "start ms",
@@ -62,18 +62,18 @@ pub(crate) const DEVICE_WRITES: &str = "device writes MB/s";
 pub(crate) const DEVICE_READS: &str = "device reads MB/s";
 /// Refused, unanswered and lost requests, including those of the warm-up.
 pub(crate) const ERRORS: &str = "errors";
-/// How late the generator was with 1 in 1,000 records, which its latencies have in them.
+/// The generator's own p99.9 delay behind its schedule, which is included in the latencies.
 const GENERATOR_LATE: &str = "generator late p99.9 ms";
-/// The memory that a broker holds, when it has had time to settle.
+/// Growth of the broker's memory after it has had time to settle.
 pub(crate) const MEMORY_GROWTH: &str = "memory, last third by middle";
-/// Errors that clients cannot hide by trying again.
+/// Errors that clients cannot hide by retrying.
 pub(crate) const FAILURES: &str = "failures";
-/// Memory may sway by so much and still counts as flat.
+/// Largest memory growth ratio that still counts as flat.
 const SWAY_MAX: f64 = 1.05;
-/// Runs of this length say whether they end as they begin.
+/// Minimum length of a run for which the drift from its start to its end is reported.
 const DRIFT_SECONDS: f64 = 300.0;
 
-/// What the generator saw, with the most memory that the broker held.
+/// The figures of the generator's report, plus the broker's peak memory.
 pub(crate) fn of(part: &Part, resident_bytes_max: u64) -> Figures {
     let mut figures = vec![
         ("produced MB/s", part.acknowledged.mb_per_second),
@@ -120,7 +120,7 @@ pub(crate) fn of(part: &Part, resident_bytes_max: u64) -> Figures {
     figures
 }
 
-/// A second's figure at the end of a run by that at its beginning, both the median of a quarter.
+/// Ratio of a per-second figure's median in the last quarter of a run to that in the first.
 fn drift(part: &Part, of: fn(&Moment) -> Option<f64>) -> Option<f64> {
     let counts = |moment: &&Moment| moment.second >= 0 && (moment.second as f64) < part.seconds;
     let seconds: Vec<f64> = part.timeline.iter().filter(counts).filter_map(of).collect();
@@ -136,7 +136,7 @@ fn latencies(name: &str, of: &Distribution) -> Figures {
     ["p50", "p99", "p99.9"].iter().filter_map(named).collect()
 }
 
-/// What a broker's processes have used for so many bytes of records.
+/// The figures for the resources that a broker's processes used for `bytes` of records.
 pub(crate) fn of_processes(used: BrokerUse, bytes: f64, resident_bytes_max: u64) -> Figures {
     let figures = [
         ("CPU s/GiB", used.cpu_seconds / bytes * f64::from(1 << 30)),
@@ -147,7 +147,7 @@ pub(crate) fn of_processes(used: BrokerUse, bytes: f64, resident_bytes_max: u64)
     figures.map(|(name, value)| (name.to_owned(), value)).into()
 }
 
-/// How long something took that was measured in nanoseconds.
+/// Quantiles in milliseconds from a histogram of nanoseconds.
 pub(crate) fn of_histogram(name: &str, of: &Histogram<u64>) -> Figures {
     let quantiles = [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999)];
     let ms = |quantile| of.value_at_quantile(quantile) as f64 / 1e6;
@@ -158,10 +158,11 @@ fn mib(bytes: f64) -> f64 {
     bytes / f64::from(1 << 20)
 }
 
-/// Judges a run that should have changed nothing.
+/// Checks that a run stayed in a steady state.
 ///
 /// # Errors
-/// Memory has grown, or somebody met an error.
+///
+/// Fails if memory has grown or a client gave up on a request.
 pub(crate) fn check_steady(figures: &Figures) -> Result<()> {
     let of = |name| figures.get(name).copied().unwrap_or(f64::NAN);
     let (growth, failures) = (of(MEMORY_GROWTH), of(FAILURES));
@@ -178,7 +179,7 @@ pub(crate) fn medians(rounds: &[Figures]) -> Figures {
     names.filter_map(|name| Some((name.clone(), Spread::of(name, rounds)?.median))).collect()
 }
 
-/// A figure in several rounds.
+/// Median and range of a figure over several rounds.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Spread {
     pub(crate) median: f64,

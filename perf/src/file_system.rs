@@ -1,5 +1,5 @@
-//! Journaled file systems on loop devices. Most users have one, and a machine without a journal hides
-//! what it costs a commit.
+//! Journaled file systems on loop devices. Most users have a journal, and a machine without one
+//! hides its cost per commit.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -51,7 +51,8 @@ pub(crate) fn isolate_mounts() -> Result<()> {
 pub(crate) struct LoopMount(PathBuf);
 
 impl LoopMount {
-    /// Mounts it over `directory`, whose own file system holds the image.
+    /// Mounts a new file system over `directory`. The image is stored in the underlying file
+    /// system.
     pub(crate) fn over(directory: &Path, kind: JournaledFileSystem) -> Result<Self> {
         let space = rustix::fs::statvfs(directory)?;
         let bytes = IMAGE_BYTES_MAX.min(space.f_bavail * space.f_frsize / 2);
@@ -77,7 +78,7 @@ impl LoopMount {
 
 impl Drop for LoopMount {
     fn drop(&mut self) {
-        // Lazily, because the ring of a killed broker holds its files a moment longer.
+        // Unmount lazily: the ring of a killed broker keeps its files open a moment longer.
         if let Err(error) = output_of(Command::new("umount").arg("--lazy").arg(&self.0)) {
             eprintln!("perf: {error}");
         }

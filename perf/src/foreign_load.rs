@@ -1,4 +1,4 @@
-//! Loads as generators that are not ours understand them.
+//! The subset of load options that third-party generators support.
 
 use clap::Parser;
 use millstream::load::{PerSecond, bytes};
@@ -29,13 +29,14 @@ pub(crate) struct ForeignLoad {
 
 impl ForeignLoad {
     /// # Errors
-    /// Only our generator can do it.
+    ///
+    /// Fails if the load has options that only `millstream bench` supports.
     pub(crate) fn parse(options: &str) -> Result<Self> {
         let parsed = Self::try_parse_from(options.split_whitespace());
         Ok(parsed.map_err(|error| format!("only our own generator can do this:\n{error}"))?)
     }
 
-    /// Records a second; none for as many as possible.
+    /// Records per second; `None` for unlimited.
     pub(crate) fn rate(&self) -> Option<f64> {
         self.rate.map(|rate| rate.records(self.record_size as f64))
     }

@@ -1,5 +1,4 @@
-//! Measures brokers beside each other; `perf/README.md` says how to use it. The program is
-//! `examples/perf.rs`.
+//! Benchmarks brokers side by side; see `perf/README.md`. The executable is `examples/perf.rs`.
 
 mod background;
 mod broker;
@@ -55,7 +54,7 @@ enum Command {
     Members(groups::members::MembersArgs),
 }
 
-/// Does what was typed.
+/// Parses the command line and runs the command.
 pub fn run() -> ExitCode {
     let result = match CommandLine::parse().command {
         Command::Run(args) => run::run(&args),

@@ -1,4 +1,4 @@
-//! Programs that make load, each a process of its own.
+//! Load generators, each run as a child process.
 
 use std::process::{Child, Command, Stdio};
 
@@ -8,21 +8,21 @@ use crate::Result;
 use crate::broker::end_with_this_process;
 use crate::figures::Figures;
 
-/// A load under way.
+/// A running load generator.
 pub(crate) struct Load {
     child: Child,
     is_bench: bool,
 }
 
-/// What a load has seen.
+/// The results of a load generator.
 pub(crate) enum Seen {
     Bench(Box<Part>, Manifest),
     Groups(Figures),
 }
 
 impl Load {
-    /// Begins a load: options of `millstream bench`, or the name of one of our own programs with its
-    /// options.
+    /// Starts a load. `load` is either options of `millstream bench`, or the name of one of this
+    /// crate's programs with its options.
     pub(crate) fn begin(address: &str, load: &str, cpus: &[usize]) -> Result<Self> {
         let is_bench = load.starts_with("--");
         let mut command = Command::new(std::env::current_exe()?);
@@ -39,9 +39,9 @@ impl Load {
         Ok(Self { child, is_bench })
     }
 
-    /// Waits until it has ended, and says what it saw.
+    /// Waits for the generator to exit and returns its results.
     pub(crate) fn outcome(mut self) -> Result<Seen> {
-        // Those that go on until somebody has enough of it learn it by this.
+        // Closing standard input stops the generators that run indefinitely.
         drop(self.child.stdin.take());
         let output = self.child.wait_with_output()?;
         if !output.status.success() {
@@ -58,7 +58,7 @@ impl Load {
         Ok(Seen::Bench(Box::new(part), report.manifest))
     }
 
-    /// Ends it. Only groups tell what they have seen so far.
+    /// Stops the generator. Only group loads return figures.
     pub(crate) fn end(mut self) -> Result<Figures> {
         if self.is_bench {
             self.child.kill()?;

@@ -1,4 +1,4 @@
-//! What a broker holds while something else goes on.
+//! Samples a broker's memory during a run.
 
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use crate::broker::Broker;
 use crate::figures::{Figures, MEMORY_GROWTH, Spread};
 
-/// Looks in a run, which are a minute apart in one of half an hour.
+/// Samples per run: one per minute in a run of half an hour.
 const LOOKS: u64 = 30;
 
-/// Looks at a broker's memory until `work` is done, and says whether it grew.
+/// Samples the broker's memory until `work` is done, and returns the growth as a figure.
 pub(crate) fn watch<T>(
     broker: &Broker,
     seconds: u64,
@@ -40,7 +40,7 @@ pub(crate) fn watch<T>(
     (done, growth(&seen).map(|growth| (MEMORY_GROWTH.to_owned(), growth)).into_iter().collect())
 }
 
-/// The last third by the middle one: in the first one a broker takes what it needs.
+/// Median of the last third divided by that of the middle third. The first third is warm-up.
 fn growth(seen: &[f64]) -> Option<f64> {
     let third = seen.len() / 3;
     let median = |seen: &[f64]| Some(Spread::over(seen.to_vec())?.median);

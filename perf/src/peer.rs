@@ -1,4 +1,4 @@
-//! Those that are measured beside each other, and how each is started.
+//! The brokers that are compared, and how each is started.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,12 +10,12 @@ use crate::broker::Broker;
 use crate::site::{Layout, Node, Site};
 use crate::{Result, kafka, nats};
 
-/// A broker with settings of its own.
+/// A broker program with its settings, as defined in `peers.toml`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Peer {
     program: Program,
-    /// Another build than this one.
+    /// A Millstream binary to run instead of this build.
     #[serde(skip)]
     binary: Option<PathBuf>,
     #[serde(default)]
@@ -35,7 +35,7 @@ enum Program {
     Nats,
 }
 
-/// Where other brokers are installed.
+/// The directory in which other brokers are installed.
 pub(crate) fn cache() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../.cache/perf")
 }
@@ -55,14 +55,13 @@ impl Peer {
         Ok(Self { binary, ..peer.clone() })
     }
 
-    /// The same peer as another build, if it is Millstream and names no build of its own.
+    /// Uses `binary` for this peer, if the peer is Millstream and has no binary yet.
     pub(crate) fn or_binary(self, binary: Option<&Path>) -> Self {
         let binary = binary.filter(|_| self.program == Program::Millstream).map(Path::to_owned);
         Self { binary: self.binary.clone().or(binary), ..self }
     }
 
-    /// Starts all nodes; data that the site has already is used. Nothing has been awaited when this
-    /// returns.
+    /// Starts all nodes on the site's existing data, if any. Does not wait until they are ready.
     pub(crate) fn start(&self, site: &Site, settings: &[String]) -> Result<Broker> {
         let settings = [&self.settings[..], settings].concat();
         let mut nodes = site.nodes.iter().map(|node| -> Result<Broker> {
@@ -102,12 +101,12 @@ impl Peer {
         self.program == Program::Kafka
     }
 
-    /// Whether it speaks a protocol that our generator does not.
+    /// NATS needs its own generator, since it does not speak Kafka's protocol.
     pub(crate) fn is_nats(&self) -> bool {
         self.program == Program::Nats
     }
 
-    /// The cores that the generator stays on; empty for all.
+    /// The cores to pin the generator to; empty for all.
     pub(crate) fn cpus_of_generator(&self) -> Result<Vec<usize>> {
         let cores = std::thread::available_parallelism()?.get();
         Ok((0..cores).filter(|cpu| !self.cpus.is_empty() && !self.cpus.contains(cpu)).collect())

@@ -1,4 +1,4 @@
-//! Rounds of the same workload with each peer in turn.
+//! `perf run`: runs workloads in rounds, in which each peer takes a turn.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -75,7 +75,7 @@ pub(crate) struct WarmUp {
     pub(crate) others: u64,
 }
 
-/// What is kept of a workload.
+/// The saved results of a workload.
 #[derive(Serialize)]
 struct Results<'a> {
     workload: &'a str,
@@ -89,11 +89,11 @@ struct PeerResults<'a> {
     name: &'a str,
     medians: Figures,
     rounds: &'a [Figures],
-    /// What may have made a difference.
+    /// Properties of the environment that may have affected the results.
     manifest: &'a Manifest,
 }
 
-/// A workload, and what has been measured with it so far.
+/// A workload and its results so far.
 pub(crate) struct Measured {
     workload: Workload,
     /// The workload's name, followed by that of the file system if one was chosen.
@@ -101,16 +101,17 @@ pub(crate) struct Measured {
     pub(crate) file_system: Option<JournaledFileSystem>,
     peers: Vec<Contender>,
     rounds: Vec<(String, Vec<Figures>)>,
-    /// Of each peer's last turn.
+    /// The manifest of each peer's last turn.
     manifests: Vec<Manifest>,
     /// The errors of each peer's failed turns.
     failures: Vec<Vec<String>>,
 }
 
-/// Runs all that was asked for.
+/// Runs the given workloads with the given peers.
 ///
 /// # Errors
-/// There is no such workload or peer, or a turn failed.
+///
+/// Fails if a workload or peer does not exist, or a turn failed.
 pub(crate) fn run(args: &RunArgs) -> Result<()> {
     let found =
         args.workloads.iter().map(|text| workload::find(text)).collect::<Result<Vec<_>>>()?;
@@ -129,11 +130,12 @@ pub(crate) fn run(args: &RunArgs) -> Result<()> {
     check_turns(&all)
 }
 
-/// Measures, and prints a table for each workload. Each round has all workloads, so that what a
-/// machine's neighbours do for some minutes falls on all of them alike.
+/// Runs the rounds, and prints a table for each workload. Each round covers all workloads, so that
+/// a few minutes of noise from neighbours on the host affect them equally.
 ///
 /// # Errors
-/// The results could not be written. Failed turns are only recorded: see [`check_turns`].
+///
+/// Fails if the results cannot be written. Failed turns are only recorded: see [`check_turns`].
 pub(crate) fn take_rounds(
     all: &mut [Measured],
     options: &RoundOptions,
@@ -163,14 +165,14 @@ pub(crate) fn check_turns(all: &[Measured]) -> Result<()> {
     }
 }
 
-/// What says something on other machines too: where things lay on this one does not.
+/// Removes absolute paths, which mean nothing on other machines.
 fn without_paths(mut manifest: Manifest) -> Manifest {
     manifest.values_mut().for_each(|subject| subject.retain(|_, value| !value.starts_with('/')));
     manifest
 }
 
 impl Measured {
-    /// Without peers yet.
+    /// Starts with no peers; see `add_peer`.
     pub(crate) fn new(workload: Workload, file_system: Option<JournaledFileSystem>) -> Self {
         let name = &workload.name;
         let title = file_system.map_or(name.clone(), |kind| format!("{name}-{}", kind.name()));
@@ -195,7 +197,7 @@ impl Measured {
         peers.map(|((name, rounds), failures)| (name.as_str(), &rounds[..], &failures[..]))
     }
 
-    /// Lets each peer have a turn.
+    /// Runs one turn of each peer.
     fn take_turns(&mut self, options: &RoundOptions, warm_up: WarmUp) {
         for (at, peer) in self.peers.iter().enumerate() {
             let turn = Turn {
@@ -210,7 +212,7 @@ impl Measured {
                     self.rounds[at].1.push(figures);
                     self.manifests[at] = without_paths(manifest);
                 }
-                // The others may take hours, and their figures are good.
+                // Continue: the other turns may take hours, and their figures are valid.
                 Err(error) => {
                     eprintln!("perf: {}: {error}", self.rounds[at].0);
                     self.failures[at].push(error.to_string());

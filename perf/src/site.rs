@@ -17,7 +17,7 @@ use crate::turn::Turn;
 pub(crate) struct Layout {
     /// The size of the cluster; none for a standalone broker.
     nodes: Option<usize>,
-    /// Of each node; none for one.
+    /// Log directories per node; `None` means one.
     log_dirs: Option<usize>,
     /// If set, each log directory is a loop device of its own that takes writes at this rate.
     pub(crate) disk_bytes_per_second: Option<u64>,
@@ -33,7 +33,7 @@ pub(crate) struct Node {
     pub(crate) log_dirs: Vec<String>,
 }
 
-/// The place of a peer for one turn. Must be dropped after the broker.
+/// The resources of a peer for one turn. Must be dropped after the broker.
 pub(crate) struct Site {
     /// The turn's directory, as an absolute path.
     pub(crate) directory: PathBuf,

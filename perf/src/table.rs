@@ -1,8 +1,8 @@
-//! Results as people read them: a Markdown table with a column for each peer.
+//! Formats results as a Markdown table with a column for each peer.
 
 use crate::figures::{Figures, NAMES, Spread};
 
-/// Each peer's medians, their range, and how many times the first peer's median they are.
+/// Each cell has the peer's median, its range, and the ratio to the first peer's median.
 pub(crate) fn table(title: &str, peers: &[(String, Vec<Figures>)]) -> String {
     let names: Vec<&str> = peers.iter().map(|(name, _)| name.as_str()).collect();
     let turns: Vec<String> = peers.iter().map(|(_, rounds)| rounds.len().to_string()).collect();
@@ -12,7 +12,7 @@ pub(crate) fn table(title: &str, peers: &[(String, Vec<Figures>)]) -> String {
     for name in NAMES {
         let spreads: Vec<Option<Spread>> =
             peers.iter().map(|(_, rounds)| Spread::of(name, rounds)).collect();
-        // What happened with nobody is not told.
+        // Omit figures that are zero or missing for all peers.
         if spreads.iter().flatten().all(|spread| spread.most == 0.0) {
             continue;
         }
@@ -38,7 +38,7 @@ fn cell(spread: Spread, first: Option<Spread>) -> String {
     cell
 }
 
-/// Three digits, or all in front of the point.
+/// Formats a number with three significant digits, or its whole integer part if that is longer.
 pub(crate) fn short(value: f64) -> String {
     let digits_before = value.max(0.001).log10().floor() as i32 + 1;
     let decimals = (3 - digits_before).max(0) as usize;

@@ -9,7 +9,8 @@ use rustix::fs::{Access, access, major, minor, stat};
 use crate::Result;
 
 const CGROUPS: &str = "/sys/fs/cgroup";
-/// The kernel's workers of a killed broker stay in the cgroup until their writes are complete.
+/// Timeout for removing the cgroup. Kernel workers of a killed broker stay in it until their writes
+/// complete.
 const REMOVAL_PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,7 +62,7 @@ pub(crate) struct Throttle {
 }
 
 impl Throttle {
-    /// Each device that is added gets this limit for itself.
+    /// The limit applies separately to each device that is added.
     pub(crate) fn new(bytes_per_second: u64) -> Result<Self> {
         let (version, parent) = parent()?;
         let cgroup = parent.join(format!("millstream-perf-{}", std::process::id()));

@@ -1,4 +1,4 @@
-//! One measurement: a new broker, what comes before, and the load itself.
+//! One measurement: starts a new broker, prepares its data, and runs the load.
 
 use std::fs;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ use crate::site::Site;
 use crate::workload::{End, Workload};
 use crate::{Result, background, counters, kafka, memory, nats};
 
-/// How long topics may take to be there.
+/// Timeout for created topics to become available.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Who generates the load that is measured.
@@ -27,18 +27,18 @@ pub(crate) enum Generator {
     Kafka,
 }
 
-/// How long a turn takes, and where.
+/// The duration, generator and location of a turn.
 pub(crate) struct Turn {
     pub(crate) seconds: u64,
     pub(crate) warm_up: u64,
     pub(crate) generator: Generator,
-    /// Emptied before and after.
+    /// Emptied before and after the turn.
     pub(crate) directory: PathBuf,
     /// Mounted over the directory for this turn.
     pub(crate) file_system: Option<JournaledFileSystem>,
 }
 
-/// Who has a turn.
+/// The subject of a turn: a broker, or a benchmark of bare system calls.
 pub(crate) enum Contender {
     Broker(Peer),
     Limit(Limit),
@@ -56,7 +56,7 @@ impl Contender {
         matches!(self, Self::Broker(peer) if peer.is_kafka())
     }
 
-    /// Whether it brings file systems of its own.
+    /// Whether the peer mounts its own throttled file systems.
     pub(crate) fn has_disks(&self) -> bool {
         matches!(self, Self::Broker(peer) if peer.layout.disk_bytes_per_second.is_some())
     }
@@ -72,7 +72,7 @@ impl Contender {
         fs::create_dir_all(&turn.directory)?;
         let kind = turn.file_system.filter(|_| !self.has_disks());
         let mount = kind.map(|kind| LoopMount::over(&turn.directory, kind)).transpose()?;
-        // The device is still busy with what the one before has left.
+        // Flush the previous turn's writes, which would keep the device busy.
         rustix::fs::sync();
         let figures = match self {
             Self::Broker(peer) if peer.is_nats() => {
@@ -98,17 +98,17 @@ impl Contender {
 /// A broker that is ready to be measured.
 struct Prepared {
     broker: Broker,
-    /// The cores of generators.
+    /// The cores to pin generators to.
     cpus: Vec<usize>,
-    /// An option that names the workload's topics, if it has any.
+    /// The `--topic` option for the workload's topics; empty if it has none.
     topics: String,
-    /// The memory that the broker held before there were any.
+    /// The broker's resident bytes before the topics were created.
     resident_before: u64,
-    /// How long things took that have happened already.
+    /// Durations of the preparation steps, by figure name.
     times: Vec<(&'static str, Duration)>,
 }
 
-/// Starts a broker, and does what comes before the load.
+/// Starts a broker, creates the topics, runs the `before` loads, and restarts it if required.
 fn prepare(peer: &Peer, workload: &Workload, site: &Site) -> Result<Prepared> {
     let start = || peer.start(site, &workload.settings);
     let mut broker = start()?;
@@ -140,7 +140,7 @@ fn prepare(peer: &Peer, workload: &Workload, site: &Site) -> Result<Prepared> {
     Ok(Prepared { broker, cpus, topics, resident_before, times })
 }
 
-/// Makes the workload's topics. Answers an option that names them.
+/// Creates the workload's topics. Returns the `--topic` option that lists them.
 fn create(workload: &Workload, address: &str) -> Result<String> {
     let (mut cluster, mut names) = (Cluster::new(address)?, Vec::new());
     for topics in &workload.topics {
@@ -153,7 +153,7 @@ fn create(workload: &Workload, address: &str) -> Result<String> {
 }
 
 fn drive(peer: &Peer, workload: &Workload, turn: &Turn) -> Result<(Figures, Manifest)> {
-    // Declared first, so that the broker ends before its disks go.
+    // Declared first, so that the broker is dropped before its disks.
     let site = Site::new(turn, peer.layout)?;
     let prepared = prepare(peer, workload, &site)?;
     let Prepared { broker, cpus, topics, .. } = &prepared;
@@ -170,7 +170,7 @@ fn drive(peer: &Peer, workload: &Workload, turn: &Turn) -> Result<(Figures, Mani
     let seen_beside = beside.map(Load::end).transpose()?;
     let (mut figures, manifest) = measured?;
     if let Some(seen) = seen_beside {
-        // The broker's work for the other load is in them.
+        // These figures include the broker's work for the background load.
         let mixed = ["CPU s/GiB", "records per CPU s", "context switches per MiB", PAGE_FAULTS];
         figures.retain(|name, _| !mixed.contains(&name.as_str()));
         for (name, value) in seen {

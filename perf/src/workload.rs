@@ -1,4 +1,4 @@
-//! What brokers are made to do, read from files.
+//! Workload definitions, read from TOML files.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,29 +15,29 @@ use crate::Result;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Workload {
-    /// Its file's name, and the name of the variant.
+    /// The file's stem, followed by the variant's name if there is one.
     #[serde(skip)]
     pub(crate) name: String,
-    /// The question that it answers.
+    /// The question that the workload answers.
     pub(crate) asks: String,
     /// The load that is measured.
     pub(crate) load: String,
     /// The brokers to compare unless the command line names others.
     #[serde(default = "brokers")]
     pub(crate) peers: Vec<String>,
-    /// Topics that are made first. The load, and that beside it, go to all of them.
+    /// Topics to create first. Both `load` and `beside` use all of them.
     #[serde(default)]
     pub(crate) topics: Vec<Topics>,
-    /// Loads that come before it.
+    /// Loads that run to completion before the measured one.
     #[serde(default)]
     pub(crate) before: Vec<String>,
-    /// The broker ends after those, and starts again with nothing in memory.
+    /// If set, the broker is restarted after the `before` loads, with a cold page cache.
     #[serde(default)]
     pub(crate) restart: Option<End>,
-    /// A load at the same time, which is not measured.
+    /// A background load that runs at the same time and is not measured.
     #[serde(default)]
     pub(crate) beside: Option<String>,
-    /// What topics named `old` have is read from the device each time.
+    /// Keeps the files of the topics named `old` out of the page cache.
     #[serde(default)]
     pub(crate) cold: bool,
     /// A topic that moves between the broker's first two log directories, back and forth.
@@ -46,16 +46,16 @@ pub(crate) struct Workload {
     /// Settings of the brokers.
     #[serde(default)]
     pub(crate) settings: Vec<String>,
-    /// How long it takes, unless the command line says so.
+    /// Measured seconds, unless the command line overrides them.
     #[serde(default)]
     pub(crate) seconds: Option<u64>,
-    /// How many of something the load makes: what each takes of the broker's memory is told.
+    /// Number of objects that the load creates. If set, the broker's memory per object is reported.
     #[serde(default)]
     pub(crate) each: Option<u64>,
-    /// Fails when memory grows, or when clients notice something that they cannot hide.
+    /// If set, the turn fails when memory grows or clients give up on a request.
     #[serde(default)]
     pub(crate) steady: bool,
-    /// Options that are added to the load, each by a name.
+    /// Extra load options, by variant name.
     #[serde(default)]
     variants: BTreeMap<String, String>,
 }
@@ -64,11 +64,11 @@ fn brokers() -> Vec<String> {
     ["millstream", "kafka"].map(str::to_owned).into()
 }
 
-/// Several topics that are alike.
+/// Several topics with the same configuration.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Topics {
-    /// What their names begin with.
+    /// Prefix of the topic names.
     name: String,
     count: usize,
     partitions: i32,
@@ -77,7 +77,7 @@ pub(crate) struct Topics {
 }
 
 impl Workload {
-    /// Whether it is a load for a new broker, and nothing else.
+    /// Whether the workload is only a load on a new broker, without preparation or background work.
     pub(crate) fn is_plain(&self) -> bool {
         let is_alone = self.beside.is_none() && self.before.is_empty() && self.restart.is_none();
         is_alone && self.moves.is_none() && self.topics.is_empty() && self.settings.is_empty()
@@ -85,7 +85,7 @@ impl Workload {
 }
 
 impl Topics {
-    /// Makes them, and answers their names.
+    /// Creates the topics and returns their names.
     pub(crate) fn create(&self, cluster: &mut Cluster) -> Result<Vec<String>> {
         let names: Vec<String> =
             (0..self.count).map(|number| format!("{}-{number}", self.name)).collect();
@@ -99,17 +99,17 @@ impl Topics {
     }
 }
 
-/// How a broker ends.
+/// How a broker is stopped for a restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum End {
-    /// By SIGTERM, in order.
+    /// Gracefully, by SIGTERM.
     Stop,
     /// By SIGKILL.
     Kill,
 }
 
-/// Finds what was asked for: a file by its name or path, all its variants or NAME-VARIANT.
+/// Finds workloads. A file's name or path selects all its variants; NAME-VARIANT selects one.
 pub(crate) fn find(text: &str) -> Result<Vec<Workload>> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("workloads");
     let file = |name: &str| directory.join(format!("{name}.toml"));
@@ -119,7 +119,7 @@ pub(crate) fn find(text: &str) -> Result<Vec<Workload>> {
     if file(text).is_file() {
         return read(&file(text));
     }
-    // Both parts of a name may have hyphens.
+    // Both the name and the variant may contain hyphens.
     let stems = text.match_indices('-').map(|(at, _)| file(&text[..at]));
     let mut found = Vec::new();
     for path in stems.filter(|path| path.is_file()) {

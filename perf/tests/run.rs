@@ -1,4 +1,4 @@
-//! Short runs against the broker of this source: what is counted, never how fast it was.
+//! Short runs against this build of the broker. They check the counts, never the speed.
 #![allow(clippy::unwrap_used)]
 
 use std::fs;
@@ -7,7 +7,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-/// A directory of the test's own.
+/// Creates an empty directory for one test.
 fn scratch(name: &str) -> PathBuf {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let _ = fs::remove_dir_all(&directory);
@@ -15,7 +15,7 @@ fn scratch(name: &str) -> PathBuf {
     directory
 }
 
-/// The program, which `cargo test` builds with the tests unless it is told to build one test only.
+/// Path of the `perf` executable. `cargo test` builds it, unless only one test target is selected.
 fn program() -> PathBuf {
     let test = std::env::current_exe().unwrap();
     let program = test.parent().unwrap().with_file_name("examples").join("perf");
@@ -23,7 +23,7 @@ fn program() -> PathBuf {
     program
 }
 
-/// Runs a workload once, and answers what was printed.
+/// Runs a workload once and returns its standard output.
 fn run(directory: &Path, name: &str, text: &str, options: &str) -> String {
     let workload = directory.join(format!("{name}.toml"));
     fs::write(&workload, text).unwrap();
@@ -42,7 +42,7 @@ fn run(directory: &Path, name: &str, text: &str, options: &str) -> String {
     said
 }
 
-/// The figures that were kept of Millstream's turn.
+/// The saved figures of Millstream's turn.
 fn round(directory: &Path, name: &str) -> Value {
     let results = fs::read_to_string(directory.join(format!("results/{name}.json"))).unwrap();
     let results: Value = serde_json::from_str(&results).unwrap();
@@ -70,16 +70,16 @@ settings = ['num.partitions=2']
     let said = run(&directory, "tiny", text, "--peers millstream,limit:send --seconds 1");
     assert!(said.contains("| tiny | millstream | limit:send |"), "{said}");
     let round = round(&directory, "tiny");
-    // 1,000 records of 1 KiB in a second; a slow machine may answer for some behind it.
+    // 1,000 records of 1 KiB in one second; a slow machine may acknowledge some too late.
     let produced = round["produced MB/s"].as_f64().unwrap();
     assert!((0.5..=1.03).contains(&produced), "{round}");
     assert_eq!(round["errors"], 0.0, "{round}");
-    // Each is written to the log, and read by the one group.
+    // Each record is written to the log and read by the one group.
     assert!(round["device bytes per byte"].as_f64().unwrap() >= 1.0, "{round}");
     assert!(round["consumed MB/s"].as_f64().unwrap() <= 1.03, "{round}");
     are_there(&round, &["start ms", "all partitions served ms", "peak memory MiB", "ack p99 ms"]);
     assert!(!directory.join("data/turn").exists());
-    // It is kept for others, to whom the places of this machine say nothing.
+    // Saved results are shared, so they must not contain this machine's paths.
     let results = fs::read_to_string(directory.join("results/tiny.json")).unwrap();
     let results: Value = serde_json::from_str(&results).unwrap();
     let manifest = &results["peers"][0]["manifest"];
@@ -89,7 +89,7 @@ settings = ['num.partitions=2']
 
 #[test]
 fn a_turn_runs_on_the_file_system_that_was_asked_for() {
-    // `tests/run` is root, and installs the tools before this test.
+    // `tests/run` runs as root, and installs the tools before this test.
     if !rustix::process::geteuid().is_root() {
         return eprintln!("skipped: mounting needs root");
     }

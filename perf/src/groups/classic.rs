@@ -1,4 +1,4 @@
-//! A member of the classic protocol that does nothing but take part in its group.
+//! A member of a classic group that only rebalances and sends heartbeats.
 
 use std::time::Instant;
 
@@ -23,19 +23,19 @@ const ASSIGNOR: &str = "range";
 const SESSION_TIMEOUT_MS: i32 = 30_000;
 const REBALANCE_TIMEOUT_MS: i32 = 60_000;
 
-/// A member that wants one topic.
+/// A member subscribed to one topic.
 pub(super) struct Classic {
     connection: Connection,
     group: String,
     topic: String,
     membership: Membership,
-    /// How often it has joined: whoever wants something else than before begins a rebalance.
+    /// Number of joins so far. Sent as user data, since changed metadata triggers a rebalance.
     joined: u8,
 }
 
 impl Classic {
     pub(super) fn new(address: &str, group: &str, topic: &str) -> Result<Self, ClientError> {
-        // Waits until the group has a coordinator, which is the one broker here.
+        // Wait until the group has a coordinator, which is the only broker.
         committed(&mut Cluster::new(address)?, group)?;
         Ok(Self {
             connection: Connection::open(address, ANSWER_MAX)?,
@@ -46,8 +46,7 @@ impl Classic {
         })
     }
 
-    /// Takes part in a rebalance. Answers when it heard of the new generation, and when it had its
-    /// partitions.
+    /// Takes part in a rebalance. Returns when the JoinGroup and SyncGroup responses arrived.
     pub(super) fn rebalance(&mut self) -> Result<(Instant, Instant), ClientError> {
         self.joined += 1;
         let (topics, user_data) = ([self.topic.as_str()], [self.joined]);
@@ -83,7 +82,7 @@ impl Classic {
         }
     }
 
-    /// Gets its partition. Whoever leads the group gives every member one.
+    /// Sends SyncGroup. The group's leader assigns one partition to each of `members`.
     fn sync(&mut self, members: &[&str]) -> Result<(), ClientError> {
         let mut shares = Vec::new();
         for partition in 0..members.len() as i32 {
@@ -132,7 +131,7 @@ impl Classic {
     }
 }
 
-/// A message of the consumer protocol in its first version, which is written in front.
+/// Encodes a consumer protocol message in version 0, with the version as a prefix.
 fn versioned<'a>(message: &impl Message<'a>) -> Result<Vec<u8>, ClientError> {
     let mut writer = Writer::new();
     message.encode(0, &mut writer)?;

@@ -1,4 +1,4 @@
-//! Groups whose members read, commit, leave and come back, until somebody has enough of it.
+//! Groups whose members consume, commit, leave and rejoin until standard input is closed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read as _;
@@ -20,11 +20,11 @@ use crate::figures::Figures;
 const PATIENCE: Duration = Duration::from_secs(60);
 /// How long a fetch waits for records.
 const WAIT: Duration = Duration::from_millis(500);
-/// How long a member is away at most.
+/// Longest time between a member leaving and rejoining.
 const AWAY_MAX: Duration = Duration::from_secs(10);
-/// A group that reads nothing for so long is stuck: its topic always has something new.
+/// A group that reads nothing for this long is stuck, since its topic always gets new records.
 const STILL_MAX: Duration = Duration::from_secs(120);
-/// Everybody does not come at once, as after the start of a real service.
+/// Delay between the starts of members, which are staggered as in a real service.
 const ARRIVALS: Duration = Duration::from_millis(10);
 
 /// Consume topics with many groups until the standard input ends
@@ -49,7 +49,7 @@ pub(crate) struct ConsumersArgs {
     pause: u64,
 }
 
-/// What all members share.
+/// State shared by all members.
 struct World<'a> {
     args: &'a ConsumersArgs,
     topics: Vec<TopicInfo>,
@@ -58,14 +58,15 @@ struct World<'a> {
     records: AtomicU64,
     joined: AtomicU64,
     failures: AtomicU64,
-    /// When each group read something last, in seconds since it all began.
+    /// When each group last read a record, in seconds since `begun`.
     read_at: Vec<AtomicU64>,
 }
 
 /// Runs the groups.
 ///
 /// # Errors
-/// The cluster does not have the topics.
+///
+/// Fails if a topic does not exist.
 pub(crate) fn run(args: &ConsumersArgs) -> Result<()> {
     let mut cluster = Cluster::new(&args.bootstrap)?;
     let topics = args.topic.iter();
@@ -104,7 +105,7 @@ pub(crate) fn run(args: &ConsumersArgs) -> Result<()> {
 }
 
 impl World<'_> {
-    /// The lives of a member, one after the other.
+    /// Runs one member, which repeatedly joins, consumes and leaves.
     fn belong(&self, number: usize) {
         let group = number % self.args.groups;
         let mut prng = Prng::new(number as u64);
@@ -150,7 +151,7 @@ impl World<'_> {
         thread::sleep(Duration::from_millis(self.args.pause));
     }
 
-    /// As `millstream consume --group`.
+    /// Consumes until `until` with the classic protocol, like `millstream consume --group`.
     fn live_classic(
         &self,
         group: usize,
@@ -172,7 +173,7 @@ impl World<'_> {
         member.leave()
     }
 
-    /// The same by the protocol of KIP-848.
+    /// Consumes until `until` with the consumer protocol (KIP-848).
     fn live(
         &self,
         group: usize,
@@ -188,7 +189,7 @@ impl World<'_> {
         while self.goes_on(until) {
             if subscriber.next_beat <= Instant::now() {
                 if let Some(assigned) = subscriber.beat()? {
-                    // Who gets a partition goes on where this member says that it was.
+                    // Commit first, so that a partition's next owner resumes from here.
                     save(&mut cluster, name, &mut subscriber, &fetcher)?;
                     fetcher.assign(spans(&mut cluster, name, topic, &assigned)?);
                     subscriber.owned = assigned;
@@ -228,7 +229,8 @@ fn from(partition: i32, position: Offset) -> Span {
     Span { topic: 0, partition, position, end: None }
 }
 
-/// Commits how far a member is. A new epoch since its last heartbeat is no harm: it commits later.
+/// Commits the member's positions. A stale member epoch is harmless: the member commits again after
+/// its next heartbeat.
 fn save(
     cluster: &mut Cluster,
     group: &str,
@@ -251,7 +253,7 @@ fn save(
     }
 }
 
-/// What to read, from where the group is.
+/// The assigned partitions, positioned at the group's committed offsets.
 fn spans(
     cluster: &mut Cluster,
     group: &str,

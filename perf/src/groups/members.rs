@@ -1,4 +1,4 @@
-//! One large group: how long it takes to rebalance, and how long its heartbeats take.
+//! Measures the rebalance time and heartbeat latency of one large group.
 
 use std::process::exit;
 use std::sync::Barrier;
@@ -16,7 +16,7 @@ use super::{ANSWER_MAX, GROUP};
 use crate::Result;
 use crate::figures::{Figures, Spread};
 
-/// How often a member that waits for the others looks whether they are ready.
+/// Polling interval of a member that waits for the others to settle.
 const LOOK: Duration = Duration::from_millis(20);
 
 /// Rebalance one group again and again, then send heartbeats for all its members
@@ -50,10 +50,10 @@ enum Protocol {
     Consumer,
 }
 
-/// When a member learnt of a rebalance, and when it had its partition.
+/// When a member learnt of a rebalance, and when it received its partition.
 type Times = (Instant, Instant);
 
-/// What the members share.
+/// State shared by all members.
 struct Group {
     topic: TopicInfo,
     barrier: Barrier,
@@ -78,7 +78,7 @@ pub(crate) fn run(args: &MembersArgs) -> Result<()> {
     let lives: Vec<(Vec<Times>, Latencies)> = thread::scope(|scope| {
         let member = |number| {
             let group = &group;
-            // The others wait for this member at the barrier.
+            // Exit on an error, or the others would wait at the barrier forever.
             scope.spawn(move || group.belong(args, number).unwrap_or_else(|error| fail(&error)))
         };
         let threads: Vec<_> = (0..members).map(member).collect();
@@ -141,7 +141,7 @@ impl Group {
                 self.barrier.wait();
                 let begun = Instant::now();
                 let (told, ready) = member.rebalance()?;
-                // A new group waits for more members first: that delay is somebody's wish.
+                // Exclude a new group's initial rebalance delay, which is configured.
                 Ok((if is_first { told } else { begun }, ready))
             }
             Seat::Consumer(member) => {
@@ -166,7 +166,7 @@ impl Group {
                         }
                     }
                 }
-                // Nobody leaves before all have seen it.
+                // No member leaves until all have seen that the group is settled.
                 self.barrier.wait();
                 Ok((begun, ready))
             }
@@ -174,7 +174,7 @@ impl Group {
     }
 }
 
-/// Sends heartbeats at fixed times, whatever became of those before.
+/// Sends heartbeats on a fixed schedule, regardless of how long earlier ones took.
 fn beat(
     seat: &mut Seat,
     args: &MembersArgs,

@@ -1,4 +1,4 @@
-//! Members of consumer groups, many at a time. Each program here prints figures as JSON.
+//! Loads of many consumer group members. Each program here prints its figures as JSON.
 
 mod classic;
 pub(crate) mod consumers;
@@ -7,7 +7,8 @@ mod subscriber;
 
 use std::time::Duration;
 
-/// The group where there is only one.
+/// The group id in loads with a single group.
 const GROUP: &str = "group";
-/// Longer than a coordinator lets anybody wait for the others.
+/// Response timeout; longer than the rebalance timeout, for which a coordinator may hold a
+/// response.
 const ANSWER_MAX: Duration = Duration::from_secs(70);

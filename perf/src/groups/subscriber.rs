@@ -1,4 +1,4 @@
-//! A member of the consumer protocol (KIP-848), which has nothing but heartbeats.
+//! A member that uses the consumer protocol (KIP-848), which consists of heartbeats only.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -16,26 +16,26 @@ use super::ANSWER_MAX;
 const REBALANCE_TIMEOUT_MS: i32 = 60_000;
 const LEAVE_EPOCH: i32 = -1;
 
-/// A member that wants one topic.
+/// A member subscribed to one topic.
 pub(super) struct Subscriber {
     connection: Connection,
     group: String,
     pub(super) topic: TopicInfo,
     pub(super) membership: Membership,
-    /// The partitions that it has, as it tells its coordinator.
+    /// The partitions that the member reports as owned to its coordinator.
     pub(super) owned: BTreeSet<i32>,
     pub(super) next_beat: Instant,
 }
 
 impl Subscriber {
-    /// A member that joins with its first heartbeat, under an id that nobody else has.
+    /// Creates a member that joins with its first heartbeat. `id` must be unique in the group.
     pub(super) fn new(
         address: &str,
         group: &str,
         topic: &TopicInfo,
         id: String,
     ) -> Result<Self, ClientError> {
-        // Waits until the group has a coordinator, which is the one broker here.
+        // Wait until the group has a coordinator, which is the only broker.
         committed(&mut Cluster::new(address)?, group)?;
         Ok(Self {
             connection: Connection::open(address, ANSWER_MAX)?,
@@ -47,8 +47,8 @@ impl Subscriber {
         })
     }
 
-    /// Sends a heartbeat. Answers what to read from now on when that has changed: once `owned` says
-    /// so too, the next heartbeat is due at once.
+    /// Sends a heartbeat, and returns the assignment if it has changed. The caller must then update
+    /// `owned`; the next heartbeat is due immediately.
     pub(super) fn beat(&mut self) -> Result<Option<BTreeSet<i32>>, ClientError> {
         let owned: Vec<i32> = self.owned.iter().copied().collect();
         let partitions =

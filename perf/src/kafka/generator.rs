@@ -1,4 +1,4 @@
-//! Kafka's own load generator in place of ours: a second opinion.
+//! Runs Kafka's own load generator instead of ours, as a cross-check.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -19,14 +19,14 @@ use crate::foreign_load::ForeignLoad;
 use crate::turn::Turn;
 
 const TOPIC: &str = "second-opinion";
-/// Records before those that count, and by which it is known how many those have to be.
+/// Records in one warm-up run. Its throughput determines the size of the measured run.
 const WARM_UP_RECORDS: u64 = 300_000;
 const PAYLOADS: usize = 1_000;
 
-/// What `kafka-producer-perf-test` says at its end.
+/// The summary line of `kafka-producer-perf-test`.
 #[derive(PartialEq, Debug)]
 struct Summary {
-    /// Records whose send failed are not among them.
+    /// Excludes records whose send failed.
     records: f64,
     records_per_second: f64,
     /// p50, p99, p99.9 and the maximum
@@ -58,7 +58,8 @@ impl FromStr for Summary {
 }
 
 /// # Errors
-/// Kafka's generator cannot make this load.
+///
+/// Fails if Kafka's generator does not support the load.
 pub(crate) fn parse_load(load: &str) -> Result<ForeignLoad> {
     let load = ForeignLoad::parse(load)?;
     if load.groups > 0 {
@@ -67,7 +68,7 @@ pub(crate) fn parse_load(load: &str) -> Result<ForeignLoad> {
     Ok(load)
 }
 
-/// Produces for about the seconds of the turn.
+/// Produces for approximately `turn.seconds`.
 pub(crate) fn produce(
     broker: &Broker,
     load: &str,

@@ -11,7 +11,7 @@ use crate::Result;
 use crate::broker::free_address;
 use crate::peer::cache;
 
-/// What `kafka-server-start.sh` gives the JVM.
+/// The JVM options of `kafka-server-start.sh`.
 const SERVER_OPTIONS: &str = "-Xms1G -Xmx1G -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
     -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -Djava.awt.headless=true";
 const LOGGING: &str = "\
@@ -25,7 +25,8 @@ rootLogger.appenderRef.c.ref=C
 ";
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 
-/// Where Kafka's classes are: in `KAFKA_LIB`, or brought into the cache by Maven.
+/// The directory of Kafka's jars: `KAFKA_LIB` if set, otherwise the cache, which Maven fills on
+/// first use.
 fn library() -> Result<PathBuf> {
     if let Some(library) = std::env::var_os("KAFKA_LIB") {
         return Ok(library.into());
@@ -48,14 +49,14 @@ fn library() -> Result<PathBuf> {
     Ok(library)
 }
 
-/// One of Kafka's classes with a `main`.
+/// The command that runs one of Kafka's main classes.
 fn java(options: &str, class: &str) -> Result<Command> {
     let mut command = Command::new("java");
     command.args(options.split_whitespace()).arg("-cp").arg(library()?.join("*")).arg(class);
     Ok(command)
 }
 
-/// The command that runs a broker. A new directory is formatted.
+/// The command that runs a broker. Formats the storage if `directory` is new.
 pub(crate) fn serve(directory: &Path, address: &str, settings: &[String]) -> Result<Command> {
     let (properties, logging) = (directory.join("properties"), directory.join("log4j2.properties"));
     if !directory.exists() {

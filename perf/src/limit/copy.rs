@@ -1,4 +1,4 @@
-//! Copying records into memory that a disk takes: what one copy more of each byte costs.
+//! Measures the cost of one extra copy of each byte into an I/O buffer.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use super::Used;
 use crate::Result;
 use crate::figures::Figures;
 
-/// Much more than the processor's caches, as a broker's data are.
+/// Far larger than the CPU caches, like a broker's data.
 const DATA_BYTES: usize = 256 << 20;
 const CHUNK_BYTES: usize = 1 << 20;
 

@@ -1,4 +1,4 @@
-//! Writing to a file, one block after the other.
+//! Measures sequential writes to a file.
 
 use std::fs::File;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
@@ -12,21 +12,21 @@ use super::{Trial, Used};
 use crate::Result;
 use crate::figures::{Figures, of_histogram};
 
-/// A file of zeros is written over and over, as a write-ahead log is.
+/// Size of the zero-filled file that is overwritten cyclically, like a write-ahead log.
 pub(super) const FILE_BYTES: usize = 256 << 20;
 pub(super) const DEVICE_BLOCK_BYTES: usize = 4096;
 const RECORD_BYTES: usize = 1 << 10;
-/// A log begins a new file after so much.
+/// Size at which the buffered writer starts a new file, as a log rolls its segment.
 const SEGMENT_BYTES: usize = 1 << 30;
 
 /// `OFlags::DSYNC` of rustix 1.1 is `O_SYNC`, which waits for the file system's journal too.
 pub(super) const DSYNC: OFlags = OFlags::from_bits_retain(0o10_000);
 
-/// Writes past the page cache, each write durable when it returns.
+/// A writer that bypasses the page cache. Each write is durable when it returns.
 struct Durable {
     file: File,
     memory: Vec<u8>,
-    /// Where the first block lies in memory: the device wants whole ones.
+    /// Offset of the first block-aligned byte in `memory`; direct I/O needs alignment.
     from: usize,
     position: usize,
 }
@@ -68,7 +68,7 @@ fn histogram() -> Result<Histogram<u64>> {
     Ok(Histogram::new_with_bounds(1_000, 120_000_000_000, 3)?)
 }
 
-/// As fast as the device takes blocks of this size.
+/// Writes blocks of `block` bytes durably, as fast as the device accepts them.
 pub(super) fn write_durably(directory: &Path, time: Duration, block: usize) -> Result<Figures> {
     let mut target = Durable::new(directory, block, DSYNC)?;
     let (start, used, mut took, mut bytes) = (Instant::now(), Used::now()?, histogram()?, 0);
@@ -81,7 +81,8 @@ pub(super) fn write_durably(directory: &Path, time: Duration, block: usize) -> R
     finish(start, used, bytes, &took)
 }
 
-/// So many records a second, all that are due in one write. Latencies count from when each was due.
+/// Writes `rate` records per second, combining all due records in one write. Latency is measured
+/// from the time each record was due.
 pub(super) fn write_at_rate(trial: &Trial<'_>, rate: u64, sync: OFlags) -> Result<Figures> {
     let mut target = Durable::new(trial.directory, FILE_BYTES / 4, sync)?;
     keep_rate(&mut target, trial.warm_up, rate)?;
@@ -105,7 +106,7 @@ fn keep_rate(target: &mut Durable, time: Duration, rate: u64) -> Result<Figures>
     finish(start, used, written * RECORD_BYTES as u64, &took)
 }
 
-/// To the page cache, which the kernel writes out when it likes.
+/// Writes to the page cache without syncing.
 pub(super) fn write_to_cache(directory: &Path, time: Duration, block: usize) -> Result<Figures> {
     let path = directory.join("cached");
     let (memory, mut file, mut position) = (vec![7; block], File::create(&path)?, 0);

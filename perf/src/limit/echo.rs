@@ -1,5 +1,5 @@
-//! Answers small requests over loopback: by one loop over all connections, as Millstream's cores do,
-//! and by a task for each connection on an async executor. Only the answering thread is counted.
+//! Echo servers for small requests over loopback: one event loop for all connections, as in
+//! Millstream, or one task per connection on an async executor. Only the server thread is measured.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -20,15 +20,15 @@ use super::Used;
 use crate::Result;
 use crate::figures::Figures;
 
-/// A Produce request with a record of 1 KiB, and its response.
+/// Sizes of a Produce request with one 1 KiB record and of its response.
 const REQUEST_BYTES: usize = 1_100;
 const RESPONSE_BYTES: usize = 60;
-/// One read takes all requests of a connection that are in flight.
+/// Large enough for one read to get all in-flight requests of a connection.
 const INPUT_BYTES: usize = 64 << 10;
 const IN_FLIGHT_MAX: i64 = 50;
 const WAIT: Duration = Duration::from_millis(10);
 
-/// The core that answers, and the one that asks.
+/// The cores of the server and of the clients.
 const SERVER: usize = 0;
 const CLIENTS: usize = 1;
 
@@ -46,7 +46,7 @@ impl Shape {
         Self { connections: 64, in_flight }
     }
 
-    /// Of a workload's load, such as `echo --connections 64 --in-flight 1`.
+    /// Parses a workload's load, such as `echo --connections 64 --in-flight 1`.
     pub(super) fn parse(load: &str) -> Result<Self> {
         if !load.starts_with("echo") {
             return Err("only the workload echo can be run with it".into());
@@ -55,7 +55,7 @@ impl Shape {
     }
 }
 
-/// Sends a message of one length for each of another length that has come as a whole.
+/// Sends a message of `goes` bytes for each complete message of `comes` bytes received.
 struct Exchange {
     comes: usize,
     goes: usize,
@@ -73,7 +73,7 @@ impl Exchange {
         Self { comes, goes, input: vec![0; INPUT_BYTES], output, partial, count: 0 }
     }
 
-    /// Takes what has come on a connection, and answers it. Returns `false` when the other end is gone.
+    /// Reads from a connection and responds. Returns `false` if the peer has disconnected.
     fn answer(&mut self, index: usize, mut socket: &TcpStream) -> bool {
         let bytes = match socket.read(&mut self.input) {
             Ok(0) => return false,
@@ -83,11 +83,11 @@ impl Exchange {
         let whole = (self.partial[index] + bytes) / self.comes;
         self.partial[index] = (self.partial[index] + bytes) % self.comes;
         self.count += whole as u64;
-        // It always fits: the other end waits for it.
+        // The socket buffer always has room: the peer waits for these bytes before it sends more.
         socket.write_all(&self.output[..whole * self.goes]).is_ok()
     }
 
-    /// Goes on until `end`, or until another end is gone.
+    /// Runs until `end`, or until a peer disconnects.
     fn run(&mut self, sockets: &[TcpStream], end: Instant) -> Result<()> {
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
         for (index, socket) in sockets.iter().enumerate() {
@@ -110,7 +110,8 @@ impl Exchange {
     }
 }
 
-/// Keeps this thread, and those that it starts, on a core, if there is more than one.
+/// Pins this thread, and the threads it spawns, to the allowed core with index `core`, if it
+/// exists.
 fn stay_on(core: usize) -> Result<()> {
     let allowed = sched_getaffinity(None)?;
     let mut cores = (0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core));
@@ -120,7 +121,7 @@ fn stay_on(core: usize) -> Result<()> {
     Ok(sched_setaffinity(None, &only)?)
 }
 
-/// Clients on a core of their own, until their time is over.
+/// Runs the clients on their own core for `time`.
 fn ask(address: SocketAddr, shape: Shape, time: Duration) -> JoinHandle<()> {
     let ask = move || -> Result<()> {
         stay_on(CLIENTS)?;
@@ -136,7 +137,7 @@ fn ask(address: SocketAddr, shape: Shape, time: Duration) -> JoinHandle<()> {
     thread::spawn(move || ask().expect("clients on loopback meet no errors"))
 }
 
-/// Counts what a thread of its own takes to answer all clients.
+/// Runs `serve` on a dedicated thread and measures that thread.
 fn measure(serve: impl FnOnce() -> Result<(u64, JoinHandle<()>)> + Send) -> Result<Figures> {
     thread::scope(|scope| {
         let server = scope.spawn(|| {
@@ -181,7 +182,7 @@ pub(super) fn by_epoll(time: Duration, shape: Shape) -> Result<Figures> {
     })
 }
 
-/// As a core of Millstream does it: its own ring watches the sockets.
+/// Serves with an `io_uring` that watches the sockets, as a Millstream core does.
 pub(super) fn by_ring(time: Duration, shape: Shape) -> Result<Figures> {
     measure(|| {
         let (sockets, clients) = accept(shape, time)?;
@@ -207,7 +208,7 @@ pub(super) fn by_ring(time: Duration, shape: Shape) -> Result<Figures> {
     })
 }
 
-/// By a task for each connection.
+/// Serves with one glommio task per connection.
 pub(super) fn by_glommio(time: Duration, shape: Shape) -> Result<Figures> {
     measure(|| {
         let executor = LocalExecutorBuilder::new(Placement::Unbound).make()?;
@@ -230,7 +231,7 @@ pub(super) fn by_glommio(time: Duration, shape: Shape) -> Result<Figures> {
     })
 }
 
-/// Answers a client until it is gone. Returns how many requests came.
+/// Serves a client until it disconnects. Returns the number of requests.
 async fn answer(mut socket: glommio::net::TcpStream, shape: Shape) -> u64 {
     let (mut input, mut partial, mut count) = (vec![0; INPUT_BYTES], 0, 0);
     let output = vec![7; RESPONSE_BYTES * usize::from(shape.in_flight)];

@@ -1,4 +1,4 @@
-//! What bare system calls do here: what no broker can be better than.
+//! Benchmarks of bare system calls: the limits that no broker can beat on this machine.
 
 mod copy;
 mod disk;
@@ -21,7 +21,7 @@ use crate::figures::Figures;
 /// The conditions under which a limit runs.
 pub(crate) struct Trial<'a> {
     pub(crate) directory: &'a Path,
-    /// Used by the writers at a rate and the parallel ones; the others have nothing to warm up.
+    /// Used only by the fixed-rate and parallel writers; the other limits need no warm-up.
     pub(crate) warm_up: Duration,
     pub(crate) time: Duration,
     /// The workload's load, from which some limits take their options.
@@ -52,7 +52,7 @@ const PROGRAMS: [(&str, Program); 19] = [
     ("glommio", |it| echo::by_glommio(it.time, Shape::parse(it.load)?)),
 ];
 
-/// One of them.
+/// One of the benchmarks in `PROGRAMS`.
 #[derive(Clone, Copy)]
 pub(crate) struct Limit(Program);
 
@@ -69,7 +69,7 @@ impl Limit {
     }
 }
 
-/// What this thread has used so far: CPU seconds, and bytes that went to the device.
+/// Cumulative resource use of this thread: CPU seconds, and bytes written to the device.
 #[derive(Clone, Copy)]
 struct Used {
     cpu_seconds: f64,
@@ -85,7 +85,7 @@ impl Used {
         Ok(Self { cpu_seconds: cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9, device_bytes })
     }
 
-    /// What was used since then for so many bytes.
+    /// The figures for processing `bytes` bytes since this snapshot was taken.
     fn figures(self, bytes: u64) -> Result<Figures> {
         let (now, bytes) = (Self::now()?, bytes as f64);
         let cpu_seconds = now.cpu_seconds - self.cpu_seconds;

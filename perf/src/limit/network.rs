@@ -1,4 +1,4 @@
-//! Sending over loopback. Only the thread that a broker would be is counted.
+//! Measures sending over loopback. Only the sending thread, which models the broker, is measured.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -16,10 +16,10 @@ use super::Used;
 use crate::Result;
 use crate::figures::Figures;
 
-/// Much more than the processor's caches, as a broker's data are.
+/// Far larger than the CPU caches, like a broker's data.
 const DATA_BYTES: usize = 256 << 20;
 const SEND_BYTES: usize = 1 << 20;
-/// A Fetch request, and how many send them.
+/// The size of a Fetch request, and the number of consumers.
 const FETCH_BYTES: usize = 100;
 const CONSUMERS: usize = 16;
 
@@ -32,7 +32,7 @@ fn connect(listener: &TcpListener) -> Result<(TcpStream, TcpStream)> {
     Ok((server, client))
 }
 
-/// Sends pieces, given by where they begin, to somebody who reads them.
+/// Calls `send` with successive data positions for `time`, while another thread drains the socket.
 fn send_pieces(
     time: Duration,
     mut send: impl FnMut(&TcpStream, usize) -> Result<usize>,
@@ -54,7 +54,7 @@ fn send_pieces(
     Ok(figures)
 }
 
-/// From memory.
+/// Sends from memory.
 pub(super) fn send(time: Duration) -> Result<Figures> {
     let memory = vec![7; DATA_BYTES];
     send_pieces(time, |mut socket, at| {
@@ -62,7 +62,7 @@ pub(super) fn send(time: Duration) -> Result<Figures> {
     })
 }
 
-/// From a file that is in the page cache.
+/// Sends from a file that is in the page cache.
 pub(super) fn send_file(directory: &Path, time: Duration) -> Result<Figures> {
     let path = directory.join("sent");
     std::fs::write(&path, vec![7; DATA_BYTES])?;
@@ -72,8 +72,8 @@ pub(super) fn send_file(directory: &Path, time: Duration) -> Result<Figures> {
     })
 }
 
-/// Answers each request with a part of a file that is in the page cache, as a broker does whose consumers
-/// all ask for a piece, read it, and ask for the next.
+/// Serves each request from a file in the page cache, like a broker whose consumers each have one
+/// fetch in flight.
 pub(super) fn fetch(directory: &Path, time: Duration) -> Result<Figures> {
     let path = directory.join("sent");
     std::fs::write(&path, vec![7; DATA_BYTES])?;
@@ -118,7 +118,7 @@ pub(super) fn fetch(directory: &Path, time: Duration) -> Result<Figures> {
     Ok(figures)
 }
 
-/// Asks for a piece, reads it, and asks for the next, until the other end is gone.
+/// Requests and reads one piece at a time until the server disconnects.
 fn read_pieces(mut socket: &TcpStream) {
     let mut memory = vec![0; SEND_BYTES];
     while socket.write_all(&[7; FETCH_BYTES]).is_ok() && socket.read_exact(&mut memory).is_ok() {}

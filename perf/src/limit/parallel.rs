@@ -1,5 +1,5 @@
-//! Durable writers with several writes in flight. The warm-up tries several patterns, and the
-//! fastest one is measured: which one that is depends on the device.
+//! Durable writers with several writes in flight. The best pattern depends on the device, so the
+//! warm-up tries several and the fastest is measured.
 
 use std::fs::File;
 use std::io;
@@ -24,11 +24,11 @@ const TRANSACTION_BYTES: usize = 100 << 10;
 struct WritePattern {
     threads: usize,
     record_bytes: usize,
-    /// A second write after each write of records; 0 for none.
+    /// Size of a second write that follows each write of records; 0 for none.
     commit_bytes: usize,
 }
 
-/// As many bytes as the device takes.
+/// Measures the device's highest durable write throughput.
 pub(super) fn write(trial: &Trial<'_>) -> Result<Figures> {
     let patterns = [(4, MIB), (8, MIB), (2, 4 * MIB), (4, 4 * MIB)];
     let patterns = patterns.map(|(threads, record_bytes)| WritePattern {
@@ -55,7 +55,7 @@ pub(super) fn commit_transactions(trial: &Trial<'_>) -> Result<Figures> {
     ]))
 }
 
-/// Bytes of records per second.
+/// Returns the record bytes per second of the fastest pattern.
 fn measure_fastest(trial: &Trial<'_>, patterns: &[WritePattern; 4]) -> Result<f64> {
     let file = open_durable(trial.directory, DSYNC)?;
     let mut fastest = (0.0, patterns[0]);
@@ -69,9 +69,9 @@ fn measure_fastest(trial: &Trial<'_>, patterns: &[WritePattern; 4]) -> Result<f6
 }
 
 impl WritePattern {
-    /// Bytes of records per second.
+    /// Returns the record bytes per second.
     fn measure(self, file: &File, time: Duration) -> io::Result<f64> {
-        // Random like the generator's records, for devices that compress.
+        // Random data, like the generator's records, in case the device compresses.
         let mut prng = Prng::new(1);
         let words = (self.record_bytes + DEVICE_BLOCK_BYTES) / size_of::<u64>();
         let memory: Vec<u8> = (0..words).flat_map(|_| prng.next_u64().to_le_bytes()).collect();
@@ -86,7 +86,7 @@ impl WritePattern {
         Ok(bytes as f64 / start.elapsed().as_secs_f64())
     }
 
-    /// Writes round and round in one thread's part of the file. Returns the bytes of records.
+    /// Overwrites one thread's part of the file cyclically. Returns the record bytes written.
     fn repeat(self, file: &File, memory: &[u8], thread: usize, end: Instant) -> io::Result<usize> {
         let step = self.record_bytes + self.commit_bytes;
         let steps = FILE_BYTES / self.threads / step;

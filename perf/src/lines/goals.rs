@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use crate::Result;
 
-/// At the end of a peer's name, it stands for the binary of `--released`.
+/// Suffix of a peer's name that selects the binary given with `--released`.
 pub(super) const RELEASED: &str = "@released";
 
 #[derive(Deserialize)]
@@ -15,7 +15,7 @@ struct LinesFile {
     line: Vec<Line>,
 }
 
-/// One aspect of speed, which is reached when all of its goals are.
+/// One aspect of performance. A line is reached when all of its goals are.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Line {
@@ -35,7 +35,7 @@ pub(super) struct Goal {
     figure: String,
     reference: Option<Reference>,
     bound: Bound,
-    /// Judges the worst round instead of the medians, for a defect that only some turns show.
+    /// Judge the worst round instead of the medians, to catch defects that show only in some turns.
     #[serde(default)]
     worst_round: bool,
     /// Another way to reach the goal.
@@ -46,7 +46,7 @@ fn millstream() -> String {
     "millstream".to_owned()
 }
 
-/// A key that is left out is the same as on our side.
+/// The figure that a goal compares with. Omitted keys default to those of the goal.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Reference {
@@ -58,11 +58,11 @@ struct Reference {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Alternative {
-    /// None for the figure of the goal.
+    /// Defaults to the figure of the goal.
     figure: Option<String>,
     reference: Reference,
     bound: Bound,
-    /// It counts only if its own reference, put in our place, would miss the goal.
+    /// If set, the alternative applies only if its reference would itself miss the goal.
     #[serde(default)]
     pub(super) if_reference_misses: bool,
 }
@@ -114,7 +114,7 @@ impl Bound {
     }
 }
 
-/// One peer under one workload. It is measured once, however many goals name it.
+/// One peer under one workload. Measured only once, even if several goals use it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Pairing {
     pub(super) workload: String,
@@ -177,7 +177,7 @@ impl Goal {
     }
 }
 
-/// The lines with these numbers; all of them if there are no numbers.
+/// The lines with these numbers, or all lines if `numbers` is empty.
 pub(super) fn select(numbers: &[u32]) -> Result<Vec<Line>> {
     let LinesFile { line: mut lines } = toml::from_str(include_str!("../../lines.toml"))?;
     if let Some(unknown) = numbers.iter().find(|it| lines.iter().all(|line| line.number != **it)) {

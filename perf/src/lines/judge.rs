@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use super::goals::{Condition, Goal, Pairing, Reading};
 use crate::figures::{ERRORS, Figures, Spread};
 
-/// The figures of each round, or the reason why there are none.
+/// For each pairing, the figures of each round, or the reason why it was not measured.
 pub(super) type Outcomes = BTreeMap<Pairing, Result<Vec<Figures>, String>>;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Verdict {
     Reached,
-    /// With a reason if the figures alone do not show it.
+    /// Carries a reason if the figures alone do not explain the miss.
     NotReached(Option<String>),
     NotMeasured(String),
 }
@@ -121,8 +121,8 @@ fn worst_round(
     (worst.map(|round| ours[round]), worst.and_then(reference_at))
 }
 
-/// The errors of our build in any round, on either side. Those of other peers do not count: Kafka
-/// refuses transactional requests in normal operation.
+/// Describes the errors of our build in any round, on either side of the condition. Errors of other
+/// peers are ignored: Kafka refuses transactional requests in normal operation.
 fn errors(condition: &Condition, outcomes: &Outcomes) -> Option<String> {
     let mut pairings = condition.readings().map(|it| &it.of).filter(|of| of.is_ours());
     pairings.find_map(|of| {

@@ -1,4 +1,4 @@
-//! `perf lines`: measures what the goals of `lines.toml` need, and judges them.
+//! `perf lines`: measures and judges the goals of `lines.toml`.
 
 mod goals;
 mod judge;
@@ -39,7 +39,8 @@ pub(crate) struct LinesArgs {
 }
 
 /// # Errors
-/// There is no such line or binary, or a turn failed. A goal that is missed is not an error.
+///
+/// Fails if a line or binary does not exist, or a turn failed. A missed goal is not an error.
 pub(crate) fn run(args: &LinesArgs) -> Result<()> {
     let lines = goals::select(&args.lines)?;
     if let Some(path) = args.released.iter().chain(&args.millstream).find(|it| !it.is_file()) {
@@ -80,8 +81,8 @@ pub(crate) fn run(args: &LinesArgs) -> Result<()> {
     check_turns(&all)
 }
 
-/// Groups the pairings by workload, so that peers that are compared run one after the other. Those
-/// that cannot run go to `skipped`, with the reason.
+/// Groups the pairings by workload, so that compared peers run back to back. Pairings that cannot
+/// run are added to `skipped`, with the reason.
 fn plan(
     args: &LinesArgs,
     pairings: &[Pairing],
@@ -132,7 +133,7 @@ fn obstacle(
     contender.has_disks().then(throttle::check_available)?.err().map(|error| error.to_string())
 }
 
-/// One failed turn spoils a pairing: the remaining rounds would flatter a broker that crashes.
+/// One failed turn invalidates a pairing: the remaining rounds would flatter a broker that crashes.
 fn add_outcomes(outcomes: &mut Outcomes, measured: &Measured) {
     for (peer, rounds, failures) in measured.outcomes() {
         let outcome = match failures.first() {

@@ -12,7 +12,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const BUFFER_BYTES: usize = 256 << 10;
 const ANSWERS: &str = "_ANSWERS";
 
-/// A connection, whose incoming half may read while another thread writes.
+/// A connection. One thread may read while another writes to a clone of `output`.
 pub(super) struct Connection {
     input: BufReader<TcpStream>,
     pub(super) output: TcpStream,
@@ -22,7 +22,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Waits until a server listens.
+    /// Connects, retrying until the server listens.
     pub(super) fn await_server(address: &str) -> Result<Self> {
         let begun = Instant::now();
         loop {
@@ -47,10 +47,11 @@ impl Connection {
         Ok(write!(self.output, "SUB {subject} 1\r\n")?)
     }
 
-    /// Asks the JetStream API for something.
+    /// Calls the JetStream API.
     ///
     /// # Errors
-    /// It refuses.
+    ///
+    /// Fails if the server returns an error.
     pub(super) fn ask(&mut self, api: &str, request: &Value) -> Result<()> {
         self.subscribe(ANSWERS)?;
         let request = request.to_string();
@@ -65,21 +66,21 @@ impl Connection {
         }
     }
 
-    /// Makes a stream of one subject, both with this name.
+    /// Creates a stream with a single subject, both called `name`.
     pub(super) fn create_stream(&mut self, name: &str) -> Result<()> {
         let stream =
             json!({"name": name, "subjects": [name], "storage": "file", "num_replicas": 1});
         self.ask(&format!("STREAM.CREATE.{name}"), &stream)
     }
 
-    /// Lets a stream's records be sent to a subject, from its beginning.
+    /// Creates a consumer that delivers all records of `stream` to `subject`.
     pub(super) fn consume(&mut self, stream: &str, subject: &str) -> Result<()> {
         let config = json!({"deliver_subject": subject, "ack_policy": "none"});
         let request = json!({"stream_name": stream, "config": config});
         self.ask(&format!("CONSUMER.CREATE.{stream}"), &request)
     }
 
-    /// The next message, by its subject and payload; none when the connection has ended.
+    /// The subject and payload of the next message; `None` if the connection is closed.
     pub(super) fn receive(&mut self) -> Result<Option<(&str, &[u8])>> {
         loop {
             self.line.clear();
@@ -92,7 +93,7 @@ impl Connection {
                     let subject = words.next().unwrap_or_default();
                     let length: usize = words.next_back().unwrap_or_default().parse()?;
                     subject.clone_into(&mut self.subject);
-                    // With the line's end behind it.
+                    // The payload is followed by CRLF.
                     self.payload.resize(length + 2, 0);
                     self.input.read_exact(&mut self.payload)?;
                     return Ok(Some((&self.subject, &self.payload[..length])));
@@ -103,7 +104,7 @@ impl Connection {
         }
     }
 
-    /// Ends it for all who hold a part of it.
+    /// Shuts the socket down, which also ends reads and writes on its clones.
     pub(super) fn end(stream: &TcpStream) {
         let _ = stream.shutdown(Shutdown::Both);
     }

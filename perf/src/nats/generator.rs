@@ -1,4 +1,4 @@
-//! An open-loop load for NATS: latencies count from when a record was due.
+//! An open-loop load for NATS: latency is measured from the time a record was due.
 
 use std::io::{BufWriter, Write as _};
 use std::net::TcpStream;
@@ -17,18 +17,18 @@ use crate::figures::{self, Figures};
 use crate::foreign_load::ForeignLoad;
 use crate::turn::Turn;
 
-/// Messages under way: the server drops those of a stream that it cannot queue.
+/// Maximum messages in flight: the server drops messages that a stream cannot queue.
 const WINDOW: usize = 4096;
 const BUFFER_BYTES: usize = 64 << 10;
-/// What the acknowledgements go to, with the time at which the record was due behind it.
+/// Prefix of the reply subject for acknowledgements. The record's due time is appended.
 const ACKNOWLEDGED: &str = "_ACK.";
 const CONSUMED: &str = "_READ";
-/// Digits of that time at the start of each record.
+/// Number of digits of the due time at the start of each record.
 const TIME_DIGITS: usize = 16;
-/// For the last answers.
+/// Time allowed for the last responses to arrive.
 const REST: Duration = Duration::from_secs(1);
 
-/// When a load began, and which of its records count.
+/// The start time and rate of a load, and its measured window.
 #[derive(Clone, Copy)]
 struct Schedule {
     start: Instant,
@@ -42,10 +42,10 @@ impl Schedule {
     }
 }
 
-/// What became of the records that were due in the measured time.
+/// Acknowledgements or records received for the measured window.
 struct Heard {
     latencies: Histogram<u64>,
-    /// How many were heard of in that time.
+    /// Number of records received within the window.
     records: u64,
 }
 
@@ -103,7 +103,7 @@ pub(super) fn run(
     })
 }
 
-/// Errors go from thread to thread as text.
+/// Converts an error to text, which can be sent between threads.
 fn text(error: Box<dyn std::error::Error>) -> String {
     error.to_string()
 }
@@ -119,7 +119,7 @@ fn send(
     let filling = vec![b'x'; record_bytes.saturating_sub(TIME_DIGITS)];
     for (count, stream) in (0_u64..).zip(streams.iter().cycle()) {
         let due = schedule.rate.map(|rate| Duration::from_secs_f64(count as f64 / rate));
-        // Who cannot keep up has some left then.
+        // Stop on time, even if the sender has fallen behind its schedule.
         if schedule.start.elapsed().max(due.unwrap_or_default()) >= schedule.measured.1 {
             break;
         }
@@ -131,7 +131,7 @@ fn send(
         if window.try_send(()).is_err() {
             output.flush()?;
             if window.send(()).is_err() {
-                // Nobody listens any more: the time was over while there was no room.
+                // The receiver is gone: the run ended while the window was full.
                 return Ok(());
             }
         }
@@ -144,8 +144,8 @@ fn send(
     Ok(output.flush()?)
 }
 
-/// Hears of records until the connection ends: acknowledgements, which make room for others, or the
-/// records themselves.
+/// Receives until the connection closes. With `room`, the messages are acknowledgements, each of
+/// which frees a slot in the window; without it, they are records.
 fn hear(
     mut connection: Connection,
     schedule: Schedule,

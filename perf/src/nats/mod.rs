@@ -1,5 +1,5 @@
-//! NATS JetStream as a peer: one node, built through the Go module proxy. It has a protocol of its own,
-//! and so a generator of its own.
+//! NATS JetStream as a peer: one node, built through the Go module proxy. It has its own protocol
+//! and therefore its own generator.
 
 mod connection;
 mod generator;
@@ -19,7 +19,7 @@ use crate::workload::Workload;
 
 const MODULE: &str = "github.com/nats-io/nats-server/v2@v2.15.3";
 
-/// Where the server is: what `NATS_SERVER` names, or what Go has brought into the cache.
+/// The server binary: `NATS_SERVER` if set, otherwise one that Go installs into the cache.
 fn server() -> Result<PathBuf> {
     if let Some(server) = std::env::var_os("NATS_SERVER") {
         return Ok(server.into());
@@ -41,7 +41,7 @@ fn server() -> Result<PathBuf> {
     Ok(server)
 }
 
-/// The command that runs a server. Settings are those of its `jetstream` block.
+/// The command that runs a server. `settings` go into its `jetstream` block.
 pub(crate) fn serve(directory: &Path, address: &str, settings: &[String]) -> Result<Command> {
     fs::create_dir_all(directory)?;
     let (store, settings) = (directory.join("data"), settings.join("\n"));
@@ -58,11 +58,12 @@ pub(crate) fn serve(directory: &Path, address: &str, settings: &[String]) -> Res
     Ok(command)
 }
 
-/// Measures a workload: each record is a message that is acknowledged by itself, and each partition a
-/// stream.
+/// Measures a workload. Each record is an individually acknowledged message, and each partition is
+/// a stream.
 ///
 /// # Errors
-/// The workload is more than a load.
+///
+/// Fails if the workload needs more than a plain load.
 pub(crate) fn take_turn(peer: &Peer, workload: &Workload, turn: &Turn) -> Result<Figures> {
     if !workload.is_plain() {
         return Err("NATS takes workloads that are a load alone".into());
