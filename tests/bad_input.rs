@@ -1,5 +1,5 @@
-//! Bytes that no good client sends, to the real binary over TCP. Whatever comes, the broker answers
-//! or closes that connection, keeps its memory, and serves others.
+//! Sends invalid input to the real binary over TCP. For any input, the broker must respond or close
+//! that connection, keep its memory bounded, and continue to serve other clients.
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
 #[path = "bad_input/administration.rs"]

@@ -1,4 +1,4 @@
-//! The commands as people type them: the real binary, a real broker on a free port.
+//! The commands as users type them, run with the real binary against a real broker on a free port.
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
 #[path = "cli/administration.rs"]

@@ -1,5 +1,5 @@
-//! Settings: against what Kafka 4.3.1 itself says (`tests/config/kafka-4.3.1`, written by
-//! `tests/config/generate`), and what people are told.
+//! Tests of settings: comparisons with the output of Kafka 4.3.1 (`tests/config/kafka-4.3.1`,
+//! written by `tests/config/generate`), and the messages that users see.
 
 #![allow(clippy::unwrap_used, unreachable_pub)]
 

@@ -1,5 +1,6 @@
-//! The fuzz targets without a fuzzer: the kept corpus, and a fixed number of mutations of known
-//! seeds, the same in every run. More by hand: `FUZZ_ROUNDS=1000000 cargo test --release --test fuzz`.
+//! Runs the fuzz targets without a fuzzer: on the stored corpus, and on a fixed, deterministic set
+//! of mutations of known seeds. For more rounds: `FUZZ_ROUNDS=1000000 cargo test --release --test
+//! fuzz`.
 #![allow(unreachable_pub)]
 
 #[path = "../fuzz/src/cluster.rs"]
@@ -87,7 +88,7 @@ fn batch(codec: Codec) -> Vec<u8> {
 
 const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 
-/// Frames of two APIs, the length in front.
+/// Produce and Fetch frames, with their length prefixes.
 fn frames() -> Vec<Vec<u8>> {
     vec![world::produce(), world::fetch(0), world::fetch(i64::MAX)]
 }
@@ -179,7 +180,7 @@ fn write_ahead_logs() {
     });
 }
 
-/// A checkpoint's record of a partition with two producers, behind 5000 bytes of its segment.
+/// A checkpoint record of a partition with two producers, 5000 bytes into its segment.
 fn partition_record() -> Vec<u8> {
     let mut builder = flatbuffers::FlatBufferBuilder::new();
     let batch = |number| format::ProducerBatch::new(number, number, i64::from(number), 1);

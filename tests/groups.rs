@@ -1,5 +1,5 @@
-//! The group coordinator's state machine: scenarios as text with what has to come of each step,
-//! and random lives with what must always hold.
+//! Tests of the group coordinator's state machine: text scenarios with the expected result of each
+//! step, and randomized runs that check invariants.
 #![allow(unreachable_pub, clippy::unwrap_used)]
 
 #[path = "groups/cluster.rs"]
@@ -25,7 +25,8 @@ mod streams;
 
 use std::fs;
 
-/// With `GROUPS_WRITE` set, what came is written into the scenarios, to be read before it is kept.
+/// With `GROUPS_WRITE` set, the actual results are written into the scenario files; review them
+/// before committing.
 #[test]
 fn scenarios() {
     let mut paths: Vec<_> =
@@ -57,7 +58,7 @@ fn difference(expected: &str, played: &str) -> String {
     format!("line {}, expected:\n{}\nplayed:\n{}", same + 1, some(&expected), some(&played))
 }
 
-/// `GROUPS_SEEDS` says how many, `GROUPS_SEED` that it is one of them alone.
+/// The seeds to run: `GROUPS_SEEDS` sets their number, and `GROUPS_SEED` selects a single one.
 fn seeds() -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     match number("GROUPS_SEED") {

@@ -1,4 +1,5 @@
-//! What is in `packaging/`: the Debian package is built and unpacked, the rest is read as its tools read it.
+//! Tests of `packaging/`: the Debian package is built and unpacked, and the other files are read as
+//! their tools would read them.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
@@ -12,7 +13,7 @@ use serde_json::Value;
 
 const MILLSTREAM: &str = env!("CARGO_BIN_EXE_millstream");
 
-/// An empty directory of the test's own.
+/// Creates an empty directory for one test.
 fn scratch(name: &str) -> PathBuf {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let _ = fs::remove_dir_all(&directory);
@@ -29,7 +30,7 @@ fn text(output: Output) -> String {
 fn a_debian_package_has_all_that_belongs_to_a_service() {
     let directory = scratch("debian");
     let mut build = Command::new("packaging/debian/build");
-    // The test's binary is large, and nobody downloads it.
+    // Skip compression: the test binary is large, and the package is never downloaded.
     build.args([MILLSTREAM, directory.to_str().unwrap()]).env("DPKG_DEB_COMPRESSOR_TYPE", "none");
     text(build.output().unwrap());
     let package = fs::read_dir(&directory).unwrap().next().unwrap().unwrap().path();
@@ -76,18 +77,19 @@ fn the_example_settings_are_known_and_show_the_defaults() {
     Properties::parse_bytes("server.properties", example.as_bytes()).unwrap();
 }
 
-/// What a container would run, line by line, with these variables and arguments.
+/// The broker arguments that the container's entrypoint produces from these variables and
+/// arguments.
 fn entrypoint(variables: &[(&str, &str)], arguments: &[&str]) -> Vec<String> {
     let directory = scratch(&format!("entrypoint-{}", variables.len() + 10 * arguments.len()));
     entrypoint_in(&directory, variables, arguments)
 }
 
-/// The same in a container whose mounted configuration and data volume are both `directory`.
+/// Like `entrypoint`, with `directory` as both the mounted configuration and the data volume.
 fn entrypoint_in(directory: &Path, variables: &[(&str, &str)], arguments: &[&str]) -> Vec<String> {
     let (place, data) = (directory.to_str().unwrap(), "/var/lib/millstream");
     let script = fs::read_to_string("packaging/entrypoint").unwrap();
     let script = script.replace("/mnt/shared/config", place).replace(data, place);
-    // The files `mounted` and `cluster-id` stand for Bitnami's volume, and record CLUSTER_ID.
+    // The file `mounted` simulates Bitnami's volume; the file `cluster-id` records CLUSTER_ID.
     let script = format!(
         "mountpoint() {{ [ -e {place}/mounted ]; }}\n{}",
         script.replace(

@@ -1,5 +1,5 @@
-//! The wire format, judged by Kafka's own classes, by Kafka's own definitions, by another codec
-//! and by hostile bytes.
+//! Tests the wire format against Kafka's own classes, Kafka's own definitions, another codec, and
+//! hostile input.
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
 #[path = "protocol/allocations.rs"]

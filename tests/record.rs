@@ -1,4 +1,4 @@
-//! Record batches seen from outside: by Kafka's own classes, and by the allocator.
+//! Tests of record batches against Kafka's own classes, and of their memory use.
 
 #[path = "record/allocation.rs"]
 mod allocation;

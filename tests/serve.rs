@@ -1,4 +1,5 @@
-//! `millstream serve` as people meet it: what it needs, what it says, what it refuses and why.
+//! `millstream serve` from a user's point of view: its requirements, its messages, and its
+//! refusals.
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
 #[path = "serve/administration.rs"]
@@ -63,7 +64,7 @@ const TOPIC: i8 = 2;
 #[test]
 fn nothing_at_all_is_enough() {
     let folder = Folder::new("nothing");
-    // The port is fixed: whoever has it already is named as the reason.
+    // The default port is fixed, so if another process has it, the error must say so.
     match serve(&folder, &[]) {
         Ok(broker) => {
             assert!(broker.greeting.contains("listens on   127.0.0.1, port 9092"));
@@ -293,7 +294,7 @@ fn directories_that_are_not_its_own_are_refused() {
 fn directories_that_cannot_be_written_are_refused() {
     let folder = Folder::new("unwritable");
     folder.write("occupied", "a file");
-    // Nobody may make directories there, not even root.
+    // Not even root can create directories at these paths.
     for data in ["occupied", "occupied/below", "/proc/millstream-data"] {
         let errors = refused(&folder, &["--data", data]);
         let words = format!("the data directory {data} cannot be used: ");

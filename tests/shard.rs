@@ -1,4 +1,5 @@
-//! A shard from a client's bytes to its effects: what a request costs in allocations.
+//! Tests of a shard without I/O, from a client's bytes to effects: allocations per request,
+//! timeouts and quotas.
 #![allow(unreachable_pub)]
 
 #[path = "protocol/allocations.rs"]
@@ -24,10 +25,11 @@ use world::World;
 
 const REQUESTS: u64 = 10_000;
 const WARM_UP: u64 = 2_000;
-/// Segments, chunks, log files and checkpoints allocate now and then, whatever the requests are.
+/// Allowance for the occasional allocations of segments, chunks, log files and checkpoints.
 const NOW_AND_THEN: u64 = 400;
 
-/// Allocations of so many requests together must not be more than these of each, and some besides.
+/// Asserts that `REQUESTS` requests made at most `each` allocations apiece, plus `NOW_AND_THEN` in
+/// total.
 fn check(what: &str, each: u64, allocated: u64) {
     println!("{REQUESTS} {what}: {allocated} allocations");
     let bound = each * REQUESTS + NOW_AND_THEN;
@@ -42,7 +44,8 @@ fn a_produce_allocates_nothing() {
     check("produces", 0, allocated);
 }
 
-/// A client's end cannot be told from its having left while what it sent cannot all be read.
+/// While a client's requests cannot all be read, a half-close is indistinguishable from a
+/// disconnect.
 #[test]
 fn a_client_that_left_is_not_waited_for_as_long_as_it_asked() {
     let mut world = World::new();
@@ -51,7 +54,7 @@ fn a_client_that_left_is_not_waited_for_as_long_as_it_asked() {
     assert!((20..60).contains(&seconds), "closed after {seconds} s");
 }
 
-/// A read ends with its segment: a consumer that wants more at once has to ask for the next one.
+/// A read stops at the end of its segment, so a lagging fetch must not wait for `min_bytes` there.
 #[test]
 fn a_fetch_that_is_behind_waits_for_nothing() {
     let mut world = World::with(&["log.segment.bytes=1048576"]);
@@ -74,7 +77,7 @@ fn a_fetch_allocates_nothing() {
     check("fetches", 0, allocated);
 }
 
-/// What a client asks of the controller is held several times as large until it is on disk.
+/// Until it is on disk, a controller request takes several times its size in memory.
 #[test]
 fn a_client_with_large_commands_under_way_is_not_read_from() {
     let mut world = World::new();
@@ -83,7 +86,7 @@ fn a_client_with_large_commands_under_way_is_not_read_from() {
     assert!(read < 4 * commands[0].len(), "{read} bytes of ten commands");
 }
 
-/// `connections.max.idle.ms` is ten minutes, and connections are looked at every five seconds.
+/// `connections.max.idle.ms` is ten minutes, and idleness is checked every five seconds.
 #[test]
 fn a_connection_is_closed_when_it_is_idle_and_not_before() {
     let mut world = World::new();
@@ -100,15 +103,15 @@ fn a_connection_is_closed_when_it_is_idle_and_not_before() {
     assert!(!world.has_closed(), "it waits for an answer");
 }
 
-/// One quota for every client.
+/// A default quota for all clients.
 fn quota(kind: Kind, limit: f64) -> Limits {
     let mut limits = Limits::default();
     limits.set(kind, Part::Absent, Part::Default, limit);
     limits
 }
 
-/// Whether so much time is right for what takes `needed` at the quota: what ten windows may bring
-/// comes at once, and then again when it is eleven windows old.
+/// Whether `seconds` is plausible for a transfer that takes `needed` seconds at the quota. The
+/// allowance of ten windows is available at once, and again when it is eleven windows old.
 fn is_within_quota(seconds: f64, needed: f64) -> bool {
     (needed - 11.0..needed * 1.1 + 1.0).contains(&seconds)
 }
@@ -135,7 +138,7 @@ fn a_consumer_gets_its_quota_and_no_more() {
     world.limit(quota(Kind::Fetch, 20_000.0));
     let (start, mut bytes) = (world.seconds(), 0);
     for offset in 0..600 {
-        // What is read is fresh: the disk of this world keeps nothing.
+        // Fetch only fresh records: this world's disk stores no data.
         world.patient_request(&produce);
         let before = world.sent_bytes;
         world.patient_request(&world::fetch(offset));
@@ -146,7 +149,8 @@ fn a_consumer_gets_its_quota_and_no_more() {
     assert!(is_within_quota(seconds, needed), "{seconds} s, {needed} s of the quota");
 }
 
-/// Two milliseconds for each request, of which a tenth of the time is allowed: one in 20 ms.
+/// Each request takes 2 ms and the quota is a tenth of the time, which allows one request per 20
+/// ms.
 #[test]
 fn a_client_gets_its_share_of_time_and_no_more() {
     let (mut world, produce) = (World::new(), world::produce());
@@ -159,7 +163,8 @@ fn a_client_gets_its_share_of_time_and_no_more() {
     assert!((26.0..36.0).contains(&seconds), "{seconds} s");
 }
 
-/// Nobody reads from it meanwhile, but it is the client that has asked for more than its share.
+/// A throttled client is cut off for an incomplete request even though the broker is not reading
+/// from it: the client caused the throttling.
 #[test]
 fn a_client_above_its_quota_does_not_keep_memory_from_others() {
     let mut world = World::new();
@@ -189,7 +194,7 @@ fn commits_that_find_no_room_are_answered_before_they_fill_the_memory() {
     });
     let waiting = waiting.count();
     assert!((20..60).contains(&waiting), "{waiting} commits wait");
-    // And nobody waits for longer than offsets.commit.timeout.ms.
+    // No commit waits longer than offsets.commit.timeout.ms.
     let before = world.sent_bytes;
     world.pass(4);
     assert_eq!(world.sent_bytes, before);

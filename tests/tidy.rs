@@ -64,7 +64,8 @@ fn each_dependency_has_a_reason() {
     assert!(findings.is_empty(), "{}", findings.join("\n"));
 }
 
-/// The README's first command names no binary. Cargo finds one where a single member has a default.
+/// The README's first command names no binary. That works only if exactly one default member has a
+/// `default-run`.
 #[test]
 fn cargo_run_is_the_broker() {
     let mut cargo = std::process::Command::new(env!("CARGO"));
@@ -78,7 +79,7 @@ fn cargo_run_is_the_broker() {
     assert_eq!(run, ["millstream"]);
 }
 
-/// `MANUAL=write cargo test --workspace --all-features --locked --test tidy` writes the pages anew.
+/// `MANUAL=write cargo test --workspace --all-features --locked --test tidy` regenerates the pages.
 #[test]
 fn the_manual_has_settings_and_apis_as_the_code_has_them() {
     let writes = std::env::var_os("MANUAL").is_some_and(|value| value == "write");
@@ -107,7 +108,7 @@ fn the_manual_has_an_example_of_each_command() {
     assert!(missing.is_empty(), "docs/commands.md lacks {missing:?}");
 }
 
-/// A figure that is measured again changes in one page, and this test names it in the other.
+/// When a figure is updated in only one of the two pages, this test reports the stale one.
 #[test]
 fn the_readme_has_figures_of_the_manual() {
     let readme = std::fs::read_to_string("README.md").unwrap();

@@ -1,4 +1,5 @@
-//! The transaction coordinator as a state machine: what it answers, writes and sends, and in which order.
+//! Tests of the transaction coordinator's state machine: its responses, records and markers, and
+//! their order.
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
 #[allow(dead_code, reason = "tests/groups uses the rest")]
@@ -127,7 +128,7 @@ fn every_wait_has_an_end() {
     assert_eq!(host.response(retry), Some(Err(NotCoordinator)));
 }
 
-/// Kafka's table for EndTxn without an open transaction, also after a restart.
+/// Kafka's table of results for EndTxn without an open transaction, also after a restart.
 #[test]
 fn ending_again_follows_kip_890() {
     let (same, raised, invalid) = (Ok(epoch(1)), Ok(epoch(2)), Err(InvalidState));
@@ -254,8 +255,8 @@ fn ids_are_bounded_and_expiry_makes_room() {
     assert_eq!(host.ask(init(None)), Err(InvalidId));
 }
 
-/// Takes an id each millisecond until one is refused; returns their producers. The oldest id has the
-/// last name.
+/// Initializes a new transactional id each millisecond until one is refused, and returns their
+/// producers. The oldest id's name sorts last.
 fn fill(host: &mut TestHost) -> Vec<TransactionalProducer> {
     let granted = (0..10_000).map_while(|number| {
         host.pass(1);
@@ -306,7 +307,7 @@ fn a_new_id_takes_the_place_of_the_oldest_one_that_has_been_idle_for_a_day() {
         });
         assert!((old.len() - 4..old.len()).contains(&granted.count()));
         let mut expired = tombstones(&host);
-        // The order of the tombstones of one turn is that of their names.
+        // Tombstones of the same turn are ordered by name.
         expired[..2].sort_by(|one, other| other.cmp(one));
         assert_eq!(expired, (2..old.len()).map(old_id).collect::<Vec<_>>());
         let census = host.machine.census();

@@ -1,4 +1,4 @@
-//! Good requests of the APIs by which clusters are administered.
+//! Valid requests of the administration APIs.
 
 use millstream::protocol::messages::{
     alter_client_quotas, alter_configs, alter_partition_reassignments, alter_replica_log_dirs,
@@ -14,7 +14,8 @@ use millstream::protocol::{ApiKey, Array};
 
 use crate::client::request;
 
-/// With one element in each array that matters, and without effect; `None` for all other APIs.
+/// A valid request without side effects, with one element in each relevant array; `None` for other
+/// APIs.
 pub fn good(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {
     macro_rules! by_default {
         ($($api:ident: $module:ident::$message:ident),* $(,)?) => {

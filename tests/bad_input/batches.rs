@@ -1,8 +1,8 @@
-//! Record batches byte by byte, so that each field can be wrong.
+//! Builds record batches byte by byte, so that any field can be made invalid.
 
 use millstream::record::crc32c;
 
-/// Where the fields of a batch stand.
+/// Byte positions of the fields in a batch.
 pub const LENGTH: usize = 8;
 pub const MAGIC: usize = 16;
 pub const CHECKSUM: usize = 17;
@@ -15,7 +15,7 @@ pub const BASE_SEQUENCE: usize = 53;
 pub const RECORD_COUNT: usize = 57;
 pub const RECORDS: usize = 61;
 
-/// A variable integer as records have them.
+/// Encodes a zigzag varint, as used in records.
 pub fn varint(value: i64) -> Vec<u8> {
     let mut rest = ((value << 1) ^ (value >> 63)) as u64;
     let mut bytes = Vec::new();
@@ -32,7 +32,7 @@ pub fn record(offset_delta: i64, value: &[u8]) -> Vec<u8> {
     record_later(0, offset_delta, value)
 }
 
-/// One record with a null key, so many milliseconds after the batch's first.
+/// One record with a null key, `timestamp_delta` milliseconds after the batch's first.
 pub fn record_later(timestamp_delta: i64, offset_delta: i64, value: &[u8]) -> Vec<u8> {
     let mut body = vec![0];
     body.extend(varint(timestamp_delta));
@@ -44,21 +44,21 @@ pub fn record_later(timestamp_delta: i64, offset_delta: i64, value: &[u8]) -> Ve
     [varint(body.len() as i64), body].concat()
 }
 
-/// A batch whose checksum is put right at the end.
+/// A batch under construction. Its checksum is computed last.
 #[derive(Clone, Debug)]
 pub struct Plain {
     bytes: Vec<u8>,
 }
 
 impl Plain {
-    /// A good batch of these values.
+    /// A valid batch of these values.
     pub fn of(values: &[&[u8]]) -> Self {
         let records: Vec<Vec<u8>> =
             (0..).zip(values).map(|(delta, value)| record(delta, value)).collect();
         Self::around(values.len() as i32, &records.concat())
     }
 
-    /// A batch of these bytes of records.
+    /// A batch with `records` as its encoded records, and `count` as its record count.
     pub fn around(count: i32, records: &[u8]) -> Self {
         let mut bytes = vec![0; RECORDS];
         bytes.extend_from_slice(records);
@@ -77,18 +77,18 @@ impl Plain {
             .with(RECORD_COUNT, &count.to_be_bytes())
     }
 
-    /// With other bytes at a place.
+    /// Overwrites the bytes at position `at`.
     pub fn with(mut self, at: usize, field: &[u8]) -> Self {
         self.bytes[at..at + field.len()].copy_from_slice(field);
         self
     }
 
-    /// With a codec's number in its attributes.
+    /// Sets the codec in the attributes, without compressing the records.
     pub fn compressed_by(self, codec: u8) -> Self {
         self.with(ATTRIBUTES, &[0, codec])
     }
 
-    /// The bytes, with the checksum they should have.
+    /// The bytes with a correct checksum.
     pub fn bytes(self) -> Vec<u8> {
         let checksum = crc32c(&self.bytes[ATTRIBUTES..]);
         self.with(CHECKSUM, &checksum.to_be_bytes()).bytes

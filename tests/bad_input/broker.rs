@@ -1,5 +1,5 @@
-//! The real binary on a directory of its own; or, with `BAD_INPUT_AGAINST=HOST:PORT`, a broker that
-//! runs already, to see what another one answers. What is known of our process only is then zero.
+//! Runs the real binary on its own directory. With `BAD_INPUT_AGAINST=HOST:PORT`, uses a running
+//! broker instead, to compare its responses; process statistics are then zero.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::{SocketAddr, TcpListener};
@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// A quarter of it is for requests that are not complete.
+/// A quarter of this memory is for incomplete requests.
 const MEMORY: &str = "memory.bytes=2147483648";
-/// What a broker prints last when it serves.
+/// The last line that a broker prints at startup.
 const LAST_LINE: &str = "Ctrl-C or SIGTERM stops it.";
 
 /// A broker that runs until it is dropped.
@@ -18,7 +18,7 @@ pub struct Broker {
     pub address: SocketAddr,
 }
 
-/// How the binary is started: the only place that knows its command line.
+/// The command that starts the binary; the only place that knows its command line.
 fn command(directory: &str, port: u16) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
     let listen = format!("127.0.0.1:{port}");
@@ -33,7 +33,7 @@ impl Broker {
         Self::start_with(&[])
     }
 
-    /// With settings of its own.
+    /// Starts a broker with additional settings.
     pub fn start_with(settings: &[&str]) -> Self {
         Self::start_by(|directory, port| {
             let mut broker = command(directory, port);
@@ -42,7 +42,7 @@ impl Broker {
         })
     }
 
-    /// A broker that may have so many descriptors.
+    /// Starts a broker with a limit on its file descriptors.
     pub fn start_with_descriptors(descriptors: u32) -> Self {
         Self::start_by(|directory, port| {
             let broker = command(directory, port);
@@ -74,12 +74,12 @@ impl Broker {
         Self { process: Some((child, directory)), address: ([127, 0, 0, 1], port).into() }
     }
 
-    /// Memory that the process has.
+    /// Current resident memory of the process.
     pub fn resident_bytes(&self) -> u64 {
         self.status("VmRSS:") << 10
     }
 
-    /// The most memory that the process has had.
+    /// Peak resident memory of the process.
     pub fn resident_bytes_max(&self) -> u64 {
         self.status("VmHWM:") << 10
     }

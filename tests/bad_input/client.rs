@@ -1,4 +1,4 @@
-//! A connection on which any bytes can be sent, and well-formed requests too.
+//! A client that can send arbitrary bytes as well as valid requests.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
@@ -19,24 +19,24 @@ use millstream::protocol::{
 use crate::batches::Plain;
 use crate::broker::Broker;
 
-/// No test waits longer for one thing.
+/// Timeout for any single wait in these tests.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
-/// How a connection went on.
+/// The result of reading from a connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Heard {
     Frame(Vec<u8>),
     Closed,
 }
 
-/// The encoded request, with its length in front.
+/// Encodes a request, with its length prefix.
 pub fn request<'a, M: Request<'a>>(correlation_id: i32, version: i16, request: &M) -> Vec<u8> {
     let mut writer = Writer::with_capacity(256);
     write_request(&mut writer, correlation_id, Some("bad"), version, request).unwrap();
     writer.into_bytes()
 }
 
-/// What was answered for a partition of a Produce request.
+/// The result for one partition in a Produce response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Produced {
     pub code: i16,
@@ -56,7 +56,7 @@ impl Client {
         Self { stream }
     }
 
-    /// Sends bytes; the broker may close meanwhile, which reading will tell.
+    /// Sends bytes. If the broker closes the connection meanwhile, the next read reports that.
     pub fn send(&mut self, bytes: &[u8]) {
         if let Err(error) = self.stream.write_all(bytes) {
             let closed =
@@ -66,11 +66,11 @@ impl Client {
     }
 
     pub fn end_sending(&self) {
-        // The broker may have closed before.
+        // The broker may have closed the connection already.
         let _ = self.stream.shutdown(Shutdown::Write);
     }
 
-    /// The next frame, without its length.
+    /// Reads the next frame, without its length prefix.
     pub fn hear(&mut self) -> Heard {
         let mut length = [0; 4];
         if !self.fill(&mut length) {
@@ -80,7 +80,7 @@ impl Client {
         if self.fill(&mut frame) { Heard::Frame(frame) } else { Heard::Closed }
     }
 
-    /// `false` when the connection ends first.
+    /// Fills `buffer`. Returns `false` if the connection ends first.
     fn fill(&mut self, buffer: &mut [u8]) -> bool {
         match self.stream.read_exact(buffer) {
             Ok(()) => true,
@@ -102,7 +102,7 @@ impl Client {
         }
     }
 
-    /// Sends a request and gives the answer's body to `look`.
+    /// Sends a request and passes the decoded response to `look`.
     pub fn ask<'a, M: Request<'a>, T>(
         &mut self,
         version: i16,
@@ -146,7 +146,7 @@ impl Client {
         })
     }
 
-    /// Where partition 0 ends.
+    /// The high watermark of partition 0.
     pub fn high_watermark(&mut self, topic: &str) -> i64 {
         with_fetch(topic, 0, 0, |fetch| {
             self.ask(11, fetch, |answer| {
@@ -156,7 +156,7 @@ impl Client {
         })
     }
 
-    /// The bytes of partition 0 from an offset, as far as one answer brings them.
+    /// The records of partition 0 from `offset` that one fetch returns.
     pub fn fetch(&mut self, topic: &str, offset: i64) -> Vec<u8> {
         with_fetch(topic, offset, 0, |fetch| {
             self.ask(11, fetch, |answer| {
@@ -206,7 +206,7 @@ pub fn with_fetch<T>(
 }
 
 impl Broker {
-    /// Asserts that a new client is served: versions, a topic, an append, and what it reads back.
+    /// Asserts that a new client is served: ApiVersions, topic creation, a produce and a fetch.
     pub fn is_well(&self) {
         let mut client = Client::connect(self);
         let versions = ApiVersionsRequest::default();
@@ -223,7 +223,7 @@ impl Broker {
     }
 }
 
-/// Waits until `holds`.
+/// Waits until `holds` returns true.
 pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let start = Instant::now();
     while !holds() {

@@ -1,4 +1,4 @@
-//! Many clients that ask for something expensive at the same moment.
+//! Many clients that send an expensive request at the same moment.
 
 use std::io::ErrorKind;
 

@@ -1,4 +1,5 @@
-//! Below requests: lengths, other protocols, cut and strung-together bytes, ends.
+//! Input below the request level: bad lengths, other protocols, split and concatenated frames, and
+//! closed connections.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use crate::client::{Client, Heard, eventually, request, with_fetch, with_produce
 /// The default of `socket.request.max.bytes`.
 const REQUEST_BYTES_MAX: i32 = 100 << 20;
 
-/// Sends bytes of which nothing can be made, and asserts that the connection is closed for them.
+/// Sends unparsable bytes, and asserts that the broker closes the connection.
 fn closes(broker: &Broker, bytes: &[u8]) {
     let mut client = Client::connect(broker);
     client.send(bytes);
@@ -121,7 +122,7 @@ fn half_closed_connections_are_given_up() {
     let before = broker.sockets();
     let mut clients: Vec<Client> = (0..200).map(|_| Client::connect(&broker)).collect();
     for (index, client) in clients.iter_mut().enumerate() {
-        // Some wait for what never comes when their client ends.
+        // Some clients close while their fetches wait for data that never arrives.
         let wait = with_fetch("empty", 0, 600_000, |fetch| request(1, 11, fetch));
         match index % 3 {
             0 => {}

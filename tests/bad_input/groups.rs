@@ -1,4 +1,4 @@
-//! Good requests of the APIs of groups, and of the one that deletes records.
+//! Valid requests of the group APIs and of DeleteRecords.
 
 use millstream::protocol::messages::{
     consumer_group_describe, consumer_group_heartbeat, delete_groups, delete_records,
@@ -9,7 +9,7 @@ use millstream::protocol::{ApiKey, Array};
 
 use crate::client::request;
 
-/// Without effect; `None` for all other APIs.
+/// A valid request without side effects; `None` for other APIs.
 pub fn good(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {
     macro_rules! by_default {
         ($($api:ident: $module:ident::$message:ident),* $(,)?) => {
@@ -73,7 +73,7 @@ pub fn good(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {
     })
 }
 
-/// The first heartbeat of an application that keeps the state of one topic.
+/// The first heartbeat of a Streams application with one source topic and its changelog.
 fn joining_application(version: i16, name: &str) -> Vec<u8> {
     use streams_group_heartbeat::{KeyValue, Subtopology, TopicInfo, Topology};
     let settings = [KeyValue { key: "cleanup.policy", value: "compact" }];

@@ -1,4 +1,4 @@
-//! Clients that leave, and clients for whom there is no descriptor.
+//! Clients that disconnect, and clients that connect when the broker is out of descriptors.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::batches::Plain;
 use crate::broker::Broker;
 use crate::client::{Client, Heard, eventually, request, with_fetch, with_produce};
 
-/// More than a connection may have waiting.
+/// More requests than one connection may have pending.
 const MANY: usize = 300;
 
 #[test]
@@ -23,7 +23,7 @@ fn clients_that_reset_what_is_not_read_from_are_let_go() {
     for _ in 0..20 {
         let mut client = Client::connect(&broker);
         client.send(&wait.repeat(MANY));
-        // Until the broker reads no more.
+        // Wait until the broker has stopped reading.
         std::thread::sleep(Duration::from_millis(20));
         set_socket_linger(&client.stream, Some(Duration::ZERO)).unwrap();
     }
@@ -79,11 +79,11 @@ fn a_broker_without_descriptors_rests_and_goes_on_when_there_are_some() {
     std::thread::sleep(Duration::from_secs(3));
     let used = broker.processor_ticks() - before;
     assert!(used < 50, "{used} hundredths of a second, with nothing to do");
-    // Files have theirs.
+    // Descriptors are reserved for files.
     first.create_topic("meanwhile", 1, &[]);
     let batch = Plain::of(&[b"value"]).bytes();
     assert_eq!(first.produce("meanwhile", Some(&batch)).code, 0);
-    // The last ones wait for those in front of them.
+    // The last client is accepted once earlier ones have left.
     let versions = request(1, 9, &MetadataRequest::default());
     let mut last = clients.pop().unwrap();
     last.send(&versions);

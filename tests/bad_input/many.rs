@@ -1,4 +1,4 @@
-//! Requests about very much: what they cost is in proportion to them.
+//! Requests with very many elements: their cost must be proportional to their size.
 
 use millstream::protocol::Array;
 use millstream::protocol::messages::describe_configs::{
@@ -20,8 +20,9 @@ use crate::client::{Client, Heard, request};
 const MIB: u64 = 1 << 20;
 const TOPIC: &str = "one";
 
-/// Sends a request, and asserts that the answer takes little processor time, is no more than `times` the request, and
-/// that the broker grew by no more than 32 times the request. Gives the answer.
+/// Sends a request and returns the response. Asserts that it takes little CPU time, that the
+/// response is at most `times` the size of the request, and that the broker grows by at most 32
+/// times that size.
 fn costs(broker: &Broker, frame: &[u8], times: usize) -> Vec<u8> {
     broker.is_well();
     let before = broker.resident_bytes();
@@ -56,7 +57,7 @@ fn a_partition_fetched_again_and_again() {
     Client::connect(&broker).create_topic(TOPIC, 1, &[]);
     let answer = costs(&broker, &fetch(&vec![numbered(0); 200_000]), 1);
     assert!(answer.len() < 1000, "it is answered once");
-    // Also where a session remembers them, and where there are none.
+    // Also for distinct partitions that do not exist, which a session has to remember.
     let all: Vec<_> = (0..200_000).map(numbered).collect();
     costs(&broker, &fetch(&all), 3);
 }
@@ -72,7 +73,7 @@ fn a_partition_listed_again_and_again() {
         request(1, 5, &ListOffsetsRequest { replica_id: -1, topics, ..Default::default() })
     };
     costs(&broker, &list(&vec![partition; 500_000]), 3);
-    // What would be a hundred megabytes is not looked at.
+    // A request that would need a hundred megabytes is rejected unprocessed.
     let mut client = Client::connect(&broker);
     client.send(&list(&vec![partition; 1_000_000]));
     assert_eq!(client.hear(), Heard::Closed);

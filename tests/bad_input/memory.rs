@@ -1,4 +1,4 @@
-//! What clients can make the broker hold: bounded, whatever they announce, send or do not read.
+//! The broker's memory stays bounded, no matter what clients announce, send or fail to read.
 
 use std::io::Read as _;
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -18,7 +18,7 @@ use crate::client::{Client, Heard, request, with_fetch, with_produce};
 
 const MIB: u64 = 1 << 20;
 
-/// What a shard lets requests hold together, in the binary as it is started here.
+/// A shard's memory limit for all requests together, with the settings of these tests.
 const REQUEST_MEMORY_BYTES: u64 = 512 * MIB;
 
 #[test]
@@ -41,7 +41,7 @@ fn a_thousand_connections_that_announce_much_cost_nothing() {
     broker.is_well();
 }
 
-/// Unfinished requests may fill the memory for requests, not more; small ones still pass.
+/// Incomplete requests may fill the request memory but not exceed it; small requests still pass.
 #[test]
 fn unfinished_requests_hold_a_bounded_amount_and_stop_nobody_else() {
     let broker = Broker::start();
@@ -52,20 +52,21 @@ fn unfinished_requests_hold_a_bounded_amount_and_stop_nobody_else() {
     for _ in 0..12 {
         let mut client = Client::connect(&broker);
         client.stream.set_write_timeout(Some(Duration::from_millis(400))).unwrap();
-        // Some are not read from.
+        // The broker stops reading from some clients, so the write may time out.
         let _ = std::io::Write::write_all(&mut client.stream, &frame);
         clients.push(client);
     }
     broker.is_well();
     let grown = broker.resident_bytes().saturating_sub(before);
-    // Two connections may be beyond the bound: the favoured one, and growth by doubling.
+    // The bound may be exceeded twice: by the favoured connection, and by a doubling buffer.
     let bound = REQUEST_MEMORY_BYTES + 400 * MIB;
     assert!(grown < bound, "{grown} bytes");
     drop(clients);
     broker.is_well();
 }
 
-/// Clients that send their frames drop by drop hold all the memory there is, until others want it.
+/// Clients that trickle their frames may hold all request memory, but only until other clients need
+/// it.
 #[test]
 fn whoever_sends_drop_by_drop_makes_way() {
     let broker = Broker::start();
@@ -97,7 +98,7 @@ fn whoever_sends_drop_by_drop_makes_way() {
     dripping.join().unwrap();
 }
 
-/// Fills a topic and gives the bytes it has.
+/// Fills a topic and returns the number of bytes written.
 fn fill(broker: &Broker, topic: &str, batches: usize) -> u64 {
     let mut client = Client::connect(broker);
     client.create_topic(topic, 1, &[]);
@@ -114,7 +115,7 @@ fn readers_that_do_not_read_hold_a_bounded_amount() {
     fill(&broker, "much", 64);
     broker.is_well();
     let before = broker.resident_bytes();
-    // Each asks for 40 times 50 MB, and for small things without end, and reads none of it.
+    // Each client requests 40 times 50 MB, or endless small responses, and reads nothing.
     let fetch = with_fetch("much", 0, 0, |fetch| request(1, 11, fetch));
     let metadata = request(1, 9, &MetadataRequest::default());
     let mut clients = Vec::new();
@@ -122,23 +123,23 @@ fn readers_that_do_not_read_hold_a_bounded_amount() {
         let mut client = Client::connect(&broker);
         client.stream.set_write_timeout(Some(Duration::from_millis(300))).unwrap();
         let frames = if index % 2 == 0 { fetch.repeat(40) } else { metadata.repeat(200_000) };
-        // The broker stops reading from those who do not read.
+        // The broker stops reading from clients that do not read their responses.
         let _ = std::io::Write::write_all(&mut client.stream, &frames);
         clients.push(client);
     }
     broker.is_well();
     let grown = broker.resident_bytes().saturating_sub(before);
     assert!(grown < 128 * MIB, "{grown} bytes");
-    // The first who begins to read is served.
+    // A client that starts reading is served.
     let reader = &mut clients[0];
     for _ in 0..3 {
-        // How much is in memory still, and so how much an answer brings, depends on the timing.
+        // The size of a response depends on how much is still in memory, and so on timing.
         assert!(reader.frame().len() > 1_000_000);
     }
     broker.is_well();
 }
 
-/// Answers behind one that waits are kept until it is their turn.
+/// Responses queued after a waiting request are held until their turn.
 #[test]
 fn answers_that_wait_for_their_turn_hold_a_bounded_amount() {
     let broker = Broker::start();
@@ -159,7 +160,7 @@ fn answers_that_wait_for_their_turn_hold_a_bounded_amount() {
     broker.is_well();
     let grown = broker.resident_bytes().saturating_sub(before);
     assert!(grown < 128 * MIB, "{grown} bytes");
-    // Something arrives, and the answers come in their order.
+    // Once a record arrives, the responses come in request order.
     let batch = Plain::of(&[b"now"]).bytes();
     assert_eq!(Client::connect(&broker).produce("empty", Some(&batch)).code, 0);
     let mut id = [0; 8];
@@ -168,7 +169,7 @@ fn answers_that_wait_for_their_turn_hold_a_bounded_amount() {
     broker.is_well();
 }
 
-/// Requests that wait have a part for each of their partitions.
+/// A waiting fetch holds state for each of its partitions.
 #[test]
 fn requests_that_wait_hold_a_bounded_amount() {
     let broker = Broker::start();
@@ -188,7 +189,7 @@ fn requests_that_wait_hold_a_bounded_amount() {
         ..Default::default()
     };
     let fetch = request(1, 11, &fetch);
-    // What a first one takes for itself and leaves behind.
+    // Keep the one-time allocations of the first fetch out of the measurement.
     Client::connect(&broker).send(&fetch);
     broker.is_well();
     let before = broker.resident_bytes();
@@ -203,8 +204,8 @@ fn requests_that_wait_hold_a_bounded_amount() {
 /// The timestamp of the first record in [`bomb`].
 const FIRST: i64 = 1_700_000_000_000;
 
-/// A batch of about a megabyte or less that has this many bytes without its compression: a record
-/// with all of them, and a small one five milliseconds later.
+/// A batch of at most about a megabyte that decompresses to `bytes`: one record of that size, and a
+/// small one five milliseconds later.
 fn bomb(codec: Codec, bytes: usize) -> Vec<u8> {
     let records = [record(0, &vec![0; bytes]), record_later(5, 1, b"last")].concat();
     let mut section = Vec::new();
@@ -213,11 +214,12 @@ fn bomb(codec: Codec, bytes: usize) -> Vec<u8> {
     batch.with(MAX_TIMESTAMP, &(FIRST + 5).to_be_bytes()).bytes()
 }
 
-/// As large as fits into a batch, or into what a batch may be without its compression.
+/// For each codec, the uncompressed MiB of the largest bomb that the limits on compressed and
+/// uncompressed size allow.
 const BOMBS: [(Codec, usize); 4] =
     [(Codec::Gzip, 900), (Codec::Lz4, 200), (Codec::Zstd, 900), (Codec::Snappy, 15)];
 
-/// Has several clients send a frame at once and gives what each hears.
+/// Sends `frame` from several clients at once, and returns what each receives.
 fn all_at_once(broker: &Broker, frame: &[u8]) -> Vec<Heard> {
     let mut clients: Vec<Client> = (0..6).map(|_| Client::connect(broker)).collect();
     clients.iter_mut().for_each(|client| client.send(frame));
@@ -225,8 +227,8 @@ fn all_at_once(broker: &Broker, frame: &[u8]) -> Vec<Heard> {
     clients.iter_mut().map(Client::hear).collect()
 }
 
-/// Looking for a timestamp decompresses on the broker, whatever the topic: only the records tell
-/// which of them it is.
+/// A timestamp search must decompress the batch on the broker, in any topic: only the records show
+/// which of them matches.
 #[test]
 fn a_search_in_a_decompression_bomb_is_exact_and_holds_little() {
     let broker = Broker::start();
@@ -249,14 +251,14 @@ fn a_search_in_a_decompression_bomb_is_exact_and_holds_little() {
         });
         assert_eq!(found, (0, FIRST + 5, 1), "{codec:?}");
         let grown = broker.resident_bytes_max().saturating_sub(before);
-        // A block of Snappy is held whole, and with each of them the batch itself.
+        // A Snappy block is held in full, and with any codec so is the compressed batch.
         assert!(grown < 96 * MIB, "{codec:?}: {grown} bytes");
         broker.is_well();
     }
 }
 
-/// Bombs that are looked into when they are produced: all of them with `produce.validation`, and
-/// where the topic wants another codec.
+/// Bombs are decompressed on produce if `produce.validation=full` is set, or if the topic uses
+/// another codec.
 #[test]
 fn producing_decompression_bombs_holds_little() {
     let broker = Broker::start_with(&["produce.validation=full"]);
@@ -271,7 +273,7 @@ fn producing_decompression_bombs_holds_little() {
             let frame = with_produce(topic, Some(&batch), |produce| request(1, 9, produce));
             all_at_once(&broker, &frame);
             let produced = client.produce(topic, Some(&batch));
-            // What is brought into another codec is held whole, so it may not be as large.
+            // Recompression holds the whole batch in memory, so it has a lower size limit.
             let refused = topic == wanted && mib > 16;
             let code = if refused { ErrorCode::MessageTooLarge.code() } else { 0 };
             assert_eq!(produced.code, code, "{codec:?} to {topic}");
@@ -282,8 +284,8 @@ fn producing_decompression_bombs_holds_little() {
     }
 }
 
-/// Batches that arrive faster than they are brought into the topic's codec: with 64 MiB, of which
-/// 4 MiB are for batches on their way, clients send 300 MB.
+/// Batches arrive faster than they can be recompressed: clients send 300 MB to a broker with 64
+/// MiB, of which 4 MiB are for batches in flight.
 #[test]
 fn batches_that_wait_for_a_job_hold_a_bounded_amount() {
     let broker = Broker::start_with(&["memory.bytes=67108864"]);
@@ -314,7 +316,8 @@ fn batches_that_wait_for_a_job_hold_a_bounded_amount() {
     broker.is_well();
 }
 
-/// Decompression that is ordered without end keeps busy who orders it; files are opened meanwhile.
+/// Endless decompression work delays only the clients that cause it; the broker can still open
+/// files.
 #[test]
 fn a_flood_of_decompression_bombs_keeps_nobody_from_the_disk() {
     let broker = Broker::start();
@@ -330,7 +333,7 @@ fn a_flood_of_decompression_bombs_keeps_nobody_from_the_disk() {
     clients.iter_mut().for_each(|client| client.send(&list));
     std::thread::sleep(Duration::from_millis(100));
     let start = std::time::Instant::now();
-    // The write-ahead log goes on in new files.
+    // This much data makes the write-ahead log create new files.
     fill(&broker, "beside", 200);
     assert!(start.elapsed() < Duration::from_secs(15), "{:?}", start.elapsed());
 }

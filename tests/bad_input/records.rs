@@ -1,5 +1,5 @@
-//! Produce requests with batches that break a rule: each is refused with Kafka's code, nothing of it
-//! is appended, and the connection goes on.
+//! Produce requests with invalid batches: each is refused with Kafka's error code, nothing is
+//! appended, and the connection stays open.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,8 @@ fn good() -> Plain {
     Plain::of(&[b"one", b"two", b"three"])
 }
 
-/// Produces each and compares the codes; then the partition must hold one good batch only.
+/// Produces each case and checks its error code. Afterwards the partition must hold only one valid
+/// batch.
 fn refused(topic: &str, cases: &[(&str, Vec<u8>, ErrorCode)]) {
     let broker = Broker::start();
     let mut client = Client::connect(&broker);
@@ -174,7 +175,7 @@ fn records_of_null_or_too_large() {
     let large = vec![b'x'; MESSAGE_BYTES_MAX];
     let batch = Plain::of(&[&large]).bytes();
     assert_eq!(client.produce("sizes", Some(&batch)).code, ErrorCode::MessageTooLarge.code());
-    // The largest that may be; two lengths are a byte shorter than in the batch above.
+    // The largest allowed batch; two of its varint lengths are a byte shorter than above.
     let rest = batch.len() - MESSAGE_BYTES_MAX - 2;
     let batch = Plain::of(&[&large[rest..]]).bytes();
     assert_eq!(batch.len(), MESSAGE_BYTES_MAX);
@@ -248,7 +249,7 @@ fn one_bad_partition_does_not_hurt_another() {
     let codes = client.ask(9, &produce, |answer| {
         let topic = answer.responses.iter().next().unwrap();
         let code = |one: PartitionProduceResponse<'_>| (one.index, one.error_code);
-        // Kafka answers them in an order of its own.
+        // Kafka returns the partitions in its own order.
         topic.partition_responses.iter().map(code).collect::<BTreeMap<i32, i16>>()
     });
     let (corrupt, unknown) = (ErrorCode::CorruptMessage, ErrorCode::UnknownTopicOrPartition);
@@ -256,7 +257,7 @@ fn one_bad_partition_does_not_hurt_another() {
     broker.is_well();
 }
 
-/// A batch is answered however it compares with the memory for recent data: 48 MiB here.
+/// A batch gets a response even if it is larger than the tail memory, which is 48 MiB here.
 #[test]
 fn a_batch_larger_than_the_memory_is_appended_and_one_larger_than_a_segment_refused() {
     let settings = ["memory.bytes=67108864", "socket.request.max.bytes=104857600"];
@@ -279,7 +280,8 @@ fn a_batch_larger_than_the_memory_is_appended_and_one_larger_than_a_segment_refu
     broker.is_well();
 }
 
-/// Kafka goes by the topic's setting, and refuses even what is not compressed.
+/// Kafka decides by the topic's setting, and refuses the fetch even if the batches are not
+/// compressed.
 #[test]
 fn zstd_is_not_given_to_clients_that_do_not_know_it() {
     let broker = Broker::start();

@@ -1,4 +1,4 @@
-//! Requests that are not what they say: unknown, cut short, with lengths and text that cannot be.
+//! Malformed requests: unknown APIs, truncated bodies, impossible lengths and invalid text.
 
 use millstream::protocol::messages::add_raft_voter::AddRaftVoterRequest;
 use millstream::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
@@ -27,7 +27,7 @@ use crate::{administration, groups};
 
 const NAME: &str = "a-topic-with-a-name";
 
-/// The APIs and versions that a broker says it serves.
+/// The APIs and versions that a broker advertises.
 fn served(broker: &Broker) -> Vec<(ApiKey, i16)> {
     let versions = ApiVersionsRequest::default();
     let rows = Client::connect(broker).ask(0, &versions, |answer| {
@@ -40,13 +40,13 @@ fn served(broker: &Broker) -> Vec<(ApiKey, i16)> {
     rows.into_iter()
         .filter_map(known)
         .flat_map(|(api, min, max)| (min..=max).map(move |version| (api, version)))
-        // Kafka says it serves Produce from version 0, for the sake of an old client library.
+        // Kafka advertises Produce from version 0, for the sake of an old client library.
         .filter(|(api, version)| api.versions().contains(version))
         .collect()
 }
 
-/// A good request of an API with one element in each array that matters; `None` for APIs of which
-/// no request stands here yet.
+/// A valid request of an API, with one element in each relevant array; `None` if these tests have
+/// none for the API.
 fn good(api: ApiKey, version: i16) -> Option<Vec<u8>> {
     let batch = Plain::of(&[b"value"]).bytes();
     Some(match api {
@@ -103,14 +103,14 @@ fn good(api: ApiKey, version: i16) -> Option<Vec<u8>> {
     })
 }
 
-/// Sends each frame on a connection of its own, a hundred at a time, and waits until the broker has
-/// answered or closed each.
+/// Sends each frame on its own connection, a hundred at a time, and waits until the broker has
+/// closed each connection.
 fn all_end(broker: &Broker, frames: &[Vec<u8>]) {
     for some in frames.chunks(100) {
         let mut clients: Vec<Client> = some.iter().map(|_| Client::connect(broker)).collect();
         for (client, frame) in clients.iter_mut().zip(some) {
             client.send(frame);
-            // Some have become good requests that wait for long.
+            // Some mutations are valid requests that would wait for a long time.
             client.end_sending();
         }
         for (client, frame) in clients.iter_mut().zip(some) {
@@ -123,7 +123,7 @@ fn all_end(broker: &Broker, frames: &[Vec<u8>]) {
     broker.is_well();
 }
 
-/// The frame around a changed request.
+/// Adds the length prefix to a modified request.
 fn framed(request: &[u8]) -> Vec<u8> {
     [&i32::try_from(request.len()).unwrap().to_be_bytes()[..], request].concat()
 }
@@ -150,7 +150,7 @@ fn requests_cut_short_anywhere() {
     let mut frames = Vec::new();
     for (api, version) in served(&broker) {
         let Some(good) = good(api, version) else { continue };
-        // The length says what is there: what is missing is missing in the request.
+        // The length prefix matches the frame, so the request itself is truncated.
         frames.extend((1..good.len() - 4).map(|bytes| framed(&good[4..4 + bytes])));
     }
     all_end(&broker, &frames);
@@ -159,7 +159,7 @@ fn requests_cut_short_anywhere() {
 #[test]
 fn requests_with_enormous_lengths_anywhere() {
     let broker = Broker::start();
-    // The largest length in four bytes, in a variable integer, and what is read as more.
+    // The largest 32-bit and varint lengths, and values that overflow them.
     let lengths: [&[u8]; 4] = [
         &[0x7f, 0xff, 0xff, 0xff],
         &[0x80, 0, 0, 0],
@@ -171,7 +171,7 @@ fn requests_with_enormous_lengths_anywhere() {
         let Some(good) = good(api, version) else { continue };
         let good = &good[4..];
         let mut frames = Vec::new();
-        // Behind key, version and correlation id.
+        // Start after the API key, version and correlation id.
         for position in 8..good.len() {
             for length in lengths {
                 let rest = good.get(position + length.len()..).unwrap_or(&[]);
@@ -192,7 +192,7 @@ fn text_that_is_none_closes_or_is_refused() {
         let Some(good) = good(api, version) else { continue };
         let mut changed = good[4..].to_vec();
         let name = changed.windows(NAME.len()).position(|window| window == NAME.as_bytes());
-        // Without a name of a topic, the client's.
+        // If the request has no topic name, corrupt the client id.
         let at = name.unwrap_or(10);
         changed[at..at + 3].copy_from_slice(&[0xff, 0xfe, 0xc0]);
         frames.push(framed(&changed));
@@ -245,7 +245,7 @@ fn an_unknown_version_of_api_versions_is_told_which_there_are() {
         assert_eq!(answer.error_code, ErrorCode::UnsupportedVersion.code());
         let own = answer.api_keys.iter().find(|row| row.api_key == 18).unwrap();
         assert!(own.max_version >= 4);
-        // The same connection goes on with a version that there is.
+        // The connection remains usable with a supported version.
         let versions = ApiVersionsRequest::default();
         assert_eq!(client.ask(0, &versions, |answer| answer.error_code), 0);
     }

@@ -15,7 +15,7 @@ use crate::client::{Client, Heard};
 use crate::transactional::{OK, WireProducer, code, listed, produced, wait_for};
 use crate::wire::{decode, delete_topics, exchange, metadata, receive, together};
 
-/// A well-formed request of an API of transactions; `None` for all other APIs.
+/// A well-formed request of a transaction API; `None` for other APIs.
 pub fn good(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {
     let unconnected = WireProducer::new(([127, 0, 0, 1], 0).into(), "id", name);
     let producer = WireProducer { producer_id: 7, producer_epoch: 0, ..unconnected };
@@ -29,10 +29,10 @@ pub fn good(api: ApiKey, version: i16, name: &str) -> Option<Vec<u8>> {
     })
 }
 
-/// A producer and a topic of two partitions, both of this name.
+/// Creates a topic of two partitions and a transactional producer, both called `name`.
 fn started<'a>(broker: &Broker, name: &'a str) -> WireProducer<'a> {
     Client::connect(broker).create_topic(name, 2, &[]);
-    // Kafka's broker learns of a topic after the response.
+    // A Kafka broker learns of a new topic only after the response.
     wait_for(name, || metadata(broker.address).topics.remove(name));
     WireProducer::started(broker.address, name, name)
 }
@@ -41,12 +41,12 @@ fn message(producer: &WireProducer<'_>) -> String {
     produced(&exchange(producer.address, &producer.produce_frame(11, 0, 0, (0, 4))), 11).1
 }
 
-/// The codes of the requests to the coordinator.
+/// The error codes of AddPartitionsToTxn, AddOffsetsToTxn and EndTxn.
 fn coordinated(mut producer: WireProducer<'_>, version: i16) -> [ErrorCode; 3] {
     [producer.add(version, &[0])[0], producer.add_offsets(version), producer.end(version, true)]
 }
 
-/// The codes of the writes of both protocols.
+/// The error codes of Produce and TxnOffsetCommit in both transaction protocols.
 fn written(producer: WireProducer<'_>) -> [ErrorCode; 4] {
     let [old, new] = [11, 12].map(|version| producer.produce(version, 0, 0, 0));
     [old, new, producer.commit_offset(4, 0), producer.commit_offset(5, 0)]

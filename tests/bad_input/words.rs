@@ -1,4 +1,4 @@
-//! Names as long as names can be, where answers quote them in what they say.
+//! Names of maximum length, in requests whose error messages quote them.
 
 use millstream::protocol::messages::alter_client_quotas::{
     AlterClientQuotasRequest, EntityData, EntryData, OpData,
@@ -28,7 +28,7 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
 impl Client {
-    /// Alters a setting as often as there are operations in one request.
+    /// Sends one request that applies each of `operations` to a setting.
     fn alter(
         &mut self,
         resource: (i8, &str),

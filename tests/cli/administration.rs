@@ -33,7 +33,7 @@ fn settings_are_described() {
     assert!(message.contains("`millstream topics list`"), "{message}");
 }
 
-/// Each row is a command, and a part of what it prints or of why it is refused.
+/// Each row is a command and a part of its expected output or error message.
 #[test]
 fn what_is_altered_and_deleted_is_said_and_done() {
     let broker = Broker::start();
@@ -133,7 +133,7 @@ fn commands_options_values_topics_and_groups_are_completed() {
     broker.run(&["groups", "reset-offsets", "readers", "-t", "visits", "--to", "0", "--execute"]);
     let address = broker.address();
     let complete = |words: &[&str]| {
-        // As the script for fish asks: the last word is the one to complete.
+        // Call it as the fish script does: the last word is the one to complete.
         let mut command = millstream(&["--", "millstream"]);
         command.args(words).env("MILLSTREAM_COMPLETE", "fish");
         command.env("MILLSTREAM_BOOTSTRAP", &address);

@@ -1,4 +1,5 @@
-//! Partitions and connections change cores while clients go on, and what that saves in messages between cores.
+//! Partitions and connections move between cores while clients keep working, which saves messages
+//! between cores.
 
 use std::process::{Child, Command};
 use std::thread;
@@ -6,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::broker::{Broker, PATIENCE, Scratch, wait};
 
-/// A client that ends with the test.
+/// A client process that is killed when the test ends.
 struct Load(Child);
 
 impl Drop for Load {
@@ -21,7 +22,7 @@ fn samples(broker: &Broker, name: &str) -> Vec<f64> {
     all.filter(|(sample, _)| sample.starts_with(name)).map(|(_, value)| value).collect()
 }
 
-/// Messages between cores for each of the next thousand produce requests.
+/// Average number of messages between cores per request, over the next thousand produce requests.
 fn messages_per_request(broker: &Broker) -> f64 {
     let counts = || {
         let metrics = broker.metrics();
@@ -41,7 +42,7 @@ fn messages_per_request(broker: &Broker) -> f64 {
     }
 }
 
-/// Runs `look` beside four producers that send single records to 16 partitions in turn.
+/// Runs `look` while four producers send single records round-robin to 16 partitions.
 fn beside_light_load(options: &[&str], look: impl FnOnce(&Broker)) {
     let broker = Broker::start_in(Scratch::in_memory(), options);
     let load = "bench --rate 400 --linger 0 --groups 0 --producers 4 --keys round-robin:1000";
@@ -55,7 +56,7 @@ fn a_light_load_on_32_cores_comes_to_need_almost_no_messages() {
     beside_light_load(&["--cores", "32"], |broker| {
         let start = Instant::now();
         let partitions = || samples(broker, "millstream_core_partitions");
-        // The first core is still told the load of the busy one, and answers.
+        // The busy core still reports its load to the first core, which responds.
         while messages_per_request(broker) > 0.2 || !partitions().contains(&16.0) {
             assert!(start.elapsed() < PATIENCE, "{:?}", partitions());
         }
@@ -65,10 +66,10 @@ fn a_light_load_on_32_cores_comes_to_need_almost_no_messages() {
 #[test]
 fn without_balancing_a_request_takes_two_messages_however_many_cores_there_are() {
     beside_light_load(&["--cores", "32", "--set", "core.balancing.enable=false"], |broker| {
-        // The first thousand include the creation of the topic.
+        // The first thousand requests include the creation of the topic.
         messages_per_request(broker);
         let messages = messages_per_request(broker);
-        // The cores count at slightly different moments.
+        // The cores sample their counters at slightly different moments.
         assert!((1.5..2.5).contains(&messages), "{messages}");
         assert!(samples(broker, "millstream_core_partitions").iter().all(|count| *count <= 1.0));
     });
@@ -91,7 +92,7 @@ fn transactions_lose_nothing_when_the_broker_is_killed_or_stopped_after_transfer
         }
         broker.restart();
     }
-    // It ends the writing, and reads everything once more.
+    // On SIGINT, `verify` stops writing and reads everything once more.
     Command::new("kill").args(["-INT", &verify.0.id().to_string()]).status().unwrap();
     wait(&mut verify.0);
     assert!(verify.0.wait().unwrap().success());

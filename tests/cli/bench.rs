@@ -1,4 +1,4 @@
-//! `millstream bench` against a real broker. How fast it is, is nobody's business here.
+//! `millstream bench` against a real broker. These tests check counts, not speed.
 
 use std::fs;
 use std::thread;
@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::broker::{Broker, finish};
 
-/// What keeps a run short.
+/// Options that keep a run short.
 const SHORT: [&str; 8] =
     ["--warm-up", "0", "--duration", "1", "--producers", "2", "--partitions", "3"];
 
@@ -17,7 +17,7 @@ fn measure(broker: &Broker, arguments: &[&str]) -> Value {
     serde_json::from_slice(&broker.run(&arguments)).unwrap()
 }
 
-/// All that was produced was also consumed, and counted.
+/// Asserts that every produced record was also consumed and counted.
 fn is_whole(part: &Value, groups: u64) {
     let sum = |of: &str| -> u64 {
         let moments = part["timeline"].as_array().unwrap().iter();
@@ -47,7 +47,8 @@ fn a_run_without_options_measures_throughput_and_then_latency() {
     assert_eq!(left, b"[]\n", "its topics are deleted");
 }
 
-/// With Debian's hosts file `localhost` means `::1` first, where this broker does not listen.
+/// With Debian's hosts file, `localhost` resolves to `::1` first, where this broker does not
+/// listen.
 #[test]
 fn a_broker_is_reached_at_the_second_address_of_its_name() {
     if !rustix::process::geteuid().is_root() {
@@ -108,7 +109,7 @@ fn results_are_compared() {
     let output = finish(crate::broker::millstream(&["bench", "compare", files[0], files[1]]), b"");
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(text.contains("linger"), "{text}");
-    // What it finds depends on how busy the machine is.
+    // The verdict depends on how busy the machine is.
     assert!(text.lines().any(|line| line.contains("ack p50 ms")), "{text}");
 }
 

@@ -1,4 +1,4 @@
-//! A broker of the real binary, and the commands against it, each with a bounded wait.
+//! Runs the real binary as a broker, and commands against it, each with a timeout.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,12 +11,12 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Far above what anything takes here: a test that hangs fails.
+/// Timeout that fails a hanging test; far above any normal duration here.
 pub const PATIENCE: Duration = Duration::from_secs(90);
 
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
-/// A directory that goes with the test.
+/// A temporary directory that is removed when the test ends.
 pub struct Scratch(pub PathBuf);
 
 impl Scratch {
@@ -24,7 +24,8 @@ impl Scratch {
         Self::below(&std::env::temp_dir())
     }
 
-    /// For tests in which the broker decides by the speed of its disk.
+    /// A directory in RAM, for tests in which the broker's decisions depend on the speed of its
+    /// disk.
     pub fn in_memory() -> Self {
         Self::below(Path::new("/dev/shm"))
     }
@@ -57,14 +58,14 @@ impl Broker {
         Self::start_with(&[])
     }
 
-    /// With these options of `serve` beside the usual ones.
+    /// Starts a broker with additional options of `serve`.
     pub fn start_with(options: &[&str]) -> Self {
         Self::start_in(Scratch::new(), options)
     }
 
     pub fn start_in(scratch: Scratch, options: &[&str]) -> Self {
         let options = options.iter().map(|option| (*option).to_owned()).collect();
-        // Both are held until both are known, so that they differ.
+        // Hold both listeners at once, so that the ports differ.
         let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
         let [port, admin_port] = listeners.map(|it| it.local_addr().unwrap().port());
         let mut broker = Self { scratch, port, admin_port, child: None, options };
@@ -72,12 +73,11 @@ impl Broker {
         broker
     }
 
-    /// The data directory.
     pub fn data(&self) -> PathBuf {
         self.scratch.0.join("data")
     }
 
-    /// With other options of `serve` than before.
+    /// Restarts the broker with different options of `serve`.
     pub fn restart_with(&mut self, options: &[&str]) {
         self.options = options.iter().map(|option| (*option).to_owned()).collect();
         self.restart();
@@ -97,8 +97,8 @@ impl Broker {
         command.args(["--set", &admin]);
         let command = command.args(&self.options).stdin(Stdio::null()).stdout(Stdio::null());
         self.child = Some(command.spawn().unwrap());
-        // Answers are waited for: the address is taken before it serves, and a killed broker's lives
-        // on until the kernel has taken its rings apart.
+        // Wait for a response, not just a connection: the port is bound before the broker serves,
+        // and a killed broker's port stays open until the kernel has freed its rings.
         let start = Instant::now();
         while !finish(self.command(&["topics", "list"]), b"").status.success() {
             assert!(start.elapsed() < PATIENCE, "the broker does not serve");
@@ -106,7 +106,7 @@ impl Broker {
         }
     }
 
-    /// Without any chance to clean up.
+    /// Kills the broker with SIGKILL.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             let _ = child.kill();
@@ -114,7 +114,7 @@ impl Broker {
         }
     }
 
-    /// As it should end.
+    /// Stops the broker gracefully with SIGTERM.
     pub fn stop(&mut self) {
         let mut child = self.child.take().unwrap();
         Command::new("kill").arg(child.id().to_string()).status().unwrap();
@@ -144,7 +144,7 @@ impl Broker {
         (head.split(' ').nth(1).unwrap().parse().unwrap(), page.to_owned())
     }
 
-    /// What it tells Prometheus: each sample by its name and labels.
+    /// The broker's Prometheus metrics, keyed by name and labels.
     pub fn metrics(&self) -> BTreeMap<String, f64> {
         let (_, page) = self.page("/metrics");
         let samples = page.lines().filter(|line| !line.starts_with('#'));
@@ -162,24 +162,24 @@ impl Broker {
         command
     }
 
-    /// Runs a command; what it printed.
+    /// Runs a command and returns its standard output.
     pub fn run(&self, arguments: &[&str]) -> Vec<u8> {
         succeeded(arguments, finish(self.command(arguments), b""))
     }
 
-    /// Runs a command that asks the admin port; what it printed.
+    /// Runs a command that queries the admin port, and returns its standard output.
     pub fn watch(&self, arguments: &[&str]) -> String {
         let mut command = millstream(arguments);
         command.args(["--admin", &format!("127.0.0.1:{}", self.admin_port)]);
         String::from_utf8(succeeded(arguments, finish(command, b""))).unwrap()
     }
 
-    /// Runs a command that fails; its message.
+    /// Runs a command that must fail, and returns its error message.
     pub fn refuse(&self, arguments: &[&str]) -> String {
         failure(self.command(arguments))
     }
 
-    /// Produces the input under these options and says what the summary counts.
+    /// Produces `input` with these arguments, and returns the counts from the summary line.
     pub fn produce(&self, arguments: &[&str], input: &[u8]) -> String {
         let arguments = [&["produce"], arguments].concat();
         let output = finish(self.command(&arguments), input);
@@ -207,7 +207,7 @@ fn succeeded(arguments: &[&str], output: Output) -> Vec<u8> {
     output.stdout
 }
 
-/// Runs a command that fails; its message.
+/// Runs a command that must fail, and returns its error message.
 pub fn failure(command: Command) -> String {
     let output = finish(command, b"");
     let message = String::from_utf8(output.stderr).unwrap();

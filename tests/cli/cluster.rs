@@ -1,4 +1,5 @@
-//! The commands that operate a cluster, on one cluster that grows from a single broker and shrinks again.
+//! The commands that operate a cluster, tested on one cluster that grows from a single broker and
+//! shrinks again.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::{TcpListener, TcpStream};
@@ -25,7 +26,7 @@ fn has(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in:\n{text}");
 }
 
-/// Nodes learn of a change one after the other, so every look at them is repeated.
+/// Polls `look` until `holds` accepts its result, since nodes learn of a change at different times.
 #[track_caller]
 fn until<T: std::fmt::Debug>(mut look: impl FnMut() -> T, holds: impl Fn(&T) -> bool) -> T {
     let begun = Instant::now();
@@ -55,7 +56,7 @@ fn await_sum(nodes: &[Broker], metric: &str, expected: u32) {
     until(sum, |sum| *sum == f64::from(expected));
 }
 
-/// The first of 300 free ports, from `from` on: below those that the kernel hands out by itself.
+/// The first of 300 consecutive free ports at or above `from`, below the kernel's ephemeral range.
 fn free_ports(from: u16) -> u16 {
     let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let first = from + (std::process::id() % 10) as u16 * 300;
@@ -91,7 +92,7 @@ fn a_broker_grows_into_a_cluster_that_is_operated_and_shrunk() {
 
 fn replicate(nodes: &[Broker; 3]) {
     let node = &nodes[0];
-    // The internal topic grows by itself.
+    // The internal topic gains replicas automatically.
     let before = status(node, |it| {
         column(it, "voter") == json!([true, true, true])
             && column(it, "replicas") == json!([9, 3, 3])
@@ -111,7 +112,7 @@ fn replicate(nodes: &[Broker; 3]) {
     has(&node.refuse(&words("cluster drain 2 3")), "--replication-factor 1");
 }
 
-/// Summed over the nodes, figures count each partition once.
+/// Summed over all nodes, metrics count each partition once.
 fn watch(nodes: &[Broker; 3]) {
     for (metric, expected) in [
         ("millstream_partitions", 9),
@@ -216,7 +217,8 @@ fn gate_a_restart(nodes: &mut [Broker; 3]) {
     run(node, "cluster elect-leaders");
 }
 
-/// The node that dies is the controller, and the only one that the commands were told of.
+/// The node that dies is the controller, and the only bootstrap address that the running command
+/// has.
 fn fail_over(nodes: &mut [Broker; 3]) {
     let mut verify = nodes[0].command(&words("verify -t v -p 3 --rate 300 --duration 80 --json"));
     let mut verify = verify.stdout(Stdio::piped()).spawn().unwrap();
@@ -268,7 +270,7 @@ fn shrink([node, _, third]: &mut [Broker; 3]) {
     stay_cordoned(node, third);
     run(node, "cluster unregister 3");
     status(node, |it| column(it, "replicas") == json!([12, 12]));
-    // The id comes back without the cordon.
+    // The node registers again without its cordon.
     third.restart();
     until(
         || finish(node.command(&words("topics create wide -r 3")), b""),
@@ -298,7 +300,7 @@ fn stay_cordoned(node: &Broker, third: &mut Broker) {
     status(node, |it| it["nodes"][2]["fenced"] == true);
 }
 
-/// Without a controller the metadata keeps the dead node as a leader, and in sync.
+/// Without a controller, the metadata still lists the dead node as a leader and as in sync.
 fn lose_the_majority([node, second, _]: &mut [Broker; 3]) {
     let led =
         status(node, |it| it["nodes"][1]["leaders"].as_u64() > Some(0))["nodes"][1]["leaders"]
@@ -314,7 +316,7 @@ fn lose_the_majority([node, second, _]: &mut [Broker; 3]) {
 fn a_development_cluster_starts_and_ends_with_one_signal() {
     let (scratch, port) = (Scratch::new(), free_ports(16_000));
     let line = format!("cluster dev --nodes 3 --port {port} --data {}", scratch.0.display());
-    // `timeout` passes signals on, and ends the cluster if this test fails.
+    // `timeout` forwards signals, and stops the cluster if this test fails.
     let mut dev = Command::new("timeout");
     dev.args(["--foreground", "90", env!("CARGO_BIN_EXE_millstream")]).args(words(&line));
     let mut dev = dev.stdout(Stdio::piped()).spawn().unwrap();

@@ -1,4 +1,4 @@
-//! A compacted topic of packages, each of which comes again with every version.
+//! A compacted topic keyed by package name, in which every package is written once per version.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ use crate::inspect::inspect;
 const PACKAGES: usize = 600;
 const VERSIONS: usize = 6;
 
-/// Paragraphs as a distribution's package index has them.
+/// One paragraph per package, as in a distribution's package index.
 fn index(version: usize) -> String {
     let paragraph = |package| {
         let text = format!("{package:05} ").repeat(300);
@@ -31,12 +31,12 @@ fn segments(broker: &Broker) -> Vec<PathBuf> {
     logs
 }
 
-/// How often each key stands in the segments before the active one.
+/// How often each key occurs in the sealed segments.
 fn sealed_keys(broker: &Broker) -> BTreeMap<Vec<u8>, usize> {
     let (mut keys, mut scratch) = (BTreeMap::new(), Vec::new());
     let segments = segments(broker);
     for path in &segments[..segments.len() - 1] {
-        // Compaction may have taken it away meanwhile.
+        // Compaction may have removed the file meanwhile.
         let bytes = std::fs::read(path).unwrap_or_default();
         for batch in Batches::new(&bytes) {
             for record in batch.records(1 << 24, &mut scratch).unwrap() {
@@ -47,7 +47,7 @@ fn sealed_keys(broker: &Broker) -> BTreeMap<Vec<u8>, usize> {
     keys
 }
 
-/// Creates a compacted topic with these settings beside the usual ones, and fills it.
+/// Creates a compacted topic with these additional settings, and fills it.
 fn fill(broker: &Broker, settings: &[&str]) {
     let usual = ["cleanup.policy=compact", "segment.bytes=1048576", "min.cleanable.dirty.ratio=0"];
     let mut create = vec!["topics", "create", "packages", "--partitions", "1"];
@@ -80,7 +80,7 @@ fn wait_until_compacted(broker: &Broker) {
     }
 }
 
-/// What was compacted stands in the metrics, once it has come to its end.
+/// Waits until a compaction has finished, and checks that the metrics report it.
 fn wait_until_told(broker: &Broker) {
     let start = Instant::now();
     let mut metrics = broker.metrics();
@@ -119,8 +119,7 @@ fn only_the_last_record_of_each_key_is_left_before_the_active_segment() {
     }
 }
 
-/// What `inspect` says of a stopped broker: the first dirty offset, and how many bytes are clean and
-/// dirty.
+/// The first dirty offset, clean bytes and dirty bytes that `inspect` reports for a stopped broker.
 fn inspected(broker: &Broker) -> [u64; 3] {
     let (report, _) = inspect(&broker.data(), &["--topic", "packages"]);
     let compaction = &report["partitions"][0]["compaction"];
@@ -128,7 +127,7 @@ fn inspected(broker: &Broker) -> [u64; 3] {
     names.map(|name| compaction[name].as_u64().unwrap_or_else(|| panic!("{report}")))
 }
 
-/// Of segments that a start finds, nobody knows how old they are until they are read.
+/// The age of segments found at startup is unknown until they are read.
 #[test]
 fn segments_of_an_earlier_life_are_compacted_when_they_are_old_enough() {
     let mut broker = Broker::start_with(&["--set", "log.cleaner.enable=false"]);

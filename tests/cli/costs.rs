@@ -1,4 +1,4 @@
-//! What a load costs the broker, in counts that do not depend on the speed of the machine.
+//! The broker's cost of a load, in counts that do not depend on the speed of the machine.
 
 use std::fs;
 
@@ -30,7 +30,7 @@ fn counts(broker: &Broker) -> Counts {
     }
 }
 
-/// Produces batches of a megabyte until the broker has received `bytes` since its start.
+/// Produces batches of a megabyte until the broker has received `bytes` since startup.
 fn produce_until(broker: &Broker, bytes: f64) -> Counts {
     let load =
         "bench --topic t --rate 150MB --groups 0 --producers 2 --batch-bytes 1MB --linger 500";
@@ -55,6 +55,6 @@ fn large_batches_are_written_once_from_memory_that_is_kept() {
     let per_byte = |count: fn(&Counts) -> f64| (count(&after) - count(&before)) / bytes;
     assert!(per_byte(|it| it.logged_bytes) < 0.1, "{before:?} {after:?}");
     assert!(per_byte(|it| it.commits) * 1e6 < 2.0, "{before:?} {after:?}");
-    // The tails are full by now. Buffers that are allocated for each request would cost a fault for each page.
+    // The tails are full by now. Buffers allocated per request would cost a fault per page.
     assert!(per_byte(|it| it.page_faults) * PAGE_BYTES < 0.5, "{before:?} {after:?}");
 }

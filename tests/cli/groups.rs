@@ -1,4 +1,4 @@
-//! How far groups are, and members of them: `groups` and `consume --group`.
+//! Group offsets, lag and members: `groups` and `consume --group`.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -56,7 +56,8 @@ fn the_lag_is_the_same_for_people_and_for_prometheus() {
     }
 }
 
-/// The records that a group would read next may be deleted, and its offset may lie beyond the end.
+/// The records that a group would read next may be deleted, and its offset may be beyond the log
+/// end.
 #[test]
 fn the_lag_time_outlives_retention_and_a_wrong_offset_is_named() {
     let broker = Broker::start();
@@ -72,7 +73,7 @@ fn the_lag_time_outlives_retention_and_a_wrong_offset_is_named() {
     let listed = json(&broker.run(&["groups", "list", "--lag", "--json"]));
     assert_eq!((&listed[0]["group"], &listed[0]["lag"]), (&"g".into(), &2.into()));
 
-    // `reset-offsets` stays within the log; other clients need not.
+    // `reset-offsets` stays within the log, but other clients may commit beyond it.
     let beyond = [(("t".to_owned(), 0), Offset::new(8))].into();
     commit(&mut Cluster::new(&broker.address()).unwrap(), "g", None, &beyond).unwrap();
     assert!(String::from_utf8(broker.run(&["groups", "describe", "g"])).unwrap().contains(" -3 "));
@@ -86,7 +87,7 @@ fn the_lag_time_outlives_retention_and_a_wrong_offset_is_named() {
 fn a_group_is_moved_to_a_time_by_steps_and_to_what_a_file_says() {
     let broker = Broker::start();
     broker.run(&["topics", "create", "t", "--partitions", "1"]);
-    // Between the first record and the others, and behind all, lies a whole millisecond.
+    // A time at least a millisecond away from the records before and after it.
     let moment = || {
         thread::sleep(Duration::from_millis(2));
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
@@ -123,7 +124,7 @@ fn a_group_is_moved_to_a_time_by_steps_and_to_what_a_file_says() {
     }
 }
 
-/// So that no test waits for more members.
+/// Disables the initial rebalance delay, so that no test waits for more members.
 const AT_ONCE: [&str; 2] = ["--set", "group.initial.rebalance.delay.ms=0"];
 
 #[test]
@@ -139,12 +140,12 @@ fn a_group_goes_on_where_its_last_member_stopped() {
     assert_eq!(consume(&["--max", "1", "--follow"]), "3\n");
     assert_eq!(consume(&[]), "4\n5\n6\n");
     assert_eq!(consume(&[]), "");
-    // Where nothing is committed, --from counts, and what it found is committed.
+    // Without a committed offset, --from applies, and the resulting position is committed.
     let late = ["consume", "t", "--group", "late", "--from", "end"];
     assert_eq!(broker.run(&late), b"");
     broker.produce(&["t"], b"7\n");
     assert_eq!((broker.run(&late), consume(&[])), (b"7\n".to_vec(), "7\n".to_owned()));
-    // They left: nobody waits for the end of their sessions.
+    // The members left explicitly, so the group is empty before their sessions expire.
     let described = json(&broker.run(&["groups", "describe", "g", "--json"]));
     assert_eq!(
         (&described["state"], &described["offsets"][0]["lag"]),
@@ -152,7 +153,7 @@ fn a_group_goes_on_where_its_last_member_stopped() {
     );
 }
 
-/// A member that runs until it is told to stop.
+/// A `consume --follow` member that runs until it is stopped.
 struct Follower {
     child: Child,
     lines: Arc<Mutex<Vec<String>>>,
@@ -202,7 +203,7 @@ fn members_share_a_topic_and_outlive_each_other_and_the_broker() {
     let mut broker = Broker::start_with(&AT_ONCE);
     broker.run(&["topics", "create", "t", "--partitions", "2"]);
     let owners = |broker: &Broker| {
-        // There is no group before somebody has joined it.
+        // The group does not exist until a member has joined.
         let described = finish(broker.command(&["groups", "describe", "g", "--json"]), b"");
         let described = serde_json::from_slice(&described.stdout).unwrap_or(Value::Null);
         let offsets = described["offsets"].as_array().cloned().unwrap_or_default();
@@ -232,7 +233,7 @@ fn members_share_a_topic_and_outlive_each_other_and_the_broker() {
 
     broker.restart();
     let all = produce(&broker, "restarted");
-    // What was not committed when the broker was killed comes again.
+    // Records that were uncommitted when the broker was killed are delivered again.
     let seen = |record: &String| one.lines().contains(record) || other.lines().contains(record);
     eventually("both go on", || all.iter().all(seen));
     let before = one.lines();

@@ -1,4 +1,4 @@
-//! `inspect`: on a living directory, a stopped one, a killed one, and damaged ones.
+//! `inspect` on the directories of running, stopped and killed brokers, and on damaged ones.
 
 use std::fs;
 use std::path::Path;
@@ -98,7 +98,7 @@ fn a_rotten_commit_that_a_checkpoint_relies_on_is_named() {
     assert!(fault.contains("the write-ahead log lacks bytes"), "{fault}");
 }
 
-/// Any byte of any small file may be anything: a message, never a panic.
+/// Corrupting any byte of any small file must give an error message, never a panic.
 #[test]
 fn no_damage_makes_it_panic() {
     let mut broker = Broker::start();
@@ -107,7 +107,7 @@ fn no_damage_makes_it_panic() {
     broker.kill();
     for (path, bytes) in content(&data) {
         let len = bytes.len();
-        // The places where headers and the first entries are, and around the end.
+        // Positions in headers and first entries, and at the end of the file.
         for at in [0, 5, 17, 40, 100, 4096, 4100, 4200, 4300, len.saturating_sub(1)] {
             let Some(byte) = bytes.get(at) else { continue };
             let mut damaged = bytes.clone();

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::broker::{Broker, wait};
 
-/// Lines of all lengths and all bytes but the line end.
+/// Lines of varying length that contain every byte except newline.
 fn lines(count: usize) -> Vec<u8> {
     let mut input = Vec::new();
     for line in 0..count {
@@ -42,7 +42,7 @@ fn what_is_produced_is_consumed_byte_for_byte() {
     broker.produce(&["acks-1", "--acks", "1"], &input);
     assert!(broker.run(&["consume", "acks-1"]) == input);
     broker.produce(&["acks-0", "--acks", "0"], &input);
-    // Nobody waited for the broker: it may still be reading.
+    // With acks=0 the producer did not wait, so the broker may still be reading.
     let mut consumed = broker.run(&["consume", "acks-0"]);
     for _ in 0..100 {
         if consumed.len() < input.len() {
@@ -99,7 +99,7 @@ fn a_record_without_the_key_that_was_asked_for_is_an_error() {
 fn reading_begins_and_ends_where_told() {
     let broker = Broker::start();
     broker.produce(&["t"], b"0\n1\n2\n");
-    // Records of one millisecond could not be told apart.
+    // Give the two batches different timestamps.
     thread::sleep(Duration::from_millis(5));
     broker.produce(&["t"], b"3\n4\n");
     let consume = |options: &[&str]| {
@@ -263,7 +263,7 @@ fn the_package_index_is_produced_by_one_line() {
     assert_eq!(String::from_utf8(whole).unwrap(), stanzas);
 }
 
-/// The producer goes on when the broker is back; what it had sent is there once.
+/// The producer resumes when the broker is back, and each record is stored exactly once.
 #[test]
 fn a_killed_broker_costs_no_record_and_doubles_none() {
     const RECORDS: usize = 60_000;

@@ -1,4 +1,4 @@
-//! Files that the broker does not expect: it sets them aside, or does not start.
+//! Files that the broker does not expect: it sets them aside or refuses to start.
 
 use std::fs;
 use std::path::Path;
@@ -33,7 +33,7 @@ fn a_deleted_topics_directory_is_not_the_next_topics_and_a_foreign_one_is_kept()
     broker.run(&["topics", "delete", "again"]);
     broker.stop();
     assert!(!data.join("again-0").exists());
-    // As if the power had gone before the new name was on disk.
+    // As if the power had failed before the rename was durable.
     copy(&aside, &data.join("again-0"));
     copy(&aside, &data.join("foreign-0"));
     let metadata = data.join("foreign-0/partition.metadata");
@@ -50,7 +50,7 @@ fn a_deleted_topics_directory_is_not_the_next_topics_and_a_foreign_one_is_kept()
     assert_eq!(broker.run(&["consume", "again"]), b"new\n");
 }
 
-/// The segment of another broker's partition.
+/// A segment from another broker's partition.
 fn foreign_segment() -> Vec<u8> {
     let mut broker = Broker::start();
     broker.produce(&["t"], &b"precious\n".repeat(5000));
@@ -63,10 +63,11 @@ fn kept_in_strays(data: &Path, bytes: &[u8]) -> usize {
     strays.flat_map(|name| content(&data.join(name))).filter(|(_, found)| found == bytes).count()
 }
 
-/// Two starts are refused and change nothing, as `inspect` foretells. Returns the message.
+/// Asserts that two startups are refused and change nothing, as `inspect` predicts. Returns the
+/// error message.
 fn refusal(broker: &Broker) -> String {
     let data = broker.data();
-    // A kill may interrupt the removal of an earlier write-ahead log. Every start finishes that.
+    // A kill may interrupt the removal of an old write-ahead log; every startup finishes it.
     let is_waste = |path: &Path| {
         path.starts_with(data.join("wal")) && path.to_string_lossy().contains("-delete/")
     };
@@ -166,7 +167,7 @@ fn what_kafka_has_written_and_what_no_log_knows_ends_the_start() {
     fs::create_dir(data.join("added-0")).unwrap();
     assert!(refusal(&broker).contains("added-0"));
 
-    // After a start that has found nothing of Kafka's, its files say nothing about later crashes.
+    // After a startup without Kafka's data, Kafka's old files are not blamed for later damage.
     fs::remove_dir(data.join("added-0")).unwrap();
     broker.restart();
     broker.stop();

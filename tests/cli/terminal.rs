@@ -1,11 +1,11 @@
-//! What commands ask and say to a person, on a terminal that `script` provides.
+//! Interactive prompts and output of commands, on a terminal that `script` provides.
 
 use std::io::Read as _;
 use std::process::{Command, Stdio};
 
 use crate::broker::{Broker, finish, millstream, wait};
 
-/// Whether the command succeeded, and what the terminal showed.
+/// Runs a command with `keys` as input. Returns whether it succeeded, and the terminal's output.
 fn typed(broker: &Broker, line: &str, keys: &str) -> (bool, String) {
     let binary = env!("CARGO_BIN_EXE_millstream");
     let line = format!("{binary} {line} --bootstrap-server {}", broker.address());

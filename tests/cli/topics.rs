@@ -1,4 +1,4 @@
-//! `topics`, and what the commands say when something is wrong.
+//! `topics`, and the error messages of commands.
 
 use std::net::TcpListener;
 
@@ -102,7 +102,7 @@ fn a_broker_that_is_not_there_is_named() {
     assert!(message.contains("write HOST:PORT"), "{message}");
 }
 
-/// A listener that takes connections and never answers, as a broker that hangs.
+/// A listener that accepts connections and never responds stands in for a hung broker.
 #[test]
 fn a_broker_that_hangs_is_named_and_given_up_in_time() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -1,4 +1,4 @@
-//! Transactions through all commands that write, read, show or end them.
+//! Transactions, through all commands that write, read, show or end them.
 
 use std::io::Write as _;
 use std::process::{Child, Command, Stdio};
@@ -48,13 +48,13 @@ fn end(broker: &Broker, isolation: &str) -> Value {
     ask(broker, &format!("offsets list t --isolation {isolation}"))[0]["end"].clone()
 }
 
-/// The committed values, when all markers are written.
+/// The committed values, read once all markers are written.
 fn committed(broker: &Broker) -> String {
     eventually(|| end(broker, "read_committed") == end(broker, "read_uncommitted"));
     String::from_utf8(broker.run(&words("consume t --isolation read_committed"))).unwrap()
 }
 
-/// A producer whose transaction has one record, and whose input goes on.
+/// Starts a producer that has written one record in an open transaction and waits for more input.
 fn open(broker: &Broker, options: &str, value: &str) -> Child {
     let mut command = broker.command(&words(&format!("produce t --transactional-id {options}")));
     let mut child = command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -64,7 +64,7 @@ fn open(broker: &Broker, options: &str, value: &str) -> Child {
     child
 }
 
-/// Ends a producer's input, and returns its message.
+/// Closes a producer's input, checks its exit code, and returns its standard error.
 fn close(mut child: Child, exit_code: i32) -> String {
     drop(child.stdin.take());
     wait(&mut child);
@@ -146,7 +146,7 @@ fn markers_and_aborted_records_have_no_lag_time() {
     }
     assert_eq!(committed(&broker), "read\n");
     broker.run(&words("groups reset-offsets g -t t --to 1 --execute"));
-    // Whether the command, the command for `read_committed`, and the metric show a lag time.
+    // Whether the command, its `read_committed` variant and the metric each show a lag time.
     let lags = |broker: &Broker| {
         let described =
             |of: &str| ask(broker, &format!("groups describe {of}"))["offsets"][0].clone();
@@ -187,7 +187,7 @@ fn mistakes_are_explained() {
     }
 }
 
-/// Writes a transactional batch that no coordinator knows of.
+/// Writes a transactional batch that no coordinator knows about.
 fn hang(broker: &Broker) {
     let producer =
         Producer { id: ProducerId::new(77), epoch: ProducerEpoch::new(3), base_sequence: 0 };
@@ -253,7 +253,8 @@ fn inspect_compares_the_transaction_index_with_the_markers() {
     }
 }
 
-/// Runs a command that writes to the topic, and disturbs it three times after it has made progress.
+/// Runs a command that writes to the topic, and calls `disturb` three times, each after the command
+/// has made progress.
 fn disturbed(broker: &mut Broker, line: &str, disturb: fn(&mut Broker)) -> Value {
     let command = broker.command(&words(line));
     let running = thread::spawn(move || finish(command, b""));
@@ -269,7 +270,7 @@ fn disturbed(broker: &mut Broker, line: &str, disturb: fn(&mut Broker)) -> Value
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-/// Takes over each transactional id.
+/// Fences all producers by taking over their transactional ids.
 fn fence_all(broker: &mut Broker) {
     for listed in ask(broker, "transactions list").as_array().unwrap() {
         let id = listed["transactional_id"].as_str().unwrap();

@@ -1,4 +1,4 @@
-//! `millstream verify` against a real broker that is killed, and one that has lost something.
+//! `millstream verify` against a real broker that is killed, and one that has lost records.
 
 use std::thread;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::broker::{Broker, finish};
 
-/// What keeps a run short.
+/// Options that keep a run short.
 const SHORT: [&str; 8] =
     ["--duration", "1", "--producers", "3", "--partitions", "2", "--record-size", "300"];
 
@@ -47,7 +47,7 @@ fn what_is_lost_later_is_named() {
     let output = finish(broker.command(&again), b"");
     let told = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(3), "{told}");
-    // The second of three producers is alone in the second partition.
+    // Only the second of the three producers writes to the second partition.
     let lost =
         "partition 1: lost 7 records of producer 1, from number 0 on, expected before offset 7";
     assert!(told.contains(lost), "{told}");
@@ -56,7 +56,7 @@ fn what_is_lost_later_is_named() {
 #[test]
 fn a_journal_takes_the_place_of_nothing() {
     let broker = Broker::start();
-    // As a rename sees it, a link to a device is as good as the device.
+    // A rename would replace a link to a device just like the device itself.
     let journal = broker.scratch.0.join("null");
     std::os::unix::fs::symlink("/dev/null", &journal).unwrap();
     let arguments = [&["verify", "--journal", journal.to_str().unwrap()], &SHORT[..]].concat();

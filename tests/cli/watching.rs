@@ -64,7 +64,7 @@ fn top_shows_what_happened_between_two_looks() {
     assert!(!views.contains('\x1b'), "nobody looks: {views}");
 }
 
-/// On a terminal, which `script` provides.
+/// Runs on a terminal that `script` provides.
 #[test]
 fn top_waits_for_a_broker_that_restarts_and_ends_with_a_key() {
     let mut broker = Broker::start();

@@ -103,7 +103,7 @@ fn alterations_change_throttles_and_not_the_place_in_a_cluster() {
     assert_eq!(altered.cluster, None);
 }
 
-/// The setting for which a new node refuses to serve alone.
+/// The name of the setting, if any, that makes a new node refuse to run standalone.
 fn sign(text: &str) -> Option<String> {
     let settings = start(&text.replace("; ", "\n")).unwrap().settings;
     settings.misspelt_quorum().or_else(|| settings.sign_of_other_nodes()).map(|sign| sign.name)

@@ -13,13 +13,14 @@ const PROPERTIES: &str = include_str!("kafka-4.3.1/described.properties");
 const ALTERATIONS: &str = include_str!("kafka-4.3.1/alterations.txt");
 const DESCRIBED: &str = include_str!("kafka-4.3.1/described.tsv");
 
-/// Settings with another default than Kafka's, which shows among the synonyms.
+/// Settings whose default differs from Kafka's, which is visible in the synonyms.
 const OWN_DEFAULTS: &[&str] = &["controller.listener.names", "node.id", "process.roles"];
 
-/// What Kafka accepts in that file, and we refuse: it would not protect.
+/// Settings in `PROPERTIES` that Kafka accepts but we refuse, because they would not give the
+/// protection they imply.
 const REFUSED: &[&str] = &["listener.name.plaintext.max.connections", "super.users"];
 
-/// The file without what we refuse.
+/// `PROPERTIES` without the refused settings.
 fn properties() -> String {
     let is_refused = |line: &&str| REFUSED.iter().any(|name| line.starts_with(name));
     PROPERTIES.lines().filter(|line| !is_refused(line)).map(|line| format!("{line}\n")).collect()
@@ -39,7 +40,7 @@ fn alterations() -> BTreeMap<String, BTreeMap<String, String>> {
     all
 }
 
-/// All that is described, by resource and name.
+/// All described settings, by resource and name.
 fn described() -> BTreeMap<(String, String), Described> {
     let alterations = alterations();
     let started = start(&properties()).unwrap().settings;
@@ -85,7 +86,7 @@ fn everything_is_described_as_by_kafka() {
     assert_eq!(rest.len(), 20, "only our own settings are left: {rest:?}");
 }
 
-/// The columns of the file of facts: value, source, read-only, sensitive, type, synonyms.
+/// A row in the format of `described.tsv`: value, source, read-only, sensitive, type, synonyms.
 fn columns(row: &Described) -> [String; 6] {
     let value = |value: &Option<String>| value.as_ref().map_or(String::new(), |v| format!("={v}"));
     let synonyms: Vec<String> = row

@@ -1,4 +1,4 @@
-//! Settings that are said to be effective change what a broker or topic amounts to.
+//! Every setting that is marked as effective changes the resolved settings of a broker or topic.
 
 use millstream::config::{
     Allowed, Definition, Effect, Kind, TopicSettings, broker_settings, topic_settings,
@@ -6,7 +6,8 @@ use millstream::config::{
 
 use crate::facts::{given, map};
 
-/// Values for settings of which not just any other value shows, with what they need beside them.
+/// Sample values for settings where an arbitrary value has no visible effect, with the other
+/// settings that they require.
 const SAMPLES: &[(&str, &str, &[&str])] = &[
     ("admin.listen", "127.0.0.1:1", &[]),
     ("advertised.listeners", "PLAINTEXT://h:1", &[]),
@@ -63,7 +64,7 @@ const SAMPLES: &[(&str, &str, &[&str])] = &[
 /// Some settings take effect only on a cluster node.
 const NODE: &str = "listeners=PLAINTEXT://:9092,CONTROLLER://:9093";
 
-/// Another value than the default.
+/// A value that differs from the default.
 fn sample(definition: &Definition) -> String {
     let default = definition.default.unwrap_or_default();
     let other = |texts: &[&str]| texts.iter().find(|text| **text != default).unwrap().to_string();
@@ -89,7 +90,7 @@ fn sampled(definition: &Definition) -> (String, &'static [&'static str]) {
     )
 }
 
-/// What a broker's settings amount to, without the list of those that were given.
+/// A broker's resolved settings as text, without the list of explicitly given settings.
 fn amount(overrides: &[&str]) -> String {
     match given(overrides) {
         Ok(settings) => format!("{settings:?}").split(" layers: ").next().unwrap().to_owned(),

@@ -1,4 +1,5 @@
-//! Reading the facts, and brokers to compare with them.
+//! Helpers to read the files recorded from Kafka, and to build broker settings to compare with
+//! them.
 
 use std::collections::BTreeMap;
 
@@ -8,19 +9,19 @@ use millstream::config::{
 
 pub const MACHINE: Machine = Machine { memory_bytes: 8 << 30, cores: 2 };
 
-/// The rows of a file of facts, split at tabs.
+/// The rows of a recorded file, split at tabs.
 pub fn rows(text: &'static str) -> impl Iterator<Item = Vec<&'static str>> {
     text.lines().map(|line| line.split('\t').collect())
 }
 
-/// A broker from the text of a file.
+/// Resolves a broker's settings from the text of a properties file.
 pub fn start(text: &str) -> Result<Resolved, SettingErrors> {
     let file = Properties::parse("server.properties", text).unwrap();
     let sources = Sources { file: Some(&file), overrides: &[], machine: MACHINE, strict: false };
     BrokerSettings::resolve(&sources)
 }
 
-/// A broker from `name=value` on its command line.
+/// Resolves a broker's settings from `name=value` overrides on the command line.
 pub fn given(overrides: &[&str]) -> Result<BrokerSettings, SettingErrors> {
     let sources = Sources { file: None, overrides, machine: MACHINE, strict: false };
     Ok(BrokerSettings::resolve(&sources)?.settings)
@@ -31,7 +32,7 @@ pub fn map(settings: &[(&str, &str)]) -> BTreeMap<String, String> {
     settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
-/// What Kafka calls a type.
+/// Kafka's name for a setting's type.
 pub fn kind_name(kind: Kind) -> &'static str {
     match kind {
         Kind::Boolean => "BOOLEAN",

@@ -1,5 +1,5 @@
-//! The promise to users: a setting that exists goes on existing, and what it does is decided with
-//! open eyes. `promised.tsv` lists them all with their verdicts.
+//! The promise to users: an existing setting is never removed, and its effect changes only
+//! deliberately. `promised.tsv` lists all settings with their verdicts.
 
 use millstream::config::{
     Definition, Effect, address_quotas, broker_settings, broker_throttles, client_metrics_settings,

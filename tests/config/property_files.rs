@@ -1,4 +1,4 @@
-//! Files of properties: as Java reads them, with the lines that people look for.
+//! Properties files are parsed as Java parses them, with the line numbers that an editor shows.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::facts::{MACHINE, rows};
 
 const FILES: &str = include_str!("kafka-4.3.1/property-files.tsv");
 
-/// Undoes the escapes of the file of facts. Java lets halves of pairs stand alone.
+/// Decodes the escapes in `FILES`. Returns `None` for unpaired surrogates, which Java allows.
 fn unescaped(text: &str) -> Option<String> {
     let mut units = Vec::new();
     let mut rest = text;
@@ -87,7 +87,7 @@ fn bytes_are_read_as_people_save_them() {
         ("log.dirs=/gr\u{f6}\u{df}e".as_bytes(), &["log.dirs=/gr\u{f6}\u{df}e"]),
         (b"log.dirs=/gr\\u00f6\\u00dfe", &["log.dirs=/gr\u{f6}\u{df}e"]),
         (b"log.dirs=/gr\xf6\xdfe", &["log.dirs=/gr\u{f6}\u{df}e"]),
-        // Pasted from one file into another.
+        // Mixed encodings, as after pasting from one file into another.
         (b"# Gr\xf6\xdfe\na=\xc3\xb6\nb=\xf6 \xc3\xb6", &["a=\u{f6}", "b=\u{f6} \u{f6}"]),
     ] {
         assert_eq!(read(bytes).unwrap(), expected, "{bytes:?}");

@@ -1,4 +1,4 @@
-//! Config providers: what they give is what Kafka gets from them, and it is not told to anybody.
+//! Config providers resolve to the same values as in Kafka, and those values are never disclosed.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use crate::facts::{MACHINE, rows};
 
 const PROVIDERS: &str = include_str!("kafka-4.3.1/providers.tsv");
 
-/// The folder that the facts call `DIR`.
+/// The directory that `providers.tsv` calls `DIR`.
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/config/provided");
 
 const CLASSES: &str = "\
@@ -20,14 +20,14 @@ const CLASSES: &str = "\
     config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider\n\
     config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider\n";
 
-/// Where we judge otherwise, and why.
+/// Cases in which we differ from Kafka, with the reason.
 const OTHERWISE: &[(&str, &str)] = &[
     ("config.providers=file, env", "blanks behind commas are meant as such"),
     ("param.allowed.paths=/etc, DIR", "blanks behind commas are meant as such"),
     ("EnvVarConfigProvider ", "blanks around a class are no part of it"),
 ];
 
-/// The environment that `tests/config/generate` gives to Kafka, and files as they are.
+/// The environment variables that `tests/config/generate` gives to Kafka, and the real file system.
 struct Surrounded;
 
 impl Surroundings for Surrounded {
@@ -78,7 +78,7 @@ fn providers_give_what_they_give_to_kafka() {
     let mut wrong = Vec::new();
     for row in rows(PROVIDERS) {
         let (kafka, ours) = (row[0], verdict(&row[1..]));
-        // Kafka leaves a variable without a value as it stands.
+        // Kafka leaves an unresolved variable in place; we refuse it.
         let is_left = kafka.contains("${") && ours == "refused";
         let line = row[1..].join("\t");
         let otherwise = OTHERWISE.iter().any(|(known, _)| line.ends_with(known));

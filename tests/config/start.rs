@@ -1,4 +1,5 @@
-//! How a broker starts: files that Kafka ships, the command line, and what people are told.
+//! Settings at startup: the files that Kafka ships, the command line, and the messages that users
+//! see.
 
 use core::time::Duration;
 
@@ -172,7 +173,7 @@ fn defaults_follow_what_was_given() {
     }
 }
 
-/// A value that is valid by itself needs no second setting, on a node of a cluster either.
+/// A value that is valid on its own never requires a second setting, even on a cluster node.
 #[test]
 fn no_default_contradicts_a_single_number() {
     let node = [

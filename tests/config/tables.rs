@@ -1,4 +1,4 @@
-//! The tables have every setting of Kafka, as Kafka has it.
+//! The tables contain every setting of Kafka, with Kafka's definition.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +32,7 @@ const OWN: &[&str] = &[
     "wal.file.bytes",
 ];
 
-/// Where our default is another: a broker starts without a file.
+/// Defaults that differ from Kafka's, so that a broker starts without a configuration file.
 const OWN_DEFAULTS: &[(&str, &str)] = &[
     ("controller.listener.names", "CONTROLLER"),
     ("controller.quorum.auto.join.enable", "true"),
@@ -127,7 +127,7 @@ fn expected_default(name: &str, default: &str) -> String {
     own.map_or_else(|| default.to_owned(), |(_, text)| format!("={text}"))
 }
 
-/// What is allowed, as Kafka writes it; it has no words for items that must not be empty.
+/// The valid values in Kafka's notation, which cannot express that list items must not be empty.
 fn allowed_text(definition: &Definition) -> String {
     let range = |from: i64, to: i64| match to {
         i64::MAX => format!("[{from},...]"),

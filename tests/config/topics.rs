@@ -1,4 +1,4 @@
-//! What topics and groups get from their own settings and from their broker's.
+//! How the settings of topics and groups combine with those of their broker.
 
 use core::time::Duration;
 
@@ -32,7 +32,7 @@ fn durability_follows_its_precedence() {
         let broker = format!("ack.durability={broker}");
         assert_eq!(topic(&[&broker], overrides).durability, expected, "{broker} {overrides:?}");
     }
-    // What the broker flushes each time counts as what a topic does.
+    // Flushing every message has the same effect as a broker setting and as a topic setting.
     for (overrides, expected) in [
         (&[][..], Durability::Disk),
         (&[("flush.messages", "2")], Durability::Memory),

@@ -1,4 +1,4 @@
-//! What Kafka accepts and refuses, we accept and refuse.
+//! We accept and refuse the same setting values as Kafka.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::facts::{given, map, rows};
 
 const VERDICTS: &str = include_str!("kafka-4.3.1/verdicts.tsv");
 
-/// What every broker has, in the words of its own files.
+/// The base settings of every broker in these cases, as in Kafka's own files.
 const BROKER: &[(&str, &str)] = &[
     ("controller.quorum.bootstrap.servers", "localhost:9093"),
     ("listener.security.protocol.map", "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL"),
@@ -21,9 +21,9 @@ const BROKER: &[(&str, &str)] = &[
 const STANDALONE: &str = "a single node runs standalone, with a notice";
 const DEFAULTS_FOLLOW: &str = "the defaults of other settings follow it";
 
-/// Where we judge otherwise, and why.
+/// Cases in which we differ from Kafka, with the reason.
 const OTHERWISE: &[(&str, &str)] = &[
-    // Stricter: what Kafka accepts cannot work, or does not work here.
+    // Stricter: Kafka accepts these, but they cannot work, or do not work here.
     ("listeners=PLAINTEXT://:9092,SSL://:9094,CONTROLLER://:9093", "there is no TLS yet"),
     ("listeners=PLAINTEXT://:65536,CONTROLLER://:9093", "Kafka fails later"),
     ("listeners=PLAINTEXT://:-1,CONTROLLER://:9093", "Kafka fails later"),
@@ -37,7 +37,7 @@ const OTHERWISE: &[(&str, &str)] = &[
     ("offset.metadata.max.bytes=-1", "no length is below it"),
     ("group.initial.rebalance.delay.ms=-1", "no delay is below zero"),
     ("retention.ms=\u{ff11}\u{ff12}", "digits are those of ASCII"),
-    // More lenient: what Kafka refuses works here, or has no effect here.
+    // More lenient: Kafka refuses these, but here they work or have no effect.
     (
         "listeners=PLAINTEXT://0.0.0.0:9092,CONTROLLER://:9093",
         "clients are told the machine's name",

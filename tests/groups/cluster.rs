@@ -1,4 +1,4 @@
-//! The topics that groups know of.
+//! The topic metadata that the groups see.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use millstream::types::{LeaderEpoch, NodeId, PartitionIndex, TopicPartition, Uui
 
 pub struct Cluster {
     pub image: Arc<Image>,
-    /// How many topics there ever were; each has its number as id.
+    /// Number of topics ever created; each topic's id is its sequence number.
     created: u64,
 }
 
@@ -16,7 +16,7 @@ impl Cluster {
         Self { image: Arc::new(Image::new(Uuid::ZERO)), created: 0 }
     }
 
-    /// Creates a topic, or gives it more partitions; answers whether it is new.
+    /// Creates a topic or adds partitions to it. Returns whether the topic is new.
     pub fn topic(&mut self, name: &str, partitions: i32) -> bool {
         let present = self.image.topic_named(name).cloned();
         let id =
@@ -54,13 +54,13 @@ impl Cluster {
         self.image = Arc::new(self.image.apply(&MetadataEntry { at, records }).unwrap());
     }
 
-    /// `t/0`, or `?` for a topic that is gone.
+    /// Formats a partition as `t/0`, with `?` as the name of a deleted topic.
     pub fn name(&self, partition: &TopicPartition) -> String {
         let topic = self.image.topic(partition.topic);
         format!("{}/{}", topic.map_or("?", |topic| &*topic.name), partition.partition)
     }
 
-    /// The partition of such a name.
+    /// Parses a partition name such as `t/0`.
     pub fn partition(&self, name: &str) -> TopicPartition {
         let (topic, index) = name.split_once('/').unwrap();
         let topic = self.image.topic_named(topic).map_or(Uuid::ZERO, |topic| topic.id);

@@ -1,9 +1,9 @@
-//! Steps of the consumer protocol, and their answers as text:
+//! Scenario steps of the consumer protocol, and their responses as text:
 //!
-//! - `consumer ID EPOCH` (`.` for the one it was told last) with `topics=T+U` `match=EXPRESSION` `has=T/0+T/1` (`-` for nothing)
-//!   `instance=NAME` `rebalance=S` `assignor=NAME` `old` (version 0); joining, `has=- rebalance=60`
-//!   go without saying
-//! - `members`: the group as ConsumerGroupDescribe has it
+//! - `consumer ID EPOCH` (`.` for the member's latest epoch) with `topics=T+U` `match=EXPRESSION`
+//!   `has=T/0+T/1` (`-` for nothing) `instance=NAME` `rebalance=S` `assignor=NAME` `old` (version
+//!   0); a join defaults to `has=- rebalance=60`
+//! - `members`: the group as ConsumerGroupDescribe returns it
 
 use std::collections::BTreeMap;
 use std::time::Duration;

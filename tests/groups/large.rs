@@ -1,4 +1,4 @@
-//! More than fits one append, and what is asked for to be more.
+//! Requests whose records exceed one append, or are crafted to.
 
 use millstream::coordinator::group::{
     AppendFailure, CommitPartition, CommitRequest, CommitTopic, FetchGroup, FetchRequest,
@@ -10,9 +10,9 @@ use millstream::types::{LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, Prod
 use crate::life::{Life, settings};
 
 const OFFSETS: i32 = 10_000;
-/// The longest name that a topic may have.
+/// Maximum length of a topic name.
 const TOPIC_CHARACTERS: usize = 249;
-/// What a batch may have by default.
+/// The default maximum size of a batch.
 const BATCH_BYTES: usize = 1 << 20;
 
 fn commit(group: &str, topic: &str, partitions: impl Iterator<Item = i32>) -> Request {
@@ -58,7 +58,7 @@ fn offsets(life: &mut Life) -> usize {
     groups[0].topics.iter().flatten().map(|topic| topic.partitions.len()).sum()
 }
 
-/// Lets all that is under way be durable, none of it too large for a batch.
+/// Commits all pending appends, and asserts that each fits into a batch.
 fn finish(life: &mut Life) {
     while let Some((_, records)) = life.appends.front() {
         let sizes = records.iter().map(|it| it.key.len() + it.value.as_ref().map_or(0, Vec::len));
@@ -136,7 +136,7 @@ fn a_group_is_not_said_to_be_deleted_while_it_has_offsets() {
     assert!(offsets(&mut life) > 0);
 }
 
-/// A broker may end after a topic is deleted and before its offsets are.
+/// A broker may stop after a topic is deleted but before its offsets are.
 #[test]
 fn offsets_of_topics_that_are_gone_are_forgotten_after_a_start() {
     let same = Uuid::from_halves(0, 7);

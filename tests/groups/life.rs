@@ -1,4 +1,4 @@
-//! Groups with the log that a shard would keep for them, and a clock.
+//! A test harness for groups: the log that a shard would keep for them, and a clock.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::cluster::Cluster;
 
 pub const START_MILLIS: u64 = 1_700_000_000_000;
 
-/// Those of a broker that was told nothing.
+/// The group settings of a broker with default configuration.
 fn group_defaults() -> GroupSettings {
     let machine = Machine { memory_bytes: 1 << 30, cores: 1 };
     let sources = Sources { file: None, overrides: &[], machine, strict: true };
@@ -56,7 +56,8 @@ pub fn settings() -> Settings {
     }
 }
 
-/// The offset that a record commits: keys of that type begin with 1, values with a version.
+/// The offset in an offset commit record. Keys of that type start with 1, and values with a
+/// version.
 fn offset_of(record: &GroupRecord) -> Option<i64> {
     let value = record.value.as_ref().filter(|_| record.key.starts_with(&[0, 1]))?;
     Some(i64::from_be_bytes(*value[2..].first_chunk()?))
@@ -68,20 +69,20 @@ enum Logged {
     Marker { producer: ProducerId, committed: bool },
 }
 
-/// The groups of one partition and what surrounds them.
+/// The groups of one partition, with their log, clock and metadata.
 pub struct Life {
     pub settings: Settings,
     pub cluster: Cluster,
     pub groups: Groups,
     log: Vec<Logged>,
-    /// Appends under way, in their order.
+    /// Pending appends, oldest first.
     pub appends: VecDeque<(AppendId, Vec<GroupRecord>)>,
     pub answers: Vec<(ReplyId, Response)>,
     pub millis: u64,
-    /// How far the wall clock is ahead of the time that has passed.
+    /// How far the wall clock is ahead of the elapsed time.
     pub ahead_millis: i64,
     clock: TrustedClock,
-    /// Every offset of a commit in the log.
+    /// All offsets that commit records in the log contain.
     pub committed: BTreeSet<i64>,
     prng: Prng,
     replies: u64,
@@ -139,7 +140,7 @@ impl Life {
         reply
     }
 
-    /// The oldest append is durable.
+    /// Makes the oldest pending append durable.
     pub fn commit(&mut self) {
         let (id, records) = self.appends.pop_front().expect("an append is under way");
         self.committed.extend(records.iter().filter_map(offset_of));
@@ -151,7 +152,7 @@ impl Life {
         self.call(|groups, now, out| groups.appended(now, id, Ok(()), out));
     }
 
-    /// A marker is durable, before all pending appends.
+    /// Makes a transaction marker durable, ahead of all pending appends.
     pub fn end_transaction(&mut self, producer: ProducerId, committed: bool) {
         self.log.push(Logged::Marker { producer, committed });
         self.groups.end_transaction(producer, committed);
@@ -173,13 +174,14 @@ impl Life {
         }
     }
 
-    /// An append fails, not always the oldest.
+    /// Fails the pending append at index `which`, which need not be the oldest.
     pub fn fail(&mut self, which: usize, failure: AppendFailure) {
         let (id, _) = self.appends.remove(which).expect("the append is under way");
         self.call(|groups, now, out| groups.appended(now, id, Err(failure), out));
     }
 
-    /// Every append fails at once, as on a full disk. The shard does nothing else until that ends.
+    /// Fails every append immediately, as on a full disk. The shard does nothing else until no
+    /// append is left.
     pub fn fail_all(&mut self) {
         for _ in 0..self.appends.len() as u64 + 2 * self.replies {
             if self.appends.is_empty() {
@@ -190,7 +192,7 @@ impl Life {
         assert!(self.appends.is_empty(), "each failed append causes another");
     }
 
-    /// A topic is there, or has grown.
+    /// Creates a topic or adds partitions to it.
     pub fn topic(&mut self, name: &str, partitions: i32) {
         let is_new = self.cluster.topic(name, partitions);
         self.groups.metadata_changed(&self.cluster.image, is_new);
@@ -206,7 +208,7 @@ impl Life {
         self.call(|groups, now, out| groups.forget_missing_topics(now, exists, out));
     }
 
-    /// Time passes, and everything happens when it is due.
+    /// Advances the clock, and fires each timer when it is due.
     pub fn wait(&mut self, millis: u64, mut after_each: impl FnMut(&mut Self)) {
         let end = self.millis + millis;
         while let Some(due) = self.groups.deadline().map(|at| at.get().div_ceil(1_000_000))
@@ -219,7 +221,7 @@ impl Life {
         self.millis = end;
     }
 
-    /// Of each key the last plain record is left, as compaction does it at its best.
+    /// Keeps only the last non-transactional record of each key, like a complete compaction.
     pub fn compact(&mut self) {
         let mut seen = BTreeSet::new();
         let mut kept: Vec<_> = std::mem::take(&mut self.log);
@@ -232,7 +234,8 @@ impl Life {
         self.log = kept;
     }
 
-    /// Everybody is answered; what is under way is lost; the log is compacted and read again.
+    /// Restarts the coordinator: waiting requests get responses, pending appends are lost, and the
+    /// log is compacted and replayed.
     pub fn restart(&mut self) {
         self.compact();
         let image = Arc::clone(&self.cluster.image);

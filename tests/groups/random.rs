@@ -1,5 +1,5 @@
-//! Random lives: clients that do what clients do and what they should not, appends that fail,
-//! restarts; and what must hold through all of it.
+//! Randomized runs of classic groups with well-behaved and misbehaving clients, failing appends and
+//! restarts, and the invariants that must hold throughout.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub fn live(seed: u64) {
     world.restart();
 }
 
-/// What a client believes.
+/// A client's view of its membership.
 #[derive(Clone, Debug, Default)]
 struct Client {
     number: usize,
@@ -51,7 +51,7 @@ struct Client {
     instance_id: Option<String>,
     member_id: String,
     generation: i32,
-    /// As a leader, who is to be assigned what.
+    /// The members to assign to, if this client is the leader.
     members: Vec<(String, String)>,
 }
 
@@ -62,7 +62,8 @@ impl Client {
         Self { number, group, instance_id, ..Self::default() }
     }
 
-    /// How assignments call it: lasting names outlive ids.
+    /// The client's name in assignments: its instance id, which outlives member ids, or else its
+    /// member id.
     fn key(&self) -> &str {
         self.instance_id.as_deref().unwrap_or(&self.member_id)
     }
@@ -70,9 +71,10 @@ impl Client {
 
 #[derive(Default)]
 struct Offsets {
-    /// The highest answered commit of each place: commits rise, so less must not be seen.
+    /// The highest acknowledged commit of each place. Commits only rise, so no lower offset may be
+    /// seen.
     answered: BTreeMap<Place, i64>,
-    /// Places that somebody deletes, until nothing is under way.
+    /// Places whose offsets are being deleted; cleared once no append is pending.
     erased: BTreeSet<Place>,
 }
 
@@ -82,9 +84,10 @@ struct World {
     clients: Vec<Client>,
     asked: BTreeMap<ReplyId, (usize, Request)>,
     offsets: Offsets,
-    /// The highest generation with durable assignments, and the highest of this life.
+    /// For each group: the highest generation with durable assignments, and the highest since the
+    /// last restart.
     generations: BTreeMap<String, (i32, i32)>,
-    /// Who led which generation in this life.
+    /// The leader of each generation since the last restart.
     leaders: BTreeMap<(String, i32), String>,
     counter: i64,
 }
@@ -250,7 +253,8 @@ impl World {
         self.life.topics_deleted(&["v"]);
     }
 
-    /// Nobody says anything for longer than all sessions and waits, perhaps than offsets are kept.
+    /// Lets time pass without requests for longer than all timeouts, and sometimes than the offset
+    /// retention.
     fn silence(&mut self) {
         let millis = if self.prng.percent(20) { 8 * 86_400_000 } else { 700_000 };
         self.erase(|_| true);
@@ -339,7 +343,7 @@ impl World {
         }
     }
 
-    /// Looks at what is shown, and at what a start would bring back.
+    /// Checks the visible state, and the state that a restart would recover.
     fn look(&mut self) {
         let shown = shown(&mut self.life.groups);
         if self.life.appends.is_empty() {
@@ -421,7 +425,7 @@ fn describe(groups: &mut Groups, name: &str) -> DescribedGroup {
     described.remove(0)
 }
 
-/// Asks what is answered at once and changes nothing.
+/// Sends a read-only request, which gets its response immediately.
 fn ask(groups: &mut Groups, request: Request) -> Response {
     use millstream::coordinator::group::Effect;
     let mut out = Vec::new();

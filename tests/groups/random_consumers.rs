@@ -1,7 +1,7 @@
-//! Random lives of consumers of both protocols in one group, which behave as clients do: they give up
-//! what they are told to, answers get lost, some die, topics come and go, the log fails, the broker
-//! restarts. Whatever happens, no two use one partition; and when all is quiet, each partition has
-//! somebody.
+//! Randomized runs with consumers of both protocols in one group. They revoke partitions as real
+//! clients do, while responses get lost, members die, topics come and go, appends fail and the
+//! broker restarts. No two members ever use the same partition, and once the faults stop, every
+//! partition has an owner.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const STEPS: usize = 600;
 
 type Partitions = BTreeSet<TopicPartition>;
 
-/// What a client of the classic protocol has to do next.
+/// The next request of a classic client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Next {
     Join,
@@ -36,21 +36,21 @@ enum Next {
 #[derive(Clone, Debug)]
 struct Client {
     is_classic: bool,
-    /// By `match=` instead of names; only with the consumer protocol.
+    /// Subscribes by regular expression instead of by name; only in the consumer protocol.
     by_expression: bool,
     member_id: String,
     instance_id: Option<String>,
     /// Epoch or generation.
     epoch: i32,
     next: Next,
-    /// What it uses.
+    /// The partitions that the client uses.
     has: Partitions,
-    /// It does not know whether the last answer was lost, so it says everything.
+    /// Set if the last response may have been lost, so that the client sends a full heartbeat.
     is_unsure: bool,
     waits: Option<ReplyId>,
-    /// As a leader of the classic protocol, whom it assigns to.
+    /// The members to assign to, if this client leads a classic group.
     members: Vec<String>,
-    /// How many partitions there were to assign.
+    /// The total partition count that the client last saw.
     partitions: usize,
 }
 
@@ -60,7 +60,7 @@ struct World {
     clients: Vec<Client>,
     asked: BTreeMap<ReplyId, Request>,
     born: u32,
-    /// Lasting names that no client has.
+    /// Instance ids that no client currently uses.
     names: Vec<String>,
 }
 
@@ -132,7 +132,7 @@ impl World {
         self.take_answers();
     }
 
-    /// A client does what it has to do, and some commit.
+    /// A random client sends its next request, or sometimes a commit.
     fn act(&mut self) {
         let Some(index) = self.prng.below(self.clients.len() as u64 + 1).checked_sub(1) else {
             return;
@@ -142,7 +142,7 @@ impl World {
         if client.waits.is_some() {
             return;
         }
-        // A leader of the classic protocol looks after the topics.
+        // A classic leader rejoins when the partition count changes.
         if client.next == Next::Beat
             && !client.members.is_empty()
             && client.partitions != partitions
@@ -165,7 +165,7 @@ impl World {
         self.life.cluster.image.topics().map(|topic| topic.partitions.len()).sum()
     }
 
-    /// Commits of who has a partition count, unless the coordinator has given the client up.
+    /// Commits an offset for a partition that the client owns.
     fn commit(&mut self, client: &Client) {
         let Some(partition) = client.has.first() else { return };
         let Some(topic) = self.life.cluster.image.topic(partition.topic).cloned() else { return };
@@ -215,7 +215,7 @@ impl World {
         assert!(self.asked.is_empty(), "never answered: {:?}", self.asked);
     }
 
-    /// A client leaves, or dies without a word.
+    /// A client leaves the group, or dies without leaving.
     fn end_one(&mut self) {
         let index = self.prng.below(self.clients.len() as u64) as usize;
         let client = self.clients.swap_remove(index);
@@ -266,7 +266,7 @@ impl World {
         }
     }
 
-    /// Members as the group's log has them: who is one, by id.
+    /// The group's state and member ids, as recorded in its log.
     fn members(&mut self) -> (GroupState, BTreeSet<String>) {
         members(&mut self.life.groups)
     }
@@ -283,7 +283,7 @@ impl World {
         }
     }
 
-    /// A start would bring back what there is.
+    /// Asserts that replaying the log yields the current state.
     fn compare_with_log(&mut self) {
         if self.life.appends.is_empty() {
             if self.prng.percent(50) {
@@ -299,7 +299,7 @@ impl World {
         }
     }
 
-    /// Everybody goes on for a while, and nothing else happens.
+    /// Runs all clients for a while without faults.
     fn calm_down(&mut self) {
         self.life.topic("u", 3);
         if self.clients.is_empty() {
@@ -331,7 +331,7 @@ impl World {
     }
 }
 
-/// The state of the group and the ids of its members, whatever they speak.
+/// The group's state and member ids, for either protocol.
 fn members(groups: &mut Groups) -> (GroupState, BTreeSet<String>) {
     let described = ask(groups, Request::DescribeConsumers { groups: vec![GROUP.to_owned()] });
     if let Response::DescribeConsumers(mut described) = described
@@ -417,7 +417,7 @@ fn classic_request(client: &Client, image: &millstream::metadata::Image) -> Requ
     }
 }
 
-/// What a leader of the classic protocol assigns: each partition to the next member.
+/// A classic leader's assignment: partitions go to the members round-robin.
 fn assignments(
     members: &[String],
     image: &millstream::metadata::Image,
@@ -452,13 +452,13 @@ fn assigned(bytes: &[u8], image: &millstream::metadata::Image) -> Partitions {
 impl Client {
     fn lose_answer(&mut self) {
         self.is_unsure = true;
-        // A client of the classic protocol whose JoinGroup or SyncGroup fails joins again.
+        // A classic client rejoins if its JoinGroup or SyncGroup fails.
         if self.is_classic && self.next != Next::Beat {
             self.rejoin();
         }
     }
 
-    /// It gives up everything before it joins, as clients of the range assignor do.
+    /// Revokes all partitions before rejoining, as clients with the range assignor do.
     fn rejoin(&mut self) {
         self.has.clear();
         self.next = Next::Join;

@@ -1,7 +1,7 @@
-//! Random lives of the threads of a Kafka Streams application, which behave as its clients do: they give
-//! up what they are told to, answers get lost, some die, topics come and go, the log fails, the broker
-//! restarts. Whatever happens, no two do one task, nor has a process a task twice; and when all is quiet,
-//! each task has somebody and as many copies as there are to be.
+//! Randomized runs with the threads of a Kafka Streams application. They revoke tasks as real
+//! clients do, while responses get lost, threads die, topics come and go, appends fail and the
+//! broker restarts. No two threads ever run the same task, and no process has a task twice. Once
+//! the faults stop, every task has an owner and the configured number of standbys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,7 +19,7 @@ const GROUP: &str = "g";
 const STEPS: usize = 500;
 const APPLICATION: &str = "0:t>r,1:~r*c";
 
-/// Role, subtopology and number.
+/// Tasks as role, subtopology and partition.
 type Tasks = BTreeSet<(usize, String, i32)>;
 
 #[derive(Clone, Debug)]
@@ -28,9 +28,9 @@ struct Thread {
     process: u64,
     epoch: i32,
     has: Tasks,
-    /// What it was told to have, if it has not gone there yet.
+    /// An assignment that the thread has received but not applied yet.
     told: Option<Tasks>,
-    /// It does not know whether the last answer was lost, so it says what it has.
+    /// Set if the last response may have been lost, so that the thread reports its tasks.
     is_unsure: bool,
     waits: Option<ReplyId>,
 }
@@ -103,7 +103,7 @@ impl World {
             91 => self.restart(),
             92 | 93 if self.threads.len() < 6 => self.bear(),
             94 if self.threads.len() > 1 => {
-                // It is killed: nobody is told.
+                // The thread is killed without leaving the group.
                 let index = self.prng.below(self.threads.len() as u64) as usize;
                 self.threads.swap_remove(index);
             }
@@ -118,7 +118,7 @@ impl World {
         self.take_answers();
     }
 
-    /// A thread goes where it was told to, or sends a heartbeat.
+    /// A random thread applies its new assignment, if any, and sends a heartbeat.
     fn act(&mut self) {
         let index = self.prng.below(self.threads.len() as u64) as usize;
         let thread = &mut self.threads[index];
@@ -126,7 +126,7 @@ impl World {
             return;
         }
         if let Some(told) = thread.told.take() {
-            // What it gives up it says first.
+            // The next heartbeat reports the revoked tasks.
             thread.has = told;
             thread.is_unsure = true;
         }
@@ -156,7 +156,7 @@ impl World {
                         refused.error,
                         GroupError::UnknownMemberId | GroupError::FencedMemberEpoch
                     ) {
-                        // It has to give up all that it has, and join again.
+                        // The thread must give up all its tasks and rejoin.
                         (thread.epoch, thread.told) = (0, None);
                         thread.has.clear();
                     } else {
@@ -171,7 +171,7 @@ impl World {
         }
     }
 
-    /// Looks at what threads use that the group knows as members.
+    /// Checks the tasks of the threads that are current members of the group.
     fn check(&mut self) {
         let (mut active, mut of_process) = (BTreeMap::new(), BTreeMap::new());
         let members = self.members();
@@ -195,7 +195,7 @@ impl World {
         members.into_iter().map(|(id, epoch, _)| (id, epoch)).collect()
     }
 
-    /// The group as the log has it.
+    /// The group as recorded in its log.
     fn describe(&mut self) -> (GroupState, Vec<(String, i32, Tasks)>) {
         let reply = self.life.ask(Request::DescribeStreams { groups: vec![GROUP.to_owned()] });
         let answers = &mut self.life.answers;
@@ -207,7 +207,7 @@ impl World {
         (group.state, members.collect())
     }
 
-    /// Nothing happens any more but heartbeats: the group has to come to rest, with all tasks assigned.
+    /// Sends only heartbeats from now on: the group must become stable, with all tasks assigned.
     fn calm_down(&mut self) {
         self.life.topic("t", 3);
         for _ in 0..60 {
@@ -245,7 +245,7 @@ impl World {
     }
 }
 
-/// The controller creates what an application needs.
+/// Creates the application's missing internal topics, as the controller would.
 fn make_topics(life: &mut Life, beat: &StreamsHeartbeat) {
     for topic in &beat.missing_topics {
         if life.cluster.image.topic_named(&topic.name).is_none() {

@@ -1,4 +1,4 @@
-//! Answers as text, with names instead of random member ids.
+//! Formats responses as text, with readable names instead of random member ids.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub struct Names {
 
 impl Names {
     pub fn name(&mut self, id: &str) -> String {
-        // Ids that members of the consumer protocol get are an UUID alone.
+        // Member ids in the consumer protocol are a bare UUID.
         let end = if id.len() == 22 { Some(0) } else { id.len().checked_sub(23) };
         let Some(end) = end else { return format!("{id:?}") };
         if let Some(name) = self.of_ids.get(id) {

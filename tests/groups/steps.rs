@@ -1,18 +1,21 @@
-//! Plays a scenario. A line is a step; indented lines below say what came of it. `play` returns the
-//! text with what really came, so a scenario that holds is returned as it is.
+//! Plays a scenario. Each line is a step, and the indented lines below it are its expected results.
+//! `play` returns the text with the actual results, so a passing scenario is returned unchanged.
 //!
 //! - `join CLIENT` with `as=ID` `instance=NAME` `session=S` `rebalance=S` `type=TYPE`
-//!   `protocols=NAME:TOPIC+TOPIC,...`, `has=T/0+T/1`, `direct` (before version 4), `skip` (version 9)
-//! - `sync ID GENERATION` with `ID:ASSIGNMENT` ... (opaque text, or `T/0+T/1`), `protocol=NAME`, `instance=NAME`
+//!   `protocols=NAME:TOPIC+TOPIC,...`, `has=T/0+T/1`, `direct` (before version 4), `skip` (version
+//!   9)
+//! - `sync ID GENERATION` with `ID:ASSIGNMENT` ... (opaque text, or `T/0+T/1`), `protocol=NAME`,
+//!   `instance=NAME`
 //! - `beat ID GENERATION`, `leave ID ...` (`/NAME` for an instance), `commit ID GENERATION
 //!   TOPIC/PARTITION=OFFSET[:NOTE] ...` (`-` for no member), `keep=S`; `fetch TOPIC/PARTITION ...`
 //!   or `fetch all`; `forget TOPIC/PARTITION ...`; `describe`, `list`, `delete`
-//! - `wait SECONDS`, `clock SECONDS` (somebody sets the wall clock so far ahead, or back), `hold`
-//!   (appends stay under way), `durable` (the oldest), `fail [WHY]`, `pass`, `restart`, `max MEMBERS`,
-//!   `topics gone NAME`, `topic NAME PARTITIONS`, `in GROUP` (the group of what follows), `policy NAME`
-//!   (`group.consumer.migration.policy`), `standbys COUNT` (`group.streams.num.standby.replicas`)
+//! - `wait SECONDS`, `clock SECONDS` (sets the wall clock ahead or back), `hold` (appends stay
+//!   pending), `durable` (commits the oldest append), `fail [WHY]`, `pass`, `restart`, `max
+//!   MEMBERS`, `topics gone NAME`, `topic NAME PARTITIONS`, `in GROUP` (the group of the following
+//!   steps), `policy NAME` (`group.consumer.migration.policy`), `standbys COUNT`
+//!   (`group.streams.num.standby.replicas`)
 //! - `commit ... producer=ID` (in a transaction), `marker ID commit|abort`, `fetch ... stable=no`
-//! - those of the consumer protocol: see `consumers.rs`; of streams groups: see `streams.rs`
+//! - for the consumer protocol see `consumers.rs`, and for streams groups `streams.rs`
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,15 +61,15 @@ pub fn play(text: &str) -> String {
 struct Stage {
     life: Life,
     names: Names,
-    /// Who waits for an answer.
+    /// The label of each request that awaits its response, by reply id.
     asked: BTreeMap<u64, String>,
     group: String,
     hold: bool,
-    /// The epoch that each member of the consumer protocol was told last.
+    /// The latest epoch that each consumer-protocol member has received.
     epochs: BTreeMap<String, i32>,
 }
 
-/// The words of a step: plain ones, and `name=value`.
+/// The arguments of a step: positional words, and `name=value` pairs.
 pub struct Words<'a> {
     pub plain: Vec<&'a str>,
     named: BTreeMap<&'a str, &'a str>,
@@ -138,7 +141,7 @@ impl Stage {
                 let request = self.request(verb, &words);
                 let who = words.plain.first().filter(|_| matches!(verb, "join" | "sync"));
                 let who = who.map(|who| format!("{verb} {who}: ")).unwrap_or_default();
-                // The answer may come within the call.
+                // The response may be produced during the call.
                 let reply = self.life.ask(request);
                 self.asked.insert(reply.0, who);
             }
@@ -254,7 +257,7 @@ impl Stage {
 
     fn assignment(&self, word: &str) -> (String, Arc<[u8]>) {
         let (id, assignment) = word.split_once(':').unwrap();
-        // Partitions are encoded as a consumer would; what else there is is opaque.
+        // Partition lists are encoded as a consumer would; any other text is opaque.
         let bytes = match assignment.contains('/') {
             true => [&[0, 0], &partitions(assignment)[..], &(-1i32).to_be_bytes()].concat(),
             false => assignment.as_bytes().to_vec(),
@@ -287,7 +290,7 @@ fn commit_request(group: String, member_id: String, words: &Words<'_>) -> Reques
     Request::CommitInTransaction(request, TransactionalProducer { id, epoch })
 }
 
-/// What administrators ask about groups.
+/// Builds an administrative request about groups.
 fn about(groups: Vec<String>, verb: &str, words: &Words<'_>) -> Request {
     match verb {
         "describe" => Request::Describe { groups },
@@ -319,14 +322,14 @@ fn failure(why: Option<&str>) -> AppendFailure {
     }
 }
 
-/// `range:t+u`: a subscription of version 0, and no user data.
+/// Encodes `range:t+u` as an assignor name and a version 0 subscription without user data.
 fn protocol(word: &str) -> (String, Arc<[u8]>) {
     let (name, topics) = word.split_once(':').unwrap();
     let topics: Vec<&str> = topics.split('+').filter(|topic| !topic.is_empty()).collect();
     (name.to_owned(), subscription(&topics))
 }
 
-/// The same of version 1, which says what the member has.
+/// Upgrades a subscription to version 1, which lists the owned partitions.
 fn with_owned((name, metadata): (String, Arc<[u8]>), owned: &str) -> (String, Arc<[u8]>) {
     let mut bytes = metadata.to_vec();
     bytes[1] = 1;
@@ -334,7 +337,7 @@ fn with_owned((name, metadata): (String, Arc<[u8]>), owned: &str) -> (String, Ar
     (name, bytes.into())
 }
 
-/// `t/0+t/1` as the consumer's metadata and assignments have it, each with its topic.
+/// Encodes `t/0+t/1` as in subscriptions and assignments, with one topic entry per partition.
 pub fn partitions(text: &str) -> Vec<u8> {
     let places: Vec<_> = text.split('+').filter(|it| it.contains('/')).map(place).collect();
     let mut bytes = (places.len() as i32).to_be_bytes().to_vec();
@@ -363,7 +366,7 @@ fn place(word: &str) -> (String, PartitionIndex) {
     (topic.to_owned(), PartitionIndex::new(partition.parse().unwrap()))
 }
 
-/// `id=1` gives the topics an id of that number.
+/// The topic id of a step: `id=1` selects the id with that number.
 fn topic_id(words: &Words<'_>) -> Uuid {
     Uuid::from_halves(0, words.named.get("id").map_or(0, |text| text.parse().unwrap()))
 }

@@ -1,12 +1,12 @@
-//! Steps of streams groups, and their answers as text:
+//! Scenario steps of streams groups, and their responses as text:
 //!
-//! - `streams ID EPOCH` (`.` for the one it was told last) with `app=APPLICATION` `process=NAME`
-//!   `has=0/0+1/0` (`-` for nothing) `standby=0/1` `at=HOST:PORT` `rebalance=S` `version=N` `shutdown`;
-//!   joining, `app=0:t process=ID has=- rebalance=60` go without saying
-//! - an application is a list of its parts: `0:t+u>r,1:~r*c` is one that reads t and u and writes to a
-//!   topic r of its own, and one that reads that and keeps its state in c. `~r/3` has 3 partitions, and
-//!   all topics behind `&` need the same partitions: `0:&t+u`
-//! - `tasks`: the group as StreamsGroupDescribe has it
+//! - `streams ID EPOCH` (`.` for the member's latest epoch) with `app=APPLICATION` `process=NAME`
+//!   `has=0/0+1/0` (`-` for nothing) `standby=0/1` `at=HOST:PORT` `rebalance=S` `version=N`
+//!   `shutdown`; a join defaults to `app=0:t process=ID has=- rebalance=60`
+//! - An application is a list of subtopologies. In `0:t+u>r,1:~r*c`, the first reads t and u and
+//!   writes to the repartition topic r; the second reads r and has the changelog c. `~r/3` has 3
+//!   partitions, and the topics after `&` are copartitioned: `0:&t+u`
+//! - `tasks`: the group as StreamsGroupDescribe returns it
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -59,7 +59,7 @@ pub fn application(text: &str, epoch: i32) -> Topology {
     Topology { epoch, subtopologies: text.split(',').map(part).collect() }
 }
 
-/// `0/0+0/1` as requests have it.
+/// Parses tasks such as `0/0+0/1` into their form in requests.
 fn tasks(text: &str) -> Vec<SubtopologyTasks> {
     let tasks = text.split('+').filter(|task| !matches!(*task, "" | "-"));
     let tasks = tasks.map(|task| {

@@ -1,12 +1,12 @@
-//! How many instructions a shard takes for a request, without I/O. Callgrind counts them, so that
-//! neighbours on the machine do not matter: the same code gives the same figures. They are held
-//! against those that were kept in `kept.json`, so that a change that costs more is seen as such.
+//! Counts the instructions that a shard executes per request, without I/O. Callgrind does the
+//! counting, so other load on the machine does not matter: the same code gives the same counts.
+//! They are compared with the baseline in `kept.json` to detect regressions.
 //!
-//! What else could make a difference is the same everywhere: callgrind shows a processor of its own
-//! making (with the vector instructions that this one has, see [`comparable`]) and gives the same
-//! addresses each time, the environment is empty, the program's path is relative, its hashes and the
-//! world around the shard have fixed seeds. Another compiler gives other figures, which is why its
-//! version is kept with them. CI counts what the tests' profile builds: a release build takes minutes.
+//! Everything else that could affect the counts is fixed: callgrind emulates its own CPU (with the
+//! host's vector instructions, see [`comparable`]) and uses the same addresses each time, the
+//! environment is empty, the program's path is relative, and hashes and the simulated world have
+//! fixed seeds. Counts depend on the compiler, so its version is stored with them. CI counts the
+//! test profile's build, because a release build takes minutes.
 
 #[expect(dead_code, reason = "other tests need more of it")]
 #[allow(unreachable_pub)]
@@ -26,27 +26,27 @@ use world::World;
 
 const WARM_UP: usize = 2_000;
 const REQUESTS: usize = 10_000;
-/// Requests that arrive together, as from a client with so many under way.
+/// Number of requests that arrive together, as from a pipelining client.
 const TOGETHER: usize = 8;
-/// What a case may grow by.
+/// Allowed growth of a case's count over the baseline.
 const PERCENT_MAX: u64 = 3;
 const KEPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/instructions/kept.json");
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
-/// Instructions for each request, by the names of the cases.
+/// Instructions per request, by case name.
 type Counts = BTreeMap<String, u64>;
-/// What this program was built as: `.ci/run` optimises a little more. Debug assertions are instructions
-/// too.
+/// The build profile of this program. Counts differ by profile: `.ci/run` optimises a little more,
+/// and debug assertions add instructions.
 const PROFILE: &str = match option_env!("CARGO_PROFILE_DEV_LTO") {
     Some(_) => "ci",
     None if cfg!(debug_assertions) => "dev",
     None => "release",
 };
 
-/// What was counted before, by profile.
+/// The baseline counts, by profile.
 #[derive(Default, Serialize, Deserialize)]
 struct Kept {
-    /// As `rustc --version` says it.
+    /// The output of `rustc --version`.
     compiler: String,
     #[serde(flatten)]
     profiles: BTreeMap<String, Counts>,
@@ -82,7 +82,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// A produce of 1 KiB with a commit of its own.
+/// A produce of 1 KiB with its own commit.
 fn produce() {
     let produce = world::produce();
     let mut world = World::new();
@@ -90,7 +90,7 @@ fn produce() {
     counted(&mut world, &[produce], REQUESTS);
 }
 
-/// The same when several share a commit.
+/// Produces of 1 KiB, several of which share a commit.
 fn produce_together() {
     let together = world::produce().repeat(TOGETHER);
     let mut world = World::new();
@@ -98,7 +98,7 @@ fn produce_together() {
     counted(&mut world, &[together], REQUESTS / TOGETHER);
 }
 
-/// A fetch of 1 KiB that has just come.
+/// A fetch of 1 KiB of recently produced data.
 fn fetch() {
     let produce = world::produce();
     let mut world = World::new();
@@ -110,8 +110,8 @@ fn fetch() {
     assert!(world.sent_bytes - before > (REQUESTS * 1024) as u64, "every fetch brings its record");
 }
 
-/// Callgrind counts from this function's beginning to its end, and finds it by its name. A closure's
-/// name would have that in it, and end the counting.
+/// Callgrind counts between this function's entry and exit, and finds it by name. It must not
+/// contain a closure, whose name would match too and stop the counting.
 #[inline(never)]
 fn counted(world: &mut World, requests: &[Vec<u8>], times: usize) {
     for request in requests.iter().cycle().take(times) {
@@ -125,8 +125,8 @@ fn run_case(name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Whether callgrind's processor is the one that the kept figures are of. It has AVX2 where the real
-/// one has it, and libc and others choose their code by that.
+/// Checks that callgrind's CPU matches the baseline's. It has AVX2 only if the real CPU does, and
+/// libc and other libraries select their code accordingly.
 fn comparable() -> Result<()> {
     let processor = fs::read_to_string("/proc/cpuinfo")?;
     let has_it = processor.split_whitespace().any(|flag| flag == "avx2");
@@ -184,7 +184,7 @@ fn check() -> Result<()> {
     Ok(())
 }
 
-/// A line for each case, and whether one of them has grown by more than it may, or is new.
+/// Returns a report line for each case, and whether any case is new or has grown too much.
 fn compare(kept: &Counts, counts: &Counts) -> (String, bool) {
     let (mut text, mut grew) = (String::new(), false);
     for (name, count) in counts {
@@ -198,7 +198,8 @@ fn compare(kept: &Counts, counts: &Counts) -> (String, bool) {
     (text, grew)
 }
 
-/// Keeps what this profile's program takes. What another compiler has built is forgotten.
+/// Stores the current counts as this profile's baseline. Baselines of another compiler are
+/// discarded.
 fn renew() -> Result<()> {
     let compiler = compiler()?;
     let mut kept = kept().ok().filter(|kept| kept.compiler == compiler).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! The broker as a process: started, asked whether it serves, stopped, killed. Only the process that
-//! was started here is ever ended.
+//! Runs the broker as a child process. Only processes that were started here are ever stopped or
+//! killed.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -12,10 +12,10 @@ use millstream::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersio
 
 use crate::wire::Connection;
 
-/// Nothing that a broker is asked for takes longer, however busy the machine is.
+/// Timeout for any broker operation; generous enough for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// How a broker is started. The only place that knows the command line.
+/// The command that starts a broker; the only place that knows its command line.
 fn command(directories: &Path, port: u16, cores: u16) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
     command.args(["serve", "--set", &format!("log.dirs={}", directories.display())]);
@@ -24,7 +24,7 @@ fn command(directories: &Path, port: u16, cores: u16) -> Command {
     command
 }
 
-/// How a broker is asked to stop.
+/// Sends SIGTERM to a broker.
 fn ask_to_stop(child: &Child) -> Result<(), String> {
     let pid = rustix::process::Pid::from_child(child);
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).map_err(text)
@@ -37,13 +37,13 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Starts a process on one log directory, or on several with commas between them, without waiting
-    /// for it. What it writes goes to `log`.
+    /// Starts a broker on one or more comma-separated log directories, without waiting for it. Its
+    /// output goes to `log`.
     pub fn spawn(directories: &Path, cores: u16, log: &Path) -> Result<Self, String> {
         Self::spawn_as(directories, cores, log, |_| {})
     }
 
-    /// The same, with a command line and a surrounding that `prepare` has the last word on.
+    /// Like `spawn`, but `prepare` may modify the command line and the environment.
     pub fn spawn_as(
         directories: &Path,
         cores: u16,
@@ -61,14 +61,14 @@ impl Broker {
         Ok(Self { child, address, log: log.to_owned() })
     }
 
-    /// Starts a process and waits until it answers.
+    /// Starts a broker and waits until it responds.
     pub fn start(directories: &Path, cores: u16, log: &Path) -> Result<Self, String> {
         let mut broker = Self::spawn(directories, cores, log)?;
         broker.wait_until_serving()?;
         Ok(broker)
     }
 
-    /// Waits until the broker answers a request.
+    /// Waits until the broker responds to a request.
     pub fn wait_until_serving(&mut self) -> Result<(), String> {
         let until = Instant::now() + PATIENCE;
         loop {
@@ -89,7 +89,7 @@ impl Broker {
         self.child.id()
     }
 
-    /// What it has counted, as its admin port tells it.
+    /// The metrics page of the admin port.
     pub fn metrics(&self) -> Result<String, String> {
         let mut stream = TcpStream::connect(self.admin_address()?).map_err(text)?;
         stream.set_read_timeout(Some(PATIENCE)).map_err(text)?;
@@ -102,7 +102,7 @@ impl Broker {
         }
     }
 
-    /// Where it says that it is watched, which it says once it serves.
+    /// The address of the admin port, which the broker logs once it serves.
     fn admin_address(&self) -> Result<SocketAddr, String> {
         let until = Instant::now() + PATIENCE;
         while Instant::now() < until {
@@ -117,7 +117,7 @@ impl Broker {
         Err(format!("the broker does not say where it is watched: {}", self.last_words()))
     }
 
-    /// Asks the broker to stop and waits until it has ended in order.
+    /// Asks the broker to stop and waits for a clean exit.
     pub fn stop(mut self) -> Result<(), String> {
         ask_to_stop(&self.child)?;
         match self.wait()? {
@@ -132,7 +132,7 @@ impl Broker {
         self.wait().map(|_| ())
     }
 
-    /// Waits for the end; answers the exit code, or none after a signal.
+    /// Waits for the broker to exit. Returns the exit code, or `None` if a signal ended it.
     pub fn wait(&mut self) -> Result<Option<i32>, String> {
         let until = Instant::now() + PATIENCE;
         while Instant::now() < until {
@@ -144,7 +144,7 @@ impl Broker {
         Err(format!("the broker does not end: {}", self.last_words()))
     }
 
-    /// The last lines that it wrote.
+    /// The last lines of the broker's log.
     pub fn last_words(&self) -> String {
         let written = std::fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = written.lines().collect();
@@ -159,7 +159,7 @@ impl Drop for Broker {
     }
 }
 
-/// An address of this machine that nobody listens on.
+/// An unused loopback address.
 pub fn free_address() -> Result<SocketAddr, String> {
     TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).map_err(text)
 }

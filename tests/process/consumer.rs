@@ -1,6 +1,5 @@
-//! Reads a topic back, and knows what must stand there: nothing acknowledged is missing, nothing is
-//! doubled, each producer's records are in order, offsets are continuous, and what was shown once
-//! never changes.
+//! Reads a topic back and verifies it: no acknowledged record is missing or duplicated, each
+//! producer's records are in order, offsets are contiguous, and a record once seen never changes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,14 +18,14 @@ use crate::wire::{Broken, Connection};
 const VERSION: i16 = 12;
 const BYTES_MAX: i32 = 8 << 20;
 const SECTION_BYTES_MAX: usize = 16 << 20;
-/// A partition that is being recovered is readable after this.
+/// Time within which a recovering partition must become readable.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What a consumer knows of a topic.
+/// The records that a consumer has seen in a topic.
 #[derive(Debug)]
 pub struct Consumer {
     topic: String,
-    /// By partition, from offset 0.
+    /// The records of each partition, from offset 0.
     pub shown: Vec<Vec<Identity>>,
 }
 
@@ -111,8 +110,8 @@ impl Consumer {
         }
     }
 
-    /// Compares with what producers know: `complete` when every one of their batches has been
-    /// acknowledged.
+    /// Compares the records seen with those that `producers` wrote. Set `complete` if all their
+    /// batches have been acknowledged.
     pub fn verify(&self, producers: &[Producer], complete: bool) -> Result<u64, String> {
         let mut checked = 0;
         for (partition, shown) in self.shown.iter().enumerate() {
@@ -161,7 +160,7 @@ impl Consumer {
     }
 }
 
-/// Takes what one partition brought; answers whether it brought anything.
+/// Processes the fetched data of one partition. Returns whether it had any records.
 fn take(
     data: &PartitionData<'_>,
     position: &mut i64,

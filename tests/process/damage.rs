@@ -1,5 +1,5 @@
-//! Files that were whole once and are not any more: nobody is served something older instead, and
-//! whoever can help is told.
+//! Files that are damaged after they were written: the broker never serves older state instead, and
+//! reports the damage to the operator.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,6 @@ const SHAPE: Shape = Shape { records_max: 10, filler_bytes_max: 20_000 };
 const BATCHES: usize = 60;
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The newest metadata snapshot.
 fn newest_snapshot(data: &Path) -> Result<PathBuf, String> {
     let entries = std::fs::read_dir(data.join("metadata")).map_err(text)?;
     let paths = entries.filter_map(|entry| Some(entry.ok()?.path()));
@@ -44,7 +43,7 @@ pub fn a_damaged_snapshot_ends_the_start(scratch: &Scratch) -> Result<String, St
     let mut producer = Producer::new(1, TOPIC, 2, SHAPE, scratch.seed);
     producer.produce(broker.address, BATCHES)?;
     broker.stop()?;
-    // The write-ahead log in which the topic was made goes with the next start.
+    // The next startup removes the write-ahead log that recorded the topic's creation.
     Broker::start(&data, 2, &log)?.stop()?;
     let (snapshot, before) = (newest_snapshot(&data)?, names(&data)?);
     let whole = std::fs::read(&snapshot).map_err(text)?;
@@ -73,7 +72,7 @@ pub fn a_damaged_snapshot_ends_the_start(scratch: &Scratch) -> Result<String, St
     Ok(format!("2 starts refused, {checked} comparisons with the file restored"))
 }
 
-/// What a fetch of the first partition gets.
+/// The error code of a fetch from the first partition.
 fn fetch(broker: &Broker) -> Result<i16, Broken> {
     let list = [FetchPartition { partition_max_bytes: 8 << 20, ..Default::default() }];
     let topics = [FetchTopic { topic: TOPIC, partitions: Array::new(&list), ..Default::default() }];
@@ -90,7 +89,7 @@ fn fetch(broker: &Broker) -> Result<i16, Broken> {
     Connection::open(broker.address)?.call(12, &request, code)
 }
 
-/// Somebody has cut a sealed segment off, as a file system does that lost a part of it.
+/// A sealed segment is truncated, as by a file system that lost part of it.
 pub fn a_segment_that_cannot_be_read_is_told_of(scratch: &Scratch) -> Result<String, String> {
     let (data, log) = (scratch.path("data"), scratch.path("broker.log"));
     let broker = Broker::start(&data, 1, &log)?;

@@ -1,4 +1,4 @@
-//! What a running broker has its write-ahead log open with, as the kernel tells it.
+//! Checks the open flags of a running broker's write-ahead log, as procfs reports them.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,7 +19,7 @@ fn wal_flags(pid: u32, directory: &Path) -> Result<Vec<u32>, String> {
     let mut all = Vec::new();
     for entry in std::fs::read_dir(format!("/proc/{pid}/fd")).map_err(text)? {
         let entry = entry.map_err(text)?;
-        // One that was closed meanwhile is none.
+        // Skip descriptors that were closed meanwhile.
         let Ok(target) = std::fs::read_link(entry.path()) else { continue };
         if !target.starts_with(&wal) || target.extension().is_none_or(|end| end != "wal") {
             continue;
@@ -33,9 +33,9 @@ fn wal_flags(pid: u32, directory: &Path) -> Result<Vec<u32>, String> {
     Ok(all)
 }
 
-/// Every descriptor is O_DIRECT always, and O_DSYNC too but for a file that is being zeroed: at most
-/// one of each core, and none once all are made. None is O_SYNC, which has each commit wait for the
-/// file system's journal.
+/// Every descriptor has O_DIRECT. All have O_DSYNC too, except for files that are being zeroed: at
+/// most one per core, and none once all are created. None has O_SYNC, which would make each commit
+/// wait for the file system's journal.
 pub fn the_log_is_written_past_the_cache(scratch: &Scratch) -> Result<String, String> {
     let directory = scratch.path("data");
     let broker = Broker::start(&directory, CORES, &scratch.path("broker.log"))?;

@@ -1,5 +1,5 @@
-//! Three log directories, one of them on a disk that fails while clients work: what is on it is refused,
-//! everything else goes on, and nothing is missing once the disk is back.
+//! Three log directories, one on a disk that fails under load: its partitions are refused, all
+//! others keep working, and no record is missing once the disk is back.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -18,14 +18,14 @@ use crate::mount::{Kind, Mount, separate};
 use crate::producer::{Producer, Shape};
 use crate::wire::{Connection, create_topic};
 
-/// Partitions are shared out evenly: two topics of one partition for each directory.
+/// Partitions are spread evenly, so each directory gets two of these single-partition topics.
 const TOPICS: usize = 6;
 const ON_THE_DISK: usize = 2;
 const DISK_BYTES: u64 = 512 << 20;
 const SHAPE: Shape = Shape { records_max: 10, filler_bytes_max: 10_000 };
 const BATCHES: usize = 30;
 const PATIENCE: Duration = Duration::from_secs(20);
-/// More than memory keeps of two partitions.
+/// More batches than the tails of two partitions can hold.
 const BATCHES_MAX: usize = 2_000;
 
 /// A topic with its clients.
@@ -53,7 +53,7 @@ impl Topic {
     }
 }
 
-/// What the broker says of the directory on the disk: an error, and the topics in it.
+/// The error code and topics that DescribeLogDirs reports for the directory on the failing disk.
 fn told(broker: &Broker) -> Result<(i16, Vec<String>), String> {
     let mut connection = Connection::open(broker.address).map_err(text)?;
     let request = DescribeLogDirsRequest { topics: None };
@@ -67,10 +67,10 @@ fn told(broker: &Broker) -> Result<(i16, Vec<String>), String> {
     told.ok_or_else(|| "a directory is not described".to_owned())
 }
 
-/// What is not on the disk takes batches and shows them all.
+/// Checks that the topics on the other disks accept batches and return them all.
 fn others_work(topics: &mut [Topic], gone: &[String], broker: &Broker) -> Result<u64, String> {
     let words = |why| format!("{why}: {}", broker.last_words());
-    // The core that noticed refuses at once; what is described is in the metadata a moment later.
+    // The core that saw the failure refuses at once; the metadata follows a moment later.
     let until = Instant::now() + PATIENCE;
     loop {
         let (code, _) = told(broker)?;
@@ -116,7 +116,7 @@ pub fn a_failing_disk_takes_only_its_own(scratch: &Scratch) -> Result<String, St
             return Err(format!("{gone:?} are on the disk, with error {code}"));
         }
         disk.cut(&mut prng)?;
-        // Until the disk is asked for something, nobody knows that it has failed.
+        // The broker notices the failure only when it accesses the disk.
         for topic in topics.iter_mut().filter(|topic| gone.contains(&topic.name)) {
             let code = topic.producer.produce_until_refused(broker.address, BATCHES_MAX)?;
             if !ErrorCode::from_code(code).is_some_and(ErrorCode::is_retriable) {

@@ -1,5 +1,5 @@
-//! A disk with a volatile cache: one file of a FUSE file system. What is written counts from the next
-//! flush on; when the power is cut, any subset of the sectors written since then is lost.
+//! A disk with a volatile cache, served as one file of a FUSE file system. Writes become durable at
+//! the next flush; a power cut loses a random subset of the sectors written since the last one.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -22,20 +22,20 @@ const NAME: &str = "disk.img";
 const SECTOR_BYTES: u64 = 512;
 const TTL: Duration = Duration::from_secs(1);
 
-/// What a disk has done.
+/// The counters of a disk.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Counts {
     pub flushes: u64,
     pub written_sectors: u64,
-    /// Sectors that were in the cache when the power was cut, and those of them that were lost.
+    /// Sectors that were in the cache at power cuts, and how many of them were lost.
     pub volatile_sectors: u64,
     pub lost_sectors: u64,
 }
 
 struct State {
-    /// What outlasts a cut.
+    /// The content that survives a power cut.
     durable: File,
-    /// What reads see.
+    /// The content that reads see.
     present: File,
     volatile: BTreeSet<u64>,
     powered: bool,
@@ -84,7 +84,7 @@ impl State {
     }
 }
 
-/// Neighbouring sectors as ranges, none longer than a mebibyte.
+/// Merges adjacent sectors into ranges of at most one mebibyte.
 fn runs(sectors: &BTreeSet<u64>) -> Vec<(u64, u64)> {
     let mut runs: Vec<(u64, u64)> = Vec::new();
     for sector in sectors {
@@ -110,7 +110,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// A new disk of zeros below `parent`.
+    /// Creates a zero-filled disk under `parent`.
     pub fn new(parent: &Path, bytes: u64) -> Result<Self, String> {
         let open = |name: &str| {
             let path = parent.join(name);
@@ -133,17 +133,18 @@ impl Disk {
         Ok(Self { state, session: Some(session), folder })
     }
 
-    /// The file.
+    /// The path of the disk image.
     pub fn path(&self) -> PathBuf {
         self.folder.join(NAME)
     }
 
-    /// Cuts the power: what is volatile is lost or not, and nothing is answered any more.
+    /// Cuts the power: each unflushed sector is lost or kept at random, and all further requests
+    /// fail.
     pub fn cut(&self, prng: &mut Prng) -> Result<(), String> {
         lock(&self.state).cut(prng).map_err(text)
     }
 
-    /// Gives the disk power again.
+    /// Restores the power.
     pub fn power_on(&self) {
         lock(&self.state).powered = true;
     }
@@ -155,15 +156,15 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // A disk that still has a user stays mounted until the process and its mounts are gone.
+        // If the disk is still in use, it stays mounted until this process exits.
         if let Some(session) = self.session.take() {
             let _ = session.umount_and_join();
         }
     }
 }
 
-/// Serves a disk to `tests/chaos` until standard input ends. Prints the path of the disk, and answers the
-/// lines `cut` and `on` with the number of sectors lost so far.
+/// Serves a disk to `tests/chaos` until standard input ends. Prints the path of the disk, and
+/// responds to the lines `cut` and `on` with the number of sectors lost so far.
 pub fn serve(folder: &Path, seed: u64) -> Result<(), String> {
     let (disk, mut prng) = (Disk::new(folder, 512 << 20)?, Prng::new(seed));
     println!("{}", disk.path().display());
@@ -182,7 +183,7 @@ fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().expect("no thread panics with the lock")
 }
 
-/// What the kernel asks.
+/// Handles the kernel's FUSE requests.
 struct Service {
     state: Arc<Mutex<State>>,
     bytes: u64,
@@ -233,7 +234,7 @@ impl Filesystem for Service {
     }
 
     fn open(&self, _request: &Request, _inode: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
-        // No page cache above the disk: a cut leaves nothing behind that was lost.
+        // Bypass the page cache, which would keep lost sectors readable after a cut.
         reply.opened(FileHandle(0), FopenFlags::FOPEN_DIRECT_IO);
     }
 

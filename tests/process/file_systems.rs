@@ -1,4 +1,4 @@
-//! What file systems lack, and what happens to them while a broker runs.
+//! File systems with missing features, and mounts that change while a broker runs.
 
 use crate::Scratch;
 use crate::broker::{Broker, text};
@@ -13,7 +13,7 @@ const SHAPE: Shape = Shape { records_max: 10, filler_bytes_max: 20_000 };
 const BATCHES: usize = 200;
 const IMAGE_BYTES: u64 = 64 << 20;
 
-/// ramfs has neither O_DIRECT nor fallocate, and does not say how large it is.
+/// ramfs has neither O_DIRECT nor fallocate, and does not report its size.
 pub fn a_file_system_without_direct_writes_serves(scratch: &Scratch) -> Result<String, String> {
     separate()?;
     let mount = Mount::in_memory("ramfs", &scratch.path("mount"))?;
@@ -41,7 +41,8 @@ pub fn a_file_system_without_direct_writes_serves(scratch: &Scratch) -> Result<S
     ))
 }
 
-/// What the broker acknowledges from then on would be below the mount point, where no start finds it.
+/// Records acknowledged after the mount would be hidden under the mount point, where no startup
+/// finds them.
 pub fn a_disk_that_is_mounted_later_is_noticed(scratch: &Scratch) -> Result<String, String> {
     separate()?;
     let (image, folder) = (scratch.path("image"), scratch.path("mount"));

@@ -1,5 +1,5 @@
-//! A file system that fills up: appends are refused, everything else goes on, and appends come back
-//! with the space.
+//! A file system that fills up: appends are refused, all other requests are served, and appends
+//! resume once there is space.
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -18,21 +18,23 @@ use crate::wire::{configure_topic, create_topic, delete_topic};
 
 const TOPIC: &str = "full";
 const PARTITIONS: i32 = 2;
-/// XFS takes no less than 300 MiB.
+/// XFS needs at least 300 MiB.
 const IMAGE_BYTES: u64 = 320 << 20;
-/// Its reserve, 1/64 of it, has room for a new write-ahead log. The file is sparse.
+/// Large enough that the reserve, 1/64 of the disk, has room for a new write-ahead log. The file is
+/// sparse.
 const LARGE_IMAGE_BYTES: u64 = 1 << 30;
 const SHAPE: Shape = Shape { records_max: 10, filler_bytes_max: 20_000 };
 const BATCHES_BEFORE: usize = 100;
-/// What appends may still fill when the test begins to fill the rest.
+/// Free space that the test leaves for appends when it fills the disk.
 const LEFT_BYTES: u64 = 24 << 20;
 const BATCHES_MAX: usize = 3_000;
 const PATIENCE: Duration = Duration::from_secs(30);
-/// A cluster of one node, with a metadata log.
+/// Options for a cluster of one node, which has a metadata log.
 const CONTROLLER: &[&str] = &["--controller-listen", "127.0.0.1:0"];
-/// A setting that takes a value of 30 kB.
+/// A setting that accepts a value of 30 kB.
 const BULKY_SETTING: &str = "leader.replication.throttled.replicas";
-/// Together three times the reserve of the metadata log, or twelve hours of a cluster's NoOps.
+/// Enough changes to write three times the metadata log's reserve, or twelve hours of a cluster's
+/// NoOps.
 const BULKY_CHANGES: usize = 210;
 
 /// A small file system with a broker's directory, and clients.
@@ -93,7 +95,7 @@ impl World {
         self.consumer.verify(&self.producers, complete)
     }
 
-    /// Fills the file system with a file, but for so many bytes.
+    /// Fills the file system with a file until only `left_bytes` are free.
     fn fill(&self, name: &str, left_bytes: u64) -> Result<PathBuf, String> {
         let path = self.mount.folder.join(name);
         let file = File::create_new(&path).map_err(text)?;
@@ -114,13 +116,13 @@ impl World {
         Ok(path)
     }
 
-    /// Bytes that the broker has set aside.
+    /// The size of the broker's reserve file.
     fn reserve_bytes(&self) -> Result<u64, String> {
         std::fs::metadata(self.directory().join("reserve.0")).map(|file| file.len()).map_err(text)
     }
 }
 
-/// Waits for something that the broker does by itself.
+/// Polls until `holds` returns true.
 fn wait_until(what: &str, mut holds: impl FnMut() -> Result<bool, String>) -> Result<(), String> {
     let until = Instant::now() + PATIENCE;
     while !holds()? {
@@ -190,13 +192,14 @@ fn is_freed_by_a_deletion(mut world: World, broker: Broker) -> Result<String, St
     Ok(format!("{checked} comparisons and {BULKY_CHANGES} changes on a full disk"))
 }
 
-/// Each write takes new space here, also one to a file that was full of zeros.
+/// On Btrfs every write needs new space, even an overwrite of a zero-filled file.
 pub fn a_full_btrfs_refuses_and_recovers(scratch: &Scratch) -> Result<String, String> {
     let (world, broker) = World::new(scratch, Kind::Btrfs)?;
     refuses_and_recovers(world, broker)
 }
 
-/// A backup shares its blocks with the write-ahead log, whose next writes take new space.
+/// A reflink backup shares blocks with the write-ahead log, so the log's next writes need new
+/// space.
 pub fn a_full_disk_with_a_copied_log_refuses_and_recovers(
     scratch: &Scratch,
 ) -> Result<String, String> {

@@ -1,4 +1,4 @@
-//! Metadata that has gone back in time must not make a broker delete its topics.
+//! Metadata that has been rolled back must not make a broker delete its topics.
 
 use std::path::Path;
 use std::process::Command;
@@ -22,7 +22,7 @@ fn start(data: &Path, options: &[&str]) -> Result<Broker, String> {
     broker.wait_until_serving().map(|()| broker)
 }
 
-/// Both starts end with `reason`, and leave the partitions alone.
+/// Checks that two startups fail with `reason` and leave the partitions in place.
 fn is_refused(data: &Path, options: &[&str], reason: &str) -> Result<String, String> {
     for _ in 0..2 {
         let mut broker = spawn(data, options)?;
@@ -64,7 +64,7 @@ pub fn an_emptied_controller_deletes_nothing(scratch: &Scratch) -> Result<String
     let first = start(&scratch.path("first"), &cordoned)?;
     write_topic_and_stop(start(&data, &options)?, scratch.seed)?;
     first.kill()?;
-    // A longer log with the same cluster id, of which the broker gets a snapshot.
+    // A longer log with the same cluster id, from which the broker gets a snapshot.
     let second = start(&scratch.path("second"), &controller)?;
     for topic in 0..8 {
         create_topic(second.address, &format!("new-{topic}"), 100, &[])?;

@@ -1,5 +1,5 @@
-//! One directory, many lives of the broker, each ended by force while clients work. After each, all
-//! that was acknowledged before is there.
+//! Runs the broker many times on one directory, and ends each run by force under load. After each
+//! restart, all acknowledged records must be there.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,13 +26,13 @@ const CORES: [u16; 3] = [1, 2, 4];
 const DISK_BYTES: u64 = 1 << 30;
 const SHAPE: Shape = Shape { records_max: 5, filler_bytes_max: 1500 };
 
-/// The clients, through all lives.
+/// The clients, whose state persists across broker runs.
 struct Clients {
     producers: Vec<Producer>,
     consumer: Consumer,
 }
 
-/// The clients at work.
+/// The running client threads.
 struct Running {
     stop: Arc<AtomicBool>,
     producers: Vec<JoinHandle<(Producer, Result<(), String>)>>,
@@ -76,7 +76,7 @@ impl Clients {
     }
 }
 
-/// Reads again and again while others write: what is shown once must stay.
+/// Reads repeatedly while producers write: a record once seen must stay.
 fn watch(
     consumer: &mut Consumer,
     address: std::net::SocketAddr,
@@ -108,15 +108,15 @@ impl Running {
     }
 }
 
-/// What ends a life.
+/// A way to end a run of the broker.
 trait End {
-    /// Where the broker's directory is during the next life.
+    /// The broker's data directory for the next run.
     fn directory(&self) -> PathBuf;
-    /// Ends it.
+    /// Ends the run.
     fn end(&mut self, broker: Broker, prng: &mut Prng) -> Result<(), String>;
 }
 
-/// What has happened in all lives.
+/// Totals over all runs.
 #[derive(Default)]
 struct Sum {
     ends: u32,
@@ -161,7 +161,7 @@ fn live(scratch: &Scratch, end: &mut impl End, ends: u32, seed: u64) -> Result<S
     ))
 }
 
-/// A start, a look at all that was there before, and work until the end comes.
+/// One run: starts the broker, verifies the earlier records, and applies load until `end` stops it.
 fn life(
     end: &mut impl End,
     log: &Path,
@@ -189,7 +189,7 @@ fn life(
     Ok(clients)
 }
 
-/// The process is killed, the machine goes on.
+/// The process is killed, but the machine keeps running.
 struct Kill(PathBuf);
 
 impl End for Kill {
@@ -206,7 +206,7 @@ pub fn kills_lose_nothing(scratch: &Scratch) -> Result<String, String> {
     live(scratch, &mut Kill(scratch.path("data")), KILLS, scratch.seed)
 }
 
-/// The machine loses power, and with it what the disk had not flushed.
+/// The machine loses power, and the disk loses its unflushed writes.
 struct PowerCut {
     disk: Disk,
     mount: Option<Mount>,

@@ -1,11 +1,14 @@
-//! Real processes: the broker is killed, loses power, meets a full disk, and is watched from outside.
+//! Tests with real processes: the broker is killed, loses power, runs out of disk space, and is
+//! observed from outside.
 //!
-//!     cargo test --test process                      all
-//!     cargo test --test process -- power_cuts        those whose names contain the word
-//!     cargo test --test process -- --seed 7 kills    with another seed
+//! ```text
+//! cargo test --test process                      all tests
+//! cargo test --test process -- power_cuts        tests whose names contain the word
+//! cargo test --test process -- --seed 7 kills    with another seed
+//! ```
 //!
-//! `SERVE_OPTIONS='--controller-listen 127.0.0.1:0'` runs each broker as a cluster of one node.
-//! What is counted is asserted, never how long it takes. Mounting needs root.
+//! `SERVE_OPTIONS='--controller-listen 127.0.0.1:0'` runs each broker as a cluster of one node. The
+//! tests assert counts, never durations. Mounting needs root.
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
 mod broker;
@@ -29,7 +32,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
-/// A folder of one test, gone when it has passed.
+/// A directory for one test, removed if the test passes.
 pub struct Scratch {
     folder: PathBuf,
     seed: u64,
@@ -113,7 +116,7 @@ fn main() -> ExitCode {
         match result {
             Ok(counts) => {
                 println!("{name} ... ok in {seconds} s: {counts}");
-                // What cannot be removed is seen by the next who looks for space, not by the test.
+                // A failed cleanup only wastes space, so it does not fail the test.
                 let _ = std::fs::remove_dir_all(&scratch.folder);
             }
             Err(why) => {

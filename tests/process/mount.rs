@@ -1,4 +1,5 @@
-//! File systems on loop devices. The process has mounts of its own, which end with it, whatever happens.
+//! File systems on loop devices. They are mounted in a private namespace, so they disappear however
+//! the process ends.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,18 +9,19 @@ use crate::broker::text;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Gives this process mounts of its own. Every process of a test that ends takes them with it.
+/// Moves this process into its own mount namespace, whose mounts disappear when the test's
+/// processes end.
 pub fn separate() -> Result<(), String> {
     if !rustix::process::geteuid().is_root() {
         return Err("needs root, to mount file systems: run it as root".to_owned());
     }
-    // SAFETY: the mounts alone are separated; no memory and no descriptor is concerned.
+    // SAFETY: only the mount table is unshared; memory and descriptors are unaffected.
     unsafe { rustix::thread::unshare_unsafe(rustix::thread::UnshareFlags::NEWNS) }
         .map_err(|error| format!("needs root, for mounts of its own: {error}"))?;
     run(Command::new("mount").args(["--make-rprivate", "/"])).map(|_| ())
 }
 
-/// The kinds of file systems that brokers are tried on.
+/// The file systems on which the broker is tested.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
     Ext4,
@@ -28,7 +30,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The program that makes one, with its options.
+    /// The `mkfs` program, with its options.
     fn maker(self) -> &'static [&'static str] {
         match self {
             Self::Ext4 => &["mkfs.ext4", "-q", "-F", "-m", "0", "-E", "nodiscard"],
@@ -54,7 +56,7 @@ pub struct Mount {
 }
 
 impl Mount {
-    /// Makes a file system in a file.
+    /// Creates a file system in the file `image`.
     pub fn make(image: &Path, kind: Kind) -> Result<(), String> {
         let device = attach(image)?;
         let [program, options @ ..] = kind.maker() else { unreachable!("each has a program") };
@@ -63,7 +65,7 @@ impl Mount {
         made.and(detached).map(|_| ())
     }
 
-    /// Mounts the file system in a file; the loop device goes with the mount.
+    /// Mounts the file system in `image`. The loop device is released on unmount.
     pub fn new(image: &Path, folder: &Path, kind: Kind) -> Result<Self, String> {
         std::fs::create_dir_all(folder).map_err(text)?;
         let device = attach(image)?;
@@ -80,7 +82,7 @@ impl Mount {
         Ok(Self { folder: folder.to_owned(), mounted: true })
     }
 
-    /// Unmounts, as soon as nobody uses it any more.
+    /// Unmounts, retrying while the file system is busy.
     pub fn unmount(mut self) -> Result<(), String> {
         let until = Instant::now() + PATIENCE;
         loop {
@@ -104,13 +106,13 @@ impl Drop for Mount {
     }
 }
 
-/// A loop device on a file, past the page cache, so that flushes reach the file.
+/// Attaches a loop device to `image`, with direct I/O so that flushes reach the file.
 fn attach(image: &Path) -> Result<String, String> {
     let arguments = ["--find", "--show", "--direct-io=on"];
     run(Command::new("losetup").args(arguments).arg(image))
 }
 
-/// Runs a tool to its end; answers what it printed.
+/// Runs a tool to completion and returns its standard output.
 pub fn run(command: &mut Command) -> Result<String, String> {
     let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
     if output.status.success() {

@@ -1,5 +1,5 @@
-//! An idempotent producer over one connection: up to five requests under way, what is not
-//! acknowledged goes again under its sequence numbers, in every life of the broker.
+//! An idempotent producer with one connection and up to five requests in flight. It resends
+//! unacknowledged batches with their original sequence numbers, across broker restarts.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -25,10 +25,10 @@ use crate::wire::{Broken, Connection};
 const IN_FLIGHT_MAX: usize = 5;
 const VERSION: i16 = 9;
 const INIT_VERSION: i16 = 4;
-/// A producer that has got nothing acknowledged for so long gives up.
+/// How long `produce` keeps retrying before it gives up.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A batch that has its sequence numbers.
+/// A batch with assigned sequence numbers.
 #[derive(Debug)]
 struct Batch {
     first: u64,
@@ -36,7 +36,7 @@ struct Batch {
     bytes: Vec<u8>,
 }
 
-/// What has been acknowledged as one batch.
+/// An acknowledged batch.
 #[derive(Clone, Copy, Debug)]
 pub struct Acknowledged {
     pub base_offset: i64,
@@ -44,19 +44,19 @@ pub struct Acknowledged {
     pub count: u32,
 }
 
-/// A producer's part of one partition.
+/// A producer's state for one partition.
 #[derive(Debug)]
 pub struct Lane {
     pub partition: i32,
     pub acknowledged: Vec<Acknowledged>,
-    /// Numbers are given out below this.
+    /// The number of the next new record.
     pub next: u64,
     unacknowledged: VecDeque<Batch>,
-    /// How many of these have been sent over the present connection.
+    /// How many of the unacknowledged batches were sent on the current connection.
     sent: usize,
 }
 
-/// What a producer's records look like.
+/// Limits on the size of a producer's batches and records.
 #[derive(Clone, Copy, Debug)]
 pub struct Shape {
     pub records_max: u64,
@@ -72,9 +72,9 @@ pub struct Producer {
     producer_id: Option<i64>,
     compression: Compression,
     shape: Shape,
-    /// Batches sent again.
+    /// Number of resent batches.
     pub resent: u64,
-    /// Retriable errors in responses, by code.
+    /// The codes of the retriable errors received.
     pub refusals: Vec<i16>,
 }
 
@@ -106,7 +106,8 @@ impl Producer {
         batches.map(|batch| u64::from(batch.count)).sum()
     }
 
-    /// Produces until `stop`. Then, or when the broker is gone, what is not acknowledged is kept.
+    /// Produces until `stop` is set. Unacknowledged batches are kept for later, also if the broker
+    /// is gone.
     pub fn run(&mut self, address: SocketAddr, stop: &AtomicBool) -> Result<(), String> {
         loop {
             match self.session(address, || stop.load(Ordering::Relaxed), usize::MAX) {
@@ -118,12 +119,12 @@ impl Producer {
         }
     }
 
-    /// Sends what is left, until all of it is acknowledged.
+    /// Resends the unacknowledged batches until all are acknowledged.
     pub fn drain(&mut self, address: SocketAddr) -> Result<(), String> {
         self.produce(address, 0)
     }
 
-    /// Produces so many new batches, until everything is acknowledged.
+    /// Produces `batches` new batches, and waits until all batches are acknowledged.
     pub fn produce(&mut self, address: SocketAddr, batches: usize) -> Result<(), String> {
         let until = Instant::now() + PATIENCE;
         let given: u64 = self.lanes.iter().map(|lane| lane.batches()).sum();
@@ -141,7 +142,7 @@ impl Producer {
         }
     }
 
-    /// Produces one batch after the other until the broker refuses one; answers the error code.
+    /// Produces one batch at a time until the broker refuses one. Returns the error code.
     pub fn produce_until_refused(
         &mut self,
         address: SocketAddr,
@@ -161,7 +162,7 @@ impl Producer {
         Err(format!("{batches_max} batches were not refused"))
     }
 
-    /// One connection's life: first everything again that has no answer, then new batches.
+    /// Runs one connection: first resends all unacknowledged batches, then sends new ones.
     fn session(
         &mut self,
         address: SocketAddr,
@@ -269,8 +270,8 @@ impl Producer {
         Ok(connection.send(VERSION, &request)?)
     }
 
-    /// The oldest batch of a lane has its answer. After a refusal everything goes again over
-    /// another connection, so that what followed the refused batch comes behind it.
+    /// Handles the response for a lane's oldest batch. After a refusal, all batches are resent on a
+    /// new connection to keep their order.
     fn answered(&mut self, index: usize, code: i16, base_offset: i64) -> Result<(), Broken> {
         let lane = &mut self.lanes[index];
         let error = ErrorCode::from_code(code);
@@ -293,15 +294,15 @@ impl Producer {
     }
 }
 
-/// The time as clients stamp it. Producers that write with old times are forgotten early, in Kafka
-/// too: they expire by the times of their batches.
+/// The current time for record timestamps. Producers expire by the timestamps of their batches, as
+/// in Kafka, so old timestamps would expire this one early.
 fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is past 1970");
     Timestamp::new(i64::try_from(since.as_millis()).expect("a time of this age"))
 }
 
 impl Lane {
-    /// Batches made so far.
+    /// Number of batches created so far.
     fn batches(&self) -> u64 {
         (self.acknowledged.len() + self.unacknowledged.len()) as u64
     }

@@ -1,5 +1,5 @@
-//! What released brokers left is opened whole, after a clean stop and after kill -9: one directory in
-//! `tests/released` for each version of the format, made by `tests/released/make`.
+//! Data directories from released brokers open without loss, after a clean stop and after kill -9.
+//! `tests/released` has one directory per format version, created by `tests/released/make`.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -11,9 +11,9 @@ use crate::Scratch;
 use crate::broker::{Broker, text};
 use crate::mount::run;
 
-/// The packed files name places up to 2^27 bytes back.
+/// The archives use a zstd window of up to 2^27 bytes.
 const WINDOW_LOG: u32 = 27;
-/// Nothing that is kept may be too old by now.
+/// The long retention keeps the stored offsets from expiring, however old the archives are.
 const SETTINGS: [&str; 2] = ["memory.bytes=67108864", "offsets.retention.minutes=2147483647"];
 
 /// Unpacks the log directories of a broker.
@@ -54,7 +54,7 @@ pub fn every_released_format_is_opened(scratch: &Scratch) -> Result<String, Stri
             std::fs::copy(format.join("found.txt"), folder.join("expected")).map_err(text)?;
             let names = ["a", "b"].map(|name| folder.join(name).display().to_string());
             let (directories, log) = (PathBuf::from(names.join(",")), folder.join("broker.log"));
-            // What this release makes of them is opened too.
+            // Start twice, to also open the files that this release has rewritten.
             for _ in 0..2 {
                 let mut broker = Broker::spawn_as(&directories, 2, &log, |command| {
                     if state == "member" {

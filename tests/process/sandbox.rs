@@ -1,5 +1,4 @@
-//! The sandbox of the shipped systemd unit: under its filter of system calls the broker does all that it
-//! does without.
+//! The sandbox of the shipped systemd unit: the broker works fully under its system call filter.
 
 use std::collections::BTreeSet;
 use std::os::unix::process::CommandExt as _;
@@ -16,14 +15,14 @@ use crate::mount::run;
 use crate::producer::{Producer, Shape};
 use crate::wire::create_topic;
 
-/// What systemd 252 has in the set, for machines without it.
+/// The `@system-service` set of systemd 252, for machines without systemd.
 const SYSTEM_SERVICE: &str = include_str!("system-service.txt");
 const TOPIC: &str = "sandbox";
 const PARTITIONS: i32 = 2;
 const SHAPE: Shape = Shape { records_max: 10, filler_bytes_max: 20_000 };
 const BATCHES: usize = 100;
 
-/// The names in a set of systemd's, with those of the sets in it.
+/// Adds the system calls of a systemd set to `names`, expanding nested sets.
 fn expand(set: &str, names: &mut BTreeSet<String>) {
     let told = run(Command::new("systemd-analyze").args(["syscall-filter", set]));
     let Ok(told) = told else {
@@ -58,8 +57,8 @@ fn allowed() -> Result<BTreeSet<String>, String> {
     Ok(names)
 }
 
-/// A filter that ends the process at any other system call. Names that this architecture does not have
-/// are left out.
+/// A seccomp filter that kills the process on any system call outside `names`. Names that this
+/// architecture lacks are skipped.
 fn filter(names: &BTreeSet<String>) -> Result<BpfProgram, String> {
     let arch = std::env::consts::ARCH.try_into().map_err(text)?;
     let compile = |names: &[&String]| {
@@ -95,7 +94,7 @@ pub fn the_unit_allows_every_system_call(scratch: &Scratch) -> Result<String, St
         })?;
         broker.wait_until_serving()?;
         create_topic(broker.address, TOPIC, PARTITIONS, &[("segment.bytes", "1048576")])?;
-        // Old records come from the disk.
+        // Evict the segment, so that old records are read from the disk.
         let segment = data.join(format!("{TOPIC}-0/00000000000000000000.log"));
         if let Ok(file) = std::fs::File::open(segment) {
             fadvise(&file, 0, None, Advice::DontNeed).map_err(text)?;

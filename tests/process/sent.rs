@@ -1,4 +1,5 @@
-//! What clients received left the broker exactly once: from memory, or from a file by `sendfile`.
+//! Every byte that clients receive is counted exactly once: as sent from memory, or from a file by
+//! `sendfile`.
 
 use crate::Scratch;
 use crate::broker::{Broker, text};
@@ -9,13 +10,13 @@ use crate::wire::{create_topic, received_bytes};
 const TOPIC: &str = "sent";
 const PARTITIONS: i32 = 4;
 const CORES: u16 = 2;
-/// Batches of the first life, which are read from sealed segments in the second.
+/// Batches written in the first run, which the second run reads from sealed segments.
 const BATCHES: usize = 1_500;
 const SHAPE: Shape = Shape { records_max: 10, filler_bytes_max: 6_000 };
-/// Each on a connection of its own; every one asks for partitions of both cores.
+/// Each consumer has its own connection and fetches partitions of both cores.
 const CONSUMERS: usize = 8;
 
-/// How many bytes the broker counts as sent from there, on all cores together.
+/// The bytes that the broker counts as sent from the source `from`, summed over all cores.
 fn counted(metrics: &str, from: &str) -> Result<u64, String> {
     let name = format!("millstream_sent_bytes_total{{from=\"{from}\"}} ");
     let sample = metrics.lines().find_map(|line| line.strip_prefix(&name));
@@ -50,7 +51,7 @@ pub fn every_byte_sent_is_counted_once(scratch: &Scratch) -> Result<String, Stri
     if memory + files != received {
         return Err(format!("{memory} from memory + {files} from files, {received} received"));
     }
-    // Ten elevenths of the data were on disk before this life.
+    // Ten elevenths of the data were on disk before this run.
     if files < received / 2 || memory < received / 50 {
         return Err(format!("{memory} bytes from memory, {files} from files: not both are used"));
     }

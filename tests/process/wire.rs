@@ -1,4 +1,4 @@
-//! A connection to a broker: our own codec over a blocking socket.
+//! A connection to a broker, using our own codec over a blocking socket.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -14,12 +14,12 @@ use millstream::protocol::messages::create_topics::{
 use millstream::protocol::messages::delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
 use millstream::protocol::{Array, Request, Response, ResponseHeader, Writer, write_request};
 
-/// No answer takes longer from a broker that lives.
+/// Timeout for a response from a running broker.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 static RECEIVED_BYTES: AtomicU64 = AtomicU64::new(0);
 
-/// Bytes of all responses so far, lengths included, over every connection of this process.
+/// Bytes of all responses so far, including length prefixes, over all connections of this process.
 pub fn received_bytes() -> u64 {
     RECEIVED_BYTES.load(Ordering::Relaxed)
 }
@@ -39,7 +39,7 @@ impl Connection {
         Ok(Self { stream, next_correlation: 0, frame: Vec::new() })
     }
 
-    /// Sends a request; answers its correlation id.
+    /// Sends a request and returns its correlation id.
     pub fn send<'a, M: Request<'a>>(&mut self, version: i16, request: &M) -> io::Result<i32> {
         let correlation = self.next_correlation;
         self.next_correlation += 1;
@@ -50,7 +50,7 @@ impl Connection {
         Ok(correlation)
     }
 
-    /// Receives the response to the oldest request that has none, and gives it to `look`.
+    /// Receives the response to the oldest pending request, and passes it to `look`.
     pub fn receive<'a, R: Response<'a>, T>(
         &'a mut self,
         version: i16,
@@ -87,12 +87,12 @@ impl Connection {
     }
 }
 
-/// Why something could not be asked.
+/// Why a request failed.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Broken {
-    /// The connection is gone: nobody knows whether what was asked has been done.
+    /// The connection is gone, so the outcome of the request is unknown.
     Connection(String),
-    /// The broker did what it must not do.
+    /// The broker misbehaved.
     Wrong(String),
 }
 
@@ -111,7 +111,7 @@ impl std::fmt::Display for Broken {
     }
 }
 
-/// Returns the error code.
+/// Deletes a topic and returns the error code.
 pub fn delete_topic(address: SocketAddr, name: &str) -> Result<i16, String> {
     let names = [name];
     let request = DeleteTopicsRequest {
@@ -126,7 +126,7 @@ pub fn delete_topic(address: SocketAddr, name: &str) -> Result<i16, String> {
     connection.call(5, &request, code).map_err(|error| error.to_string())
 }
 
-/// Replaces the settings of a topic with one; returns the error code.
+/// Replaces all settings of a topic with a single one. Returns the error code.
 pub fn configure_topic(
     address: SocketAddr,
     topic: &str,
@@ -147,7 +147,7 @@ pub fn configure_topic(
     connection.call(2, &request, code).map_err(|error| error.to_string())
 }
 
-/// Makes a topic; answers the error code.
+/// Creates a topic and returns the error code.
 pub fn create_topic(
     address: SocketAddr,
     name: &str,

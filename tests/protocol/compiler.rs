@@ -1,4 +1,4 @@
-//! The compiler of definitions: what it accepts, and what it says about what it does not.
+//! The schema compiler: the definitions that it accepts, and its errors for those that it rejects.
 
 use crate::compile;
 use crate::compile::tree::{Default, Module, Role};
@@ -9,7 +9,7 @@ fn read(text: &str) -> Result<Module, String> {
     compile::read("schema/kafka/sample.txt", text).map_err(|fault| fault.to_string())
 }
 
-/// The complaint about a request with these fields, without the path.
+/// The error for a request with these fields, without the path.
 fn complaint(fields: &str) -> String {
     let fault = read(&format!("{HEAD}{fields}\nresponse\n  error_code  i16\n")).unwrap_err();
     fault.strip_prefix("schema/kafka/sample.txt:").unwrap_or(&fault).to_owned()

@@ -1,4 +1,4 @@
-//! Our definitions say what Kafka's say, field by field.
+//! Our message definitions match Kafka's, field by field.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -11,7 +11,8 @@ use crate::compile::tree::{Default, Field, Kind, Message, Module, Role, Struct, 
 use crate::compile::versions::Versions;
 use crate::oracle;
 
-/// APIs between Kafka's nodes for share groups, and for a later `metadata.version`.
+/// APIs that we do not define: those between Kafka's nodes for share groups, and one for a later
+/// `metadata.version`.
 const NOT_DEFINED: [&str; 6] = [
     "DeleteShareGroupState",
     "InitializeShareGroupState",
@@ -32,7 +33,8 @@ fn modules() -> Vec<Module> {
         .collect()
 }
 
-/// Kafka's definition of a message, if the release has one. Comments are not JSON.
+/// Kafka's definition of a message, if the release has one. Strips the comments, which are not
+/// valid JSON.
 fn kafkas(folder: &Path, name: &str) -> Option<Value> {
     let file = name.replace("ZkMigrationState", "ZkMigration");
     let text = std::fs::read_to_string(folder.join(format!("{file}.json"))).ok()?;
@@ -47,14 +49,14 @@ fn without_comment(line: &str) -> &str {
     }
 }
 
-/// A line per field, in the same words for both sides.
+/// A message as one line per field, in a form that is the same for our definitions and Kafka's.
 struct Outline {
     text: String,
 }
 
 impl Outline {
     fn field(&mut self, depth: usize, name: &str, of: &str, present: Versions, notes: &[String]) {
-        // Kafka's names are in camel case, with capitals where it pleases.
+        // Kafka's names are in camel case, with inconsistent capitals.
         let name: String = name.chars().filter(|letter| *letter != '_').collect();
         let (indent, name) = ("  ".repeat(depth), name.to_lowercase());
         let notes = notes.join(" ");
@@ -116,7 +118,8 @@ fn our_type(field: &Field) -> String {
     format!("{array}{name}")
 }
 
-/// What is said beside name and type. A default matters only where the field may be absent.
+/// A field's attributes other than name and type. A default matters only if the field may be
+/// absent.
 fn notes(field: &Field, context: Versions) -> Vec<String> {
     let present = field.versions.intersection(context).unwrap();
     let mut notes = Vec::new();
@@ -166,7 +169,8 @@ fn their_notes(field: &Value, context: Versions) -> Vec<String> {
     notes
 }
 
-/// Kafka writes defaults as text or plainly; a plain null means that there is none.
+/// A field's default in Kafka's definition, which is a string or a JSON value. JSON null means no
+/// default.
 fn their_default(field: &Value) -> Option<String> {
     let default = match &field["default"] {
         Value::Null => return None,
@@ -220,7 +224,7 @@ fn definitions_agree_with_kafkas() {
         for message in &module.messages {
             let name = &message.struct_name;
             let json = kafkas(folder, name).unwrap_or_else(|| panic!("Kafka has no {name}"));
-            // Only the request says that the newest version is not stable yet.
+            // Only the request's definition marks the newest version as unstable.
             let request = kafkas(folder, &name.replace("Response", "Request"));
             let unstable = request.is_some_and(|json| json["latestVersionUnstable"] == true);
             let (ours, theirs) = (our_outline(message, &module), their_outline(&json, unstable));

@@ -1,4 +1,4 @@
-//! Whatever the bytes are, decoding neither panics nor allocates, and ends.
+//! For any input, decoding terminates without panicking or allocating.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -9,7 +9,7 @@ use millstream::protocol::{DecodeError, MessageInfo, Writer};
 use crate::allocations;
 use crate::oracle::{self, Frame};
 
-/// Decodes and looks at everything, which encoding does; checks what must always hold.
+/// Decodes and re-encodes `bytes`, which visits every field, and checks the invariants.
 fn survive(
     message: &MessageInfo,
     version: i16,
@@ -28,13 +28,13 @@ fn survive(
     result
 }
 
-/// Room for what the largest frame becomes, so that the writer has no reason to allocate.
+/// A writer with room for the largest frame, so that it never allocates.
 fn roomy() -> Writer {
     Writer::with_capacity(4 << 20)
 }
 
-/// Frames of each message in each version: the emptiest, and the largest that is not so large
-/// that trying every byte takes long.
+/// Two frames of each message and version: the emptiest, and the largest that is small enough to
+/// try every byte.
 fn frames() -> impl Iterator<Item = (&'static MessageInfo, i16, &'static [u8])> {
     let same = |one: &Frame, two: &Frame| {
         (one.message.name, one.version) == (two.message.name, two.version)
@@ -83,7 +83,7 @@ fn in_versions_that_are_not_defined() {
 #[test]
 fn with_enormous_lengths_anywhere() {
     let mut writer = roomy();
-    // The largest length in four bytes, in a variable integer, one more than that, and minus one.
+    // The largest length as four bytes and as a varint, and varints that overflow it.
     let lengths: [&[u8]; 5] = [
         &[0x7f, 0xff, 0xff, 0xff],
         &[0xff, 0xff, 0xff, 0xff, 0x07],
@@ -137,7 +137,7 @@ fn of_noise() {
         for version in message.versions.clone() {
             for round in 0..40 {
                 let length = random.below(200) as usize;
-                // Small numbers look like lengths more often than others.
+                // Small bytes are more often valid as lengths.
                 let below = if round % 2 == 0 { 256 } else { 4 };
                 let noise: Vec<u8> = (0..length).map(|_| random.below(below) as u8).collect();
                 let _ = survive(message, version, &noise, &mut writer);
@@ -146,18 +146,18 @@ fn of_noise() {
     }
 }
 
-/// Appends a tagged field that nobody knows to the end of a flexible message.
+/// Appends an unknown tagged field to the end of a flexible message.
 #[test]
 fn unknown_tagged_fields_are_skipped() {
     let mut writer = roomy();
     let mut checked = 0;
     for (message, version, bytes) in frames() {
-        // The last byte of a message without tagged fields counts none.
+        // A message without tagged fields ends with their count, which is zero.
         let flexible = message.flexible_from.is_some_and(|first| version >= first);
         let Some((0, body)) = bytes.split_last().filter(|_| flexible) else { continue };
         let unknown = [body, &[2, 0x89, 0x02, 3, 1, 2, 3, 0xff, 0x7f, 0]].concat();
         if survive(message, version, &unknown, &mut writer).is_ok() {
-            // Zero may also have been the end of something else; then it is no message now.
+            // If that zero belonged to another field, the frame is invalid and was skipped.
             assert_eq!(writer.bytes(), bytes, "{} v{version}", message.name);
             checked += 1;
         }

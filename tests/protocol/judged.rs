@@ -13,7 +13,7 @@ fn transcoded(message: &MessageInfo, frame: &Frame, to: i16) -> Vec<u8> {
     writer.into_bytes()
 }
 
-/// What became of the frames of one release.
+/// Counts of the outcomes for the frames of one release.
 #[derive(Debug, Default)]
 struct Verdict {
     frames: usize,
@@ -42,7 +42,7 @@ fn judge(release: &str) -> Verdict {
             ours.push((message, *to, bytes));
         }
     }
-    // What Kafka would not write itself it has to be able to read.
+    // Kafka must be able to read even the frames that it would refuse to write.
     assert_eq!(oracle::check(release, &ours), ours.len());
     verdict
 }

@@ -1,4 +1,4 @@
-//! Runs the Java program around Kafka's message classes and reads what it writes.
+//! Runs the Java program that wraps Kafka's message classes, and reads its output.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,15 +7,16 @@ use std::sync::OnceLock;
 use millstream::protocol::MessageInfo;
 use millstream::protocol::messages::MESSAGES;
 
-/// The release whose behaviour is the target, and the newest one.
+/// The Kafka release whose behaviour we target, and the newest release.
 pub const VERSIONS: [&str; 2] = ["4.3.1", "4.4.0"];
 pub const NEWEST: &str = "4.4.0";
 
-/// Frames of each message in each version. The first is as empty, the second as full as possible.
+/// Frames per message and version. The first is as empty as possible, the second as full as
+/// possible.
 const SAMPLES: usize = 12;
 const SEED: u64 = 20_260_701;
 
-/// Runs a command of the oracle and returns what it prints.
+/// Runs a command of the oracle and returns its output.
 pub fn run(version: &str, arguments: &[&str]) -> String {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let output = Command::new(root.join("tests/protocol/oracle/run"))
@@ -50,14 +51,14 @@ pub enum Other {
     RefusesNull,
 }
 
-/// What one release knows.
+/// The messages and sample frames of one release.
 pub struct Known {
-    /// The versions of each message, for those that exist there.
+    /// The versions of each message that exists in the release.
     pub versions: Vec<(&'static MessageInfo, Vec<i16>)>,
     pub frames: Vec<Frame>,
 }
 
-/// Random frames, made once per test run.
+/// Random frames of a release, generated once per test run.
 pub fn known(version: &str) -> &'static Known {
     static KNOWN: [OnceLock<Known>; 2] = [const { OnceLock::new() }; 2];
     let index = VERSIONS.iter().position(|known| *known == version).expect("a known release");
@@ -112,7 +113,7 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> [u8; N] {
     *taken
 }
 
-/// Has Kafka decode and encode frames; returns how many it looked at.
+/// Has Kafka decode and re-encode `frames`. Returns how many it checked.
 pub fn check(version: &str, frames: &[(&MessageInfo, i16, Vec<u8>)]) -> usize {
     let mut file = Vec::new();
     for (message, version, bytes) in frames {

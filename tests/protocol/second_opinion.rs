@@ -1,5 +1,6 @@
-//! Another codec sees the same values in the same fields. Kafka's classes compare bytes; a field
-//! that is read and written under a wrong name would pass there.
+//! Checks that another codec sees the same values in the same fields. The tests with Kafka's
+//! classes compare only bytes, and would miss a field that is read and written under the wrong
+//! name.
 
 use std::fmt::Debug;
 
@@ -9,7 +10,7 @@ use millstream::types::Uuid;
 
 use crate::oracle;
 
-/// A value's `Debug` text in words that do not depend on whose type it is.
+/// Splits a value's `Debug` text into tokens that are the same for both codecs.
 fn words(value: &impl Debug) -> Vec<String> {
     let text = format!("{value:?}");
     let mut words = Vec::new();
@@ -23,7 +24,7 @@ fn words(value: &impl Debug) -> Vec<String> {
         };
         match &rest[..length] {
             " " | "," | ":" => {}
-            // Wrappers around one value, and what only one of the two codecs keeps.
+            // Skip single-value wrappers, and types that only one codec has.
             "(" | ")" | "Some" | "Bytes" | "BrokerId" | "GroupId" | "TopicName" | "Uuid"
             | "TransactionalId" | "ProducerId" => {}
             bytes if bytes.starts_with("b\"") => {
@@ -48,7 +49,7 @@ fn is_word(letter: char) -> bool {
     letter.is_alphanumeric() || "_-.+".contains(letter)
 }
 
-/// The length of a quoted text at the start.
+/// The length of the quoted string at the start of `text`.
 fn literal(text: &str) -> usize {
     let mut escaped = false;
     let end = text[1..].find(|letter| {
@@ -59,7 +60,7 @@ fn literal(text: &str) -> usize {
     end.unwrap() + 2
 }
 
-/// The bytes of a byte string's literal.
+/// The bytes of a byte string literal.
 fn unescaped(mut text: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
     while let Some(first) = text.bytes().next() {

@@ -1,4 +1,4 @@
-//! What decompression allocates when the input is hostile.
+//! Memory allocated when decompressing hostile input.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -10,7 +10,7 @@ use millstream::record::{
 };
 use millstream::types::Timestamp;
 
-/// Counts the bytes that a thread has allocated, now and at most.
+/// Tracks each thread's current and peak allocated bytes.
 struct Counting;
 
 thread_local! {
@@ -19,7 +19,7 @@ thread_local! {
 }
 
 fn count(bytes: isize) {
-    // A thread's counters are gone before its last allocations are.
+    // A thread may still allocate after its thread-locals are destroyed.
     let _ = LIVE.try_with(|live| {
         live.set(live.get() + bytes);
         let _ = PEAK.try_with(|peak| peak.set(peak.get().max(live.get())));
@@ -30,21 +30,21 @@ fn count(bytes: isize) {
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size() as isize);
-        // SAFETY: the caller's own promise.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`, which `System` shares.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, memory: *mut u8, layout: Layout) {
         count(-(layout.size() as isize));
-        // SAFETY: the caller's own promise.
+        // SAFETY: as in `alloc`.
         unsafe { System.dealloc(memory, layout) }
     }
 
-    // Growing counts as what it adds. Where memory cannot grow in place, old and new exist at
-    // once for the time of the copy.
+    // Only the added bytes are counted, although a block that cannot grow in place briefly exists
+    // twice while it is copied.
     unsafe fn realloc(&self, memory: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         count(size as isize - layout.size() as isize);
-        // SAFETY: the caller's own promise.
+        // SAFETY: as in `alloc`.
         unsafe { System.realloc(memory, layout, size) }
     }
 }
@@ -52,7 +52,7 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// The most bytes that `work` had allocated at one time.
+/// Runs `work`, and returns its result and its peak allocated bytes.
 fn peak_of<T>(work: impl FnOnce() -> T) -> (T, usize) {
     let before = LIVE.get();
     PEAK.set(before);
@@ -61,7 +61,7 @@ fn peak_of<T>(work: impl FnOnce() -> T) -> (T, usize) {
 }
 
 const LIMIT: usize = 1 << 20;
-/// What a decoder may need for itself.
+/// Allowance for a decoder's own state.
 const STATE_BYTES: usize = 128 * 1024;
 
 #[test]
@@ -74,7 +74,7 @@ fn a_bomb_stays_within_the_limit() {
         assert_eq!(result, Err(DecompressError::TooLarge), "{codec}");
         assert!(peak <= LIMIT + STATE_BYTES, "{codec}: {peak} bytes of {}", bomb.len());
     }
-    // One block of Snappy that is all it announces, which is more than the limit.
+    // A single Snappy block whose declared size is correct and above the limit.
     let block = snap::raw::Encoder::new().compress_vec(&zeros).expect("enough room");
     let (result, peak) = peak_of(|| decompress(Codec::Snappy, &block, LIMIT, &mut Vec::new()));
     assert_eq!((result, peak), (Err(DecompressError::TooLarge), 0));
@@ -106,12 +106,12 @@ fn small_input_gets_little_memory_however_much_it_announces() {
         });
         assert!(peak <= STATE_BYTES, "{codec}: {peak} bytes for {input:?}");
     }
-    // The zstd library allocates with malloc, unseen above. Other tests' threads need some, too.
+    // The zstd library uses malloc, which is not counted above. Other tests' threads allocate too.
     let grown = virtual_kib().saturating_sub(virtual_before);
     assert!(grown < 1 << 20, "{grown} KiB of address space");
 }
 
-/// The most address space that the process has had.
+/// The peak address space of the process, in KiB.
 fn virtual_kib() -> usize {
     let status = fs::read_to_string("/proc/self/status").expect("Linux");
     let line = status.lines().find_map(|line| line.strip_prefix("VmPeak:"));

@@ -1,10 +1,10 @@
-//! Batches as text, word for word as `oracle/Oracle.java` prints them.
+//! Formats batches as text, exactly as `oracle/Oracle.java` prints them.
 
 use std::fmt::Write as _;
 
 use millstream::record::{BatchHeader, Batches, Record, TimestampType, crc32c};
 
-/// The batches in `bytes` with their records, a line each.
+/// The batches in `bytes` and their records, one per line.
 pub(crate) fn describe(bytes: &[u8]) -> String {
     let mut text = String::new();
     let mut scratch = Vec::new();

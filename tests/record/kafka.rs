@@ -1,5 +1,5 @@
-//! Kafka's own classes read what is written here, and the other way round. They run once, in
-//! `oracle/run`, for all tests.
+//! Kafka's own classes read the batches that we write, and vice versa. `oracle/run` runs them once
+//! for all tests.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -40,7 +40,7 @@ fn directory() -> &'static Path {
     })
 }
 
-/// The files of one side with this extension: their names without it, and their bytes.
+/// The stem and content of each file of one side that has this extension.
 fn files(side: &str, extension: &str) -> Vec<(String, Vec<u8>)> {
     let entries = fs::read_dir(directory().join(side)).expect("the oracle's directory");
     let paths = entries.map(|entry| entry.expect("a readable directory").path());
@@ -87,12 +87,12 @@ fn first(bytes: &[u8]) -> Batch<'_> {
     Batch::first(bytes).expect("a batch")
 }
 
-/// The batch with a new header in front of its records.
+/// The batch with `stamp` applied to its header.
 fn stamped(batch: &Batch<'_>, stamp: Stamp) -> Vec<u8> {
     [&batch.header().stamped(stamp).encode()[..], batch.stored_section()].concat()
 }
 
-/// Every second record of the batch, in a batch of the same offsets.
+/// Every second record of the batch, in a batch with the same offset range.
 fn compacted(batch: &Batch<'_>) -> Vec<u8> {
     let horizon = Some(Timestamp::new(NOW.get() + 77));
     built(BatchOptions { delete_horizon: horizon, ..BatchOptions::like(batch.header()) }, |new| {
@@ -156,7 +156,7 @@ fn own_batches() -> Vec<(String, Vec<u8>)> {
     batches
 }
 
-/// Compares descriptions line by line, for a message of a readable length.
+/// Compares descriptions line by line, to keep the failure message short.
 fn assert_same(name: &str, ours: &str, kafkas: &[u8]) {
     let kafkas = String::from_utf8_lossy(kafkas);
     for (ours, kafkas) in ours.lines().zip(kafkas.lines()) {

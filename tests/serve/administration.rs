@@ -1,4 +1,4 @@
-//! Changes of a running broker: every shard lives by them at once, and so does the next start.
+//! Changes to a running broker take effect on every shard at once, and survive a restart.
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
@@ -41,7 +41,8 @@ const BROKER: i8 = 4;
 const GROUP: i8 = 32;
 const TWO_CORES: [&str; 2] = ["--cores", "2"];
 
-/// Changes settings one by one: operation, name, value. Answers the code and the message.
+/// Applies incremental changes, each an operation, a name and a value. Returns the error code and
+/// message.
 fn alter(
     address: SocketAddr,
     resource: (i8, &str),
@@ -74,7 +75,7 @@ pub fn set(address: SocketAddr, resource: (i8, &str), name: &str, value: &str) {
     assert_eq!(done, (0, String::new()), "{resource:?} {name}={value}");
 }
 
-/// Produces one record of so many bytes to each partition; answers the codes.
+/// Produces one record of `bytes` bytes to each partition. Returns the error codes.
 pub fn produce(address: SocketAddr, topic: &str, partitions: i32, bytes: usize) -> Vec<i16> {
     (0..partitions).map(|index| produce_to(address, topic, index, bytes, None)).collect()
 }
@@ -89,7 +90,7 @@ pub fn produce_to(
     produce_over(&mut connect(address), name, index, bytes, producer).0
 }
 
-/// Produces over an open connection. Answers the code, and the time to wait in milliseconds.
+/// Produces over an open connection. Returns the error code and the throttle time in milliseconds.
 pub fn produce_over(
     stream: &mut TcpStream,
     name: &str,
@@ -102,8 +103,8 @@ pub fn produce_over(
     produce_record(stream, (name, index), (None, bytes), producer)
 }
 
-/// Produces one record to a partition: its key, and the bytes of its value. Answers the code, and the
-/// time to wait in milliseconds.
+/// Produces one record with this key and value size to a partition. Returns the error code and the
+/// throttle time in milliseconds.
 fn produce_record(
     stream: &mut TcpStream,
     (name, index): (&str, i32),
@@ -161,7 +162,7 @@ fn settings_of_a_topic_change_on_every_shard_and_stay() {
     let address = broker.address();
     assert_eq!(produce(address, "t", 4, 1000), [too_large; 4]);
     assert_eq!(setting(address, TOPIC, "t", "segment.bytes"), ("1048576".to_owned(), 1));
-    // What is left out goes back to its default.
+    // AlterConfigs resets omitted settings to their defaults.
     let configs = [alter_configs::AlterableConfig { name: "retention.ms", value: Some("70000") }];
     let configs = Array::new(&configs);
     let resources =
@@ -212,8 +213,8 @@ fn settings_of_brokers_change_what_topics_inherit() {
     assert_eq!(produce(address, "t", 4, 1001), [too_large; 4]);
     assert_eq!(alter(address, (BROKER, ""), &[(1, "message.max.bytes", None)]).0, 0);
     assert_eq!(setting(address, TOPIC, "t", "max.message.bytes").1, 5);
-    // A file that an alteration does not go with: the file counts, the broker starts, and the other
-    // alterations stay.
+    // If the file conflicts with a dynamic setting, the file wins, the broker starts, and the other
+    // dynamic settings stay.
     set(address, (BROKER, ""), "log.cleaner.min.compaction.lag.ms", "5000");
     set(address, (BROKER, ""), "log.retention.ms", "-1");
     broker.stop_cleanly();
@@ -226,7 +227,7 @@ fn settings_of_brokers_change_what_topics_inherit() {
     broker.stop_cleanly();
 }
 
-/// The bytes of all partitions.
+/// The total size of all partitions.
 fn stored_bytes(address: SocketAddr) -> i64 {
     let frame = ask(address, 4, &DescribeLogDirsRequest { topics: None });
     let response: DescribeLogDirsResponse<'_> = decode(&frame, 4);
@@ -261,7 +262,7 @@ fn the_cleaner_s_settings_take_effect_while_it_waits() {
     broker.stop_cleanly();
 }
 
-/// The topics in the newest snapshot of the metadata that were removed.
+/// Number of removed topics that the newest metadata snapshot still lists.
 fn removed_topics(folder: &Folder) -> usize {
     let directory = folder.path().join("millstream-data/metadata");
     let files = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
@@ -281,7 +282,7 @@ fn topics_that_nothing_is_left_of_are_forgotten() {
     assert_eq!(delete_topics(address, &["a", "b"]), [0; 2]);
     broker.stop_cleanly();
     assert_eq!(removed_topics(&folder), 2);
-    // The first start may find something of them in the write-ahead logs, the second does not.
+    // The first startup may still find their entries in the write-ahead logs; the second does not.
     (0..2).for_each(|_| drop(started(&folder, &TWO_CORES).stop_cleanly()));
     assert_eq!(removed_topics(&folder), 0);
     let broker = started(&folder, &TWO_CORES);
@@ -339,7 +340,8 @@ fn new_partitions_take_records_at_once() {
     broker.stop_cleanly();
 }
 
-/// The names and values of the quotas that a filter finds: type, kind of match, name.
+/// The entities and values of the quotas that match `filter`, a list of entity type, match type and
+/// name.
 fn quotas<'a>(
     address: SocketAddr,
     strict: bool,
@@ -369,7 +371,7 @@ fn quotas<'a>(
     found.collect()
 }
 
-/// Gives an entity a quota, or takes it away with 0; answers the code.
+/// Sets an entity's quota, or removes it if `value` is 0. Returns the error code.
 pub fn alter_quota(
     address: SocketAddr,
     parts: &[(&str, Option<&str>)],
@@ -393,8 +395,8 @@ pub fn alter_quota(
     response.entries.iter().next().unwrap().error_code
 }
 
-/// KIP-219: it has its answer, with the time to wait, while what it asks next is not read; others
-/// are served meanwhile.
+/// KIP-219: the client gets its response with a throttle time, and its next request is not read
+/// until then. Other clients are served meanwhile.
 #[test]
 fn a_client_above_its_quota_is_answered_and_then_not_read_from() {
     let folder = Folder::new("throttled");
@@ -404,7 +406,7 @@ fn a_client_above_its_quota_is_answered_and_then_not_read_from() {
     let everyone = [("client-id", None)];
     assert_eq!(alter_quota(address, &everyone, "producer_byte_rate", 1000.0), 0);
     let mut stream = connect(address);
-    // Twice what ten seconds may bring: it has to wait for ten more.
+    // Twice the quota of ten seconds, so the client must wait ten more.
     let (code, throttle_ms) = produce_over(&mut stream, "limited", 0, 20_000, None);
     assert!(code == 0 && throttle_ms > 0, "{code}, {throttle_ms}");
     send(&mut stream, 12, &MetadataRequest::default());

@@ -1,4 +1,4 @@
-//! What a broker says of itself, of its partitions, and of what it does not have.
+//! How a broker describes itself and its partitions, and reports features that it lacks.
 
 use std::net::SocketAddr;
 
@@ -64,7 +64,7 @@ use crate::wire::{ask, connect, create_topic, decode, receive, send};
 
 const TWO_CORES: [&str; 2] = ["--cores", "2"];
 
-/// A page of partitions, such as `a:0,1`, and where the next one begins.
+/// One page of partitions, such as `a:0,1`, and the cursor of the next page.
 fn page(
     address: SocketAddr,
     topics: &[&str],

@@ -25,7 +25,7 @@ use crate::wire::{ask, create_topic, decode, delete_topics};
 
 const TOPIC: &str = "t";
 
-/// The code, the member's id and epoch, and how many partitions it is told to have.
+/// The error code, then the member's id, its epoch and the size of its new assignment, if any.
 type Told = (i16, (String, i32, Option<usize>));
 
 fn beat(address: SocketAddr, version: i16, request: &ConsumerGroupHeartbeatRequest<'_>) -> Told {
@@ -51,7 +51,7 @@ fn join(address: SocketAddr, version: i16, group_id: &str, member_id: &str) -> T
     loaded(|| beat(address, version, &request))
 }
 
-/// The group's state, and what each member has and speaks.
+/// The group's state, and each member's partition count and protocol type.
 fn describe(address: SocketAddr, version: i16, group: &str) -> (i16, (String, Vec<(usize, i8)>)) {
     let ids = [group];
     let request = ConsumerGroupDescribeRequest {
@@ -136,7 +136,7 @@ fn groups_have_settings_and_a_cluster_may_be_without_the_protocol() {
     assert_eq!(interval(), 5000);
     set(address, (32, "g"), "consumer.heartbeat.interval.ms", "7000");
     assert_eq!(interval(), 7000);
-    // The classic description knows no such group, and says so from version 6 on.
+    // DescribeGroups knows only classic groups, and returns an error from version 6 on.
     for (version, code) in [(5, 0), (6, ErrorCode::GroupIdNotFound.code())] {
         let ids = ["g"];
         let groups = Array::new(&ids);
@@ -189,7 +189,7 @@ fn odd_requests_get_the_codes_that_clients_act_on() {
     let joining = ConsumerGroupHeartbeatRequest { server_assignor, ..joining };
     assert_eq!(beat(address, 1, &joining).0, ErrorCode::UnsupportedAssignor.code());
 
-    // What it has of a topic that is gone it is told to give up.
+    // The member's partitions of a deleted topic are revoked.
     assert_eq!(delete_topics(address, &[TOPIC]), [0]);
     let member = ConsumerGroupHeartbeatRequest {
         group_id: "g",

@@ -1,5 +1,5 @@
-//! Several log directories: which partitions go where, and what a start says that does not find them as
-//! they were.
+//! Several log directories: the placement of partitions, and the messages at startup if the
+//! directories have changed.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -25,7 +25,7 @@ const ALL: &str = "log.dirs=a,b,c";
 const LEADER_NOT_AVAILABLE: i16 = 5;
 const STORAGE_ERROR: i16 = 56;
 
-/// The partitions in each directory that is online, by the last part of its path.
+/// The partitions in each online directory, keyed by the last component of its path.
 fn directories(address: SocketAddr) -> BTreeMap<String, Vec<String>> {
     let frame = ask(address, 5, &DescribeLogDirsRequest { topics: None });
     let response: DescribeLogDirsResponse<'_> = decode(&frame, 5);
@@ -71,7 +71,7 @@ fn partitions_go_where_the_fewest_are_and_stay_there() {
     let ids = ["a", "b", "c"].map(|name| folder.read(&format!("{name}/meta.properties")));
     assert!(ids[0] != ids[1] && ids[1] != ids[2]);
 
-    // In another order, one more, and one that takes nothing new.
+    // Reorder the directories, add one, and cordon two.
     let arguments = ["--set", "log.dirs=c,new/d,a,b", "--set", "cordoned.log.dirs=new/d,b"];
     let broker = started(&folder, &arguments);
     assert_eq!(create_topic(broker.address(), "v", 2, &[]), Ok(2));
@@ -160,7 +160,7 @@ fn what_is_in_a_missing_directory_is_offline_until_it_is_back() {
     broker.stop_cleanly();
     let (path, aside) = (folder.path().join("b"), folder.path().join("aside"));
     fs::rename(&path, &aside).unwrap();
-    // The second time the mount point is there, and empty.
+    // In the second round the mount point exists but is empty.
     for round in 1..3 {
         let broker = started(&folder, &["--set", ALL]);
         assert_eq!(counts(broker.address()), [round, round]);
@@ -239,7 +239,7 @@ fn kafkas_partitions_and_metadata_log_in_other_directories_end_the_start() {
 
     folder.write(&format!("a/__cluster_metadata-0/{segment}"), "");
     folder.write(&format!("b/orders-0/{segment}"), "bytes");
-    // The metadata log in log.dirs counts, whatever the order and the setting are.
+    // A metadata log in log.dirs is used regardless of the order and of metadata.log.dir.
     for setting in ["log.dirs=a,b", "log.dirs=b,a\nmetadata.log.dir=meta"] {
         assert!(refusal(setting).contains("b/orders-0"));
         assert_eq!(folder.read(&format!("b/orders-0/{segment}")), "bytes");

@@ -1,5 +1,5 @@
-//! Clients that are disconnected, and topics that are not created: the log and the metrics tell the
-//! operator who it was and why.
+//! When a client is disconnected or a topic is not created, the log and the metrics name the client
+//! and the reason.
 
 use std::io::{Read as _, Write as _};
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use crate::process::{Folder, started};
 use crate::watched::{page, samples};
 use crate::wire::{ask, connect, create_topic};
 
-/// A request as clients send it: its length, its header in version 1, its body.
+/// Encodes a request: its length, a version 1 header, and its body.
 fn request(api: ApiKey, version: i16, client_id: &str, body: &[u8]) -> Vec<u8> {
     let mut frame = [api.key().to_be_bytes(), version.to_be_bytes()].concat();
     frame.extend(7_i32.to_be_bytes());
@@ -21,7 +21,8 @@ fn request(api: ApiKey, version: i16, client_id: &str, body: &[u8]) -> Vec<u8> {
     [&(frame.len() as u32).to_be_bytes()[..], &frame].concat()
 }
 
-/// Sends bytes over a connection of its own, and waits until the broker closes it.
+/// Sends bytes on a new connection, and waits until the broker closes it. Returns the client's
+/// address.
 fn is_disconnected(address: SocketAddr, bytes: &[u8]) -> String {
     let mut stream = connect(address);
     stream.write_all(bytes).unwrap();
@@ -37,7 +38,7 @@ fn clients_that_are_disconnected_are_named_with_the_reason() {
     let folder = Folder::new("disconnected");
     let broker = started(&folder, &[]);
     let address = broker.address();
-    // The record is for a topic that does not exist, and no response is wanted.
+    // An acks=0 produce to a topic that does not exist.
     let unacknowledged = [
         &[0xff, 0xff, 0, 0, 0, 0, 0x75, 0x30, 0, 0, 0, 1, 0, 4][..],
         b"none",

@@ -36,7 +36,7 @@ const AT_ONCE: [&str; 4] = ["--cores", "2", "--set", "group.initial.rebalance.de
 const TOPIC: &str = "t";
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Asks again while the coordinator reads what it had.
+/// Retries while the coordinator is loading.
 pub fn loaded<T>(mut ask: impl FnMut() -> (i16, T)) -> (i16, T) {
     let until = Instant::now() + PATIENCE;
     loop {
@@ -57,7 +57,7 @@ pub fn find_coordinator(address: SocketAddr, group: &str) {
     assert_eq!(response.port, i32::from(address.port()));
 }
 
-/// Joins; answers the code, the generation and the member id.
+/// Sends JoinGroup. Returns the error code, the generation and the member id.
 fn join(address: SocketAddr, version: i16, group: &str, member_id: &str) -> (i16, (i32, String)) {
     let protocols = [JoinGroupRequestProtocol { name: "range", metadata: b"wanted" }];
     let request = JoinGroupRequest {
@@ -106,7 +106,7 @@ fn heartbeat(address: SocketAddr, version: i16, group: &str, member: (i32, &str)
     response.error_code
 }
 
-/// Leaves; answers the codes of the response and of the member.
+/// Sends LeaveGroup. Returns the error codes of the response and of the member.
 fn leave(address: SocketAddr, version: i16, group: &str, member_id: &str) -> (i16, Option<i16>) {
     let members = [MemberIdentity { member_id, ..Default::default() }];
     let request = LeaveGroupRequest { group_id: group, member_id, members: Array::new(&members) };
@@ -146,8 +146,8 @@ pub fn commit(
     topic.partitions.iter().next().unwrap().error_code
 }
 
-/// Fetches the first partition; answers a code of the group, and that and the offset of the
-/// partition, if there is one.
+/// Fetches the committed offset of partition 0. Returns the group's error code and, if present, the
+/// partition's error code and offset.
 fn fetch(
     address: SocketAddr,
     version: i16,
@@ -184,7 +184,7 @@ fn fetch(
     (group.error_code, partition.map(|it| (it.error_code, it.committed_offset)))
 }
 
-/// A member's whole life in one version, or the nearest that the API has.
+/// Runs a member from join to leave in `version`, or the nearest version that each API has.
 fn live(address: SocketAddr, version: i16, topic_id: Uuid) {
     let group = format!("group{version}");
     let (sync_version, beat_version, leave_version) =
@@ -225,7 +225,7 @@ fn members_live_in_every_version_and_what_they_commit_outlives_a_kill() {
     let broker = started(&folder, &AT_ONCE);
     let address = broker.address();
     create_topic(address, TOPIC, 1, &[]).unwrap();
-    // Nobody coordinates before the first one looks for a coordinator.
+    // There is no coordinator until the first FindCoordinator request.
     let nobody = ErrorCode::NotCoordinator.code();
     assert_eq!(fetch(address, 1, "group1", Uuid::ZERO), (nobody, Some((nobody, -1))));
     assert_eq!(fetch(address, 2, "group1", Uuid::ZERO), (nobody, None));
@@ -269,7 +269,7 @@ fn what_a_version_does_not_know_is_said_in_its_words() {
     let absent = ErrorCode::UnknownTopicOrPartition.code();
     assert_eq!(commit(address, 9, "g", (-1, ""), (Uuid::ZERO, 7, 1)), absent);
     assert_eq!(commit(address, 10, "g", (-1, ""), (topic_id, 7, 1)), absent);
-    // By name and by id it is the same offset.
+    // The topic's name and its id refer to the same offset.
     assert_eq!(commit(address, 9, "g", (-1, ""), (Uuid::ZERO, 0, 9)), 0);
     assert_eq!(fetch(address, 10, "g", topic_id), (0, Some((0, 9))));
     assert_eq!(commit(address, 10, "g", (-1, ""), (topic_id, 0, 10)), 0);
@@ -277,8 +277,8 @@ fn what_a_version_does_not_know_is_said_in_its_words() {
     broker.stop_cleanly();
 }
 
-/// Kafka creates no topic with fewer replicas than it is told, and says only that there is no
-/// coordinator; here the answer says why.
+/// Kafka does not create the offsets topic with fewer replicas than configured, and only reports
+/// that there is no coordinator. Our response also gives the reason.
 #[test]
 fn groups_have_no_coordinator_while_too_few_brokers_could_hold_them() {
     let folder = Folder::new("group-replicas");
@@ -303,7 +303,7 @@ fn groups_have_no_coordinator_while_too_few_brokers_could_hold_them() {
     broker.stop_cleanly();
 }
 
-/// To whoever deletes it, it is a topic like others, as it is to Kafka.
+/// The offsets topic can be deleted like any other, as in Kafka.
 #[test]
 fn groups_begin_anew_when_their_topic_is_deleted() {
     let folder = Folder::new("group-topic");

@@ -1,5 +1,5 @@
-//! What tools read from the admin port: routes, metrics and JSON fields that users have built on stay,
-//! and what is new follows the naming rules of Prometheus. The files in `promised` only ever grow.
+//! Compatibility of the admin port: existing routes, metrics and JSON fields are never removed, and
+//! new metrics follow the naming rules of Prometheus. The files in `promised` only ever grow.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};
@@ -14,9 +14,9 @@ use crate::process::{Folder, started};
 use crate::watched::{page, samples};
 use crate::wire::create_topic;
 
-/// A metric in each line: its name, its type and its labels.
+/// One metric per line: its name, its type and its labels.
 const METRICS: &str = include_str!("promised/metrics.txt");
-/// A field of `/status` in each line, and its type.
+/// One field of `/status` per line, with its type.
 const STATUS: &str = include_str!("promised/status.txt");
 /// Paths with the media types of their responses.
 const ROUTES: [(&str, &str); 5] = [
@@ -26,12 +26,12 @@ const ROUTES: [(&str, &str); 5] = [
     ("/ready", "text/plain; charset=utf-8"),
     ("/in-sync", "text/plain; charset=utf-8"),
 ];
-/// They have had these names since before the rules were tested.
+/// Metrics that break the naming rules, but keep their names for compatibility.
 const MISNAMED: [&str; 2] =
     ["millstream_topic_high_watermark_sum", "millstream_topic_log_start_offset_sum"];
 
-/// A broker with a topic whose one partition has three records, of which a group has committed two and
-/// another one five.
+/// A broker with one partition of three records. One group has committed offset 2, and another
+/// offset 5.
 fn used(folder: &Folder) -> crate::process::Running {
     let broker = started(folder, &["--cores", "2"]);
     let address = broker.address();
@@ -64,7 +64,7 @@ fn families(page: &str) -> BTreeMap<&str, (&str, BTreeSet<&str>)> {
             });
             let family = families.get_mut(of_histogram.unwrap_or(name));
             let (_, labels) = family.unwrap_or_else(|| panic!("{line} is not announced"));
-            // Each piece but the last ends in the name of a label.
+            // Every piece except the last ends with a label name.
             let pieces: Vec<&str> = line.split("=\"").collect();
             labels.extend(
                 pieces[..pieces.len() - 1]
@@ -76,7 +76,7 @@ fn families(page: &str) -> BTreeMap<&str, (&str, BTreeSet<&str>)> {
     families
 }
 
-/// What `promtool check metrics` complains about.
+/// The complaints that `promtool check metrics` would make about a page.
 fn complaints(page: &str) -> Vec<String> {
     let mut complaints = Vec::new();
     for (name, (kind, labels)) in families(page) {
@@ -252,7 +252,7 @@ fn dashboards_for_kafka_exporter_find_their_metrics() {
     broker.stop_cleanly();
 }
 
-/// Such a group is not up to date: its consumers will start over where `auto.offset.reset` says.
+/// Such a group is not caught up: its consumers will reset according to `auto.offset.reset`.
 #[test]
 fn a_committed_offset_beyond_the_end_is_reported() {
     let folder = Folder::new("beyond-end");

@@ -1,4 +1,5 @@
-//! Limits on connections and on changes of topics, which change while clients wait for them.
+//! Limits on connections and topic mutations, including changes to a limit while clients wait on
+//! it.
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
@@ -27,11 +28,11 @@ use crate::wire::{ask, connect, create_topic, decode, receive, send};
 
 const ALL_BROKERS: (i8, &str) = (4, "");
 const TWO_CORES: [&str; 2] = ["--cores", "2"];
-/// Long enough that an answer which may come has come; too short only makes a test see less.
+/// How long to wait before concluding that no response comes. Too short a time only weakens a test.
 const MOMENT: Duration = Duration::from_millis(300);
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A client that has asked, and waits for the answer.
+/// Connects and sends a request, without reading the response.
 fn asking(address: SocketAddr) -> TcpStream {
     let mut stream = connect(address);
     send(&mut stream, 12, &MetadataRequest::default());
@@ -44,7 +45,7 @@ fn is_answered(stream: &mut TcpStream) -> bool {
     !response.brokers.is_empty()
 }
 
-/// Whether nothing comes for a moment.
+/// Whether nothing arrives for `MOMENT`.
 fn waits(stream: &TcpStream) -> bool {
     stream.set_read_timeout(Some(MOMENT)).unwrap();
     let waits = stream.peek(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
@@ -52,7 +53,7 @@ fn waits(stream: &TcpStream) -> bool {
     waits
 }
 
-/// Whether the broker closed the connection without an answer.
+/// Whether the broker closed the connection without a response.
 fn is_refused(stream: &TcpStream) -> bool {
     match stream.peek(&mut [0]) {
         Ok(bytes) => bytes == 0,
@@ -60,7 +61,8 @@ fn is_refused(stream: &TcpStream) -> bool {
     }
 }
 
-/// A connection that is served: the broker may not have heard yet that others have ended.
+/// Connects until a connection is served; the broker may not have noticed yet that others have
+/// closed.
 fn served(address: SocketAddr) -> TcpStream {
     let until = Instant::now() + PATIENCE;
     loop {
@@ -73,7 +75,8 @@ fn served(address: SocketAddr) -> TcpStream {
     }
 }
 
-/// Takes out the connection that is served next. Which came first, two cores do not know.
+/// Removes and returns the connection that is served next. With two cores, that need not be the
+/// oldest.
 fn next_served(waiting: &mut Vec<TcpStream>) -> TcpStream {
     let until = Instant::now() + PATIENCE;
     loop {
@@ -101,7 +104,7 @@ fn who_connects_to_a_full_broker_waits_for_a_place() {
     drop(open.pop());
     open.push(next_served(&mut waiting));
     assert!(waiting.iter().all(waits));
-    // Those that are there go on.
+    // Existing connections keep working.
     send(&mut open[0], 12, &MetadataRequest::default());
     assert!(is_answered(&mut open[0]));
     drop(open);
@@ -117,7 +120,7 @@ fn an_address_has_as_many_connections_as_it_may() {
     let folder = Folder::new("per-ip");
     let broker = started(&folder, &TWO_CORES);
     let address = broker.address();
-    // Counted although nothing was limited when it came.
+    // This connection counts although it was opened before there was a limit.
     let mut first = served(address);
     set(address, ALL_BROKERS, "max.connections.per.ip", "2");
     let second = served(address);
@@ -129,7 +132,7 @@ fn an_address_has_as_many_connections_as_it_may() {
     drop((first, second));
     drop(served(address));
     let exception = "127.0.0.1:0,10.0.0.1:5";
-    // The connection that says so may be one too many for a moment.
+    // Wait until the closed connections no longer count, so that `set` can connect.
     while is_refused(&asking(address)) {}
     set(address, ALL_BROKERS, "max.connections.per.ip.overrides", exception);
     assert!(is_refused(&asking(address)));
@@ -146,7 +149,7 @@ fn connections_are_served_as_fast_as_they_may_be() {
     let address = broker.address();
     let mut control = asking(address);
     assert!(is_answered(&mut control));
-    // Ten seconds are looked at together: ten come at once, and the next have to wait.
+    // The rate is measured over ten seconds: ten connections pass at once, and the rest wait.
     let mut crowd: Vec<TcpStream> = (0..25).map(|_| asking(address)).collect();
     assert!(crowd.iter().any(waits));
     let (name, value) = ("max.connection.creation.rate", Some("1000"));
@@ -161,7 +164,8 @@ fn connections_are_served_as_fast_as_they_may_be() {
     broker.stop_cleanly();
 }
 
-/// Creates a topic in this version; answers its code, and the time to wait in milliseconds.
+/// Creates a topic with this request version. Returns the error code and the throttle time in
+/// milliseconds.
 fn create(address: SocketAddr, version: i16, name: &str, num_partitions: i32) -> (i16, i32) {
     let replication_factor = 1;
     let topics =
@@ -184,7 +188,7 @@ fn a_client_that_has_created_too_much_is_refused_more() {
     let (code, wait) = create(address, 7, "more", 1);
     assert_eq!(code, ErrorCode::ThrottlingQuotaExceeded.code());
     assert!((1..60_000).contains(&wait), "{wait}");
-    // Older clients do not know the code: they are served, and wait then.
+    // Older clients do not know that error code: they are served, and then throttled.
     let (code, wait) = create(address, 5, "old", 1);
     assert!(code == 0 && wait > 0, "{code} {wait}");
     assert_eq!(alter_quota(address, &client, "controller_mutation_rate", 0.0), 0);

@@ -1,4 +1,4 @@
-//! Several listeners: each client is told the addresses of its own.
+//! Several listeners: each client gets the addresses of the listener that it uses.
 
 use std::net::{SocketAddr, TcpStream};
 
@@ -20,7 +20,7 @@ use millstream::protocol::{Array, ErrorCode};
 use crate::process::{Folder, begun_after, refused, serve};
 use crate::wire::{ask, connect, create_topic, decode, metadata, receive, send};
 
-/// As in most files for Compose and Kubernetes, with a listener of which clients are not told.
+/// A typical file for Compose or Kubernetes, with one listener that is not advertised.
 const FILE: &str = "\
 listeners=INTERNAL://127.0.0.1:0,EXTERNAL://127.0.0.1:0,HIDDEN://127.0.0.1:0,\\
   CONTROLLER://127.0.0.1:9093
@@ -32,14 +32,14 @@ controller.listener.names=CONTROLLER
 ";
 const FROM_FILE: [&str; 4] = ["--config", "server.properties", "--cores", "2"];
 
-/// The port of a listener, by the greeting.
+/// The port of a listener, parsed from the startup message.
 fn port(greeting: &str, listener: &str) -> u16 {
     let line = greeting.lines().find(|line| line.contains(&format!(" ({listener});"))).unwrap();
     let port = line.split("port ").nth(1).unwrap();
     port.split(' ').next().unwrap().parse().unwrap()
 }
 
-/// Where each API that tells an address says that the broker is.
+/// The broker's address according to each API that returns one.
 fn told(address: SocketAddr) -> Vec<(String, i32)> {
     let mut told: Vec<(String, i32)> =
         metadata(address).brokers.into_iter().map(|(_, host, port)| (host, port)).collect();
@@ -48,7 +48,7 @@ fn told(address: SocketAddr) -> Vec<(String, i32)> {
     told.extend(response.brokers.iter().map(|broker| (broker.host.to_owned(), broker.port)));
     let keys = ["readers"];
     let coordinator_keys = Array::new(&keys);
-    // The first request waits for the topic of the groups, the second does not.
+    // The first request waits for the offsets topic to be created; the second does not.
     for _ in 0..2 {
         let request = FindCoordinatorRequest { coordinator_keys, ..Default::default() };
         let frame = ask(address, 4, &request);
@@ -125,7 +125,7 @@ fn an_address_on_the_command_line_replaces_the_listeners_of_the_file() {
 fn connections_are_limited_together_not_by_core() {
     let folder = Folder::new("descriptors");
     let broker = begun_after(&folder, "ulimit -n 200", &["--cores", "2"]).greeted().unwrap();
-    // Three in four descriptors are for connections; one is left for those that end meanwhile.
+    // Three quarters of the descriptors are for connections; leave one for a closing connection.
     let mut open: Vec<TcpStream> = (0..149).map(|_| connect(broker.address())).collect();
     for stream in &mut open {
         send(stream, 12, &MetadataRequest::default());
@@ -146,7 +146,7 @@ fn too_few_descriptors_are_named() {
 #[test]
 fn a_host_that_is_not_here_is_refused() {
     let folder = Folder::new("elsewhere");
-    // An address for documentation, which no machine has.
+    // This address is reserved for documentation, so no machine has it.
     let errors = refused(&folder, &["--listen", "192.0.2.1:9092"]);
     assert!(errors.contains("the address is not this machine's"), "{errors}");
 }

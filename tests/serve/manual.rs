@@ -1,4 +1,4 @@
-//! The manual's list of metrics, against a broker.
+//! Checks the manual's list of metrics against a running broker.
 
 use std::collections::BTreeMap;
 use std::fs;

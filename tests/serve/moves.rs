@@ -21,7 +21,7 @@ use crate::process::{Folder, started};
 use crate::wire::{ask, create_topic, decode};
 
 const ALL: &str = "log.dirs=a,b,c";
-/// Far above what anything takes here: a test that hangs fails.
+/// Timeout that fails a hanging test; far above any normal duration here.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A command for the broker at `address`.
@@ -36,7 +36,7 @@ fn told(output: &Output) -> String {
     String::from_utf8_lossy(&[&*output.stdout, &*output.stderr].concat()).into_owned()
 }
 
-/// The replicas of `t` in each directory, by the last part of its path.
+/// The replicas of `t` in each directory, keyed by the last component of its path.
 fn replicas(address: SocketAddr) -> BTreeMap<String, Vec<DescribeLogDirsPartition>> {
     let frame = ask(address, 5, &DescribeLogDirsRequest { topics: None });
     let response: DescribeLogDirsResponse<'_> = decode(&frame, 5);
@@ -49,7 +49,7 @@ fn replicas(address: SocketAddr) -> BTreeMap<String, Vec<DescribeLogDirsPartitio
     found
 }
 
-/// Where partition 0 of `t` is, and where it is being copied to.
+/// The directory of partition 0 of `t`, and the directory that it is being copied to, if any.
 fn home(address: SocketAddr) -> (String, Option<String>) {
     let replicas = replicas(address);
     let find = |is_future| {
@@ -60,7 +60,7 @@ fn home(address: SocketAddr) -> (String, Option<String>) {
     (find(false).unwrap(), find(true))
 }
 
-/// Asks for a move of partitions 0 and 9 of `t`; their error codes.
+/// Requests a move of partitions 0 and 9 of `t`. Returns their error codes.
 fn alter(folder: &Folder, address: SocketAddr, directory: &str) -> Vec<i16> {
     let path = folder.path().join(directory);
     let topics = [AlterReplicaLogDirTopic { name: "t", partitions: Array::new(&[0, 9]) }];
@@ -92,7 +92,7 @@ fn a_copy_is_shown_while_it_goes_on_and_another_wish_takes_its_place() {
     assert!(copy.offset_lag > 0 && copy.partition_size < 5_000_000, "{copy:?}");
     assert_eq!(alter(&folder, address, others[1]), [0, 3]);
     assert_eq!(home(address), (first.clone(), Some(others[1].to_owned())));
-    // A restart goes on with it.
+    // The move continues after a restart.
     broker.stop_cleanly();
     let broker = started(&folder, &["--set", ALL, "--set", slow]);
     let address = broker.address();

@@ -1,5 +1,5 @@
-//! What a log answers of its offsets: by time and epoch, to a producer that comes too late with what it
-//! sent before, and with index files that are not its own.
+//! Offset lookups by time and leader epoch, late retries of a producer, and index files that do not
+//! match their segments.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -32,10 +32,11 @@ const ONE_CORE: [&str; 2] = ["--cores", "1"];
 const TOPIC: &str = "t";
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
-/// The time of the first record; each later one is a second younger.
+/// The timestamp of the first record; each further record is one second later.
 const START: i64 = 1_700_000_000_000;
 
-/// Produces the `number`-th record of a producer, of so many bytes. Answers the code and the offset.
+/// Produces a record of `bytes` bytes with the sequence number `number`. Returns the error code and
+/// the offset.
 fn produce(address: SocketAddr, number: i32, bytes: usize) -> (i16, i64) {
     let producer =
         Producer { id: ProducerId::new(7), epoch: ProducerEpoch::new(0), base_sequence: number };
@@ -57,7 +58,7 @@ fn produce(address: SocketAddr, number: i32, bytes: usize) -> (i16, i64) {
     (partition.error_code, partition.base_offset)
 }
 
-/// The offset for a time, and the epoch of its record; or the code.
+/// The offset for a timestamp and the leader epoch of its record, or the error code.
 fn list(
     address: SocketAddr,
     timestamp: i64,
@@ -80,7 +81,8 @@ fn list(
     }
 }
 
-/// The offsets in the batch that holds one, fetched with room for no batch at all; none at the end.
+/// The offsets in the batch that contains `fetch_offset`, fetched with a limit of one byte; empty
+/// at the log end.
 fn read(address: SocketAddr, fetch_offset: i64) -> Vec<i64> {
     let partitions =
         [FetchPartition { fetch_offset, partition_max_bytes: 1, ..Default::default() }];
@@ -119,13 +121,13 @@ fn offsets_are_found_by_time_and_epoch_and_never_go_back() {
     broker.stop(Signal::KILL);
     let broker = started(&folder, &ONE_CORE);
     let address = broker.address();
-    // Who reads only what is committed is told the same: there are no transactions.
+    // Without transactions, both isolation levels give the same offsets.
     for isolation_level in [0, 1] {
         let offset = |timestamp| list(address, timestamp, isolation_level, -1).unwrap().0;
         let times = [EARLIEST, START, START + 1, START + 2000, START + 2001, LATEST];
         assert_eq!(times.map(offset), [0, 0, 1, 2, -1, 3]);
     }
-    // The leader's epoch has risen by the kill: who knows another one has to look for the leader.
+    // The kill raised the leader epoch; a client with any other epoch gets an error.
     let (_, epoch) = list(address, LATEST, 0, -1).unwrap();
     assert!(epoch > first_epoch, "{epoch} after {first_epoch}");
     assert_eq!(list(address, EARLIEST, 0, epoch), Ok((0, first_epoch)));
@@ -139,7 +141,8 @@ fn offsets_are_found_by_time_and_epoch_and_never_go_back() {
     broker.stop_cleanly();
 }
 
-/// What a consumer is told that names the epoch of its last record; the expected values are Kafka's.
+/// Responses to a consumer that sends the epoch of its last fetched record. The expected values are
+/// Kafka's.
 #[test]
 fn a_consumer_with_other_records_is_told_where_the_logs_part() {
     let folder = Folder::new("diverging");
@@ -206,7 +209,7 @@ fn a_retry_of_what_is_deleted_by_now_is_no_error() {
     assert_eq!(topic.partitions.iter().next().unwrap().low_watermark, 4);
     assert_eq!(produce(address, 1, 600_000), (0, 1), "as it was answered at first");
     broker.stop_cleanly();
-    // The start finds nothing of them but what the checkpoint says.
+    // After a restart, those batches are known only from the checkpoint.
     let broker = started(&folder, &ONE_CORE);
     assert_eq!(produce(broker.address(), 1, 600_000), (0, 1));
     assert_eq!(produce(broker.address(), 4, 10), (0, 4));
@@ -242,7 +245,7 @@ fn a_session_tells_that_an_error_has_gone() {
     broker.stop_cleanly();
 }
 
-/// A producer raises its epoch by itself after some errors, as long as there is a higher one.
+/// After some errors a producer bumps its own epoch, which works only below the maximum.
 #[test]
 fn a_producer_at_the_last_epoch_gets_another_id() {
     let folder = Folder::new("last-epoch");
@@ -266,7 +269,7 @@ fn a_producer_at_the_last_epoch_gets_another_id() {
     broker.stop_cleanly();
 }
 
-/// The partition's files with this ending, in the order of their offsets.
+/// The partition's files with this extension, ordered by offset.
 fn files(folder: &Folder, ending: &str) -> Vec<PathBuf> {
     let directory = folder.path().join("millstream-data").join(format!("{TOPIC}-0"));
     let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
@@ -276,7 +279,7 @@ fn files(folder: &Folder, ending: &str) -> Vec<PathBuf> {
     paths
 }
 
-/// The end of a segment once more, under a name of its own.
+/// Copies a segment's last batch into a new segment file, so that the two overlap.
 fn overlap(segment: &Path) {
     let bytes = fs::read(segment).unwrap();
     let last = Batches::new(&bytes).last().unwrap();
@@ -300,7 +303,7 @@ fn index_files_of_other_content_and_segments_that_overlap_change_nothing() {
     for ending in ["index", "timeindex"] {
         let paths = files(&folder, ending);
         assert!(paths.len() > 6, "{paths:?}");
-        // Missing, empty, longer by zeros and by nonsense, another segment's, and the active one's.
+        // Missing, empty, extended by zeros or junk, another segment's, and junk in the active one.
         let other = fs::read(&paths[5]).unwrap();
         fs::remove_file(&paths[0]).unwrap();
         fs::write(&paths[1], []).unwrap();

@@ -1,5 +1,5 @@
-//! Requests that a client sends before it has the answers to those before them. Kafka handles the requests
-//! of a connection one at a time: whatever an earlier one writes, a later one finds.
+//! Pipelined requests. Kafka handles the requests of a connection one at a time, so a later request
+//! sees all writes of an earlier one.
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -70,17 +70,17 @@ const TWO_CORES: [&str; 2] = ["--cores", "2"];
 const TOPIC: &str = "t";
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
-/// More than a shard decompresses or compresses by itself.
+/// Large enough that a shard hands compression to a worker.
 const LARGE_BYTES: usize = 400_000;
 
-/// Sends two requests together; answers the frame of the second response.
+/// Pipelines two requests, and returns the frame of the second response.
 fn second(address: SocketAddr, first: Vec<u8>, second: Vec<u8>) -> Vec<u8> {
     let mut stream = together(address, &[first, second]);
     receive(&mut stream);
     receive(&mut stream)
 }
 
-/// A batch of one record: its number, and as many bytes behind that.
+/// A batch of one record, whose value is `number` followed by `bytes` bytes of padding.
 fn batch(number: u32, bytes: usize, producer: Producer) -> Vec<u8> {
     let mut builder = BatchBuilder::new(BatchOptions { producer, ..BatchOptions::default() });
     let mut value = number.to_be_bytes().to_vec();
@@ -126,7 +126,7 @@ fn fetch(index: i32, fetch_offset: i64) -> Vec<u8> {
     frame(12, &request)
 }
 
-/// The numbers of the records that a fetch brought, and the offset behind them.
+/// The numbers of the fetched records, and the next offset.
 fn fetched(response: &[u8]) -> (Vec<u32>, i64) {
     let response: FetchResponse<'_> = decode(response, 12);
     let topic = response.responses.iter().next().unwrap();
@@ -144,7 +144,7 @@ fn fetched(response: &[u8]) -> (Vec<u32>, i64) {
     (numbers, next)
 }
 
-/// All records of a partition, by their numbers.
+/// The numbers of the first `count` records of a partition.
 fn read_all(address: SocketAddr, index: i32, count: usize) -> Vec<u32> {
     let (mut numbers, mut stream) = (Vec::new(), connect(address));
     let mut offset = 0;
@@ -172,7 +172,7 @@ fn listed(response: &[u8]) -> i64 {
     partition.offset
 }
 
-/// Batches that are prepared on another core are mixed with those that are not.
+/// Batches that a worker recompresses are mixed with batches that need no worker.
 #[test]
 fn records_of_a_connection_keep_their_order_whatever_has_to_be_compressed() {
     const COUNT: u32 = 40;
@@ -202,7 +202,7 @@ fn records_of_a_connection_keep_their_order_whatever_has_to_be_compressed() {
     broker.stop_cleanly();
 }
 
-/// A batch that is invalid keeps those after it neither waiting nor out.
+/// An invalid batch neither delays nor rejects the batches after it.
 #[test]
 fn batches_of_one_request_keep_their_order_and_an_invalid_one_is_passed_over() {
     let folder = Folder::new("request-order");
@@ -258,7 +258,7 @@ fn records_are_found_by_the_next_request() {
     };
     let sizes = frame(4, &DescribeLogDirsRequest { topics: None });
     for acks in [-1, 1, 0].repeat(5) {
-        // Without acknowledgements there is one answer.
+        // With acks=0, only the second request gets a response.
         let next = |question: Vec<u8>| {
             let mut stream = together(address, &[one_record(acks), question]);
             if acks != 0 {
@@ -290,7 +290,7 @@ fn create(name: &str) -> Vec<u8> {
     frame(7, &CreateTopicsRequest { topics, timeout_ms: 30_000, ..Default::default() })
 }
 
-/// The number of partitions of a topic, or the code.
+/// The number of partitions of a topic, or the error code.
 fn partitions(response: &[u8]) -> Result<usize, i16> {
     let response: MetadataResponse<'_> = decode(response, 12);
     let topic = response.topics.iter().next().unwrap();
@@ -455,7 +455,7 @@ fn groups_are_found_and_missed_by_the_next_request() {
             assert!(!found.contains(group), "{found:?}");
             let found = listed(&second(address, commit(group, 1), list.clone()));
             assert!(found.contains(group), "{found:?}");
-            // What was committed just before is deleted, and what comes after it is not.
+            // Each deletion removes the commit before it, but not the one after it.
             let requests = [delete.clone(), commit(group, 2), delete.clone(), commit(group, 3)];
             let mut stream = together(address, &[&requests[..], &[committed(group)]].concat());
             for _ in 0..2 {
@@ -470,7 +470,7 @@ fn groups_are_found_and_missed_by_the_next_request() {
     broker.stop_cleanly();
 }
 
-/// Members of the consumer protocol come and go by records.
+/// In the consumer protocol, joins and leaves are written as records.
 #[test]
 fn members_are_found_and_missed_by_the_next_request() {
     let folder = Folder::new("read-members");
@@ -496,7 +496,7 @@ fn members_are_found_and_missed_by_the_next_request() {
         let response: ConsumerGroupDescribeResponse<'_> = decode(response, 1);
         response.groups.iter().next().unwrap().members.len()
     };
-    // Its partition of groups may be loaded a little later than the other.
+    // This group's partition of the offsets topic may load slightly later than the other.
     loaded(|| {
         let response = receive(&mut together(broker.address(), std::slice::from_ref(&describe)));
         let response: ConsumerGroupDescribeResponse<'_> = decode(&response, 1);

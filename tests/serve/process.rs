@@ -1,5 +1,5 @@
-//! `millstream serve` as a process: started, listened to, signalled. Only processes that were started
-//! here are ever ended.
+//! Runs `millstream serve` as a child process, reads its output and signals it. Only processes that
+//! were started here are ever stopped or killed.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read};
@@ -12,12 +12,12 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Nothing that a broker is asked for takes longer, however busy the machine is.
+/// Timeout for any broker operation; generous enough for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// The last line of what a broker prints when it serves.
+/// The last line that a broker prints at startup.
 const LAST_LINE: &str = "Ctrl-C or SIGTERM stops it.";
 
-/// A directory of a test, empty at first and gone afterwards.
+/// A test's directory, which starts empty and is removed on drop.
 pub struct Folder(PathBuf);
 
 impl Folder {
@@ -54,7 +54,7 @@ impl Drop for Folder {
     }
 }
 
-/// What a process that has ended said.
+/// The exit code and output of a process that has ended.
 #[derive(Debug)]
 pub struct Ended {
     pub code: Option<i32>,
@@ -62,32 +62,32 @@ pub struct Ended {
     pub errors: String,
 }
 
-/// A broker that serves.
+/// A running broker.
 pub struct Running {
     child: Child,
     output: Receiver<String>,
     errors: Receiver<String>,
-    /// What it printed at its start.
+    /// The message that the broker printed at startup.
     pub greeting: String,
 }
 
-/// Runs `millstream serve` until it serves, or to its end.
+/// Runs `millstream serve` until it serves or exits.
 pub fn serve(folder: &Folder, arguments: &[&str]) -> Result<Running, Ended> {
     Running::begun(folder, arguments, &[]).greeted()
 }
 
-/// The same where it has to serve, on a free port and on one core.
+/// Starts a broker on a free port and one core. Panics if it does not serve.
 pub fn started(folder: &Folder, arguments: &[&str]) -> Running {
     serve(folder, &with_defaults(arguments))
         .unwrap_or_else(|ended| panic!("{arguments:?}: {ended:?}"))
 }
 
-/// Runs it with such an environment, and does not wait for anything.
+/// Spawns a broker with this environment, without waiting for it.
 pub fn begun(folder: &Folder, arguments: &[&str], environment: &[(&str, &str)]) -> Running {
     Running::begun(folder, &with_defaults(arguments), environment)
 }
 
-/// Runs it as a shell does after these commands, such as `ulimit`.
+/// Spawns a broker from a shell that first runs `commands`, such as `ulimit`.
 pub fn begun_after(folder: &Folder, commands: &str, arguments: &[&str]) -> Running {
     let mut command = Command::new("sh");
     let script = format!("{commands}; exec \"$0\" \"$@\"");
@@ -95,7 +95,7 @@ pub fn begun_after(folder: &Folder, commands: &str, arguments: &[&str]) -> Runni
     Running::spawned(command, folder, &with_defaults(arguments), &[])
 }
 
-/// The same where it must not serve; answers what it says about it.
+/// Starts a broker that must refuse to serve, and returns its standard error.
 pub fn refused(folder: &Folder, arguments: &[&str]) -> String {
     match serve(folder, &with_defaults(arguments)) {
         Ok(running) => panic!("{arguments:?} serves: {}", running.greeting),
@@ -160,7 +160,7 @@ impl Running {
         Self { child, output, errors, greeting: String::new() }
     }
 
-    /// Waits for the last line of its greeting, or for its end.
+    /// Waits until the broker has printed its startup message, or has exited.
     pub fn greeted(mut self) -> Result<Self, Ended> {
         loop {
             let Ok(line) = self.output.recv_timeout(PATIENCE) else { return Err(self.end()) };
@@ -172,12 +172,12 @@ impl Running {
         }
     }
 
-    /// The next line that it writes to standard error.
+    /// The next line of the broker's standard error.
     pub fn error_line(&self) -> String {
         self.errors.recv_timeout(PATIENCE).unwrap()
     }
 
-    /// Where it says that it is watched.
+    /// The address of the admin port, from the startup message.
     pub fn admin_address(&self) -> SocketAddr {
         let told = self.greeting.split("at http://").nth(1).unwrap();
         told.split(' ').next().unwrap().parse().unwrap()
@@ -187,7 +187,7 @@ impl Running {
         self.child.id()
     }
 
-    /// Where it says that clients find it.
+    /// The address for clients, from the startup message.
     pub fn address(&self) -> SocketAddr {
         let told = self.greeting.split("clients connect to ").nth(1).unwrap();
         told.lines().next().unwrap().replace("localhost", "127.0.0.1").parse().unwrap()
@@ -198,13 +198,13 @@ impl Running {
         kill_process(pid, signal).unwrap();
     }
 
-    /// Sends a signal and waits for the end.
+    /// Sends a signal and waits for the broker to exit.
     pub fn stop(self, signal: Signal) -> Ended {
         self.signal(signal);
         self.end()
     }
 
-    /// A stop as it should be; answers everything that was written to standard error.
+    /// Stops the broker with SIGTERM, asserts a clean exit, and returns its standard error.
     pub fn stop_cleanly(self) -> String {
         let ended = self.stop(Signal::TERM);
         assert_eq!(ended.code, Some(0), "{ended:?}");

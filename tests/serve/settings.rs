@@ -1,5 +1,5 @@
-//! A `server.properties` as people bring it: what is read from elsewhere, and what is refused since it
-//! would not protect.
+//! Users' existing `server.properties` files: values that are read from elsewhere, and security
+//! settings that are refused because they would not protect anything.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -140,7 +140,7 @@ fn the_service_obeys_the_file_unless_its_own_directory_has_data() {
     assert!(errors.contains("2: log.dirs=./state/,second: not used: the command line"), "{errors}");
 }
 
-/// The options of the command that a greeting recommends for another node.
+/// The options of the command that the startup message recommends for adding a node.
 fn recommended(node: &Running, id: &str) -> Vec<String> {
     let command = node.greeting.split("add a node with `millstream serve ").nth(1).unwrap();
     let words = command.split('`').next().unwrap().split(' ');
@@ -159,7 +159,7 @@ fn the_recommended_join_gives_a_node_the_listeners_of_its_cluster() {
     let first = serve(&folder, &[&FILE[..], &["--cluster", "--cores", "1"]].concat()).unwrap();
     let options = recommended(&first, "2");
     let second = started(&folder, &options.iter().map(String::as_str).collect::<Vec<_>>());
-    // These addresses are of INSIDE and of OUTSIDE.
+    // One of these addresses belongs to INSIDE, and the other to OUTSIDE.
     let until = Instant::now() + Duration::from_secs(60);
     while [&first, &second].iter().any(|node| metadata(node.address()).brokers.len() < 2) {
         assert!(Instant::now() < until, "a listener lacks a broker: {}", second.greeting);

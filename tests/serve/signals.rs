@@ -1,4 +1,4 @@
-//! Signals that people send, and the processors that a broker takes.
+//! Signal handling, and the broker's CPU affinity.
 
 use std::fs;
 
@@ -13,7 +13,7 @@ const MARKER: &str = "millstream-data/clean-shutdown";
 fn a_terminal_that_is_closed_stops_it_in_order() {
     let folder = Folder::new("hangup");
     let broker = started(&folder, &[]);
-    // The shell and the kernel send one each, and an impatient person more.
+    // The shell and the kernel each send a signal, and an impatient user sends more.
     broker.signal(Signal::HUP);
     broker.signal(Signal::INT);
     broker.signal(Signal::TERM);
@@ -46,7 +46,7 @@ fn under_nohup_it_outlives_its_terminal() {
 #[test]
 fn a_log_that_cannot_be_written_ends_nothing() {
     let folder = Folder::new("no-log");
-    // As after the terminal was closed: each write to standard error fails.
+    // Every write to standard error fails, as after the terminal was closed.
     let broker = begun_after(&folder, "exec 2> /dev/full", &[]).greeted().unwrap();
     broker.signal(Signal::USR1);
     assert_eq!(metadata(broker.address()).brokers.len(), 1);

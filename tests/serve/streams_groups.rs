@@ -1,5 +1,5 @@
-//! Streams groups over the wire: the topics of an application are made, its tasks assigned, and all is
-//! there after a kill.
+//! Streams groups over the wire: an application's topics are created, its tasks are assigned, and
+//! both survive a kill.
 
 use std::net::SocketAddr;
 
@@ -28,13 +28,14 @@ const AT_ONCE: [&str; 6] = [
     "--set",
     "group.streams.assignment.interval.ms=0",
 ];
-/// The kinds of resources that have settings.
+/// Resource types in config requests.
 const TOPIC: i8 = 2;
 const GROUP: i8 = 32;
 const MISSING_SOURCE_TOPICS: i8 = 1;
 const MISSING_INTERNAL_TOPICS: i8 = 3;
 
-/// What a member is told: the code, then its epoch, the active tasks by subtopology, the statuses.
+/// A heartbeat response: the error code, then the member's epoch, its active tasks by subtopology,
+/// and the statuses.
 type Told = (i16, (i32, Option<Vec<(String, usize)>>, Vec<(i8, String)>));
 
 fn beat(address: SocketAddr, request: &StreamsGroupHeartbeatRequest<'_>) -> Told {
@@ -48,8 +49,8 @@ fn beat(address: SocketAddr, request: &StreamsGroupHeartbeatRequest<'_>) -> Told
     (response.error_code, (response.member_epoch, tasks, statuses.collect()))
 }
 
-/// Joins with an application that counts: it reads `t`, and a topic of its own by the words. Its topics
-/// are named by the group, and the first has so many replicas.
+/// Joins with a word count application, which reads `t` and repartitions by word. Its internal
+/// topics are prefixed with the group's name, and the repartition topic has `replicas` replicas.
 fn join(address: SocketAddr, group: &str, member_id: &str, replicas: i16) -> Told {
     let (words, counts) = (format!("{group}-words"), format!("{group}-counts"));
     let compact = [KeyValue { key: "cleanup.policy", value: "compact" }];
@@ -92,8 +93,8 @@ fn stay(address: SocketAddr, group_id: &str, member_id: &str, member_epoch: i32)
     loaded(|| beat(address, &request))
 }
 
-/// The group's state, the partitions of the application's own topics, and how many active tasks each
-/// member has.
+/// The group's state, the partition counts of its internal topics, and each member's number of
+/// active tasks.
 fn describe(address: SocketAddr, group: &str) -> (i16, (String, Vec<i32>, Vec<usize>)) {
     let ids = [group];
     let request = StreamsGroupDescribeRequest { group_ids: Array::new(&ids), ..Default::default() };
@@ -130,7 +131,7 @@ fn an_application_gets_its_topics_and_its_tasks_and_has_them_after_a_kill() {
     assert_eq!((epoch, tasks), (3, None));
     let detail = "Internal topics are missing: g-counts, g-words".to_owned();
     assert_eq!(statuses, [(MISSING_INTERNAL_TOPICS, detail)]);
-    // They are there when that is answered.
+    // The internal topics exist by the time of that response.
     let topics = metadata(address).topics;
     assert_eq!((topics["g-words"].1, topics["g-counts"].1), (3, 3));
     assert_eq!(setting(address, TOPIC, "g-counts", "cleanup.policy").0, "compact");
@@ -148,7 +149,7 @@ fn an_application_gets_its_topics_and_its_tasks_and_has_them_after_a_kill() {
     let group = response.groups.iter().next().unwrap();
     let listed = (group.group_id, group.protocol_type, group.group_type, group.group_state);
     assert_eq!(listed, ("g", "streams", "streams", "Stable"));
-    // Standby copies are a setting of the group, without a restart.
+    // Standby replicas are a group setting, which takes effect without a restart.
     assert_eq!(join(address, "g", "n", 0).0, 0);
     set(address, (GROUP, "g"), "streams.num.standby.replicas", "1");
     let request = StreamsGroupHeartbeatRequest {

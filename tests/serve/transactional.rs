@@ -20,7 +20,7 @@ pub fn code(number: i16) -> ErrorCode {
     ErrorCode::from_code(number).unwrap()
 }
 
-/// Asks until there is a result.
+/// Polls `ask` until it returns a result.
 pub fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let until = Instant::now() + Duration::from_secs(60);
     loop {
@@ -32,7 +32,7 @@ pub fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// Repeats a request after the codes that clients retry.
+/// Repeats a request while it fails with an error that clients retry.
 pub fn retried(mut ask: impl FnMut() -> i16) -> ErrorCode {
     let transient = [
         ErrorCode::CoordinatorLoadInProgress,
@@ -45,7 +45,7 @@ pub fn retried(mut ask: impl FnMut() -> i16) -> ErrorCode {
     wait_for("a final code", || Some(code(ask())).filter(|code| !transient.contains(code)))
 }
 
-/// Finds a coordinator, which creates its topic.
+/// Sends FindCoordinator, which creates the coordinator's internal topic.
 fn find(address: SocketAddr, key_type: i8) {
     let request =
         find_coordinator::FindCoordinatorRequest { key: "k", key_type, ..Default::default() };
@@ -56,7 +56,7 @@ fn find(address: SocketAddr, key_type: i8) {
     assert_eq!(found, OK);
 }
 
-/// The code and the sorted ids of a listing.
+/// The error code and the sorted transactional ids of a ListTransactions response.
 pub fn listed(
     address: SocketAddr,
     request: &list::ListTransactionsRequest<'_>,
@@ -72,7 +72,7 @@ pub fn listed(
     (code, ids)
 }
 
-/// The code and the message for the first partition of a Produce.
+/// The error code and message for the first partition of a Produce response.
 pub fn produced(frame: &[u8], version: i16) -> (i16, String) {
     let response: produce::ProduceResponse<'_> = decode(frame, version);
     let partition = response.responses.iter().flat_map(|it| it.partition_responses).next().unwrap();
@@ -126,7 +126,8 @@ impl<'a> WireProducer<'a> {
         })
     }
 
-    /// From version 4 on, this only verifies, as brokers do.
+    /// An AddPartitionsToTxn request. From version 4 on, it only verifies, as requests from brokers
+    /// do.
     pub fn add_frame(&self, version: i16, partitions: &[i32]) -> Vec<u8> {
         let Self { transactional_id, producer_id, producer_epoch, topic: name, .. } = *self;
         let topics = [add::AddPartitionsToTxnTopic { name, partitions: Array::new(partitions) }];
@@ -148,7 +149,7 @@ impl<'a> WireProducer<'a> {
         frame(version, &request)
     }
 
-    /// The codes, in the order of the partitions' numbers.
+    /// Adds partitions to the transaction. Returns the error codes, ordered by partition.
     pub fn add(&self, version: i16, partitions: &[i32]) -> Vec<ErrorCode> {
         let mut results = Vec::new();
         retried(|| {
@@ -163,7 +164,7 @@ impl<'a> WireProducer<'a> {
         results.iter().map(|it| code(it.partition_error_code)).collect()
     }
 
-    /// One record: a number, padded to `bytes`.
+    /// A Produce request with one record: `number`, padded to `bytes`.
     pub fn produce_frame(
         &self,
         version: i16,
@@ -199,7 +200,7 @@ impl<'a> WireProducer<'a> {
         retried(|| produced(&exchange(self.address, &request), version).0)
     }
 
-    /// The group has the name of the topic.
+    /// An AddOffsetsToTxn request for the group that has the topic's name.
     pub fn add_offsets_frame(&self, version: i16) -> Vec<u8> {
         let Self { transactional_id, producer_id, producer_epoch, topic: group_id, .. } = *self;
         frame(
@@ -220,7 +221,7 @@ impl<'a> WireProducer<'a> {
         })
     }
 
-    /// An offset of partition 0.
+    /// A TxnOffsetCommit request for partition 0.
     pub fn offset_frame(&self, version: i16, committed_offset: i64) -> Vec<u8> {
         let Self { transactional_id, producer_id, producer_epoch, topic: name, .. } = *self;
         let partitions =

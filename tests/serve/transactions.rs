@@ -32,7 +32,7 @@ fn start(folder: &Folder, settings: &[&str]) -> Running {
     let few = ["transaction.state.log.num.partitions=2", "offsets.topic.num.partitions=1"];
     let settings = few.iter().chain(settings).flat_map(|setting| ["--set", setting]);
     let broker = started(folder, &settings.chain(["--cores", "2"]).collect::<Vec<_>>());
-    // After a restart it exists.
+    // After a restart, the topic already exists.
     create_topic(broker.address(), TOPIC, 2, &[]).ok();
     broker
 }
@@ -96,7 +96,7 @@ fn metric(broker: &Running, name: &str) -> Option<f64> {
     samples(&text).get(&*format!("millstream_{name}")).copied()
 }
 
-/// Writes a number to both partitions and commits it as the group's offset, by KIP-890.
+/// Writes a number to both partitions and commits it as the group's offset, using KIP-890.
 fn write_all(producer: &WireProducer<'_>, number: u32) {
     assert_eq!([0, 1].map(|partition| producer.produce(12, partition, 0, number)), [OK; 2]);
     assert_eq!(producer.commit_offset(5, number.into()), OK);
@@ -223,7 +223,7 @@ fn old_ids_make_room_for_new_ones_and_the_status_says_so() {
         String::from_utf8(command.output().unwrap().stdout).unwrap()
     };
     assert!(status().contains("controller") && !status().contains("transactional ids"));
-    // "Aa" and "BB" have one hash code, so all these ids share a partition.
+    // "Aa" and "BB" have the same hash code, so all these ids share a partition.
     for number in 0..16 {
         let end = format!("{number:04b}").replace('0', "Aa").replace('1', "BB");
         WireProducer::started(address, &("x".repeat(32_000) + &end), TOPIC);

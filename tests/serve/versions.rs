@@ -1,4 +1,4 @@
-//! ApiVersions: what a broker offers to clients of each generation.
+//! ApiVersions: the versions and features that a broker offers to clients of each generation.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -20,7 +20,7 @@ fn request() -> ApiVersionsRequest<'static> {
     }
 }
 
-/// Supported features with their lowest level, as a client sees them that asks in this version.
+/// The supported features with their minimum level, as returned for this request version.
 fn supported_features(address: SocketAddr, version: i16) -> Vec<(String, i16)> {
     let frame = ask(address, version, &request());
     let response: ApiVersionsResponse<'_> = decode(&frame, version);
@@ -29,7 +29,7 @@ fn supported_features(address: SocketAddr, version: i16) -> Vec<(String, i16)> {
     features.map(|feature| (feature.name.to_owned(), feature.min_version)).collect()
 }
 
-/// Java's clients 3.3 to 3.7 ask in version 3, and refuse a response with a lowest level of 0.
+/// Java clients 3.3 to 3.7 use version 3, and reject a response with a minimum level of 0.
 #[test]
 fn features_with_level_0_are_offered_from_version_4_on() {
     let folder = Folder::new("level-0");

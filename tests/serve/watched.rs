@@ -1,4 +1,4 @@
-//! What those see who watch a broker: its admin port, its log, its service manager.
+//! Monitoring of a broker: its admin port, its log, and its service manager notifications.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -143,13 +143,13 @@ fn systemd_hears_ready_only_from_a_broker_that_serves() {
     let broker = begun(&folder, &[], &environment);
     assert_eq!(heard(), "READY=1");
     let broker = broker.greeted().unwrap_or_else(|ended| panic!("{ended:?}"));
-    // Nothing before READY may be asked of it, and everything after.
+    // After READY, the broker must serve requests.
     assert_eq!(metadata(broker.address()).brokers.len(), 1);
     assert_eq!((heard(), heard()), ("WATCHDOG=1".to_owned(), "WATCHDOG=1".to_owned()));
     assert_eq!(broker.stop(Signal::TERM).code, Some(0));
     while heard() != "STOPPING=1" {}
 
-    // One that cannot serve never says that it does.
+    // A broker that cannot serve never sends READY.
     let broker = started(&folder, &[]);
     let refused = begun(&folder, &[], &environment).greeted();
     assert!(refused.is_err());

@@ -1,4 +1,4 @@
-//! Questions to a broker: our own codec over a blocking socket.
+//! Requests to a broker, using our own codec over a blocking socket.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -18,12 +18,12 @@ use millstream::types::Uuid;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Sends a request over a connection of its own; answers the frame of the response.
+/// Sends a request on a new connection, and returns the frame of the response.
 pub fn ask<'a, M: Request<'a>>(address: SocketAddr, version: i16, request: &M) -> Vec<u8> {
     exchange(address, &frame(version, request))
 }
 
-/// The same for an encoded request.
+/// Like `ask`, for an already encoded request.
 pub fn exchange(address: SocketAddr, request: &[u8]) -> Vec<u8> {
     let mut stream = connect(address);
     stream.write_all(request).unwrap();
@@ -46,7 +46,7 @@ pub fn frame<'a, M: Request<'a>>(version: i16, request: &M) -> Vec<u8> {
     writer.bytes().to_vec()
 }
 
-/// Sends requests together over a connection of their own.
+/// Pipelines requests on a new connection.
 pub fn together(address: SocketAddr, requests: &[Vec<u8>]) -> TcpStream {
     let mut stream = connect(address);
     stream.write_all(&requests.concat()).unwrap();
@@ -67,7 +67,7 @@ pub fn decode<'a, R: Response<'a>>(frame: &'a [u8], version: i16) -> R {
     R::decode_exact(body, version).unwrap()
 }
 
-/// Creates a topic; answers its number of partitions, or the code and the message.
+/// Creates a topic. Returns its number of partitions, or the error code and message.
 pub fn create_topic(
     address: SocketAddr,
     name: &str,
@@ -99,7 +99,7 @@ pub fn create_topic(
     }
 }
 
-/// Deletes topics; answers the codes.
+/// Deletes topics and returns the error codes.
 pub fn delete_topics(address: SocketAddr, names: &[&str]) -> Vec<i16> {
     let topic_names = Array::new(names);
     let request = DeleteTopicsRequest { topic_names, timeout_ms: 30_000, ..Default::default() };
@@ -135,7 +135,7 @@ pub fn metadata(address: SocketAddr) -> Seen {
     }
 }
 
-/// The value of one setting and where it comes from, in Kafka's number.
+/// The value of one setting, and Kafka's code for its source.
 pub fn setting(address: SocketAddr, kind: i8, resource: &str, name: &str) -> (String, i8) {
     let keys = [name];
     let resources = [DescribeConfigsResource {

@@ -1,4 +1,4 @@
-//! Requests that need the controller hold up no others while it is down or silent.
+//! Requests that need the controller do not delay other requests while it is down or silent.
 
 use millstream::protocol::ErrorCode;
 use millstream::protocol::messages::create_topics::CreateTopicsResponse;
@@ -46,7 +46,7 @@ fn missing_topics_hold_up_no_records_and_are_created_later() {
     for link in [Link::Down, Link::Silent] {
         let mut node = node_with(link);
         if link == Link::Silent {
-            // Silence takes a moment to notice, once.
+            // Only the first requests wait, until the silence is detected.
             let first = node.client(&requests);
             node.pass_until(600, |node| node.responses(first).len() == 3);
         }

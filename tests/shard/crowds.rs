@@ -1,4 +1,4 @@
-//! Crowds of requests stay within the time of a turn and within the memory for responses.
+//! Floods of requests stay within the time budget of a turn and the memory limit for responses.
 
 use millstream::protocol::messages::describe_log_dirs::DescribeLogDirsRequest;
 use millstream::protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
@@ -33,7 +33,7 @@ fn answered(node: &Node, clients: &[ConnectionId]) -> usize {
     clients.iter().map(|client| node.responses(*client).len()).sum()
 }
 
-/// Runs turns until the shard rests, and returns the most responses that one of them has sent.
+/// Runs turns until the shard is idle, and returns the most responses sent in one turn.
 fn most_in_a_turn(node: &mut Node, clients: &[ConnectionId]) -> usize {
     let mut most = 0;
     for _ in 0..10_000 {

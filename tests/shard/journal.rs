@@ -1,8 +1,8 @@
-//! A change of the metadata counts only once the journal has it on disk.
+//! A metadata change takes effect only once the journal has it on disk.
 
 use crate::node::{Node, create_topic};
 
-/// Whether a topic exists once the commit before its own has ended.
+/// Whether a second topic becomes visible when only the commit of the first has completed.
 fn is_created_early() -> bool {
     let mut node = Node::standalone();
     node.is_disk_stalled = true;

@@ -1,4 +1,4 @@
-//! One shard with many clients, which may leave their responses unread. As the node of a cluster it
+//! One shard with many clients, which may leave their responses unread. As a cluster node, it
 //! reaches its own controller over connections that a test can silence or refuse.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -17,12 +17,12 @@ use millstream::types::{Address, ConnectionId, Instant, Now, ShardId, Timestamp,
 
 use crate::world::{Disk, config, frame};
 
-/// Turns after which a shard that does not come to rest fails the test.
+/// The test fails if the shard is not idle after this many turns.
 const TURNS_MAX: usize = 100_000;
 /// The memory for requests and responses.
 pub const MEMORY_BYTES: usize = 1 << 20;
 
-/// What becomes of the node's calls to its controller.
+/// The state of the node's connection to its controller.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Link {
     Up,
@@ -36,7 +36,7 @@ pub enum Link {
 #[derive(Default)]
 struct End {
     incoming: VecDeque<u8>,
-    /// The other end, if that is the shard's too.
+    /// The other end, if the shard is connected to itself.
     other: Option<ConnectionId>,
     received: Vec<u8>,
     is_deaf: bool,
@@ -45,7 +45,7 @@ struct End {
 pub struct Node {
     pub shard: Shard,
     pub link: Link,
-    /// Requests to the disk wait for [`Node::answer_stalled`].
+    /// If set, disk requests wait for [`Node::answer_stalled`].
     pub is_disk_stalled: bool,
     stalled: Vec<DiskRequest>,
     disk: Disk,
@@ -61,7 +61,7 @@ impl Node {
         Self::start(ShardConfig { request_memory_bytes: MEMORY_BYTES, ..config(&[]) })
     }
 
-    /// The broker and controller of a cluster of one.
+    /// A node that is the broker and controller of a single-node cluster.
     pub fn member() -> Self {
         let mut config = config(&[
             "process.roles=broker,controller",
@@ -111,7 +111,7 @@ impl Node {
         self.open("PLAINTEXT", End { incoming: bytes.to_vec().into(), ..End::default() })
     }
 
-    /// The same of a client that reads nothing.
+    /// Like `client`, but the client reads no responses.
     pub fn deaf_client(&mut self, bytes: &[u8]) -> ConnectionId {
         let incoming = bytes.to_vec().into();
         self.open("PLAINTEXT", End { incoming, is_deaf: true, ..End::default() })
@@ -135,7 +135,8 @@ impl Node {
         core::iter::from_fn(next).collect()
     }
 
-    /// The responses to a new client's requests, as far as they come before any time passes.
+    /// Sends requests from a new client, and returns the responses that arrive before any time
+    /// passes.
     pub fn ask(&mut self, bytes: &[u8]) -> Vec<Vec<u8>> {
         let client = self.client(bytes);
         self.settle();
@@ -155,7 +156,7 @@ impl Node {
         distinct.iter().map(|(_, len)| len).sum()
     }
 
-    /// Answers the disk requests that have waited so far.
+    /// Completes the disk requests that have been stalled so far.
     pub fn answer_stalled(&mut self) {
         for DiskRequest { owner, token, op } in std::mem::take(&mut self.stalled) {
             self.inputs.push_back(Input::Disk { owner, token, result: self.disk.perform(op) });
@@ -190,7 +191,7 @@ impl Node {
         assert!((0..TURNS_MAX).any(|_| !self.turn()), "the shard does not come to rest");
     }
 
-    /// Runs one turn; true if another one is due at once.
+    /// Runs one turn. Returns true if another is due immediately.
     pub fn turn(&mut self) -> bool {
         let now = self.now();
         if self.link == Link::Down {
@@ -254,7 +255,7 @@ impl Node {
                 let result = Ok(vec![(Ipv4Addr::LOCALHOST, 0).into()]);
                 self.inputs.push_back(Input::Resolved(NameLookup { host, result }.into()));
             }
-            // The controller's checks of the broker stay without a verdict.
+            // The controller's probes of the broker never complete.
             Effect::Connect { address, .. } if address.port() != 9093 => {}
             Effect::Connect { connection, .. } if self.link == Link::Down => {
                 let failure = CallFailure::Refused;

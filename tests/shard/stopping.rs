@@ -1,4 +1,4 @@
-//! What clients are told while the last broker of a cluster stops.
+//! The responses that clients get while the last broker of a cluster stops.
 
 use millstream::protocol::messages::describe_cluster::{
     DescribeClusterRequest, DescribeClusterResponse,

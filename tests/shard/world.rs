@@ -1,5 +1,5 @@
-//! One shard without I/O: what it asks the disk for is answered at once, and nothing is written. So
-//! everything between a client's bytes and the effects is there, and nothing else.
+//! One shard without I/O: disk requests complete immediately, and nothing is written. Only the code
+//! between a client's bytes and the effects runs.
 
 use std::any::Any;
 use std::collections::{BTreeMap, VecDeque};
@@ -43,7 +43,7 @@ impl OpenFile for Empty {
     }
 }
 
-/// A disk that answers as one would, and keeps nothing but lengths and small files.
+/// A fake disk that stores only file lengths and small files.
 #[derive(Default)]
 pub struct Disk {
     files: BTreeMap<String, FileHandle>,
@@ -122,19 +122,19 @@ pub struct World {
     connection: ConnectionId,
     listener: &'static str,
     closed: bool,
-    /// Nothing that is written is on the device any more.
+    /// If set, writes never complete.
     stalled: bool,
-    /// Bytes that the client was sent.
+    /// Bytes sent to the client.
     pub sent_bytes: u64,
 }
 
 impl World {
-    /// A shard that serves, with a topic of one partition and a client.
+    /// A running shard with a topic of one partition and a client.
     pub fn new() -> Self {
         Self::with(&[])
     }
 
-    /// An active controller without the broker role. Its connections to others never open.
+    /// An active controller without the broker role. Its connections to other nodes never open.
     #[allow(dead_code, reason = "for the fuzz targets")]
     pub fn controller() -> Self {
         let mut config = config(&[
@@ -180,7 +180,7 @@ impl World {
         world
     }
 
-    /// The same as [`World::new`], with some settings.
+    /// Like [`World::new`], with additional settings.
     pub fn with(overrides: &[&str]) -> Self {
         let mut world = Self::start(config(overrides), LISTENER);
         let topics = [CreatableTopic {
@@ -202,25 +202,25 @@ impl World {
         Now::new(Instant::new(self.nanos), timestamp)
     }
 
-    /// Gives the shard a request, and carries out all that it leads to.
+    /// Sends a request and runs the shard until it has responded.
     pub fn request(&mut self, frame: &[u8]) {
         let sent = self.sent_bytes;
         self.receive(frame);
         self.settle();
         while self.sent_bytes == sent {
-            // It waits for room: for what is due, such as a look at the device's space.
+            // The request waits for room: skip to the next deadline, such as a free space check.
             let due = self.shard.deadline().expect("every request is answered");
             self.nanos = self.nanos.max(due.get());
             self.settle();
         }
     }
 
-    /// Lets the device stand still: what is written from now on never ends.
+    /// Stalls the device: from now on, writes never complete.
     pub fn stall(&mut self) {
         self.stalled = true;
     }
 
-    /// Gives the shard a request; answers whether it is answered before time passes.
+    /// Sends a request. Returns whether the response arrives before any time passes.
     pub fn is_answered(&mut self, frame: &[u8]) -> bool {
         let sent = self.sent_bytes;
         self.receive(frame);
@@ -234,7 +234,7 @@ impl World {
         self.settle();
     }
 
-    /// The same of a client that may have to wait until it is read from.
+    /// Like `request`, but first waits until the shard reads from the connection.
     pub fn patient_request(&mut self, frame: &[u8]) {
         while self.shard.space(self.connection).is_none() {
             let due = self.shard.deadline().expect("nobody waits for ever");
@@ -244,29 +244,29 @@ impl World {
         self.request(frame);
     }
 
-    /// Gives clients quotas.
+    /// Sets the client quotas.
     pub fn limit(&mut self, limits: Limits) {
         self.shard.set_quotas(limits);
     }
 
-    /// The time since the beginning.
+    /// Simulated seconds since the world was created.
     pub fn seconds(&self) -> f64 {
         self.nanos as f64 / 1e9
     }
 
-    /// Answers that told the client to wait.
+    /// Number of responses with a throttle time.
     pub fn throttled(&mut self) -> u64 {
         let now = self.now();
         self.shard.report(now).metrics.throttled
     }
 
-    /// Says that the last turn took so long.
+    /// Reports to the shard that the last turn took `nanos`.
     pub fn turn_took(&mut self, nanos: u64) {
         let now = self.now();
         self.shard.turn_took(now, nanos);
     }
 
-    /// Opens another connection, from this address, and goes on with it.
+    /// Opens a connection from `peer`, and uses it for further requests.
     pub fn comes_from(&mut self, peer: IpAddr) {
         let connection = ConnectionId::new(self.connection.get() + 1);
         self.connection = connection;
@@ -275,7 +275,7 @@ impl World {
         self.settle();
     }
 
-    /// Gives the shard bytes that may be anything, over a connection of their own.
+    /// Sends arbitrary bytes on a new connection.
     pub fn hostile(&mut self, bytes: &[u8]) {
         self.closed = false;
         self.connection = ConnectionId::new(self.connection.get() + 1);
@@ -293,8 +293,8 @@ impl World {
         }
     }
 
-    /// Gives the shard more than it reads of a client that then ends its sending; answers how many
-    /// seconds later the connection is closed.
+    /// Sends more than the shard will read, then half-closes. Returns the seconds until the shard
+    /// closes the connection.
     pub fn seconds_until_left(&mut self, frames: &[u8]) -> u64 {
         self.closed = false;
         self.connection = ConnectionId::new(self.connection.get() + 1);
@@ -316,8 +316,8 @@ impl World {
         (self.nanos - start) / 1_000_000_000
     }
 
-    /// Gives the shard bytes over one connection, and bytes over another one that has to wait for
-    /// the memory that the first one holds; answers how many seconds later the first is closed.
+    /// Sends `first` on one connection, and `other` on a second one that must wait for the first
+    /// one's memory. Returns the seconds until the first is closed.
     pub fn seconds_until_cut_off(&mut self, first: &[u8], other: &[u8]) -> u64 {
         self.closed = false;
         self.comes_from(std::net::Ipv4Addr::LOCALHOST.into());
@@ -344,7 +344,7 @@ impl World {
         self.closed
     }
 
-    /// How long it takes until the connection is closed.
+    /// Returns the seconds until the connection is closed.
     pub fn seconds_until_closed(&mut self) -> f64 {
         let start = self.seconds();
         while !self.closed {
@@ -355,8 +355,7 @@ impl World {
         self.seconds() - start
     }
 
-    /// Gives the shard a request's bytes; answers how many of them it reads before anything is on
-    /// disk.
+    /// Offers bytes to the shard. Returns how many it reads before any disk request completes.
     pub fn receive(&mut self, frame: &[u8]) -> usize {
         let mut rest = frame;
         while !rest.is_empty() {
@@ -386,7 +385,7 @@ impl World {
         }
     }
 
-    /// Ends a turn: effects become inputs.
+    /// Ends a turn, and converts its effects into inputs.
     fn turn(&mut self) {
         let now = self.now();
         self.shard.handle(now, Input::TurnEnded);
@@ -470,7 +469,7 @@ pub fn config(overrides: &[&str]) -> ShardConfig {
             },
             group_bytes_min: 64 << 10,
             background_piece_bytes: 0,
-            // Small, so that a long run uses memory again instead of asking the system for more.
+            // Small, so that a long run reuses memory instead of allocating more.
             tail_bytes_max: 32 << 20,
             checkpoint_bytes: 8 << 20,
             checkpoint_interval: core::time::Duration::from_secs(5),
@@ -487,7 +486,7 @@ pub fn config(overrides: &[&str]) -> ShardConfig {
     }
 }
 
-/// Creates so many topics whose names have `mark` in them.
+/// A request that creates `count` topics whose names contain `mark`.
 pub fn create_topics(mark: usize, count: usize) -> Vec<u8> {
     let names: Vec<String> = (0..count).map(|topic| format!("{mark}-{topic:0>90}")).collect();
     let topics: Vec<_> = names
@@ -503,7 +502,7 @@ pub fn create_topics(mark: usize, count: usize) -> Vec<u8> {
     frame(7, &CreateTopicsRequest { topics, timeout_ms: 1000, ..Default::default() })
 }
 
-/// The emptiest request of each API that is served, in every version.
+/// The default request of each served API, in every version.
 pub fn empty_requests() -> Vec<Vec<u8>> {
     let mut frames = Vec::new();
     macro_rules! every_version {
@@ -563,14 +562,14 @@ pub fn empty_requests() -> Vec<Vec<u8>> {
     frames
 }
 
-/// A request as it comes over the wire.
+/// Encodes a request as a frame.
 pub fn frame<'a, M: Request<'a>>(version: i16, request: &M) -> Vec<u8> {
     let mut writer = Writer::new();
     write_request(&mut writer, 1, Some("client"), version, request).expect("a small request");
     writer.bytes().to_vec()
 }
 
-/// Looks for the coordinator of a group, which makes the topic of groups.
+/// A FindCoordinator request for a group, which creates the offsets topic.
 pub fn find_coordinator() -> Vec<u8> {
     let find = messages::find_coordinator::FindCoordinatorRequest {
         key: "g",
@@ -580,7 +579,7 @@ pub fn find_coordinator() -> Vec<u8> {
     frame(2, &find)
 }
 
-/// A commit whose records take nearly a whole batch, of a request that is far smaller.
+/// A small OffsetCommit request whose records fill nearly a whole batch.
 pub fn large_commit() -> Vec<u8> {
     use messages::offset_commit::{
         OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -598,7 +597,7 @@ pub fn large_commit() -> Vec<u8> {
     frame(9, &commit)
 }
 
-/// A produce of one record of 1 KiB, waiting for the disk.
+/// A Produce request with one record of 1 KiB and `acks=all`.
 pub fn produce() -> Vec<u8> {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     let value = [7; 1024];
@@ -622,12 +621,12 @@ pub fn fetch(fetch_offset: i64) -> Vec<u8> {
     waiting_fetch(fetch_offset, 0)
 }
 
-/// The same, which waits for records that are not there.
+/// Like `fetch`, but waits up to `max_wait_ms` for records.
 pub fn waiting_fetch(fetch_offset: i64, max_wait_ms: i32) -> Vec<u8> {
     fetch_within(fetch_offset, (1, 1024), max_wait_ms)
 }
 
-/// A fetch that waits until there are bytes enough, and takes no more than the others.
+/// A fetch that waits for `min_bytes` and returns at most `max_bytes`.
 pub fn fetch_within(
     fetch_offset: i64,
     (min_bytes, max_bytes): (i32, i32),

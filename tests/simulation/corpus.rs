@@ -1,8 +1,7 @@
-//! The kept corpus: seeds that found something once.
+//! The regression corpus: seeds that once found a bug.
 
 const CORPUS: &str = include_str!("corpus.txt");
 
-/// Its seeds.
 pub(crate) fn seeds() -> Vec<u64> {
     let lines = CORPUS.lines().filter(|line| !line.starts_with('#'));
     let first = |line: &str| line.split_whitespace().next().map(str::to_owned);

@@ -1,4 +1,5 @@
-//! Planted bugs: each is caught by a property that is about it, and the same seed passes without.
+//! Planted bugs: each must be caught by a property that is relevant to it, and the same seed must
+//! pass without the bug.
 
 use std::time::Instant;
 
@@ -7,10 +8,10 @@ use millstream_sim::sim::{FIRST_CLUSTER_SEED, FIRST_REPLICATED_SEED, has_transac
 
 use crate::run::{ASSERTION, Case, DISK, parallel};
 
-/// Seeds in which a bug must have been caught.
+/// Number of seeds within which a bug must be caught.
 pub(crate) const SEEDS_MAX: u64 = 1000;
 
-/// The same as [`catchers`] for bugs that only runs with other replicas can meet.
+/// Like [`catchers`], for bugs that only runs with other replicas can trigger.
 fn replication_catchers(bug: Bug) -> &'static [&'static str] {
     match bug {
         Bug::AcknowledgeUnreplicated
@@ -23,13 +24,13 @@ fn replication_catchers(bug: Bug) -> &'static [&'static str] {
         Bug::RefuseGaps | Bug::ShortenBeforeCommit => &["recovery"],
         // Truncated bytes are back in the log.
         Bug::ReplayTruncated => &["truncated", "recovery", "contents", "shown"],
-        // A retry is taken for a duplicate, and acknowledged at the offset of another record.
+        // A retry is mistaken for a duplicate, and acknowledged at the offset of another record.
         Bug::KeepTruncatedProducers => &["acknowledged", "shown"],
         _ => &[],
     }
 }
 
-/// The same for bugs that need a whole cluster.
+/// Like [`catchers`], for bugs that need a whole cluster.
 fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
     match bug {
         Bug::HighWatermarkIgnoresJoiner
@@ -65,7 +66,7 @@ fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
 
 /// Whether a unit test or `tests/shard` catches the bug instead.
 fn is_for_unit_tests(bug: &Bug) -> bool {
-    // Few seeds meet the last three, so each change of the simulator would need a long search.
+    // Few seeds trigger the last three, so each simulator change would need a long search.
     let named = [
         Bug::AcceptStaleFetch,
         Bug::DecideBeforeCommit,
@@ -76,19 +77,19 @@ fn is_for_unit_tests(bug: &Bug) -> bool {
         || ["Quorum", "Controller"].iter().any(|prefix| format!("{bug:?}").starts_with(prefix))
 }
 
-/// The properties that may catch a bug: any other would be an accident.
+/// The properties that may catch a bug. A failure of any other property would be accidental.
 fn catchers(bug: Bug) -> &'static [&'static str] {
     match bug {
-        // What was promised is not there: seen by clients, at a restart, or in the end.
+        // Acknowledged records are missing: seen by clients, at a restart, or in the final check.
         Bug::ForgetWalDirectory | Bug::DropWalBeforeDrain | Bug::CheckpointBeforeRecovery => {
             &["acknowledged", "shown", "answers", "recovery", "commits"]
         }
         Bug::AcknowledgeBeforeCommit => &["acknowledged", "shown", "recovery", "read_back"],
-        // Records expire early, or the producers that would tell duplicates.
+        // Records expire early, or the producer state that detects duplicates does.
         Bug::BelieveClock => &["acknowledged", "shown", "answers", "duplicates"],
-        // Clients hardly ever hear of it: the broker itself notices.
+        // Clients rarely notice; an assertion in the broker does.
         Bug::AnswerDuplicateEarly => &[ASSERTION],
-        // Or a consumer asks for what comes behind the lost records it was shown.
+        // "answers": a consumer fetches past lost records that it has already seen.
         Bug::ShowLogEnd => &["shown", "acknowledged", "answers"],
         Bug::LoseProducers => &["duplicates"],
         Bug::ForgetTransferredPartition | Bug::ReleaseTransferEarly => {
@@ -105,32 +106,32 @@ fn catchers(bug: Bug) -> &'static [&'static str] {
         | Bug::IgnoreTopicId
         | Bug::DecideBeforeCommit => &["recovery", "acknowledged"],
         Bug::BelieveSegment | Bug::SkipCrc => &["answers", "contents", "shown"],
-        // Or what is looked at next is no batch, or a group misses the skipped record.
+        // The lookup may also land outside a batch, or a group may miss the skipped record.
         Bug::LookUpOffByOne => &[ASSERTION, "answers", "contents", "shown", "processed"],
         Bug::TrustIndex | Bug::ReleaseUnwrittenChunk => &[ASSERTION, "answers", "contents"],
-        // Or what is brought back is no batch.
+        // The recovered bytes may also not be a valid batch.
         Bug::SortCarriedFirst => &[ASSERTION, "recovery", "acknowledged"],
         Bug::CountUnsynced => &[DISK, "recovery", "acknowledged", "contents", "answers"],
         // The offsets of groups are compacted too.
         Bug::DropLatest => &["acknowledged", "shown", "commits"],
         Bug::ExpireUnseen => &["acknowledged", "shown", "deleted"],
         Bug::ForgetSwap => &["acknowledged", "shown", "recovery", "contents"],
-        // Or a consumer is shown a hole where the log starts before its first segment.
+        // "answers": a consumer sees a gap if the log starts before its first segment.
         Bug::RemoveBeforeLogStart => &["recovery", "acknowledged", "contents", "starts", "answers"],
         Bug::ForgetLogStart => &["starts", "recovery", "answers"],
-        // Or what was served before does not come back.
+        // Partitions that were served before may also fail to come back.
         Bug::ForgetOffline => {
             &["recovery", "acknowledged", "contents", "answers", "duplicates", "shown"]
         }
         Bug::MakeMissingDirectory => &["mounts"],
-        // Members, or the last look at everything, miss what was skipped.
+        // Group members or the final check miss the skipped records.
         Bug::SkipBehindGap => &["processed", "acknowledged"],
         Bug::ListSegmentStart => &["starts"],
-        // Files are missing or hold something else where the partition goes on; consumers may retry.
+        // The moved partition's files are missing or wrong; consumers may retry forever.
         Bug::MoveUnsynced | Bug::MoveWithoutRest => {
             &[DISK, "recovery", "acknowledged", "contents", "answers", "finish"]
         }
-        // Or consumers ask again and again for what is not there, or a group has lost its offsets.
+        // Consumers may also retry forever for missing data, or a group may lose its offsets.
         Bug::SwapUnsynced | Bug::LogUnsynced | Bug::ForgetRestOfGroup => {
             &[DISK, "recovery", "acknowledged", "contents", "answers", "shown", "finish", "commits"]
         }
@@ -138,7 +139,7 @@ fn catchers(bug: Bug) -> &'static [&'static str] {
         Bug::OvertakeJobs => &["order", "answers"],
         Bug::ReadBeforeWrites => &["read_back"],
         Bug::ForgetRoom => &["finish"],
-        // Or it is a group's log that stands still, and nobody else waits for it.
+        // "processed": if only the offsets topic stalls, only groups fail to finish.
         Bug::ForgetRelease => &["finish", "processed"],
         _ if !group_catchers(bug).is_empty() => group_catchers(bug),
         _ if !replication_catchers(bug).is_empty() => replication_catchers(bug),
@@ -147,7 +148,7 @@ fn catchers(bug: Bug) -> &'static [&'static str] {
     }
 }
 
-/// The same for bugs of the group coordinator.
+/// Like `catchers`, for bugs of the group coordinator.
 fn group_catchers(bug: Bug) -> &'static [&'static str] {
     match bug {
         Bug::CommitOneMore
@@ -155,14 +156,14 @@ fn group_catchers(bug: Bug) -> &'static [&'static str] {
         | Bug::ShowOffsetsEarly
         | Bug::ForgetOffsets
         | Bug::LoadFirstPiece => &["commits"],
-        // A member commits what another one has by now, or less than that one has committed.
+        // A member commits a partition that another now owns, or less than the owner has committed.
         Bug::AcceptFencedCommit | Bug::AssignTaken => &["commits", "owners"],
         Bug::KeepDeadMembers => &["processed"],
         _ => &[],
     }
 }
 
-/// The same for the bugs that only runs with transactions can catch.
+/// Like `catchers`, for bugs that only runs with transactions can catch.
 fn transaction_catchers(bug: Bug) -> &'static [&'static str] {
     match bug {
         Bug::StableIsHighWatermark
@@ -226,7 +227,7 @@ pub(crate) fn run(name: &str, seeds: u64) -> bool {
     count == bugs.len()
 }
 
-/// The seed that caught a bug last, where the search begins.
+/// The seed that last caught the bug; the search starts there.
 fn first_seed(bug: Bug) -> u64 {
     let name = format!("{bug:?} ");
     let seed = include_str!("planted.txt").lines().find_map(|line| line.strip_prefix(&name));
@@ -252,7 +253,7 @@ fn hunt(bug: Bug, seeds: u64) -> (bool, String) {
         let line = format!("{:<26} seed {seed:<4} {violation}", format!("{bug:?}"));
         if !catchers(bug).contains(&violation.property) {
             if needs_transactions || needs_replicas || needs_cluster {
-                // Producers often meet a refusal first. The search goes on until the harm itself shows.
+                // Producers often hit a refusal first. Keep searching until the harm shows.
                 println!("  not counted: {line}");
                 continue;
             }

@@ -1,4 +1,4 @@
-//! One run of the simulator, and many on all cores.
+//! Runs one simulation, or many in parallel on all cores.
 
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -12,19 +12,19 @@ use millstream_sim::sim::{self, FIRST_CLUSTER_SEED, Narrator, RunReport, Violati
 
 /// Faults planned per seed.
 const FAULTS: u32 = 20;
-/// The longest runs take seconds. One that takes this long is in a loop within one event.
+/// Watchdog timeout. The longest runs take seconds, so a run this long is looping within one event.
 const STUCK: Duration = Duration::from_secs(300);
-/// What a broken invariant of the broker counts as.
+/// The property name for a failed assertion in the broker.
 pub(crate) const ASSERTION: &str = "assertion";
-/// What the simulated disk is asked for and no disk promises.
+/// The property name for a request that relies on behaviour that no real disk guarantees.
 pub(crate) const DISK: &str = "disk";
 
 thread_local! {
     static PANIC: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// A panic is a way to fail like any other: its message goes to the violation, not to the terminal.
-/// `RUST_BACKTRACE=full` prints it as usual.
+/// Treats a panic like any other failure: its message goes into the violation instead of the
+/// terminal. `RUST_BACKTRACE=full` prints it as usual.
 pub(crate) fn quiet_panics() {
     if std::env::var_os("RUST_BACKTRACE").is_some_and(|level| level == "full") {
         return;
@@ -34,11 +34,11 @@ pub(crate) fn quiet_panics() {
     }));
 }
 
-/// What to run.
+/// A run to simulate: a seed, its faults, and an optional planted bug.
 #[derive(Clone, Debug)]
 pub(crate) struct Case {
     pub(crate) seed: u64,
-    /// Which of the seed's faults, by their place in the list; all when `None`.
+    /// Indexes of the seed's faults to keep; `None` keeps all.
     pub(crate) faults: Option<Vec<usize>>,
     pub(crate) bug: Option<Bug>,
 }
@@ -48,13 +48,13 @@ impl Case {
         Self { seed, faults: None, bug: None }
     }
 
-    /// The faults that the case keeps, each with its place in the list.
+    /// The faults that the case keeps, each with its index.
     fn kept<F>(&self, all: Vec<F>) -> impl Iterator<Item = (usize, F)> {
         let is_kept = |at: &usize| self.faults.as_ref().is_none_or(|kept| kept.contains(at));
         all.into_iter().enumerate().filter(move |(at, _)| is_kept(at))
     }
 
-    /// The same in words.
+    /// The kept faults as text, each with its index.
     pub(crate) fn planned(&self) -> Vec<(usize, String)> {
         let all = if self.seed >= FIRST_CLUSTER_SEED {
             let faults = sim::cluster_faults(self.seed).into_iter();
@@ -77,7 +77,7 @@ impl Case {
     }
 
     pub(crate) fn run(&self) -> Result<RunReport, Violation> {
-        // Simulated time cannot end such a loop. The watchdog leaves when the sender is dropped.
+        // A watchdog ends loops that simulated time cannot. It exits when the sender is dropped.
         let (_running, ended) = mpsc::channel::<()>();
         let case = self.clone();
         std::thread::spawn(move || {
@@ -101,8 +101,8 @@ impl Case {
     }
 }
 
-/// Does `work` for every item on all cores; the results in the order of the items. A run of the
-/// simulator stays on one thread.
+/// Runs `work` for every item on all cores, and returns the results in item order. Each simulation
+/// stays on one thread.
 pub(crate) fn parallel<I: Sync, T: Send>(items: &[I], work: impl Fn(&I) -> T + Sync) -> Vec<T> {
     let next = AtomicUsize::new(0);
     let done = Mutex::new(Vec::new());

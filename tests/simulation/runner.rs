@@ -1,13 +1,15 @@
-//! Runs the simulator: many seeds, one again, or with a planted bug.
+//! Runs the simulator: many seeds, a single seed, or a search for a planted bug.
 //!
-//!     tests/simulate --seeds 1000 [--from 5000]     many seeds; a failing one is shrunk
-//!     tests/simulate --seed 7 [--faults 3,9]        one, with these of its faults only
-//!     tests/simulate --seeds 1000 --no-shrink       only lists the failing seeds
-//!     tests/simulate --seed 2000007 [--messages]    a cluster's story, with requests and responses
-//!     tests/simulate --planted NAME|cluster|all     until a property catches the bug
-//!     tests/simulate --ci                           what every change has to pass
+//! ```text
+//! tests/simulate --seeds 1000 [--from 5000]     many seeds; a failing one is shrunk
+//! tests/simulate --seed 7 [--faults 3,9]        one seed, with only these of its faults
+//! tests/simulate --seeds 1000 --no-shrink       only lists the failing seeds
+//! tests/simulate --seed 2000007 [--messages]    a cluster's story, with requests and responses
+//! tests/simulate --planted NAME|cluster|all     runs until a property catches the bug
+//! tests/simulate --ci                           the checks that every change must pass
+//! ```
 //!
-//! where `tests/simulate` stands for `cargo test --release --all-features --test simulation --`.
+//! `tests/simulate` stands for `cargo test --release --all-features --test simulation --`.
 
 mod corpus;
 mod planted;

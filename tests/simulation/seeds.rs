@@ -1,4 +1,4 @@
-//! The ordinary run: many seeds, everything counted; and what CI asks of it.
+//! Runs many seeds and sums their counters, and checks the requirements of CI.
 
 use std::process::Command;
 use std::time::Instant;
@@ -8,17 +8,17 @@ use millstream_sim::sim::{FIRST_CLUSTER_SEED, FIRST_REPLICATED_SEED, RunReport};
 use crate::run::{Case, parallel};
 use crate::{corpus, shrink};
 
-/// Seeds of a CI run: enough for the cuts below.
+/// Single-node seeds of a CI run: enough to reach `CI_CUTS_MIN` power cuts.
 const CI_SEEDS: u64 = 700;
 const CI_REPLICATED_SEEDS: u64 = 200;
 const CI_CLUSTER_SEEDS: u64 = 200;
 const CI_CUTS_MIN: u64 = 10_000;
 const CI_IN_COMMIT_PERCENT_MIN: u64 = 80;
-/// Seeds whose traces are compared between two runs, and with another process.
+/// Number of seeds whose traces are compared between two runs, and with another process.
 const TRACED: u64 = 8;
-/// Failing seeds that are shrunk.
+/// Maximum number of failing seeds that are shrunk.
 const SHOWN_MAX: usize = 4;
-/// What a trace is printed behind.
+/// The prefix of the output line with the trace hash.
 pub(crate) const TRACE: &str = "trace ";
 
 /// Runs seeds on all cores. Prints each failure.
@@ -51,7 +51,8 @@ pub(crate) fn print(total: &RunReport) {
     println!("{:>12}  events", total.events);
 }
 
-/// What every change has to pass: the corpus, new seeds with enough of everything, traces.
+/// The checks that every change must pass: the corpus, a range of seeds with sufficient coverage,
+/// and determinism.
 pub(crate) fn ci() -> bool {
     let mut seeds = corpus::seeds();
     let (corpus_passed, _) = run(&seeds, true);
@@ -78,7 +79,7 @@ pub(crate) fn ci() -> bool {
     corpus_passed && passed && complaints.is_empty()
 }
 
-/// The same seed has the same trace: in this process, and in another.
+/// Checks that a seed gives the same trace in this process and in another.
 fn compare_traces() -> Vec<String> {
     let seeds: Vec<u64> = (1..TRACED - 2)
         .chain([FIRST_REPLICATED_SEED, FIRST_CLUSTER_SEED, FIRST_CLUSTER_SEED + 2])

@@ -1,16 +1,16 @@
-//! Makes a failing run's list of faults as short as it goes: removes halves, then smaller parts, then
-//! single faults, as long as the same property is broken.
+//! Shrinks the fault list of a failing run: removes halves, then smaller parts, then single faults,
+//! as long as the same property fails.
 
 use millstream_sim::sim::{Narrator, Violation};
 
 use crate::run::Case;
 
-/// Runs that shrinking may take.
+/// Maximum number of runs for shrinking one case.
 const RUNS_MAX: u32 = 150;
-/// The last lines of a failing cluster's story that are shown.
+/// Number of lines shown from the end of a failing cluster's story.
 const STORY_LINES: usize = 120;
 
-/// The shortest list found, and how it fails.
+/// Returns the case with the shortest fault list found, and its violation.
 pub(crate) fn shrink(case: &Case, first: Violation) -> (Case, Violation) {
     let mut kept: Vec<usize> = case.planned().into_iter().map(|(at, _)| at).collect();
     let mut violation = first;
@@ -30,13 +30,13 @@ pub(crate) fn shrink(case: &Case, first: Violation) -> (Case, Violation) {
                 _ => from = until,
             }
         }
-        // Parts of the same size again, while that helps at the end.
+        // Halve the size, but repeat the pass over single faults while it removes any.
         size = if size == 1 && removed { 1 } else { size / 2 };
     }
     (Case { faults: Some(kept), ..case.clone() }, violation)
 }
 
-/// Shrinks a failing run, and says how to see it again.
+/// Shrinks a failing run, and describes how to reproduce it.
 pub(crate) fn describe(case: &Case, violation: Violation) -> String {
     let (case, shrunk) = shrink(case, violation.clone());
     let mut text = format!("seed {}: {violation}\n", case.seed);

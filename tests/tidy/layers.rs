@@ -1,4 +1,4 @@
-//! A module uses modules of lower layers only; modules of one layer do not know each other.
+//! A module uses only modules of lower layers; modules of the same layer do not use each other.
 
 use syn::visit::{self, Visit};
 

@@ -1,4 +1,4 @@
-//! The tables of the manual that are written from the code: settings and APIs.
+//! The tables of the manual that are generated from the code: settings and APIs.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +11,7 @@ use millstream::config::{
 const KAFKA_SETTINGS: &str = "tests/config/kafka-4.3.1/settings.tsv";
 const API_VERSIONS: &str = "tests/serve/released_versions.txt";
 
-/// A page whose end is generated: what follows the mark.
+/// A page whose text after `mark` is generated.
 pub struct Page {
     pub path: &'static str,
     mark: &'static str,
@@ -32,7 +32,7 @@ pub static PAGES: [Page; 2] = [
 ];
 
 impl Page {
-    /// The page as it is, and as it has to be.
+    /// The current and the expected text of the page.
     pub fn versions(&self) -> (String, String) {
         let page = fs::read_to_string(self.path).unwrap();
         let (written, _) = page.split_once(self.mark).expect("the page has the mark");
@@ -41,7 +41,7 @@ impl Page {
     }
 }
 
-/// Links of the README and of the manual to files that are not there.
+/// Links in the README and the manual to files that do not exist.
 pub fn broken_links() -> Vec<String> {
     let pages = fs::read_dir("docs").unwrap().map(|entry| entry.unwrap().path());
     let mut broken = Vec::new();
@@ -185,7 +185,7 @@ fn allowed(allowed: Allowed) -> String {
     }
 }
 
-/// Text inside of a table's cell.
+/// Escapes text for a table cell.
 fn cell(text: &str) -> String {
     text.replace('|', "\\|")
 }

@@ -1,4 +1,4 @@
-//! What the core must not touch: clocks, randomness, files, sockets, threads, locks, `async`.
+//! The core must not use clocks, randomness, files, sockets, threads, locks or `async`.
 
 use syn::visit::{self, Visit};
 
@@ -147,7 +147,7 @@ impl<'ast> Visit<'ast> for Unsafe<'_> {
     }
 }
 
-/// `unsafe` belongs to the runtime's system calls and to the memory shared with the kernel.
+/// `unsafe` is allowed only for the runtime's system calls and for memory shared with the kernel.
 pub fn unsafe_blocks(source: &Source) -> Vec<String> {
     let allowed = source.module() == Some("runtime")
         || source.path == "src/base/io/memory.rs"

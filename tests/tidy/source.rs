@@ -29,14 +29,14 @@ impl Source {
         Some(if is_crate { names.next()? } else { first }.trim_end_matches(".rs"))
     }
 
-    /// The lines in front of the file's test module.
+    /// The lines before the file's test module.
     pub fn production_lines(&self) -> impl Iterator<Item = &str> {
         let end = self.text.lines().position(|line| line.starts_with("#[cfg(test)]"));
         self.text.lines().take(end.unwrap_or(usize::MAX))
     }
 }
 
-/// Every Rust file of the project except what flatc generated.
+/// Every Rust file of the project, except those that flatc generated.
 pub fn all() -> Vec<Source> {
     let mut paths = Vec::new();
     for folder in ["src", "tests", "benches", "perf", "schema", "fuzz"] {

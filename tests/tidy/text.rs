@@ -73,7 +73,7 @@ pub fn vague_names(source: &Source) -> Vec<String> {
 }
 
 pub fn left_overs(source: &Source) -> Vec<String> {
-    // Spelt in halves so that this file does not find itself.
+    // Split in halves, so that this file does not match itself.
     let marks = [
         concat!("todo", "!("),
         concat!("unimplemented", "!("),

@@ -1,4 +1,5 @@
-//! A host in which the test decides when appends and markers are answered.
+//! A host for the transaction coordinator in which the test decides when appends and markers
+//! complete.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -112,7 +113,7 @@ impl TestHost {
         }
     }
 
-    /// Ends the turn and answers all appends; returns the states in them.
+    /// Ends the turn and completes all appends with `result`. Returns the states that they contain.
     pub fn answer_appends(&mut self, result: Result<(), AppendFailure>) -> Vec<TransactionStatus> {
         self.pass(0);
         let appends = std::mem::take(&mut self.appends).into_iter().map(|(id, record)| {
@@ -129,7 +130,7 @@ impl TestHost {
         self.answer_appends(Ok(()))
     }
 
-    /// Answers the oldest marker; returns its producer and whether it commits.
+    /// Completes the oldest marker. Returns its producer and whether it commits.
     pub fn answer_marker(&mut self, is_done: bool) -> (TransactionalProducer, bool) {
         let (id, producer, committed) = self.markers.remove(0);
         self.input(|it, now, out| it.marker_answered(now, id, is_done, out));

@@ -1,4 +1,4 @@
-//! rskafka with the verbs of ../README.md, but `join`: it knows no groups.
+//! An rskafka client with the verbs of ../README.md, except `join`: rskafka has no groups.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
-/// Records of a request.
+/// Records per request.
 const BATCH: usize = 200;
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -31,7 +31,7 @@ fn compression(name: &str) -> Outcome<Compression> {
     })
 }
 
-/// The partition and the record of a line.
+/// Parses an input line into a partition and a record.
 fn parse(line: &str) -> Outcome<(i32, Record)> {
     let line: Value = serde_json::from_str(line)?;
     let bytes = |name: &str| BASE64_STANDARD.decode(line[name].as_str().unwrap_or_default());
