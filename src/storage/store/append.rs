@@ -546,6 +546,10 @@ impl Store {
         let end = partition.end();
         let answer = reply.filter(|_| !early).map(|reply| (reply, appended));
         let (place, bytes) = (prepared.place, prepared.header.total_bytes());
+        if partition.settings.cleanup.compact || self.moves.involves(partition.id) {
+            self.scheduler.needs_maintenance(bytes);
+        }
+        self.figures.appended_bytes += bytes as u64;
         self.usage.count(slot, bytes as u64);
         match lsn {
             Some(lsn) => self.commits.push(lsn, slot, end, answer),

@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::append::Lack;
+use super::saturation::LogSaturation;
 use super::{AppendError, Appended, Owner, Reply, Store, StoreEvent, record};
 use crate::io::{BLOCK_BYTES, DiskQueue};
 use crate::log::{Log, Place};
@@ -28,6 +29,9 @@ const WAITING_COMMITS_MAX: usize = 4;
 /// lower load, such as a few clients with small batches, the extra wait costs more than the bypass
 /// saves.
 const GROUPS_LOGGED: usize = 4;
+/// While the log's disk is saturated, a partition on another disk needs only 1/8 of `group_bytes_min`. With
+/// less, the state and the carried block would load the log as much as the batches.
+const RELIEVING_GROUP_SHARE: usize = 8;
 /// Minimum group size per producer. Each group logs the state of all producers, up to 170 bytes
 /// each, and must be far larger than that.
 const BYTES_PER_PRODUCER_MIN: usize = 640;
@@ -90,6 +94,7 @@ pub(super) struct Bypass {
     busy: BTreeMap<u32, Bypassing>,
     /// The latest logged states that no checkpoint has taken yet.
     logged: BTreeMap<u32, LoggedState>,
+    pub(super) saturation: LogSaturation,
 }
 
 impl Bypass {
@@ -152,7 +157,7 @@ impl Store {
         if self.bypass.has(slot) {
             return true;
         }
-        if bytes >= self.config.group_bytes_min && self.is_worth_a_sync(slot, bytes) {
+        if bytes >= self.group_bytes_min(slot) && self.is_worth_a_sync(slot, bytes) {
             return true;
         }
         if !self.wal.is_committing() {
@@ -182,9 +187,15 @@ impl Store {
     /// Whether `bytes` of one partition, in a load of `response_bytes`, are synced in their
     /// segment. A follower knows the load from its fetch response, without waiting for a commit.
     pub(super) fn is_bulk(&self, slot: u32, bytes: usize, response_bytes: usize) -> bool {
-        let group_bytes_min = self.config.group_bytes_min;
-        response_bytes >= group_bytes_min * GROUPS_LOGGED
-            && bytes >= group_bytes_min.max(state_costs(&self.partitions[slot as usize]))
+        response_bytes >= self.config.group_bytes_min * GROUPS_LOGGED
+            && bytes >= self.group_bytes_min(slot).max(state_costs(&self.partitions[slot as usize]))
+    }
+
+    /// The bytes of a partition that justify a sync of its segment.
+    #[inline]
+    fn group_bytes_min(&self, slot: u32) -> usize {
+        let relieves_log = self.bypass.saturation.is_saturated() && !self.is_beside_wal(slot);
+        self.config.group_bytes_min / if relieves_log { RELIEVING_GROUP_SHARE } else { 1 }
     }
 
     /// A partition's first batch is always logged, which reserves the room for its carried block.
@@ -279,7 +290,6 @@ impl Store {
         if std::mem::take(&mut it.wants_state) && self.waits_for_checkpoint() {
             self.checkpointer.hurry();
         }
-        self.scheduler.bypassed(group.bytes);
         for Unlogged { end, answer, .. } in group.appends {
             self.commits.push(logged.lsn, slot, end, answer);
         }
@@ -302,7 +312,7 @@ impl Store {
     fn begin_group(&mut self, slot: u32, it: &mut Bypassing, has_begun: bool) -> bool {
         let partition = &self.partitions[slot as usize];
         let state_costs = state_costs(partition);
-        let is_worth_it = it.waiting_bytes >= self.config.group_bytes_min.max(state_costs);
+        let is_worth_it = it.waiting_bytes >= self.group_bytes_min(slot).max(state_costs);
         let is_starved = partition.log.is_starved();
         if is_starved || !(is_worth_it || it.wants_state) {
             if self.wal.is_committing() && !has_begun {

@@ -11,6 +11,7 @@ use crate::types::{Instant, Now, Timestamp};
 pub struct StoreFigures {
     /// Truncations that removed records.
     pub truncations: u64,
+    pub appended_bytes: u64,
     pub scrubbed_bytes: u64,
     /// Damaged places that were overwritten with another replica's batches.
     pub repairs: u64,

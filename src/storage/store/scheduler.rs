@@ -51,8 +51,8 @@ pub(super) struct DiskScheduler {
     /// In bytes. Negative after a request that was larger than the credit.
     log_credit: i64,
     maintenance_credit: i64,
-    /// Bytes that bypassed the write-ahead log since the last grant.
-    bypassed_bytes: usize,
+    /// Bytes appended to compacted or moving partitions since the last grant.
+    maintained_bytes: usize,
     next_grant: Instant,
     /// The device counts as busy with commits until this instant.
     busy_until: Instant,
@@ -70,7 +70,7 @@ impl DiskScheduler {
             rests: Vec::new(),
             log_credit: 0,
             maintenance_credit: 0,
-            bypassed_bytes: 0,
+            maintained_bytes: 0,
             next_grant: Instant::new(0),
             busy_until: Instant::new(0),
             is_pacing: false,
@@ -96,18 +96,16 @@ impl DiskScheduler {
         self.busy_until = now.after(IDLE);
     }
 
-    /// Counts batches that were synced in their segment. They need no background writes, but
-    /// maintenance must keep up with them.
-    pub(super) fn bypassed(&mut self, bytes: usize) {
-        self.bypassed_bytes += bytes;
+    /// Counts an append that compaction or a move must keep up with.
+    pub(super) fn needs_maintenance(&mut self, bytes: usize) {
+        self.maintained_bytes += bytes;
     }
 
     /// Unused credit expires: saving it up would allow the burst that pacing prevents.
     fn grant(&mut self, committed_bytes: usize, now: Instant) {
         let log = self.piece_bytes + LOG_CREDIT_PER_BYTE * committed_bytes;
         let maintenance = self.piece_bytes / MAINTENANCE_PIECE_SHARE
-            + MAINTENANCE_CREDIT_PER_BYTE
-                * (committed_bytes + std::mem::take(&mut self.bypassed_bytes));
+            + MAINTENANCE_CREDIT_PER_BYTE * std::mem::take(&mut self.maintained_bytes);
         self.log_credit = self.log_credit.min(0) + log as i64;
         self.maintenance_credit = self.maintenance_credit.min(0) + maintenance as i64;
         self.next_grant = now.after(GAP);
@@ -224,8 +222,8 @@ mod tests {
 
     const MIB: usize = 1 << 20;
 
-    /// The megabytes that maintenance reads during 100 commits of one block.
-    fn maintenance_reads(bypassed_bytes: usize) -> usize {
+    /// The megabytes that maintenance reads during 100 commits of 1 MiB.
+    fn maintenance_reads(maintained_bytes: usize) -> usize {
         let open =
             DiskOp::Open { path: FileName::new("a"), mode: OpenMode::ReadOnly, create: false };
         let Ok(DiskDone::Opened { file, .. }) = AnsweringDisk::new(0).answer(open) else {
@@ -237,8 +235,8 @@ mod tests {
             scheduler.hold(WorkClass::Maintenance, DiskRequest { owner: 0, token, op });
         }
         for _ in 0..100 {
-            scheduler.bypassed(bypassed_bytes);
-            scheduler.committed(BLOCK_BYTES, Instant::new(0));
+            scheduler.needs_maintenance(maintained_bytes);
+            scheduler.committed(MIB, Instant::new(0));
             scheduler.tick(Instant::new(0), true, false);
             scheduler.release(&mut released);
         }
@@ -246,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn maintenance_is_slow_beside_a_small_load_and_keeps_up_with_large_batches() {
+    fn maintenance_is_slow_beside_other_topics_and_keeps_up_with_its_own() {
         assert!((5..10).contains(&maintenance_reads(0)));
         assert!((300..320).contains(&maintenance_reads(MIB)));
     }

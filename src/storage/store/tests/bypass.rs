@@ -117,6 +117,25 @@ fn a_single_large_batch_is_logged_unless_it_is_for_another_disk() {
 }
 
 #[test]
+fn small_batches_for_another_disk_bypass_a_log_that_is_saturated() {
+    let logged_share = |disk, turn_micros| {
+        let (mut busy, value) = (with_two_disks(), [7; 15 * KIB]);
+        busy.slot = busy.world.add_partition_in(disk, 0, settings());
+        for sequence in 0..600 {
+            busy.append(9, sequence, &value);
+            let now = &mut busy.world.now.instant;
+            *now = now.after(Duration::from_micros(turn_micros));
+            busy.turn();
+        }
+        busy.end(600).store.wal.written().1 as f64 / (600 * value.len()) as f64
+    };
+    assert!(logged_share(OTHER_DISK, 500) > 1.0);
+    assert!(logged_share(Uuid::ZERO, 10_000) > 1.0);
+    let share = logged_share(OTHER_DISK, 10_000);
+    assert!(share < 0.7, "{share}");
+}
+
+#[test]
 fn batches_for_a_stalled_second_disk_wait_in_their_tail() {
     let mut busy = with_two_disks();
     busy.slot = busy.world.add_partition_in(OTHER_DISK, 0, settings());
