@@ -21,6 +21,8 @@ mod groups;
 mod inspect;
 #[path = "cli/records.rs"]
 mod records;
+#[path = "cli/sending.rs"]
+mod sending;
 #[path = "cli/strays.rs"]
 mod strays;
 #[path = "cli/terminal.rs"]

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crate::broker::{Broker, PATIENCE, Scratch, wait};
 
 /// A client process that is killed when the test ends.
-struct Load(Child);
+pub struct Load(pub Child);
 
 impl Drop for Load {
     fn drop(&mut self) {

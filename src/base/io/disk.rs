@@ -128,16 +128,9 @@ pub enum DiskOp {
     /// Makes all previously completed writes durable (`fdatasync`).
     Sync { file: FileHandle },
     /// Reserves space for `position..position + len` and extends the file to cover that range.
-    Allocate {
-        file: FileHandle,
-        position: u64,
-        len: u64,
-    },
+    Allocate { file: FileHandle, position: u64, len: u64 },
     /// Truncates or extends the file to exactly `len` bytes.
-    SetLength {
-        file: FileHandle,
-        len: u64,
-    },
+    SetLength { file: FileHandle, len: u64 },
     /// Reads an entire small file; completes with [`DiskDone::Bytes`].
     ReadFile {
         path: FileName,
@@ -146,17 +139,10 @@ pub enum DiskOp {
     },
     /// Writes an entire small file and makes its content durable. The directory entry is durable
     /// only after [`DiskOp::SyncDirectory`].
-    WriteFile {
-        path: FileName,
-        bytes: Vec<u8>,
-    },
+    WriteFile { path: FileName, bytes: Vec<u8> },
     /// Writes part of a small file through the page cache, without syncing, and creates the file if
     /// needed. Meant for caches that can be rebuilt.
-    WriteAt {
-        path: FileName,
-        position: u64,
-        bytes: Vec<u8>,
-    },
+    WriteAt { path: FileName, position: u64, bytes: Vec<u8> },
     /// Renames `from` to `to`, replacing an existing file.
     Rename {
         from: FileName,
@@ -166,21 +152,13 @@ pub enum DiskOp {
     /// Removes a file.
     Remove { path: FileName },
     /// Creates a directory, or does nothing if it already exists. The parent must exist.
-    CreateDirectory {
-        path: FileName,
-    },
+    CreateDirectory { path: FileName },
     /// Removes a directory with everything in it.
-    RemoveDirectory {
-        path: FileName,
-    },
+    RemoveDirectory { path: FileName },
     /// Makes the creations, renames and removals in a directory durable.
-    SyncDirectory {
-        path: FileName,
-    },
+    SyncDirectory { path: FileName },
     /// Lists a directory; completes with [`DiskDone::Listed`], sorted by name.
-    List {
-        path: FileName,
-    },
+    List { path: FileName },
     /// Locks a file for the lifetime of the handle, creating the file if needed. Completes with
     /// [`DiskDone::Opened`], or with [`DiskError::InUse`] if another process holds the lock.
     Lock { path: FileName },

@@ -232,6 +232,14 @@ impl MemoryRange {
     pub fn pinned_bytes(&self) -> usize {
         self.memory.capacity
     }
+
+    /// [`MemoryRange::pinned_bytes`] of a few ranges, with each buffer counted once.
+    pub fn pinned_together(ranges: &[Self]) -> usize {
+        let is_first = |at: usize| {
+            !ranges[..at].iter().any(|earlier| Arc::ptr_eq(&earlier.memory, &ranges[at].memory))
+        };
+        (0..ranges.len()).filter(|at| is_first(*at)).map(|at| ranges[at].pinned_bytes()).sum()
+    }
 }
 
 impl Deref for MemoryRange {

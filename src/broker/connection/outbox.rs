@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::io::{FileHandle, MemoryRange};
+use crate::io::{BLOCK_BYTES, Buffer, FileHandle, MemoryRange};
 use crate::metrics::Mark;
 
 #[derive(Debug)]
@@ -135,6 +135,31 @@ impl Outbox {
         })
     }
 
+    /// The first pieces as ranges that stay valid when the outbox changes. They end before a file, at either
+    /// limit, or when a block of own bytes has been copied for them.
+    pub fn shared_front(&self, pieces_max: usize, bytes_max: usize) -> Vec<MemoryRange> {
+        let (mut ranges, mut bytes_left) = (Vec::new(), bytes_max);
+        let (mut own, mut copies) =
+            (&self.own[self.own_start..], Buffer::with_capacity(BLOCK_BYTES));
+        for segment in self.segments.iter().take(pieces_max) {
+            let range = match segment {
+                Segment::Own(len) if *len <= copies.remaining().min(bytes_left) => {
+                    let (piece, rest) = own.split_at(*len);
+                    own = rest;
+                    copies.extend(piece);
+                    copies.range(copies.len() - len..copies.len())
+                }
+                Segment::Memory(range) if bytes_left > 0 => {
+                    range.slice(0..range.len().min(bytes_left))
+                }
+                _ => break,
+            };
+            bytes_left -= range.len();
+            ranges.push(range);
+        }
+        ranges
+    }
+
     /// Drops the first `bytes` of what waits: they are sent.
     ///
     /// # Panics
@@ -229,6 +254,10 @@ mod tests {
             let mut at = 0;
             while !outbox.is_empty() {
                 assert_eq!(content(&outbox), &whole[at..]);
+                let shared = outbox.shared_front(64, 9);
+                let shared: Vec<u8> = shared.iter().flat_map(|range| range.to_vec()).collect();
+                assert!(shared.len() <= 9 && whole[at..].starts_with(&shared));
+                assert!(at > 0 || shared == b"headmemor");
                 let part = step.min(whole.len() - at);
                 outbox.sent(part as u64);
                 at += part;

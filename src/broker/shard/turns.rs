@@ -6,6 +6,7 @@ use super::backlog::Work;
 use super::connections::Party;
 use crate::handlers::{self, Asked, LARGE_RESPONSE_BYTES, OperationId, Settled};
 use crate::protocol::ApiKey;
+use crate::store::StoreFigures;
 use crate::types::{ConnectionId, Now};
 
 /// While memory is tight, a client with more unsent bytes than this has to read them first.
@@ -48,6 +49,10 @@ impl Shard {
     pub fn work_took(&mut self, now: Now, nanos: u64) {
         self.backlog.took(nanos);
         self.received_took(now, nanos);
+    }
+
+    pub fn store_figures(&self) -> &StoreFigures {
+        self.parts.store.figures()
     }
 
     /// Whether another node is at the other end of a connection.

@@ -35,7 +35,7 @@ use crate::runtime::{Admin, Broker, Claim, Observer, StartError};
 
 /// Run a broker
 ///
-/// Without any option this is a complete cluster of one node: it listens on 127.0.0.1:9092 and
+/// Without any option this is a standalone broker: it listens on 127.0.0.1:9092 and
 /// keeps its data in ./millstream-data.
 #[derive(Debug, Args)]
 #[command(after_help = "\

@@ -114,7 +114,9 @@ pub enum Command {
         validate_only: bool,
     },
     /// Moves partitions to other log directories of the broker.
-    MovePartitions { moves: Vec<PartitionMoves> },
+    MovePartitions {
+        moves: Vec<PartitionMoves>,
+    },
     /// Completes a move after the partition has been fully copied to the target log directory.
     EndMove {
         id: TopicPartition,

@@ -17,7 +17,8 @@ use super::client_metrics::ClientMetrics;
 use super::file::{Closer, run_closer};
 use super::mesh::Mesh;
 use super::observer::Observer;
-use super::pump::{self, Core};
+use super::pump::{self, Core, SendLimits};
+use super::read_pacer::PublishedLoad;
 use super::refusal::Refusal;
 use super::slots::Slots;
 use super::wake::Waker;
@@ -115,6 +116,8 @@ impl Broker {
         // quota, every broker of the machine would otherwise be on the first one.
         let is_pinned = rings == processors.len();
         let slots = Arc::new(Slots::new(connections_max()));
+        let loads: Arc<[PublishedLoad]> =
+            configs.iter().map(|_| PublishedLoad::default()).collect();
         let mut cores = Vec::new();
         let meshes = Mesh::new(&wakers);
         let (client_metrics, pushed) = ClientMetrics::start().map_err(StartError::Core)?;
@@ -126,24 +129,29 @@ impl Broker {
             let door = workers.door(waker.clone());
             let (stop, serving) = (Arc::clone(&stop), serving_sender.clone());
             let client_metrics = pushed.clone();
-            let slots = Arc::clone(&slots);
+            let (slots, loads) = (Arc::clone(&slots), Arc::clone(&loads));
             let processor = is_pinned.then(|| processors[index]);
             let run = move || {
                 processor.into_iter().for_each(pin);
+                let limits = SendLimits::of(&config);
                 let shard = Shard::new(config);
-                pump::run(Core {
-                    shard,
-                    listeners,
-                    slots,
-                    rings,
-                    mesh,
-                    waker,
-                    door,
-                    stop,
-                    serving,
-                    questions,
-                    client_metrics,
-                })
+                pump::run(
+                    Core {
+                        shard,
+                        listeners,
+                        slots,
+                        rings,
+                        loads,
+                        mesh,
+                        waker,
+                        door,
+                        stop,
+                        serving,
+                        questions,
+                        client_metrics,
+                    },
+                    limits,
+                )
             };
             let name = format!("shard-{index}");
             let core = thread::Builder::new().name(name).spawn(run).map_err(StartError::Core)?;

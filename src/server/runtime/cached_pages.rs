@@ -103,6 +103,21 @@ impl CachedPages {
     }
 }
 
+/// Runs `read`, and also returns the bytes that it had the device read, including read-ahead. That is 0 if
+/// the kernel keeps no such count.
+pub(super) fn counting_device_reads<T>(read: impl FnOnce() -> T) -> (T, u64) {
+    const SECTOR_BYTES: u64 = 512;
+    let sectors = || {
+        // SAFETY: all zeros is a valid value of this struct of numbers.
+        let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
+        // SAFETY: the kernel writes only to `usage`, which outlives the call.
+        unsafe { libc::getrusage(libc::RUSAGE_THREAD, &raw mut usage) };
+        usage.ru_inblock as u64
+    };
+    let before = sectors();
+    (read(), sectors().saturating_sub(before) * SECTOR_BYTES)
+}
+
 /// Brings a part of a file that cannot be mapped, by reading it.
 fn read(file: BorrowedFd<'_>, position: u64, len: u64) {
     let mut piece = vec![0; PIECE_BYTES as usize];

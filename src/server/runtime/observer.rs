@@ -25,13 +25,23 @@ pub struct CoreReport {
     pub shard: Report,
     /// How long its turns took, without the time asleep: their sum is the time that it was busy.
     pub turns: Histogram,
-    /// Bytes that clients were sent straight from files.
-    pub sent_file_bytes: u64,
+    pub sent: SendCounts,
     /// Messages sent to other cores, and how often one of those had to be woken.
     pub messages: u64,
     pub wakeups: u64,
     /// How often a partition's log could not be read.
     pub read_failures: u64,
+}
+
+/// Cumulative counts of one core's sends.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SendCounts {
+    pub file_bytes: u64,
+    /// Sends from files that had to wait for commits.
+    pub paced_sends: u64,
+    pub zero_copy_bytes: u64,
+    /// Connections that went back to sends that copy.
+    pub zero_copy_fallbacks: u64,
 }
 
 /// What a core is asked, and where the answer goes.

@@ -1,6 +1,8 @@
 //! One core: drives one shard by a plain loop. What happened goes in, what is wanted is carried
 //! out; nothing is decided here.
 
+mod sending;
+
 use std::collections::VecDeque;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -12,20 +14,22 @@ use std::time::Duration;
 
 use rustix::net::{SocketAddrAny, SocketFlags, acceptfrom_with};
 
+pub(super) use self::sending::SendLimits;
+use self::sending::Sending;
 use super::blocking::for_ring;
 use super::claim::ListeningSocket;
 use super::clock;
-use super::file::RuntimeFile;
 use super::log::Log;
 use super::mesh::{Mail, Mesh};
 use super::observer::{CoreReport, Question};
-use super::ring::{Completion, Ring, error_from};
+use super::read_pacer::PublishedLoad;
+use super::ring::{Completion, Ring};
 use super::slots::Slots;
 use super::socket::{Moved, Socket};
 use super::wake::Waker;
 use super::workers::{Done, Door, Work};
 use crate::handlers::PushedMetrics;
-use crate::io::{DiskRequest, FileHandle};
+use crate::io::DiskRequest;
 use crate::metrics::Histogram;
 use crate::shard::{Effect, Exit, Input, Shard, TransferredConnection};
 use crate::trace::Event;
@@ -55,6 +59,8 @@ pub(super) struct Core {
     pub(super) slots: Arc<Slots>,
     /// How many cores there are, each with a ring of its own.
     pub(super) rings: usize,
+    /// By core.
+    pub(super) loads: Arc<[PublishedLoad]>,
     pub(super) mesh: Mesh,
     pub(super) waker: Waker,
     pub(super) door: Door,
@@ -95,7 +101,7 @@ struct Pump {
     suspended: Duration,
     stop_seen: bool,
     exit: Option<Exit>,
-    sent_file_bytes: u64,
+    sending: Sending,
     read_failures: u64,
     /// How long turns took, without the time asleep.
     turns: Histogram,
@@ -110,7 +116,7 @@ struct Pump {
 ///
 /// # Errors
 /// When the kernel refuses the ring, or takes it away.
-pub(super) fn run(core: Core) -> io::Result<Exit> {
+pub(super) fn run(core: Core, limits: SendLimits) -> io::Result<Exit> {
     let log = Log::new(core.shard.id());
     let ring = Ring::one_of(core.rings)?;
     let next_connection = TOKEN_FIRST_LISTENER + core.listeners.len() as u64;
@@ -132,7 +138,7 @@ pub(super) fn run(core: Core) -> io::Result<Exit> {
         suspended: clock::suspended(clock::instant()),
         stop_seen: false,
         exit: None,
-        sent_file_bytes: 0,
+        sending: Sending::new(limits),
         read_failures: 0,
         turns: Histogram::default(),
         was_long: false,
@@ -182,6 +188,9 @@ impl Pump {
         }
         now = self.read_ready(now);
         now = self.work_off(now);
+        self.core.loads[usize::from(self.core.shard.id().get())]
+            .publish(self.core.shard.store_figures());
+        self.send_deferred(now);
         self.look_for_stop(now);
         self.core.shard.handle(now, Input::TurnEnded);
         if self.held && self.core.shard.may_accept() {
@@ -293,7 +302,7 @@ impl Pump {
                         Arc::new(CoreReport {
                             shard: self.core.shard.report(now),
                             turns: self.turns.clone(),
-                            sent_file_bytes: self.sent_file_bytes,
+                            sent: self.sending.counts,
                             messages: self.core.mesh.messages,
                             wakeups: self.core.mesh.wakeups,
                             read_failures: self.read_failures,
@@ -318,7 +327,14 @@ impl Pump {
         if !self.ready.is_empty() || self.has_work() {
             return Some(Duration::ZERO);
         }
-        let deadline = self.core.shard.deadline().into_iter().chain(self.accept_again).min()?;
+        let deadline = self
+            .core
+            .shard
+            .deadline()
+            .into_iter()
+            .chain(self.accept_again)
+            .chain(self.sending.deadline())
+            .min()?;
         Some(deadline.since(clock::now().instant))
     }
 
@@ -354,6 +370,7 @@ impl Pump {
             }
             Completion::Gone(connection) => self.ended(connection, true),
             Completion::Writable(connection) => self.unblock(now, connection),
+            Completion::Send(connection, outcome) => self.zero_copy_ended(now, connection, outcome),
         }
     }
 
@@ -361,7 +378,9 @@ impl Pump {
         let input = match done {
             Done::Disk { owner, token, result } => Input::Disk { owner, token, result },
             Done::Job { id, reply, result } => Input::Computed { id, reply, result },
-            Done::Warm { connection } => return self.unblock(now, connection),
+            Done::Warm { connection, device_bytes } => {
+                return self.warmed(now, connection, device_bytes);
+            }
             Done::Connected { connection: token, result } => {
                 let connection = ConnectionId::new(token);
                 match result {
@@ -408,13 +427,6 @@ impl Pump {
                 listener.is_accepting = true;
                 self.ring.watch_readable(token, listener.socket.as_raw_fd());
             }
-        }
-    }
-
-    fn unblock(&mut self, now: Now, connection: u64) {
-        if let Some(socket) = self.sockets.get_mut(&connection) {
-            socket.blocked = false;
-            self.flush(now, connection);
         }
     }
 
@@ -542,68 +554,6 @@ impl Pump {
             | Moved::Cold { .. } => {}
         }
         now
-    }
-
-    fn flush_all(&mut self, now: Now) {
-        let mut flushes = std::mem::take(&mut self.flushes);
-        self.core.shard.take_flushes(&mut flushes);
-        for connection in flushes.drain(..) {
-            self.flush(now, connection.get());
-        }
-        self.flushes = flushes;
-    }
-
-    /// Sends what a connection has to send, until it is sent or the client does not take more.
-    fn flush(&mut self, now: Now, token: u64) {
-        let connection = ConnectionId::new(token);
-        loop {
-            let Some(socket) = self.sockets.get_mut(&token) else { return };
-            let Some(outbox) = self.core.shard.outbox(connection) else { return };
-            if socket.blocked || outbox.is_empty() {
-                return;
-            }
-            match socket.send(outbox) {
-                Moved::Bytes(bytes) => {
-                    let bytes = bytes as u64;
-                    self.core.shard.handle(now, Input::Sent { connection, bytes });
-                }
-                Moved::FileBytes(bytes) => {
-                    let bytes = bytes as u64;
-                    self.sent_file_bytes += bytes;
-                    self.core.shard.handle(now, Input::Sent { connection, bytes });
-                }
-                Moved::Blocked => {
-                    socket.blocked = true;
-                    self.ring.watch_writable(token, socket.raw());
-                    return;
-                }
-                Moved::Cold { file, position, len } => {
-                    socket.blocked = true;
-                    let work = Work::Warm { connection: token, file, position, len };
-                    self.core.door.order(work);
-                    return;
-                }
-                Moved::Unreadable { file, position, errno } => {
-                    self.unreadable(now, &file, position, errno);
-                    self.core.shard.handle(now, Input::Closed(connection));
-                    return self.close(token);
-                }
-                Moved::Gone => {
-                    self.core.shard.handle(now, Input::Closed(connection));
-                    return self.close(token);
-                }
-            }
-        }
-    }
-
-    /// The length of what cannot be sent is on its way already, so the client's connection ends. When it
-    /// asks again, it gets an error.
-    fn unreadable(&mut self, now: Now, file: &FileHandle, position: u64, errno: i32) {
-        RuntimeFile::failed(file, position, errno);
-        self.read_failures += 1;
-        let directory = RuntimeFile::path(file).display().to_string();
-        let problem = format!("cannot be read at byte {position}: {}", error_from(errno));
-        self.log.write(now.instant, Event::LogDamaged { directory, problem });
     }
 
     fn close(&mut self, token: u64) {

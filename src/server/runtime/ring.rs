@@ -5,8 +5,8 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::os::fd::RawFd;
-use std::sync::Once;
+use std::os::fd::{OwnedFd, RawFd};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use io_uring::types::{Fd, FsyncFlags, SubmitArgs, Timespec};
@@ -15,6 +15,7 @@ use rustix::process::{Resource, getrlimit};
 use slab::Slab;
 
 use super::file::RuntimeFile;
+use super::zero_copy::{Pinned, SendOutcome, ZeroCopySends};
 use crate::io::{
     Buffer, DiskDone, DiskError, DiskResult, FileHandle, MemoryRange, round_up_to_block,
 };
@@ -43,6 +44,7 @@ const KIND_DISK: u64 = 1;
 const KIND_READABLE: u64 = 2;
 const KIND_WRITABLE: u64 = 3;
 const KIND_REMOVAL: u64 = 4;
+const KIND_SEND: u64 = 5;
 
 /// What the ring reports. `T` names a disk request of the caller.
 #[derive(Debug)]
@@ -58,6 +60,8 @@ pub enum Completion<T> {
     Gone(u64),
     /// A descriptor watched for writing became writable.
     Writable(u64),
+    /// A send without a copy has ended.
+    Send(u64, SendOutcome),
 }
 
 /// What is watched for on the reading side: bytes, and that the peer has ended its sending. The end
@@ -98,6 +102,7 @@ pub struct Ring<T> {
     ring: IoUring,
     enter_flags: EnterFlags,
     in_flight: Slab<InFlight<T>>,
+    sends: ZeroCopySends,
     /// What did not fit into the submission queue.
     overflow: VecDeque<squeue::Entry>,
     /// Watches that the kernel ended by itself and that must be set again.
@@ -162,6 +167,7 @@ impl<T> Ring<T> {
             ring,
             enter_flags,
             in_flight: Slab::new(),
+            sends: ZeroCopySends::default(),
             overflow: VecDeque::new(),
             rearm: Vec::new(),
             watched: hashbrown::HashMap::default(),
@@ -224,6 +230,17 @@ impl<T> Ring<T> {
         self.push(entry.user_data(KIND_DISK << KIND_SHIFT | key as u64));
     }
 
+    /// Sends as much of `ranges` as the socket takes, without a copy. The outcome carries `token`.
+    pub(super) fn send(&mut self, token: u64, socket: Arc<OwnedFd>, ranges: Vec<MemoryRange>) {
+        let (entry, key) = self.sends.start(token, socket, ranges);
+        self.push(entry.user_data(KIND_SEND << KIND_SHIFT | key as u64));
+    }
+
+    /// The memory that the kernel holds for sends without a copy.
+    pub(super) fn pinned_by_sends(&self) -> Pinned {
+        self.sends.pinned()
+    }
+
     /// Reports `token` whenever `descriptor` becomes readable, until [`Ring::unwatch`]. Tokens are
     /// unique over the life of the ring and below 2^56.
     pub fn watch_readable(&mut self, token: u64, descriptor: RawFd) {
@@ -249,8 +266,8 @@ impl<T> Ring<T> {
 
     fn push(&mut self, entry: squeue::Entry) {
         if self.overflow.is_empty() {
-            // SAFETY: what the entry points to is a range or buffer held in `in_flight` until its
-            // completion, or nothing at all; descriptors outlive their requests likewise.
+            // SAFETY: what the entry points to is a range or buffer held in `in_flight` or `sends` until
+            // its completion, or nothing at all; descriptors outlive their requests likewise.
             let pushed = unsafe { self.ring.submission().push(&entry) };
             if pushed.is_ok() {
                 return;
@@ -343,6 +360,10 @@ impl<T> Ring<T> {
                 }
                 KIND_WRITABLE if entry.result() != -libc::ECANCELED => {
                     out.push(Completion::Writable(value));
+                }
+                KIND_SEND => {
+                    let ended = self.sends.completed(value as usize, entry.result(), entry.flags());
+                    out.extend(ended.map(|(token, outcome)| Completion::Send(token, outcome)));
                 }
                 _ => {}
             }

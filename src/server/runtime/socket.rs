@@ -2,6 +2,7 @@
 
 use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::io::Errno;
@@ -15,7 +16,7 @@ use crate::connection::{Outbox, Piece};
 use crate::io::FileHandle;
 
 /// Pieces of memory sent by one call.
-const SLICES_MAX: usize = 64;
+pub(super) const SLICES_MAX: usize = 64;
 /// TCP keepalive: the silence before the first probe, and the time between probes. It finds a peer that
 /// has vanished, and keeps the entries of firewalls and NAT for an idle connection.
 const KEEPALIVE_ACCEPTED: (Duration, Duration) =
@@ -42,7 +43,7 @@ pub(super) enum Moved {
 
 #[derive(Debug)]
 pub(super) struct Socket {
-    descriptor: OwnedFd,
+    descriptor: Arc<OwnedFd>,
     /// It is among those to be read from.
     pub(super) ready: bool,
     /// Nothing more will be reported: it is read from until its end shows.
@@ -51,6 +52,10 @@ pub(super) struct Socket {
     pub(super) gone: bool,
     /// It is watched until it can be written to, or a file is being read for it.
     pub(super) blocked: bool,
+    /// Sends without a copy have failed or were copied by the kernel, so none is tried again.
+    pub(super) copies: bool,
+    /// While above 0, sends from files are paced. Each that reads nothing from the device takes one off.
+    pub(super) cold_sends: u8,
     /// It was accepted, and the core gives its slot back.
     pub(super) has_slot: bool,
     _outgoing: Option<OutgoingSlot>,
@@ -78,11 +83,13 @@ impl Socket {
             .and_then(|()| sockopt::set_socket_keepalive(&descriptor, true));
         let has_slot = outgoing.is_none();
         Self {
-            descriptor,
+            descriptor: Arc::new(descriptor),
             ready: false,
             ended: false,
             gone: false,
             blocked: false,
+            copies: false,
+            cold_sends: 0,
             has_slot,
             _outgoing: outgoing,
         }
@@ -90,6 +97,10 @@ impl Socket {
 
     pub(super) fn raw(&self) -> RawFd {
         self.descriptor.as_raw_fd()
+    }
+
+    pub(super) fn descriptor(&self) -> Arc<OwnedFd> {
+        Arc::clone(&self.descriptor)
     }
 
     /// Reads what is there.

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use super::blocking::perform;
+use super::cached_pages::counting_device_reads;
 use super::connect::{connect, look_up};
 use super::file::{Closer, RuntimeFile};
 use super::slots::Slots;
@@ -39,7 +40,7 @@ pub(super) enum Work {
 pub(super) enum Done {
     Disk { owner: u32, token: u32, result: DiskResult },
     Job { id: TopicPartition, reply: Reply, result: JobResult },
-    Warm { connection: u64 },
+    Warm { connection: u64, device_bytes: u64 },
     Connected { connection: u64, result: Result<Socket, CallFailure> },
     Resolved(Arc<NameLookup>),
 }
@@ -114,8 +115,9 @@ fn serve(orders: &Mutex<Receiver<Order>>, closer: &Closer) {
                 Done::Job { id, reply, result: job.run() }
             }
             Work::Warm { connection, file, position, len } => {
-                RuntimeFile::cached(&file).bring(RuntimeFile::of(&file), position, len);
-                Done::Warm { connection }
+                let bring =
+                    || RuntimeFile::cached(&file).bring(RuntimeFile::of(&file), position, len);
+                Done::Warm { connection, device_bytes: counting_device_reads(bring).1 }
             }
         };
         // The core may have ended meanwhile.

@@ -58,6 +58,8 @@ pub struct BrokerSettings {
     pub cores: u32,
     /// Whether partitions and connections move between cores according to load.
     pub balances_cores: bool,
+    pub sends_zero_copy: bool,
+    pub paces_cold_reads: bool,
     /// The listeners for clients.
     pub listeners: Vec<Listener>,
     /// `None` for a standalone broker.
@@ -208,6 +210,8 @@ impl BrokerSettings {
             rack: Some(reader.text("broker.rack")?).filter(|rack| !rack.is_empty()),
             cores: reader.whole("cores")?,
             balances_cores: reader.boolean("core.balancing.enable")?,
+            paces_cold_reads: reader.boolean("fetch.cold.pacing.enable")?,
+            sends_zero_copy: reader.boolean("socket.send.zero.copy.enable")?,
             cluster,
             needs_other_nodes: cluster::needs_other_nodes(&reader, node_id, &listeners)?,
             replication: replication::read(&reader, notices)?,

@@ -27,6 +27,11 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
     row("core.balancing.enable", Boolean, Some("true"), Any, ReadOnly, Effective,
         "Whether a light load is packed onto few cores and spread again as it grows; with false, \
          partitions and connections stay on the cores where they begin."),
+    row("socket.send.zero.copy.enable", Boolean, Some("true"), Any, ReadOnly, Effective,
+        "Whether large responses from memory are sent without a copy in the kernel (SEND_ZC)."),
+    row("fetch.cold.pacing.enable", Boolean, Some("true"), Any, ReadOnly, Effective,
+        "Whether fetches that read from the disk of the write-ahead log yield to commits; with false, \
+         consumers and followers catch up faster, and acknowledgements take longer meanwhile."),
     row("memory.bytes", Long, None, from(64 << 20), ReadOnly, Effective,
         "Memory for recent data; unset means a quarter of the machine's, at least 256 MiB and at \
          most 1 GiB for each core."),

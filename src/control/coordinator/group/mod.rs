@@ -82,10 +82,7 @@ const TIMERS_PER_TURN: usize = 1000;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
     /// Send a response. Each request gets exactly one.
-    Respond {
-        reply: ReplyId,
-        response: Response,
-    },
+    Respond { reply: ReplyId, response: Response },
     /// Append the records as one batch, and report the result to [`Groups::appended`].
     /// [`Groups::producer_of`] says whether the batch is transactional.
     Append {

@@ -1,0 +1,293 @@
+//! Sends the connections' outboxes.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use rustix::process::{Resource, getrlimit};
+
+use super::Pump;
+use crate::connection::{Outbox, Piece};
+use crate::io::{FileHandle, MemoryRange};
+use crate::runtime::cached_pages::counting_device_reads;
+use crate::runtime::file::RuntimeFile;
+use crate::runtime::observer::SendCounts;
+use crate::runtime::read_pacer::{PublishedLoad, ReadPacer};
+use crate::runtime::ring::error_from;
+use crate::runtime::socket::{Moved, SLICES_MAX, Socket};
+use crate::runtime::workers::Work;
+use crate::runtime::zero_copy::{Pinned, SendOutcome};
+use crate::shard::{Input, ShardConfig};
+use crate::trace::Event;
+use crate::types::{ConnectionId, Instant, Now};
+
+/// Below these sizes of a send and of its average piece, pinning pages costs more than copying them.
+const ZERO_COPY_BYTES_MIN: usize = 64 << 10;
+const ZERO_COPY_PIECE_BYTES_MIN: usize = 4 << 10;
+/// The kernel counts all of a send as locked memory, however little of it the socket takes.
+const ZERO_COPY_BYTES_MAX: usize = 512 << 10;
+
+/// Bytes from files that one turn sends while producers are active, and otherwise. Completed commits and new
+/// requests wait for these bytes, but responses that are sent in pieces cost more CPU.
+const BUSY_TURN_FILE_BYTES: u64 = 256 << 10;
+const QUIET_TURN_FILE_BYTES: u64 = 16 << 20;
+/// A connection counts as cold until this many sends in a row have read nothing from the device. Read-ahead
+/// serves the sends between two reads.
+const COLD_SENDS: u8 = 64;
+/// How often paced connections look for new credit.
+const PACING_INTERVAL: Duration = Duration::from_millis(1);
+
+/// The settings of one core's sends.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::runtime) struct SendLimits {
+    /// The memory that sends without a copy may pin.
+    pinned_max: Pinned,
+    /// The device of the write-ahead logs, if reads from it are paced.
+    paced_device: Option<u64>,
+}
+
+impl SendLimits {
+    /// A client that stops reading pins memory for as long as it likes. So all cores together pin at most a
+    /// quarter of one core's tails, and of the lockable memory, half of which is for the rings.
+    pub(in crate::runtime) fn of(config: &ShardConfig) -> Self {
+        let lockable = getrlimit(Resource::Memlock).current.unwrap_or(u64::MAX) as usize;
+        let share = |bytes: usize| bytes / 4 / usize::from(config.shards);
+        let pinned_max = Pinned {
+            // Shared responses may be pinned too, and count against the memory for unsent responses.
+            buffer_bytes: share(config.store.tail_bytes_max).min(config.request_memory_bytes / 8),
+            locked_bytes: share(lockable),
+        };
+        let device = rustix::fs::stat(&*config.root).ok().map(|stat| stat.st_dev);
+        Self {
+            pinned_max: if config.settings.sends_zero_copy {
+                pinned_max
+            } else {
+                Pinned::default()
+            },
+            paced_device: device.filter(|_| config.settings.paces_cold_reads),
+        }
+    }
+
+    fn paces(&self, file: &FileHandle) -> bool {
+        let is_on =
+            |device| rustix::fs::fstat(RuntimeFile::of(file)).is_ok_and(|it| it.st_dev == device);
+        self.paced_device.is_some_and(is_on)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Sending {
+    limits: SendLimits,
+    /// The bytes from files that this turn has sent, and the connections that wait for the next turn.
+    turn_file_bytes: u64,
+    deferred: VecDeque<u64>,
+    pacer: ReadPacer,
+    /// Cold connections that wait for the pacer, and when it is asked again.
+    paced: VecDeque<u64>,
+    paced_until: Instant,
+    pub(super) counts: SendCounts,
+}
+
+impl Sending {
+    pub(super) fn new(limits: SendLimits) -> Self {
+        Self {
+            limits,
+            turn_file_bytes: 0,
+            deferred: VecDeque::new(),
+            pacer: ReadPacer::default(),
+            paced: VecDeque::new(),
+            paced_until: Instant::new(0),
+            counts: SendCounts::default(),
+        }
+    }
+
+    /// When [`Pump::send_deferred`] has work.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        if !self.deferred.is_empty() {
+            return Some(Instant::new(0));
+        }
+        (!self.paced.is_empty()).then_some(self.paced_until)
+    }
+
+    fn may_read(&mut self, loads: &[PublishedLoad], now: Instant) -> bool {
+        self.paced_until = now.after(PACING_INTERVAL);
+        self.pacer.may_read(PublishedLoad::sum(loads), now)
+    }
+
+    fn is_turn_full(&mut self, loads: &[PublishedLoad], now: Instant) -> bool {
+        self.turn_file_bytes >= QUIET_TURN_FILE_BYTES
+            || (self.turn_file_bytes >= BUSY_TURN_FILE_BYTES
+                && self.pacer.has_seen_commits(PublishedLoad::sum(loads), now))
+    }
+
+    /// Whether a connection may send from a file now. If not, it is queued.
+    fn admit(&mut self, token: u64, is_cold: bool, loads: &[PublishedLoad], now: Instant) -> bool {
+        let queue = if is_cold && !self.may_read(loads, now) {
+            self.counts.paced_sends += 1;
+            &mut self.paced
+        } else if self.is_turn_full(loads, now) {
+            &mut self.deferred
+        } else {
+            return true;
+        };
+        queue.push_back(token);
+        false
+    }
+
+    /// Sends from a file. `sendfile` begins the kernel's read-ahead, so that is charged here.
+    fn send_file(&mut self, socket: &mut Socket, outbox: &Outbox) -> Moved {
+        if socket.cold_sends == 0 {
+            return socket.send(outbox);
+        }
+        let (moved, device_bytes) = counting_device_reads(|| socket.send(outbox));
+        self.pacer.charge(device_bytes);
+        socket.cold_sends = if device_bytes > 0 { COLD_SENDS } else { socket.cold_sends - 1 };
+        moved
+    }
+
+    /// The first pieces of `outbox`, if they are worth a send without a copy and fit beside `pinned`.
+    fn zero_copy_ranges(&self, outbox: &Outbox, pinned: Pinned) -> Option<Vec<MemoryRange>> {
+        let room = self.limits.pinned_max.without(pinned);
+        let bytes_max = ZERO_COPY_BYTES_MAX.min(room.locked_bytes).min(room.buffer_bytes);
+        if bytes_max.min(outbox.pinned_bytes() as usize) < ZERO_COPY_BYTES_MIN {
+            return None;
+        }
+        let ranges = outbox.shared_front(SLICES_MAX, bytes_max);
+        let needed = Pinned::by(&ranges);
+        let bytes_min = ZERO_COPY_BYTES_MIN.max(ranges.len() * ZERO_COPY_PIECE_BYTES_MIN);
+        (needed.locked_bytes >= bytes_min && needed.buffer_bytes <= room.buffer_bytes)
+            .then_some(ranges)
+    }
+}
+
+impl Pump {
+    pub(super) fn flush_all(&mut self, now: Now) {
+        let mut flushes = std::mem::take(&mut self.flushes);
+        self.core.shard.take_flushes(&mut flushes);
+        for connection in flushes.drain(..) {
+            self.flush(now, connection.get(), true);
+        }
+        self.flushes = flushes;
+    }
+
+    pub(super) fn unblock(&mut self, now: Now, token: u64) {
+        if let Some(socket) = self.sockets.get_mut(&token) {
+            socket.blocked = false;
+            self.flush(now, token, true);
+        }
+    }
+
+    /// Goes on after a worker thread has brought a part of a file into the page cache.
+    pub(super) fn warmed(&mut self, now: Now, token: u64, device_bytes: u64) {
+        if self.sockets.get(&token).is_some_and(|socket| socket.cold_sends > 0) {
+            self.sending.pacer.charge(device_bytes);
+        }
+        self.unblock(now, token);
+    }
+
+    /// Call once in each turn. The connections that wait take turns, so none starves.
+    pub(super) fn send_deferred(&mut self, now: Now) {
+        self.sending.turn_file_bytes = 0;
+        while !self.sending.is_turn_full(&self.core.loads, now.instant) {
+            let sending = &mut self.sending;
+            let has_credit =
+                !sending.paced.is_empty() && sending.may_read(&self.core.loads, now.instant);
+            let queue = if has_credit { &mut sending.paced } else { &mut sending.deferred };
+            let Some(token) = queue.pop_front() else { return };
+            self.unblock(now, token);
+        }
+    }
+
+    pub(super) fn zero_copy_ended(&mut self, now: Now, token: u64, outcome: SendOutcome) {
+        let Some(socket) = self.sockets.get_mut(&token) else { return };
+        if matches!(outcome, SendOutcome::Failed | SendOutcome::Copied) && !socket.copies {
+            socket.copies = true;
+            self.sending.counts.zero_copy_fallbacks += 1;
+        }
+        match outcome {
+            SendOutcome::Copied => {}
+            SendOutcome::Blocked => self.ring.watch_writable(token, socket.raw()),
+            SendOutcome::NoMemory | SendOutcome::Failed => {
+                socket.blocked = false;
+                self.flush(now, token, false);
+            }
+            SendOutcome::Sent(bytes) => {
+                let (connection, bytes) = (ConnectionId::new(token), bytes as u64);
+                self.sending.counts.zero_copy_bytes += bytes;
+                self.core.shard.handle(now, Input::Sent { connection, bytes });
+                self.unblock(now, token);
+            }
+        }
+    }
+
+    /// Sends a connection's outbox until it is empty or the connection has to wait.
+    fn flush(&mut self, now: Now, token: u64, may_pin: bool) {
+        let connection = ConnectionId::new(token);
+        loop {
+            let Some(socket) = self.sockets.get_mut(&token) else { return };
+            let Some(outbox) = self.core.shard.outbox(connection) else { return };
+            if socket.blocked || outbox.is_empty() {
+                return;
+            }
+            if may_pin
+                && !socket.copies
+                && let Some(ranges) =
+                    self.sending.zero_copy_ranges(outbox, self.ring.pinned_by_sends())
+            {
+                socket.blocked = true;
+                return self.ring.send(token, socket.descriptor(), ranges);
+            }
+            let moved = if !matches!(outbox.pieces().next(), Some(Piece::File { .. })) {
+                socket.send(outbox)
+            } else if self.sending.admit(
+                token,
+                socket.cold_sends > 0,
+                &self.core.loads,
+                now.instant,
+            ) {
+                self.sending.send_file(socket, outbox)
+            } else {
+                socket.blocked = true;
+                return;
+            };
+            let bytes = match moved {
+                Moved::Bytes(bytes) => bytes as u64,
+                Moved::FileBytes(bytes) => {
+                    self.sending.counts.file_bytes += bytes as u64;
+                    self.sending.turn_file_bytes += bytes as u64;
+                    bytes as u64
+                }
+                Moved::Blocked => {
+                    socket.blocked = true;
+                    return self.ring.watch_writable(token, socket.raw());
+                }
+                Moved::Cold { file, position, len } => {
+                    socket.blocked = true;
+                    socket.cold_sends =
+                        if self.sending.limits.paces(&file) { COLD_SENDS } else { 0 };
+                    let work = Work::Warm { connection: token, file, position, len };
+                    return self.core.door.order(work);
+                }
+                Moved::Unreadable { file, position, errno } => {
+                    self.unreadable(now, &file, position, errno);
+                    self.core.shard.handle(now, Input::Closed(connection));
+                    return self.close(token);
+                }
+                Moved::Gone => {
+                    self.core.shard.handle(now, Input::Closed(connection));
+                    return self.close(token);
+                }
+            };
+            self.core.shard.handle(now, Input::Sent { connection, bytes });
+        }
+    }
+
+    /// The response's length has been sent already, so the connection has to close. The client's next fetch
+    /// gets an error.
+    fn unreadable(&mut self, now: Now, file: &FileHandle, position: u64, errno: i32) {
+        RuntimeFile::failed(file, position, errno);
+        self.read_failures += 1;
+        let directory = RuntimeFile::path(file).display().to_string();
+        let problem = format!("cannot be read at byte {position}: {}", error_from(errno));
+        self.log.write(now.instant, Event::LogDamaged { directory, problem });
+    }
+}
