@@ -24,6 +24,11 @@ impl Scratch {
         Self::below(&std::env::temp_dir())
     }
 
+    /// A directory that is on a device even where `/tmp` is in RAM.
+    pub fn on_disk() -> Self {
+        Self::below(Path::new(env!("CARGO_TARGET_TMPDIR")))
+    }
+
     /// A directory in RAM, for tests in which the broker's decisions depend on the speed of its
     /// disk.
     pub fn in_memory() -> Self {

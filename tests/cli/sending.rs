@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use crate::balancing::Load;
-use crate::broker::{Broker, PATIENCE};
+use crate::broker::{Broker, PATIENCE, Scratch};
 
 const RECORDS: usize = 2000;
 
@@ -58,13 +58,13 @@ fn read_cold(broker: &Broker, lines: &[u8]) -> f64 {
 
 #[test]
 fn reads_from_the_device_yield_to_commits_unless_that_is_turned_off() {
-    let mut broker = Broker::start();
+    let mut broker = Broker::start_in(Scratch::on_disk(), &[]);
     let lines = fill(&broker);
     broker.stop();
     broker.restart();
     // Whether one pass meets commits without credit depends on the disk.
-    assert!((0..20).any(|_| read_cold(&broker, &lines) > 0.0));
+    let passes = (0..20).position(|_| read_cold(&broker, &lines) > 0.0).expect("no read yields");
     broker.stop();
     broker.restart_with(&["--set", "fetch.cold.pacing.enable=false"]);
-    assert_eq!(read_cold(&broker, &lines), 0.0);
+    assert!((0..passes + 2).all(|_| read_cold(&broker, &lines) == 0.0));
 }

@@ -190,7 +190,7 @@ impl Pump {
         now = self.work_off(now);
         self.core.loads[usize::from(self.core.shard.id().get())]
             .publish(self.core.shard.store_figures());
-        self.send_deferred(now);
+        self.send_deferred(now, begun.instant);
         self.look_for_stop(now);
         self.core.shard.handle(now, Input::TurnEnded);
         if self.held && self.core.shard.may_accept() {

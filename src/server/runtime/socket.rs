@@ -17,6 +17,8 @@ use crate::io::FileHandle;
 
 /// Pieces of memory sent by one call.
 pub(super) const SLICES_MAX: usize = 64;
+/// One report of a copy proves little: a short send that joins an earlier packet may get one too.
+pub(super) const ZERO_COPY_TRIES: u8 = 3;
 /// TCP keepalive: the silence before the first probe, and the time between probes. It finds a peer that
 /// has vanished, and keeps the entries of firewalls and NAT for an idle connection.
 const KEEPALIVE_ACCEPTED: (Duration, Duration) =
@@ -52,8 +54,8 @@ pub(super) struct Socket {
     pub(super) gone: bool,
     /// It is watched until it can be written to, or a file is being read for it.
     pub(super) blocked: bool,
-    /// Sends without a copy have failed or were copied by the kernel, so none is tried again.
-    pub(super) copies: bool,
+    /// How many more sends without a copy the kernel may copy in a row. At 0, none is tried again.
+    pub(super) zero_copy_tries: u8,
     /// While above 0, sends from files are paced. Each that reads nothing from the device takes one off.
     pub(super) cold_sends: u8,
     /// It was accepted, and the core gives its slot back.
@@ -88,7 +90,7 @@ impl Socket {
             ended: false,
             gone: false,
             blocked: false,
-            copies: false,
+            zero_copy_tries: ZERO_COPY_TRIES,
             cold_sends: 0,
             has_slot,
             _outgoing: outgoing,

@@ -27,8 +27,8 @@ pub enum SendOutcome {
     NoMemory,
     /// Nothing was sent. A send that copies either works or finds the connection closed.
     Failed,
-    /// Follows `Sent` if the kernel has copied the bytes after all, as it does for loopback.
-    Copied,
+    /// Follows `Sent` when the kernel has released the memory. On loopback it has copied the bytes after all.
+    Released { was_copied: bool },
 }
 
 /// Memory that the kernel holds for sends.
@@ -63,6 +63,8 @@ struct Send {
     pinned: Pinned,
     /// The result, and the notification unless the result rules one out.
     completions_left: u8,
+    /// The kernel also reports a copy for a send that took nothing.
+    has_sent: bool,
     // The kernel has pointers to the heap memory of these three.
     _ranges: Vec<MemoryRange>,
     _vectors: Vec<libc::iovec>,
@@ -106,6 +108,7 @@ impl ZeroCopySends {
             socket,
             pinned,
             completions_left: 2,
+            has_sent: false,
             _ranges: ranges,
             _vectors: vectors,
             header,
@@ -127,10 +130,11 @@ impl ZeroCopySends {
         let token = send.token;
         let outcome = if cqueue::notif(flags) {
             send.completions_left -= 1;
-            (result & USAGE_COPIED != 0).then_some(SendOutcome::Copied)
+            send.has_sent
+                .then_some(SendOutcome::Released { was_copied: result & USAGE_COPIED != 0 })
         } else {
             send.completions_left -= if cqueue::more(flags) { 1 } else { 2 };
-            send.socket = None;
+            (send.socket, send.has_sent) = (None, result > 0);
             Some(match -result {
                 ..0 => SendOutcome::Sent(result as usize),
                 libc::EAGAIN | libc::EINTR => SendOutcome::Blocked,
@@ -206,7 +210,8 @@ mod tests {
             let ranges =
                 vec![memory.slice(sent..sent + 100), memory.slice(sent + 100..sent + 70_000)];
             ring.send(7, Arc::clone(&socket), ranges);
-            let is_result = |outcome: &SendOutcome| *outcome != SendOutcome::Copied;
+            let is_result =
+                |outcome: &SendOutcome| !matches!(outcome, SendOutcome::Released { .. });
             let all = outcomes(&mut ring, |_, all| all.iter().any(is_result));
             match all.into_iter().find(is_result).unwrap() {
                 SendOutcome::Sent(count) => sent += count,
@@ -218,7 +223,9 @@ mod tests {
         let mut received = vec![0; sent];
         client.read_exact(&mut received).unwrap();
         assert!(received == bytes[..sent]);
-        assert!(outcomes(&mut ring, is_released).contains(&SendOutcome::Copied));
+        assert!(
+            outcomes(&mut ring, is_released).contains(&SendOutcome::Released { was_copied: true })
+        );
         assert!(memory.is_unshared());
     }
 
@@ -233,10 +240,10 @@ mod tests {
     }
 
     #[test]
-    fn a_send_to_a_closed_connection_fails_and_releases_its_memory() {
+    fn a_send_to_a_closed_connection_fails_and_reports_no_copy() {
         let ((socket, _client), mut ring) = (connection(), Ring::new().unwrap());
         rustix::net::shutdown(&socket, rustix::net::Shutdown::Write).unwrap();
         ring.send(7, socket, vec![MemoryRange::copy_of(b"records")]);
-        assert!(outcomes(&mut ring, is_released).contains(&SendOutcome::Failed));
+        assert_eq!(outcomes(&mut ring, is_released), [SendOutcome::Failed]);
     }
 }

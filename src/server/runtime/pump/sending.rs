@@ -9,11 +9,12 @@ use super::Pump;
 use crate::connection::{Outbox, Piece};
 use crate::io::{FileHandle, MemoryRange};
 use crate::runtime::cached_pages::counting_device_reads;
+use crate::runtime::clock;
 use crate::runtime::file::RuntimeFile;
 use crate::runtime::observer::SendCounts;
 use crate::runtime::read_pacer::{PublishedLoad, ReadPacer};
 use crate::runtime::ring::error_from;
-use crate::runtime::socket::{Moved, SLICES_MAX, Socket};
+use crate::runtime::socket::{Moved, SLICES_MAX, Socket, ZERO_COPY_TRIES};
 use crate::runtime::workers::Work;
 use crate::runtime::zero_copy::{Pinned, SendOutcome};
 use crate::shard::{Input, ShardConfig};
@@ -30,6 +31,9 @@ const ZERO_COPY_BYTES_MAX: usize = 512 << 10;
 /// requests wait for these bytes, but responses that are sent in pieces cost more CPU.
 const BUSY_TURN_FILE_BYTES: u64 = 256 << 10;
 const QUIET_TURN_FILE_BYTES: u64 = 16 << 20;
+/// Sends from files may always take this multiple of the time of the turn's other work. Otherwise a core
+/// that is saturated would receive more than it sends, and its followers could never catch up.
+const FILE_TIME_PER_OTHER_TIME: u32 = 2;
 /// A connection counts as cold until this many sends in a row have read nothing from the device. Read-ahead
 /// serves the sends between two reads.
 const COLD_SENDS: u8 = 64;
@@ -80,6 +84,8 @@ pub(super) struct Sending {
     /// The bytes from files that this turn has sent, and the connections that wait for the next turn.
     turn_file_bytes: u64,
     deferred: VecDeque<u64>,
+    /// The end of this turn's share of time for sends from files.
+    files_until: Instant,
     pacer: ReadPacer,
     /// Cold connections that wait for the pacer, and when it is asked again.
     paced: VecDeque<u64>,
@@ -93,6 +99,7 @@ impl Sending {
             limits,
             turn_file_bytes: 0,
             deferred: VecDeque::new(),
+            files_until: Instant::new(0),
             pacer: ReadPacer::default(),
             paced: VecDeque::new(),
             paced_until: Instant::new(0),
@@ -114,9 +121,11 @@ impl Sending {
     }
 
     fn is_turn_full(&mut self, loads: &[PublishedLoad], now: Instant) -> bool {
-        self.turn_file_bytes >= QUIET_TURN_FILE_BYTES
+        let has_its_bytes = self.turn_file_bytes >= QUIET_TURN_FILE_BYTES
             || (self.turn_file_bytes >= BUSY_TURN_FILE_BYTES
-                && self.pacer.has_seen_commits(PublishedLoad::sum(loads), now))
+                && self.limits.paced_device.is_some()
+                && self.pacer.has_seen_commits(PublishedLoad::sum(loads), now));
+        has_its_bytes && clock::instant() >= self.files_until
     }
 
     /// Whether a connection may send from a file now. If not, it is queued.
@@ -185,26 +194,38 @@ impl Pump {
     }
 
     /// Call once in each turn. The connections that wait take turns, so none starves.
-    pub(super) fn send_deferred(&mut self, now: Now) {
+    pub(super) fn send_deferred(&mut self, now: Now, turn_begun: Instant) {
         self.sending.turn_file_bytes = 0;
+        if self.sending.deadline().is_none() {
+            return;
+        }
+        let instant = clock::instant();
+        self.sending.files_until =
+            instant.after(instant.since(turn_begun) * FILE_TIME_PER_OTHER_TIME);
         while !self.sending.is_turn_full(&self.core.loads, now.instant) {
             let sending = &mut self.sending;
             let has_credit =
                 !sending.paced.is_empty() && sending.may_read(&self.core.loads, now.instant);
             let queue = if has_credit { &mut sending.paced } else { &mut sending.deferred };
-            let Some(token) = queue.pop_front() else { return };
+            let Some(token) = queue.pop_front() else { break };
             self.unblock(now, token);
         }
+        self.sending.files_until = Instant::new(0);
     }
 
     pub(super) fn zero_copy_ended(&mut self, now: Now, token: u64, outcome: SendOutcome) {
         let Some(socket) = self.sockets.get_mut(&token) else { return };
-        if matches!(outcome, SendOutcome::Failed | SendOutcome::Copied) && !socket.copies {
-            socket.copies = true;
-            self.sending.counts.zero_copy_fallbacks += 1;
+        if socket.zero_copy_tries > 0 {
+            socket.zero_copy_tries = match outcome {
+                SendOutcome::Failed => 0,
+                SendOutcome::Released { was_copied: true } => socket.zero_copy_tries - 1,
+                SendOutcome::Released { was_copied: false } => ZERO_COPY_TRIES,
+                _ => socket.zero_copy_tries,
+            };
+            self.sending.counts.zero_copy_fallbacks += u64::from(socket.zero_copy_tries == 0);
         }
         match outcome {
-            SendOutcome::Copied => {}
+            SendOutcome::Released { .. } => {}
             SendOutcome::Blocked => self.ring.watch_writable(token, socket.raw()),
             SendOutcome::NoMemory | SendOutcome::Failed => {
                 socket.blocked = false;
@@ -228,8 +249,10 @@ impl Pump {
             if socket.blocked || outbox.is_empty() {
                 return;
             }
+            // A connection gets only one such send in each turn, which is too little while turns are long.
             if may_pin
-                && !socket.copies
+                && !self.was_long
+                && socket.zero_copy_tries > 0
                 && let Some(ranges) =
                     self.sending.zero_copy_ranges(outbox, self.ring.pinned_by_sends())
             {
