@@ -546,9 +546,8 @@ impl Store {
         let end = partition.end();
         let answer = reply.filter(|_| !early).map(|reply| (reply, appended));
         let (place, bytes) = (prepared.place, prepared.header.total_bytes());
-        if partition.settings.cleanup.compact || self.moves.involves(partition.id) {
-            self.scheduler.needs_maintenance(bytes);
-        }
+        let is_maintained = partition.settings.cleanup.compact || self.moves.involves(partition.id);
+        self.scheduler.appended(bytes, is_maintained);
         self.figures.appended_bytes += bytes as u64;
         self.usage.count(slot, bytes as u64);
         match lsn {

@@ -19,7 +19,7 @@ use crate::io::{BLOCK_BYTES, DiskQueue};
 use crate::log::{Log, Place};
 use crate::partition::{LogEnd, Partition};
 use crate::planted::{Bug, planted};
-use crate::types::{Offset, PartitionSequence};
+use crate::types::{Instant, Offset, PartitionSequence};
 use crate::wal::{EntryKind, EntryMeta, Urgency};
 
 /// Limit of a partition's bytes waiting for the next group, in units of the largest commit. Further
@@ -67,6 +67,8 @@ struct Group {
     sequence: PartitionSequence,
     /// The partial last block.
     block: Option<(Place, Vec<u8>)>,
+    /// [`LogSaturation::slow_commits`] when its sync began.
+    slow_commits: u64,
 }
 
 /// A partition's state as logged in the write-ahead log.
@@ -94,7 +96,7 @@ pub(super) struct Bypass {
     busy: BTreeMap<u32, Bypassing>,
     /// The latest logged states that no checkpoint has taken yet.
     logged: BTreeMap<u32, LoggedState>,
-    pub(super) saturation: LogSaturation,
+    saturation: LogSaturation,
 }
 
 impl Bypass {
@@ -191,10 +193,19 @@ impl Store {
             && bytes >= self.group_bytes_min(slot).max(state_costs(&self.partitions[slot as usize]))
     }
 
+    /// Notes that a commit of `bytes` is durable.
+    pub(super) fn watch_saturation(&mut self, bytes: usize, now: Instant) {
+        let load_bytes = bytes + self.wal.staged().1 + self.bypass.pending_bytes();
+        // During relief, a commit holds only the states of the groups that wait for it.
+        let is_loaded = load_bytes >= self.config.group_bytes_min * GROUPS_LOGGED
+            || (self.bypass.saturation.wants_relief() && self.waiting_appends().0 >= GROUPS_LOGGED);
+        self.bypass.saturation.committed(self.figures.last_commit_time, is_loaded, now);
+    }
+
     /// The bytes of a partition that justify a sync of its segment.
     #[inline]
     fn group_bytes_min(&self, slot: u32) -> usize {
-        let relieves_log = self.bypass.saturation.is_saturated() && !self.is_beside_wal(slot);
+        let relieves_log = self.bypass.saturation.wants_relief() && !self.is_beside_wal(slot);
         self.config.group_bytes_min / if relieves_log { RELIEVING_GROUP_SHARE } else { 1 }
     }
 
@@ -290,6 +301,9 @@ impl Store {
         if std::mem::take(&mut it.wants_state) && self.waits_for_checkpoint() {
             self.checkpointer.hurry();
         }
+        if group.bytes < self.config.group_bytes_min {
+            self.bypass.saturation.small_group_synced(group.slow_commits);
+        }
         for Unlogged { end, answer, .. } in group.appends {
             self.commits.push(logged.lsn, slot, end, answer);
         }
@@ -332,7 +346,8 @@ impl Store {
         let block = partition.log.partial_block();
         let appends = std::mem::take(&mut it.waiting);
         let bytes = std::mem::take(&mut it.waiting_bytes);
-        it.group = Some(Group { appends, bytes, synced: log.synced, state, sequence, block });
+        let (synced, slow_commits) = (log.synced, self.bypass.saturation.slow_commits());
+        it.group = Some(Group { appends, bytes, synced, state, sequence, block, slow_commits });
         if !planted(Bug::LogUnsynced) {
             let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
             partition.log.sync(&mut queue);

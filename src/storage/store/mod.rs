@@ -467,7 +467,7 @@ impl Store {
                 let committed = self.wal.completed(token, result, &mut queue);
                 if committed.map_err(StoreFault::Wal)? {
                     self.figures.committed(now.instant);
-                    self.bypass.saturation.committed(self.figures.last_commit_time, now.instant);
+                    self.watch_saturation(bytes, now.instant);
                     self.scheduler.committed(bytes, now.instant);
                     self.wal_committed(now);
                     self.log_starts_committed();

@@ -10,23 +10,53 @@ use crate::types::Instant;
 const SLOW_COMMIT: Duration = Duration::from_millis(4);
 /// The level at which the log counts as saturated. A single stall of less than twice this does not reach it.
 const SATURATED: Duration = Duration::from_millis(200);
+/// A small group is late if the log has ended this many slow commits during its sync.
+const LATE_COMMITS: u64 = 4;
+/// Relief pauses when this many more groups were late than in time: the other disks are worse at small syncs
+/// than the log is at taking their bytes.
+const LATE_GROUPS_MAX: u32 = 32;
+const PAUSE: Duration = Duration::from_secs(60);
 
-/// A leaky bucket. It rises while slow commits take more than half of the time.
 #[derive(Debug, Default)]
 pub(super) struct LogSaturation {
+    /// A leaky bucket. It rises while slow commits under load take more than half of the time.
     level: Duration,
     last_commit: Instant,
+    slow_commits: u64,
+    late_groups: u32,
+    paused_until: Instant,
 }
 
 impl LogSaturation {
-    pub(super) fn committed(&mut self, took: Duration, now: Instant) {
+    /// A disk with a long latency is slow at any load, so a commit counts only if many bytes are
+    /// pending (`is_loaded`).
+    pub(super) fn committed(&mut self, took: Duration, is_loaded: bool, now: Instant) {
         let elapsed = now.since(std::mem::replace(&mut self.last_commit, now));
-        let slow = if took >= SLOW_COMMIT { took } else { Duration::ZERO };
-        self.level = (self.level + slow).saturating_sub(elapsed / 2).min(2 * SATURATED);
+        self.slow_commits += u64::from(took >= SLOW_COMMIT);
+        if took >= SLOW_COMMIT && is_loaded && now >= self.paused_until {
+            self.level += took;
+        }
+        self.level = self.level.saturating_sub(elapsed / 2).min(2 * SATURATED);
+    }
+
+    pub(super) fn slow_commits(&self) -> u64 {
+        self.slow_commits
+    }
+
+    /// `slow_commits` is the count from when the group's sync began.
+    pub(super) fn small_group_synced(&mut self, slow_commits: u64) {
+        self.late_groups = match self.slow_commits - slow_commits >= LATE_COMMITS {
+            true => self.late_groups + 1,
+            false => self.late_groups.saturating_sub(1),
+        };
+        if self.late_groups >= LATE_GROUPS_MAX {
+            (self.level, self.late_groups) = (Duration::ZERO, 0);
+            self.paused_until = self.last_commit.after(PAUSE);
+        }
     }
 
     #[inline]
-    pub(super) fn is_saturated(&self) -> bool {
+    pub(super) fn wants_relief(&self) -> bool {
         self.level >= SATURATED
     }
 }
@@ -39,9 +69,9 @@ mod tests {
     fn run(log: &mut LogSaturation, count: u32, took_ms: u64, every_ms: u64) -> bool {
         for _ in 0..count {
             let now = log.last_commit.after(Duration::from_millis(every_ms));
-            log.committed(Duration::from_millis(took_ms), now);
+            log.committed(Duration::from_millis(took_ms), true, now);
         }
-        log.is_saturated()
+        log.wants_relief()
     }
 
     #[test]
@@ -52,5 +82,20 @@ mod tests {
         assert!(!run(&mut log, 1, 300, 300), "one stall");
         assert!(run(&mut log, 500, 10, 10));
         assert!(!run(&mut log, 500, 1, 1), "it has recovered");
+    }
+
+    #[test]
+    fn relief_pauses_while_the_other_disks_are_slower_than_the_log() {
+        for (commits_per_group, goes_on) in [(2, true), (6, false)] {
+            let mut log = LogSaturation::default();
+            assert!(run(&mut log, 100, 10, 10));
+            for _ in 0..40 {
+                let begun = log.slow_commits();
+                run(&mut log, commits_per_group, 10, 10);
+                log.small_group_synced(begun);
+            }
+            assert_eq!(run(&mut log, 1000, 10, 10), goes_on);
+            assert!(run(&mut log, 6000, 10, 10), "it is tried again");
+        }
     }
 }

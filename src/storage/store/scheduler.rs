@@ -16,6 +16,8 @@ use crate::types::Instant;
 const LOG_CREDIT_PER_BYTE: usize = 2;
 /// Compaction reads each new byte twice and writes it at most once: with this share it keeps up with producers.
 const MAINTENANCE_CREDIT_PER_BYTE: usize = 3;
+/// Appends to other partitions grant 1/4 of their bytes, so maintenance also ends beside few, large commits.
+const MAINTENANCE_OTHER_BYTES_SHARE: usize = 4;
 /// Maintenance has no deadline, so each grant gives it only 1/4 of a piece.
 const MAINTENANCE_PIECE_SHARE: usize = 4;
 /// Without a commit in flight, a piece is granted this often.
@@ -51,8 +53,8 @@ pub(super) struct DiskScheduler {
     /// In bytes. Negative after a request that was larger than the credit.
     log_credit: i64,
     maintenance_credit: i64,
-    /// Bytes appended to compacted or moving partitions since the last grant.
-    maintained_bytes: usize,
+    /// The credit for maintenance that appends have earned since the last grant.
+    earned_bytes: usize,
     next_grant: Instant,
     /// The device counts as busy with commits until this instant.
     busy_until: Instant,
@@ -70,7 +72,7 @@ impl DiskScheduler {
             rests: Vec::new(),
             log_credit: 0,
             maintenance_credit: 0,
-            maintained_bytes: 0,
+            earned_bytes: 0,
             next_grant: Instant::new(0),
             busy_until: Instant::new(0),
             is_pacing: false,
@@ -96,16 +98,20 @@ impl DiskScheduler {
         self.busy_until = now.after(IDLE);
     }
 
-    /// Counts an append that compaction or a move must keep up with.
-    pub(super) fn needs_maintenance(&mut self, bytes: usize) {
-        self.maintained_bytes += bytes;
+    /// Counts an append. If it `is_maintained`, compaction or a move must keep up with it.
+    #[inline]
+    pub(super) fn appended(&mut self, bytes: usize, is_maintained: bool) {
+        self.earned_bytes += match is_maintained {
+            true => bytes * MAINTENANCE_CREDIT_PER_BYTE,
+            false => bytes / MAINTENANCE_OTHER_BYTES_SHARE,
+        };
     }
 
     /// Unused credit expires: saving it up would allow the burst that pacing prevents.
     fn grant(&mut self, committed_bytes: usize, now: Instant) {
         let log = self.piece_bytes + LOG_CREDIT_PER_BYTE * committed_bytes;
-        let maintenance = self.piece_bytes / MAINTENANCE_PIECE_SHARE
-            + MAINTENANCE_CREDIT_PER_BYTE * std::mem::take(&mut self.maintained_bytes);
+        let maintenance =
+            self.piece_bytes / MAINTENANCE_PIECE_SHARE + std::mem::take(&mut self.earned_bytes);
         self.log_credit = self.log_credit.min(0) + log as i64;
         self.maintenance_credit = self.maintenance_credit.min(0) + maintenance as i64;
         self.next_grant = now.after(GAP);
@@ -223,7 +229,7 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     /// The megabytes that maintenance reads during 100 commits of 1 MiB.
-    fn maintenance_reads(maintained_bytes: usize) -> usize {
+    fn maintenance_reads(is_maintained: bool) -> usize {
         let open =
             DiskOp::Open { path: FileName::new("a"), mode: OpenMode::ReadOnly, create: false };
         let Ok(DiskDone::Opened { file, .. }) = AnsweringDisk::new(0).answer(open) else {
@@ -235,7 +241,7 @@ mod tests {
             scheduler.hold(WorkClass::Maintenance, DiskRequest { owner: 0, token, op });
         }
         for _ in 0..100 {
-            scheduler.needs_maintenance(maintained_bytes);
+            scheduler.appended(MIB, is_maintained);
             scheduler.committed(MIB, Instant::new(0));
             scheduler.tick(Instant::new(0), true, false);
             scheduler.release(&mut released);
@@ -245,7 +251,7 @@ mod tests {
 
     #[test]
     fn maintenance_is_slow_beside_other_topics_and_keeps_up_with_its_own() {
-        assert!((5..10).contains(&maintenance_reads(0)));
-        assert!((300..320).contains(&maintenance_reads(MIB)));
+        assert!((30..35).contains(&maintenance_reads(false)));
+        assert!((300..320).contains(&maintenance_reads(true)));
     }
 }

@@ -118,21 +118,28 @@ fn a_single_large_batch_is_logged_unless_it_is_for_another_disk() {
 
 #[test]
 fn small_batches_for_another_disk_bypass_a_log_that_is_saturated() {
-    let logged_share = |disk, turn_micros| {
-        let (mut busy, value) = (with_two_disks(), [7; 15 * KIB]);
-        busy.slot = busy.world.add_partition_in(disk, 0, settings());
-        for sequence in 0..600 {
-            busy.append(9, sequence, &value);
+    let bypassed = |disk, partitions, turn_micros| {
+        let (mut busy, mut bypassed) = (with_two_disks(), 0);
+        busy.world.store.config.group_bytes_min = 2 * KIB;
+        let add = |index| busy.world.add_partition_in(disk, index, settings());
+        let slots: Vec<_> = (0..partitions).map(add).collect();
+        for sequence in 0..100 {
+            for slot in &slots {
+                busy.slot = *slot;
+                busy.append(9, sequence, &[7; 700]);
+                bypassed += usize::from(busy.world.store.bypass.has(*slot));
+            }
             let now = &mut busy.world.now.instant;
             *now = now.after(Duration::from_micros(turn_micros));
             busy.turn();
         }
-        busy.end(600).store.wal.written().1 as f64 / (600 * value.len()) as f64
+        busy.end(100);
+        bypassed
     };
-    assert!(logged_share(OTHER_DISK, 500) > 1.0);
-    assert!(logged_share(Uuid::ZERO, 10_000) > 1.0);
-    let share = logged_share(OTHER_DISK, 10_000);
-    assert!(share < 0.7, "{share}");
+    assert_eq!(bypassed(OTHER_DISK, 6, 500), 0, "the log is fast");
+    assert_eq!(bypassed(OTHER_DISK, 1, 10_000), 0, "the load is light");
+    assert_eq!(bypassed(Uuid::ZERO, 6, 10_000), 0, "there is no other disk");
+    assert!(bypassed(OTHER_DISK, 6, 10_000) > 0);
 }
 
 #[test]
