@@ -12,7 +12,8 @@ use super::append::Purpose;
 use super::kind::{Group, Kind};
 use super::turn::Turn;
 use super::{
-    AppendFailure, CoordinatorRecord, GroupError, ReplyId, Request, Response, consumer, streams,
+    AppendFailure, CoordinatorRecord, GroupError, GroupState, ReplyId, Request, Response, consumer,
+    streams,
 };
 
 /// Record bytes at which a draft is full. Further requests wait for the next draft.
@@ -96,9 +97,10 @@ impl Group {
         self.kind.stop_timers(turn);
         undo.into_iter().rev().for_each(|undo| self.kind.undo(undo));
         self.kind.start_timers(turn);
-        // The conversion rejected the classic group's waiting requests, so rebalance.
+        // The conversion rejected the classic group's waiting requests and cancelled its rebalance
+        // timer, so rebalance. A group that was rebalancing without members becomes empty.
         if let Kind::Classic(group) = &mut self.kind
-            && !group.members.is_empty()
+            && group.state != GroupState::Empty
         {
             group.prepare_rebalance(turn);
         }

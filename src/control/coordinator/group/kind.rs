@@ -68,7 +68,7 @@ impl Group {
     /// Whether the group can be dropped from memory: it has no state and nothing in flight.
     pub(super) fn is_vacant(&self) -> bool {
         let is_busy = match &self.kind {
-            Kind::Classic(group) => group.held.is_some(),
+            Kind::Classic(group) => group.replacing.is_some(),
             Kind::Consumer(_) | Kind::Streams(_) => false,
         };
         !is_busy

@@ -30,6 +30,8 @@ mod roster;
 mod serve;
 mod settings;
 mod streams;
+#[cfg(test)]
+mod tests;
 mod timers;
 mod turn;
 

@@ -3,9 +3,9 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use super::ClassicGroup;
 use super::members::{Member, Members};
 use super::records::group_record;
+use super::{ClassicGroup, PendingReplacement};
 use crate::coordinator::group::append::{Purpose, Replacement};
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::turn::Turn;
@@ -172,10 +172,10 @@ impl ClassicGroup {
             self.await_join(turn, &new, &request, reply);
             return self.rebalance(turn);
         }
-        if let Some(held) = &mut self.held {
-            return held.push((request, reply));
+        if let Some(pending) = &mut self.replacing {
+            return pending.held.push((request, reply));
         }
-        self.held = Some(Vec::new());
+        self.replacing = Some(PendingReplacement { member_id: new.clone(), held: Vec::new() });
         let members: Vec<_> =
             after.iter().map(|member| (member, member.assignment.clone())).collect();
         let leader = if self.is_leader(&old) { Some(&new) } else { self.leader.as_ref() };
@@ -193,20 +193,22 @@ impl ClassicGroup {
         replacement: Replacement,
         result: Result<(), AppendFailure>,
     ) -> Vec<(JoinRequest, ReplyId)> {
-        let mut again = self.held.take().expect("a replacement holds others up");
         let Replacement { generation, old, new, request, reply, .. } = replacement;
+        // `None` if a conversion has dissolved the group since the append began. The conversion may
+        // have been rolled back or reversed, so the group can be classic again.
+        let pending = self.replacing.take_if(|pending| pending.member_id == new);
         let instance_id = request.instance_id.as_deref().unwrap_or_default();
-        let stays = self.state == GroupState::Stable
+        let stays = pending.is_some()
+            && self.state == GroupState::Stable
             && self.generation == generation
             && self.members.with_instance(instance_id) == Some(&old);
+        let mut again = pending.map(|pending| pending.held).unwrap_or_default();
         if let Err(failure) = result {
             refuse(turn, reply, failure.of_group(), "");
         } else if stays {
-            self.recorded = true;
             let joined = self.take_over(turn, &old, &new, &request);
             turn.respond(reply, Response::Join(Ok(joined)));
         } else {
-            self.recorded = true;
             again.insert(0, (request, reply));
         }
         again

@@ -39,6 +39,16 @@ pub(super) struct Gathering {
     pub(super) grew: bool,
 }
 
+/// A static member's replacement whose record is being appended.
+#[derive(Clone, Debug)]
+pub(super) struct PendingReplacement {
+    /// The new member id. It is unique, so it identifies the append.
+    member_id: Arc<str>,
+    /// Later replacements, which wait for this one. Each record lists all members, so the next
+    /// record depends on this one's outcome.
+    held: Vec<(JoinRequest, ReplyId)>,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct ClassicGroup {
     pub(super) id: Arc<str>,
@@ -62,9 +72,9 @@ pub(super) struct ClassicGroup {
     pub(super) subscribed: Option<BTreeSet<String>>,
     /// The group has a record in the log, or one is being appended.
     pub(super) recorded: bool,
-    /// While a static member's replacement is being appended: the other replacements, which wait
-    /// for it. Each record lists all members, so the next record depends on this one's outcome.
-    pub(super) held: Option<Vec<(JoinRequest, ReplyId)>>,
+    /// Set while a static member's replacement is being appended. A protocol conversion clears it
+    /// even though the append is still pending.
+    pub(super) replacing: Option<PendingReplacement>,
 }
 
 impl ClassicGroup {
@@ -84,7 +94,7 @@ impl ClassicGroup {
             assigning: None,
             subscribed: None,
             recorded: false,
-            held: None,
+            replacing: None,
         }
     }
 
@@ -146,7 +156,7 @@ impl ClassicGroup {
                 respond(reply, Response::Sync(Err(error)));
             }
         }
-        for (request, reply) in self.held.take().into_iter().flatten() {
+        for (request, reply) in self.replacing.take().into_iter().flat_map(|pending| pending.held) {
             let refused = JoinRefused { error, member_id: request.member_id };
             respond(reply, Response::Join(Err(refused)));
         }
