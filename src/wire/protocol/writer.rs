@@ -134,12 +134,13 @@ impl Writer {
         self.bytes
     }
 
-    /// Runs `write`, and rolls back the bytes and cuts if it fails or a field was too long.
+    /// Runs `write`, and rolls back all of its effects if it fails or a field was too long.
     pub(super) fn all_or_nothing(
         &mut self,
         write: impl FnOnce(&mut Self) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
         let (bytes, cuts, cut_bytes) = (self.bytes.len(), self.cuts.len(), self.cut_bytes);
+        let (error_codes, throttle_time_at) = (self.error_codes.len(), self.throttle_time_at);
         let mut result = write(self);
         if core::mem::take(&mut self.failed) {
             result = Err(EncodeError::FieldTooLong);
@@ -148,6 +149,8 @@ impl Writer {
             self.bytes.truncate(bytes);
             self.cuts.truncate(cuts);
             self.cut_bytes = cut_bytes;
+            self.error_codes.truncate(error_codes);
+            self.throttle_time_at = throttle_time_at;
         }
         result
     }
@@ -316,5 +319,43 @@ impl Writer {
         }
         prefix[length] = size as u8;
         self.bytes.splice(start..=start, prefix.into_iter().take(length + 1));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Writes a throttle time and an error code in a frame that fails.
+    fn fail(writer: &mut Writer) {
+        let result = writer.frame(|writer| {
+            writer.throttle_time_ms(0);
+            writer.error_code(3);
+            writer.failed = true;
+            Ok(())
+        });
+        assert_eq!(result, Err(EncodeError::FieldTooLong));
+    }
+
+    #[test]
+    fn a_failed_encode_leaves_no_throttle_time_position() {
+        let mut writer = Writer::new();
+        fail(&mut writer);
+        writer.set_throttle_time_ms(-1);
+        assert!(writer.is_empty());
+        writer.encoded(&[7; 8]);
+        writer.set_throttle_time_ms(-1);
+        assert_eq!(writer.bytes(), [7; 8]);
+    }
+
+    #[test]
+    fn a_failed_encode_keeps_the_earlier_throttle_time_and_error_codes() {
+        let mut writer = Writer::new();
+        writer.throttle_time_ms(0);
+        writer.error_code(1);
+        fail(&mut writer);
+        assert_eq!(writer.error_codes(), [1]);
+        writer.set_throttle_time_ms(5);
+        assert_eq!(writer.bytes(), [0, 0, 0, 5, 0, 1]);
     }
 }
