@@ -30,7 +30,7 @@ pub(super) struct Classic {
     topic: String,
     membership: Membership,
     /// Number of joins so far. Sent as user data, since changed metadata triggers a rebalance.
-    joined: u8,
+    joined: u64,
 }
 
 impl Classic {
@@ -49,7 +49,7 @@ impl Classic {
     /// Takes part in a rebalance. Returns when the JoinGroup and SyncGroup responses arrived.
     pub(super) fn rebalance(&mut self) -> Result<(Instant, Instant), ClientError> {
         self.joined += 1;
-        let (topics, user_data) = ([self.topic.as_str()], [self.joined]);
+        let (topics, user_data) = ([self.topic.as_str()], self.joined.to_be_bytes());
         let metadata = versioned(&ConsumerProtocolSubscription {
             topics: Array::new(&topics),
             user_data: Some(&user_data),

@@ -50,15 +50,21 @@ impl Rate {
     }
 
     /// Returns the seconds until `count` records are due, by inverting the integral of the rate.
+    /// The result is infinite if the rate is zero from then on, and is never NaN.
     fn seconds_until(&self, count: f64) -> f64 {
         let ramp = self.ramp.as_secs_f64();
         let in_ramp = (self.from + self.to) / 2.0 * ramp;
         if count >= in_ramp {
-            return ramp + (count - in_ramp) / self.to;
+            return if self.to > 0.0 { ramp + (count - in_ramp) / self.to } else { f64::INFINITY };
+        }
+        if count == 0.0 {
+            return 0.0;
         }
         let slope = (self.to - self.from) / ramp;
+        // Rounding can make the discriminant negative at the end of a ramp down to zero.
+        let discriminant = (self.from * self.from + 2.0 * slope * count).max(0.0);
         // This form of the quadratic formula stays accurate for a slope near zero.
-        2.0 * count / (self.from + (self.from * self.from + 2.0 * slope * count).sqrt())
+        2.0 * count / (self.from + discriminant.sqrt())
     }
 }
 
@@ -160,8 +166,22 @@ mod tests {
 
     #[test]
     fn a_rate_of_zero_is_never_due() {
-        let arrivals =
-            Arrivals::new(Rate::constant(0.0, Spacing::Poisson), START, 0.0, Prng::new(1));
-        assert_eq!(arrivals.next(), Instant::new(u64::MAX));
+        for spacing in [Spacing::Even, Spacing::Poisson] {
+            for (phase, ramp) in [(0.0, 0), (0.5, 0), (0.0, 10), (0.5, 10)] {
+                let rate = Rate { from: 0.0, to: 0.0, ramp: Duration::from_secs(ramp), spacing };
+                let arrivals = Arrivals::new(rate, START, phase, Prng::new(1));
+                assert_eq!(arrivals.next(), Instant::new(u64::MAX), "{rate:?}, phase {phase}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_ramp_may_start_or_end_at_zero() {
+        let (ramp, spacing) = (Duration::from_secs(10), Spacing::Even);
+        let up = Rate { from: 0.0, to: 100.0, ramp, spacing };
+        assert_eq!(up.seconds_until(0.0), 0.0);
+        let down = due(Rate { from: 100.0, to: 0.0, ramp, spacing }, 502);
+        assert!(down.is_sorted(), "no record is due before an earlier one");
+        assert!(down[499] < 10.0 && down[500] > 1e9);
     }
 }

@@ -314,6 +314,14 @@ fn consumers_that_were_held_catch_up() {
 }
 
 #[test]
+fn without_producers_a_rate_generates_no_records() {
+    // A thread's rate is scaled by its share of the producers, so it is zero here.
+    let mut world = World::new(&Workload { producers: 0, ..workload(constant(0.0)) });
+    world.run(Duration::from_millis(10));
+    assert!(world.generator.is_idle());
+}
+
+#[test]
 fn without_producers_the_same_records_are_read_again() {
     let mut writer = World::new(&workload(constant(2_000.0)));
     writer.run(Duration::from_secs(1));
