@@ -7,6 +7,7 @@
 //! [`Groups::appended`], not before. Replaying the records restores the same groups.
 
 mod append;
+mod change_records;
 mod classic;
 mod cluster;
 mod commit;

@@ -85,14 +85,6 @@ fn committed(version: i16, bytes: &[u8]) -> Result<Committed, DecodeError> {
     })
 }
 
-/// Decodes a record's value; a tombstone yields `None`.
-pub(super) fn read<T>(
-    value: Option<(i16, &[u8])>,
-    read: impl FnOnce(&[u8], i16) -> Result<T, DecodeError>,
-) -> Result<Option<T>, DecodeError> {
-    value.map(|(version, bytes)| read(bytes, version)).transpose()
-}
-
 /// Converts a record's timestamp; -1 becomes `None`.
 pub(super) fn timestamp(millis: i64) -> Option<Timestamp> {
     Some(Timestamp::new(millis)).filter(|timestamp| *timestamp != Timestamp::NONE)

@@ -20,19 +20,6 @@ pub(crate) enum Change {
     Expression(Arc<str>, Option<Arc<Resolved>>),
 }
 
-impl Change {
-    pub(crate) fn is_tombstone(&self) -> bool {
-        match self {
-            Self::Epoch(value) => value.is_none(),
-            Self::TargetEpoch(value) => value.is_none(),
-            Self::Subscription(_, value) => value.is_none(),
-            Self::Target(_, value) => value.is_none(),
-            Self::Ownership(_, value) => value.is_none(),
-            Self::Expression(_, value) => value.is_none(),
-        }
-    }
-}
-
 impl ConsumerGroup {
     /// Applies a change, and adds its record and its undo step to the draft.
     pub(crate) fn change(&mut self, draft: &mut Draft, change: Change) {

@@ -8,8 +8,11 @@ use super::{
 };
 use crate::config::Assignor;
 use crate::coordinator::group::CoordinatorRecord;
+use crate::coordinator::group::change_records::{
+    PartitionList, assignment_epochs, change_records, partition_lists, target_epoch_value,
+};
 use crate::coordinator::group::ownership::MemberState;
-use crate::coordinator::group::records::{as_millis, encode, millis, read, timestamp};
+use crate::coordinator::group::records::{as_millis, encode, millis, timestamp};
 use crate::coordinator::group::roster::TargetEpoch;
 use crate::protocol::messages::group_records::{
     ClassicMemberMetadata, ClassicProtocol, ConsumerGroupCurrentMemberAssignmentKey,
@@ -23,83 +26,17 @@ use crate::protocol::messages::group_records::{
 use crate::protocol::{Array, DecodeError, Message as _};
 use crate::types::{CollectTree as _, PartitionIndex, Timestamp, TopicPartition, Uuid};
 
-pub(super) fn record(group_id: &str, change: &Change) -> CoordinatorRecord {
-    match change {
-        Change::Epoch(value) => {
-            let key = ConsumerGroupMetadataKey { group_id };
-            let key = encode(ConsumerGroupMetadataKey::TYPE, &key, 0);
-            CoordinatorRecord { key, value: value.map(group_epoch) }
-        }
-        Change::TargetEpoch(value) => {
-            let key = ConsumerGroupTargetAssignmentMetadataKey { group_id };
-            let key = encode(ConsumerGroupTargetAssignmentMetadataKey::TYPE, &key, 0);
-            CoordinatorRecord { key, value: value.map(target_epoch) }
-        }
-        Change::Subscription(member_id, value) => {
-            let key = ConsumerGroupMemberMetadataKey { group_id, member_id };
-            let key = encode(ConsumerGroupMemberMetadataKey::TYPE, &key, 0);
-            CoordinatorRecord { key, value: value.as_deref().map(subscription) }
-        }
-        Change::Target(member_id, value) => {
-            let key = ConsumerGroupTargetAssignmentMemberKey { group_id, member_id };
-            let key = encode(ConsumerGroupTargetAssignmentMemberKey::TYPE, &key, 0);
-            CoordinatorRecord { key, value: value.as_deref().map(target) }
-        }
-        Change::Ownership(member_id, value) => {
-            let key = ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id };
-            let key = encode(ConsumerGroupCurrentMemberAssignmentKey::TYPE, &key, 0);
-            CoordinatorRecord { key, value: value.as_deref().map(ownership) }
-        }
-        Change::Expression(regular_expression, value) => {
-            let key = ConsumerGroupRegularExpressionKey { group_id, regular_expression };
-            let key = encode(ConsumerGroupRegularExpressionKey::TYPE, &key, 0);
-            CoordinatorRecord { key, value: value.as_deref().map(resolved) }
-        }
-    }
+change_records! {
+    Epoch => ConsumerGroupMetadataKey, group_epoch, read_group_epoch;
+    TargetEpoch => ConsumerGroupTargetAssignmentMetadataKey, target_epoch, read_target_epoch;
+    Subscription(member_id) => ConsumerGroupMemberMetadataKey, subscription, read_subscription;
+    Target(member_id) => ConsumerGroupTargetAssignmentMemberKey, target, read_target;
+    Ownership(member_id) => ConsumerGroupCurrentMemberAssignmentKey, ownership, read_ownership;
+    Expression(regular_expression) => ConsumerGroupRegularExpressionKey, resolved, read_resolved;
 }
+target_epoch_value!(ConsumerGroupTargetAssignmentMetadataValue);
 
-/// Decodes a record of type `kind` into a group id and a change. Returns `None` if the type is not
-/// one of the consumer protocol.
-pub(crate) fn decode(
-    kind: i16,
-    key: &[u8],
-    value: Option<(i16, &[u8])>,
-) -> Result<Option<(Arc<str>, Change)>, DecodeError> {
-    let (group, change) = match kind {
-        ConsumerGroupMetadataKey::TYPE => {
-            let key = ConsumerGroupMetadataKey::decode(key, 0)?;
-            (key.group_id, Change::Epoch(read(value, read_group_epoch)?))
-        }
-        ConsumerGroupTargetAssignmentMetadataKey::TYPE => {
-            let key = ConsumerGroupTargetAssignmentMetadataKey::decode(key, 0)?;
-            (key.group_id, Change::TargetEpoch(read(value, read_target_epoch)?))
-        }
-        ConsumerGroupMemberMetadataKey::TYPE => {
-            let key = ConsumerGroupMemberMetadataKey::decode(key, 0)?;
-            let value = read(value, read_subscription)?.map(Arc::new);
-            (key.group_id, Change::Subscription(key.member_id.into(), value))
-        }
-        ConsumerGroupTargetAssignmentMemberKey::TYPE => {
-            let key = ConsumerGroupTargetAssignmentMemberKey::decode(key, 0)?;
-            let value = read(value, read_target)?.map(Arc::new);
-            (key.group_id, Change::Target(key.member_id.into(), value))
-        }
-        ConsumerGroupCurrentMemberAssignmentKey::TYPE => {
-            let key = ConsumerGroupCurrentMemberAssignmentKey::decode(key, 0)?;
-            let value = read(value, read_ownership)?.map(Arc::new);
-            (key.group_id, Change::Ownership(key.member_id.into(), value))
-        }
-        ConsumerGroupRegularExpressionKey::TYPE => {
-            let key = ConsumerGroupRegularExpressionKey::decode(key, 0)?;
-            let value = read(value, read_resolved)?.map(Arc::new);
-            (key.group_id, Change::Expression(key.regular_expression.into(), value))
-        }
-        _ => return Ok(None),
-    };
-    Ok(Some((group.into(), change)))
-}
-
-fn group_epoch(GroupEpoch { epoch, metadata_hash }: GroupEpoch) -> Vec<u8> {
+fn group_epoch(&GroupEpoch { epoch, metadata_hash }: &GroupEpoch) -> Vec<u8> {
     encode(0, &ConsumerGroupMetadataValue { epoch, metadata_hash }, 0)
 }
 
@@ -107,21 +44,6 @@ fn read_group_epoch(bytes: &[u8], version: i16) -> Result<GroupEpoch, DecodeErro
     let ConsumerGroupMetadataValue { epoch, metadata_hash } =
         ConsumerGroupMetadataValue::decode(bytes, version)?;
     Ok(GroupEpoch { epoch, metadata_hash })
-}
-
-fn target_epoch(TargetEpoch { epoch, timestamp }: TargetEpoch) -> Vec<u8> {
-    let assignment_timestamp = timestamp.map_or(0, Timestamp::get);
-    let value = ConsumerGroupTargetAssignmentMetadataValue {
-        assignment_epoch: epoch,
-        assignment_timestamp,
-    };
-    encode(0, &value, 0)
-}
-
-fn read_target_epoch(bytes: &[u8], version: i16) -> Result<TargetEpoch, DecodeError> {
-    let value = ConsumerGroupTargetAssignmentMetadataValue::decode(bytes, version)?;
-    let timestamp = Some(value.assignment_timestamp).filter(|millis| *millis > 0);
-    Ok(TargetEpoch { epoch: value.assignment_epoch, timestamp: timestamp.map(Timestamp::new) })
 }
 
 fn subscription(member: &Subscription) -> Vec<u8> {
@@ -207,12 +129,8 @@ fn read_ownership(bytes: &[u8], version: i16) -> Result<Ownership, DecodeError> 
     let value = ConsumerGroupCurrentMemberAssignmentValue::decode(bytes, version)?;
     let owned = |topics: Array<'_, TopicPartitions<'_>>| {
         let owned = topics.iter().flat_map(|topic| {
-            // Records from before Kafka 4.2 have no assignment epochs (KIP-1251).
-            let epochs: Vec<i32> = topic.assignment_epochs.iter().flatten().collect();
-            let epoch =
-                move |place: usize| epochs.get(place).copied().unwrap_or(value.member_epoch);
-            let partitions = partitions(topic.topic_id, topic.partitions).enumerate();
-            partitions.map(move |(place, partition)| (partition, epoch(place)))
+            let epochs = assignment_epochs(topic.assignment_epochs, value.member_epoch);
+            partitions(topic.topic_id, topic.partitions).zip(epochs)
         });
         owned.collect_tree()
     };
@@ -244,23 +162,11 @@ fn read_resolved(bytes: &[u8], version: i16) -> Result<Resolved, DecodeError> {
     })
 }
 
-/// A topic id, some of its partitions, and the assignment epoch of each.
-type OfTopic = (Uuid, Vec<i32>, Vec<i32>);
-
-fn by_topic(partitions: impl Iterator<Item = (TopicPartition, i32)>) -> Vec<OfTopic> {
-    let mut topics: Vec<OfTopic> = Vec::new();
-    for (TopicPartition { topic, partition }, number) in partitions {
-        if topics.last().is_none_or(|last| last.0 != topic) {
-            topics.push((topic, Vec::new(), Vec::new()));
-        }
-        let (_, partitions, numbers) = topics.last_mut().expect("pushed above");
-        partitions.push(partition.get());
-        numbers.push(number);
-    }
-    topics
+fn by_topic(partitions: impl Iterator<Item = (TopicPartition, i32)>) -> Vec<PartitionList<Uuid>> {
+    partition_lists(partitions.map(|(it, epoch)| (it.topic, it.partition.get(), epoch)))
 }
 
-fn topic_partitions(topics: &[OfTopic]) -> Vec<TopicPartitions<'_>> {
+fn topic_partitions(topics: &[PartitionList<Uuid>]) -> Vec<TopicPartitions<'_>> {
     let topics = topics.iter().map(|(topic_id, partitions, epochs)| TopicPartitions {
         topic_id: *topic_id,
         partitions: partitions.into(),
@@ -272,4 +178,35 @@ fn topic_partitions(topics: &[OfTopic]) -> Vec<TopicPartitions<'_>> {
 fn partitions(topic: Uuid, indexes: Array<'_, i32>) -> impl Iterator<Item = TopicPartition> {
     let indexes = indexes.iter().map(PartitionIndex::new);
     indexes.map(move |partition| TopicPartition { topic, partition })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_change_is_read_back_from_its_record() {
+        let partition = |topic, index| TopicPartition {
+            topic: Uuid::from_halves(0, topic),
+            partition: PartitionIndex::new(index),
+        };
+        let assigned =
+            Owned::from([(partition(1, 0), 2), (partition(1, 4), 3), (partition(2, 1), 5)]);
+        let target = assigned.keys().copied().collect_tree();
+        let (state, revoking) = (MemberState::Revoking, Owned::from([(partition(2, 0), 1)]));
+        let ownership = Ownership { epoch: 6, previous_epoch: 5, state, assigned, revoking };
+        let member = Subscription { client_id: "c".to_owned(), ..Subscription::default() };
+        let timestamp = Timestamp::new(9);
+        let resolved = Resolved { topics: ["t".to_owned()].into(), version: 8, timestamp };
+        let changes = [
+            Change::Epoch(Some(GroupEpoch { epoch: 7, metadata_hash: -3 })),
+            Change::TargetEpoch(Some(TargetEpoch { epoch: 6, timestamp: Some(timestamp) })),
+            Change::TargetEpoch(Some(TargetEpoch { epoch: 6, timestamp: None })),
+            Change::Subscription("m".into(), Some(Arc::new(member))),
+            Change::Target("m".into(), Some(Arc::new(target))),
+            Change::Ownership("m".into(), Some(Arc::new(ownership))),
+            Change::Expression("t.*".into(), Some(Arc::new(resolved))),
+        ];
+        changes.into_iter().for_each(assert_read_back);
+    }
 }

@@ -20,19 +20,6 @@ pub(crate) enum Change {
     Ownership(Arc<str>, Option<Arc<Ownership>>),
 }
 
-impl Change {
-    pub(crate) fn is_tombstone(&self) -> bool {
-        match self {
-            Self::Epoch(value) => value.is_none(),
-            Self::Topology(value) => value.is_none(),
-            Self::TargetEpoch(value) => value.is_none(),
-            Self::Profile(_, value) => value.is_none(),
-            Self::Target(_, value) => value.is_none(),
-            Self::Ownership(_, value) => value.is_none(),
-        }
-    }
-}
-
 impl StreamsGroup {
     /// Applies a change, and adds its record and its undo step to the draft.
     pub(super) fn change(&mut self, draft: &mut Draft, change: Change) {

@@ -9,8 +9,11 @@ use super::{
     Subtopology, Task, Topology,
 };
 use crate::coordinator::group::CoordinatorRecord;
+use crate::coordinator::group::change_records::{
+    PartitionList, assignment_epochs, change_records, partition_lists, target_epoch_value,
+};
 use crate::coordinator::group::ownership::{MemberState, Owned};
-use crate::coordinator::group::records::{as_millis, encode, millis, read};
+use crate::coordinator::group::records::{as_millis, encode, millis};
 use crate::coordinator::group::roster::TargetEpoch;
 use crate::protocol::messages::group_records::{
     CopartitionGroup as RecordedGroup, Endpoint, KeyValue, LastAssignmentConfig,
@@ -27,82 +30,17 @@ use crate::types::{CollectTree as _, Timestamp};
 /// The only setting that affects assignments.
 const STANDBY_REPLICAS: &str = "num.standby.replicas";
 
-pub(super) fn record(group_id: &str, change: &Change) -> CoordinatorRecord {
-    match change {
-        Change::Epoch(value) => {
-            let key = StreamsGroupMetadataKey { group_id };
-            let key = encode(StreamsGroupMetadataKey::TYPE, &key, 0);
-            CoordinatorRecord { key, value: value.map(group_epoch) }
-        }
-        Change::Topology(value) => {
-            let key = StreamsGroupTopologyKey { group_id };
-            let key = encode(StreamsGroupTopologyKey::TYPE, &key, 0);
-            CoordinatorRecord { key, value: value.as_deref().map(topology) }
-        }
-        Change::TargetEpoch(value) => {
-            let key = StreamsGroupTargetAssignmentMetadataKey { group_id };
-            let key = encode(StreamsGroupTargetAssignmentMetadataKey::TYPE, &key, 0);
-            CoordinatorRecord { key, value: value.map(target_epoch) }
-        }
-        Change::Profile(member_id, value) => {
-            let key = StreamsGroupMemberMetadataKey { group_id, member_id };
-            let key = encode(StreamsGroupMemberMetadataKey::TYPE, &key, 0);
-            CoordinatorRecord { key, value: value.as_deref().map(profile) }
-        }
-        Change::Target(member_id, value) => {
-            let key = StreamsGroupTargetAssignmentMemberKey { group_id, member_id };
-            let key = encode(StreamsGroupTargetAssignmentMemberKey::TYPE, &key, 0);
-            CoordinatorRecord { key, value: value.as_deref().map(target) }
-        }
-        Change::Ownership(member_id, value) => {
-            let key = StreamsGroupCurrentMemberAssignmentKey { group_id, member_id };
-            let key = encode(StreamsGroupCurrentMemberAssignmentKey::TYPE, &key, 0);
-            CoordinatorRecord { key, value: value.as_deref().map(ownership) }
-        }
-    }
+change_records! {
+    Epoch => StreamsGroupMetadataKey, group_epoch, read_group_epoch;
+    TargetEpoch => StreamsGroupTargetAssignmentMetadataKey, target_epoch, read_target_epoch;
+    Topology => StreamsGroupTopologyKey, topology, read_topology;
+    Profile(member_id) => StreamsGroupMemberMetadataKey, profile, read_profile;
+    Target(member_id) => StreamsGroupTargetAssignmentMemberKey, target, read_target;
+    Ownership(member_id) => StreamsGroupCurrentMemberAssignmentKey, ownership, read_ownership;
 }
+target_epoch_value!(StreamsGroupTargetAssignmentMetadataValue);
 
-/// Decodes a record of type `kind` into a group id and a change. Returns `None` if the type is not
-/// one of streams groups.
-pub(crate) fn decode(
-    kind: i16,
-    key: &[u8],
-    value: Option<(i16, &[u8])>,
-) -> Result<Option<(Arc<str>, Change)>, DecodeError> {
-    let (group, change) = match kind {
-        StreamsGroupMetadataKey::TYPE => {
-            let key = StreamsGroupMetadataKey::decode(key, 0)?;
-            (key.group_id, Change::Epoch(read(value, read_group_epoch)?))
-        }
-        StreamsGroupTopologyKey::TYPE => {
-            let key = StreamsGroupTopologyKey::decode(key, 0)?;
-            (key.group_id, Change::Topology(read(value, read_topology)?.map(Arc::new)))
-        }
-        StreamsGroupTargetAssignmentMetadataKey::TYPE => {
-            let key = StreamsGroupTargetAssignmentMetadataKey::decode(key, 0)?;
-            (key.group_id, Change::TargetEpoch(read(value, read_target_epoch)?))
-        }
-        StreamsGroupMemberMetadataKey::TYPE => {
-            let key = StreamsGroupMemberMetadataKey::decode(key, 0)?;
-            let value = read(value, read_profile)?.map(Arc::new);
-            (key.group_id, Change::Profile(key.member_id.into(), value))
-        }
-        StreamsGroupTargetAssignmentMemberKey::TYPE => {
-            let key = StreamsGroupTargetAssignmentMemberKey::decode(key, 0)?;
-            let value = read(value, read_target)?.map(Arc::new);
-            (key.group_id, Change::Target(key.member_id.into(), value))
-        }
-        StreamsGroupCurrentMemberAssignmentKey::TYPE => {
-            let key = StreamsGroupCurrentMemberAssignmentKey::decode(key, 0)?;
-            let value = read(value, read_ownership)?.map(Arc::new);
-            (key.group_id, Change::Ownership(key.member_id.into(), value))
-        }
-        _ => return Ok(None),
-    };
-    Ok(Some((group.into(), change)))
-}
-
-fn group_epoch(group: GroupEpoch) -> Vec<u8> {
+fn group_epoch(group: &GroupEpoch) -> Vec<u8> {
     let standby_replicas = group.standby_replicas.map(|count| count.to_string());
     let settings = standby_replicas.iter();
     let settings: Vec<LastAssignmentConfig<'_>> =
@@ -127,20 +65,6 @@ fn read_group_epoch(bytes: &[u8], version: i16) -> Result<GroupEpoch, DecodeErro
         ready_epoch: value.validated_topology_epoch,
         standby_replicas: standby_replicas.and_then(|setting| setting.value.parse().ok()),
     })
-}
-
-fn target_epoch(TargetEpoch { epoch, timestamp }: TargetEpoch) -> Vec<u8> {
-    let value = StreamsGroupTargetAssignmentMetadataValue {
-        assignment_epoch: epoch,
-        assignment_timestamp: timestamp.map_or(0, Timestamp::get),
-    };
-    encode(0, &value, 0)
-}
-
-fn read_target_epoch(bytes: &[u8], version: i16) -> Result<TargetEpoch, DecodeError> {
-    let value = StreamsGroupTargetAssignmentMetadataValue::decode(bytes, version)?;
-    let timestamp = Some(value.assignment_timestamp).filter(|millis| *millis > 0);
-    Ok(TargetEpoch { epoch: value.assignment_epoch, timestamp: timestamp.map(Timestamp::new) })
 }
 
 fn profile(member: &Profile) -> Vec<u8> {
@@ -206,26 +130,15 @@ fn read_target(bytes: &[u8], version: i16) -> Result<BTreeSet<Task>, DecodeError
     Ok(tasks.collect_tree())
 }
 
-/// A subtopology id, some of its task partitions, and the assignment epoch of each.
-type WithEpochs = (Arc<str>, Vec<i32>, Vec<i32>);
-
-fn with_epochs(tasks: &Owned<Task>, role: Role) -> Vec<WithEpochs> {
-    let mut lists: Vec<WithEpochs> = Vec::new();
-    for (Task { id, .. }, epoch) in tasks.iter().filter(|(task, _)| task.role == role) {
-        if lists.last().is_none_or(|last| last.0 != id.subtopology) {
-            lists.push((Arc::clone(&id.subtopology), Vec::new(), Vec::new()));
-        }
-        let (_, partitions, epochs) = lists.last_mut().expect("pushed above");
-        partitions.push(id.partition);
-        epochs.push(*epoch);
-    }
-    lists
+fn by_subtopology(tasks: &Owned<Task>, role: Role) -> Vec<PartitionList<&str>> {
+    let tasks = tasks.iter().filter(|(task, _)| task.role == role);
+    partition_lists(tasks.map(|(Task { id, .. }, epoch)| (&*id.subtopology, id.partition, *epoch)))
 }
 
 fn ownership(member: &Ownership) -> Vec<u8> {
     let roles = [Role::Active, Role::Standby, Role::Warmup];
     let lists = [&member.assigned, &member.revoking]
-        .map(|tasks| roles.map(|role| with_epochs(tasks, role)));
+        .map(|tasks| roles.map(|role| by_subtopology(tasks, role)));
     let lists = lists.each_ref().map(|lists| {
         lists.each_ref().map(|lists| {
             let lists = lists.iter().map(|(subtopology_id, partitions, epochs)| TaskIds {
@@ -258,12 +171,9 @@ fn read_ownership(bytes: &[u8], version: i16) -> Result<Ownership, DecodeError> 
         let tasks = lists.into_iter().flat_map(|(role, lists): (_, Array<'_, TaskIds<'_>>)| {
             lists.iter().flat_map(move |of| {
                 let subtopology = Arc::from(of.subtopology_id);
-                // Kafka records assignment epochs only for active tasks.
-                let epochs: Vec<i32> = of.assignment_epochs.iter().flatten().collect();
-                of.partitions.iter().enumerate().map(move |(place, partition)| {
-                    let epoch = epochs.get(place).copied().unwrap_or(value.member_epoch);
-                    (Task::new(role, &subtopology, partition), epoch)
-                })
+                let task = move |partition| Task::new(role, &subtopology, partition);
+                let epochs = assignment_epochs(of.assignment_epochs, value.member_epoch);
+                of.partitions.iter().map(task).zip(epochs)
             })
         });
         tasks.collect_tree()
@@ -378,4 +288,38 @@ fn read_topology(bytes: &[u8], version: i16) -> Result<Topology, DecodeError> {
 
 fn owned_pairs<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(String, String)> {
     pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_change_is_read_back_from_its_record() {
+        let task = |role, subtopology: &str, index| Task::new(role, &subtopology.into(), index);
+        let assigned = Owned::from([
+            (task(Role::Active, "a", 0), 2),
+            (task(Role::Active, "a", 4), 3),
+            (task(Role::Active, "b", 1), 5),
+            (task(Role::Standby, "b", 2), 4),
+        ]);
+        let target = assigned.keys().cloned().collect_tree();
+        let (state, revoking) = (MemberState::Revoking, [(task(Role::Warmup, "a", 1), 1)].into());
+        let ownership = Ownership { epoch: 6, previous_epoch: 5, state, assigned, revoking };
+        let member = Profile { process_id: "p".to_owned(), ..Profile::default() };
+        let subtopology = Subtopology { sources: vec!["t".to_owned()], ..Subtopology::default() };
+        let topology = Topology { epoch: 1, subtopologies: [("a".into(), subtopology)].into() };
+        let epoch =
+            GroupEpoch { epoch: 7, metadata_hash: -3, ready_epoch: 1, standby_replicas: Some(2) };
+        let changes = [
+            Change::Epoch(Some(epoch)),
+            Change::Topology(Some(Arc::new(topology))),
+            Change::TargetEpoch(Some(TargetEpoch { epoch: 6, timestamp: Some(Timestamp::new(9)) })),
+            Change::TargetEpoch(Some(TargetEpoch { epoch: 6, timestamp: None })),
+            Change::Profile("m".into(), Some(Arc::new(member))),
+            Change::Target("m".into(), Some(Arc::new(target))),
+            Change::Ownership("m".into(), Some(Arc::new(ownership))),
+        ];
+        changes.into_iter().for_each(assert_read_back);
+    }
 }

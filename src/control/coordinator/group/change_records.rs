@@ -1,0 +1,111 @@
+//! The record code that consumer groups and streams groups share. Both store each change as one
+//! record, and their formats differ only in the message types and in the assigned items.
+
+use crate::protocol::Array;
+
+/// Defines `record`, `decode` and `Change::is_tombstone` for the `Change` enum in scope.
+///
+/// Each row is `Variant(field) => KeyMessage, write, read;`. `field` is the key's field besides the
+/// group id, if it has one. `write` encodes the value with its version, and `read` decodes it.
+macro_rules! change_records {
+    ($($variant:ident $(($field:ident))? => $key:ident, $write:ident, $read:ident;)+) => {
+        impl Change {
+            pub(crate) fn is_tombstone(&self) -> bool {
+                match self {
+                    $(Self::$variant(.., value) => value.is_none(),)+
+                }
+            }
+        }
+
+        pub(super) fn record(group_id: &str, change: &Change) -> CoordinatorRecord {
+            match change {
+                $(Change::$variant($($field,)? value) => CoordinatorRecord {
+                    key: encode($key::TYPE, &$key { group_id, $($field)? }, 0),
+                    value: value.as_ref().map(|value| $write(value)),
+                },)+
+            }
+        }
+
+        /// Decodes a record of type `kind` into a group id and a change. Returns `None` if the type
+        /// does not belong to this kind of group.
+        pub(crate) fn decode(
+            kind: i16,
+            key: &[u8],
+            value: Option<(i16, &[u8])>,
+        ) -> Result<Option<(Arc<str>, Change)>, DecodeError> {
+            match kind {
+                $($key::TYPE => {
+                    let key = $key::decode(key, 0)?;
+                    let value = value.map(|(version, bytes)| $read(bytes, version)).transpose()?;
+                    let change = Change::$variant($(key.$field.into(),)? value.map(Into::into));
+                    Ok(Some((key.group_id.into(), change)))
+                })+
+                _ => Ok(None),
+            }
+        }
+
+        /// Checks that a change and its tombstone are decoded from their records.
+        #[cfg(test)]
+        fn assert_read_back(change: Change) {
+            use $crate::coordinator::group::records::prefix;
+
+            let CoordinatorRecord { key, value } = record("g", &change);
+            assert_eq!(change.is_tombstone(), value.is_none());
+            let (kind, key) = prefix(&key).unwrap();
+            let value = value.as_deref().map(|value| prefix(value).unwrap());
+            assert_eq!(decode(kind, key, value), Ok(Some(("g".into(), change))));
+            let (_, tombstone) = decode(kind, key, None).unwrap().unwrap();
+            assert!(tombstone.is_tombstone() && record("g", &tombstone).value.is_none());
+        }
+    };
+}
+pub(super) use change_records;
+
+/// Defines `target_epoch` and `read_target_epoch` for a value message. The messages of both kinds
+/// of group have the same fields, and store an unknown timestamp as 0.
+macro_rules! target_epoch_value {
+    ($value:ident) => {
+        fn target_epoch(target: &TargetEpoch) -> Vec<u8> {
+            let assignment_timestamp = target.timestamp.map_or(0, Timestamp::get);
+            encode(0, &$value { assignment_epoch: target.epoch, assignment_timestamp }, 0)
+        }
+
+        fn read_target_epoch(bytes: &[u8], version: i16) -> Result<TargetEpoch, DecodeError> {
+            let $value { assignment_epoch, assignment_timestamp } = $value::decode(bytes, version)?;
+            let timestamp =
+                (assignment_timestamp > 0).then(|| Timestamp::new(assignment_timestamp));
+            Ok(TargetEpoch { epoch: assignment_epoch, timestamp })
+        }
+    };
+}
+pub(super) use target_epoch_value;
+
+/// A topic id or subtopology id, some of its partitions, and the assignment epoch of each.
+pub(super) type PartitionList<K> = (K, Vec<i32>, Vec<i32>);
+
+/// Groups `(id, partition, epoch)` items by id. The items must be sorted by id.
+pub(super) fn partition_lists<K: PartialEq>(
+    items: impl Iterator<Item = (K, i32, i32)>,
+) -> Vec<PartitionList<K>> {
+    let mut lists: Vec<PartitionList<K>> = Vec::new();
+    for (id, partition, epoch) in items {
+        match lists.last_mut() {
+            Some((last, partitions, epochs)) if *last == id => {
+                partitions.push(partition);
+                epochs.push(epoch);
+            }
+            _ => lists.push((id, vec![partition], vec![epoch])),
+        }
+    }
+    lists
+}
+
+/// The assignment epoch of each partition of a recorded list, followed by `member_epoch` for the
+/// partitions that have none. Kafka records no epochs before version 4.2 (KIP-1251), and in streams
+/// groups only those of active tasks.
+pub(super) fn assignment_epochs(
+    recorded: Option<Array<'_, i32>>,
+    member_epoch: i32,
+) -> impl Iterator<Item = i32> {
+    recorded.into_iter().flatten().chain(core::iter::repeat(member_epoch))
+}
