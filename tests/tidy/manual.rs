@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use millstream::config::{
-    Allowed, Definition, Effect, Update, address_quotas, broker_settings, broker_throttles,
-    client_metrics_settings, client_quotas, group_settings, topic_settings,
+    Allowed, Definition, Effect, Unalterable, Update, address_quotas, broker_settings,
+    broker_throttles, check_alterable, client_metrics_settings, client_quotas, group_settings,
+    topic_settings,
 };
 
 const KAFKA_SETTINGS: &str = "tests/config/kafka-4.3.1/settings.tsv";
@@ -121,15 +122,22 @@ fn effective(title: &str, introduction: &str, mut rows: Vec<&Definition>) -> Str
             default(row),
             inherited.unwrap_or_default(),
             allowed(row.allowed),
-            match row.update {
-                Update::ReadOnly => "at start",
-                Update::PerBroker => "at once, per broker",
-                Update::ClusterWide | Update::Dynamic => "at once",
-            },
+            takes_effect(row),
             cell(row.documentation),
         );
     }
     text
+}
+
+/// When a change takes effect. `update` is Kafka's rule, and some settings that Kafka alters at
+/// runtime need a restart here.
+fn takes_effect(row: &Definition) -> &'static str {
+    let alteration = check_alterable(&[(row.name.to_owned(), String::new())].into(), false);
+    match (row.update, alteration) {
+        (Update::ReadOnly, _) | (_, Err(Unalterable::OtherThanKafka(_))) => "at start",
+        (Update::PerBroker, _) => "at once, per broker",
+        (Update::ClusterWide | Update::Dynamic, _) => "at once",
+    }
 }
 
 fn without_effect(rows: impl Iterator<Item = &'static Definition>) -> String {

@@ -15,41 +15,43 @@ use crate::config::definition::{
 #[rustfmt::skip]
 pub(super) static BROKER_ROWS: &[Definition] = &[
     row("leader.replication.throttled.rate", Long, LONG_MAX, from(0), ClusterWide, Effective,
-        "Bytes in a second that this broker sends to throttled replicas."),
+        "The maximum number of bytes per second that this broker sends as the leader of throttled \
+         replicas."),
     row("follower.replication.throttled.rate", Long, LONG_MAX, from(0), ClusterWide, Effective,
-        "Bytes in a second that this broker fetches for throttled replicas."),
+        "The maximum number of bytes per second that this broker fetches as a follower for \
+         throttled replicas."),
     row("replica.alter.log.dirs.io.max.bytes.per.second", Long, LONG_MAX, from(0), ClusterWide,
         Effective,
-        "Bytes in a second that are moved between directories."),
+        "The maximum number of bytes per second that are moved between log directories."),
 ];
 
 /// Quotas of users and clients.
 #[rustfmt::skip]
 pub(super) static CLIENT_ROWS: &[Definition] = &[
     inheriting("producer_byte_rate", Long, LONG_MAX, Any, &[], Effective,
-        "Bytes that a client may produce in a second."),
+        "The maximum number of bytes per second that a client may produce."),
     inheriting("consumer_byte_rate", Long, LONG_MAX, Any, &[], Effective,
-        "Bytes that a client may fetch in a second."),
+        "The maximum number of bytes per second that a client may fetch."),
     inheriting("request_percentage", Double, Some("2.147483647E9"), Any, &[], Effective,
-        "The part of a thread's time that a client may take, in percent."),
+        "The percentage of one thread's time that a client's requests may use."),
     inheriting("controller_mutation_rate", Double, Some("2.147483647E9"), Any, &[], Effective,
-        "Partitions that a client may create or delete in a second."),
+        "The maximum number of partitions per second that a client may create or delete."),
 ];
 
 /// Quotas of IP addresses.
 #[rustfmt::skip]
 pub(super) static ADDRESS_ROWS: &[Definition] = &[
     inheriting("connection_creation_rate", Int, INT_MAX, from(0), &[], Effective,
-        "Connections that an address may open in a second."),
+        "The maximum number of connections per second that an IP address may open."),
 ];
 
 /// Settings of client metrics subscriptions.
 #[rustfmt::skip]
 pub(super) static CLIENT_METRICS_ROWS: &[Definition] = &[
     inheriting("interval.ms", Int, Some("300000"), Any, &[], Effective,
-        "How often a client sends its metrics."),
+        "How often a client pushes its metrics."),
     inheriting("match", List, Some(""), ItemsOrNone, &[], Effective,
-        "Which clients a subscription is for, as attribute=pattern."),
+        "The clients that the metrics subscription applies to, as attribute=pattern."),
     inheriting("metrics", List, Some(""), ItemsOrNone, &[], Effective,
-        "The metrics that a client sends, by the beginnings of their names."),
+        "The name prefixes of the metrics that clients push."),
 ];

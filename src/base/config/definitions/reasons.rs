@@ -63,19 +63,19 @@ pub(super) const COMPACTION: Effect =
 pub(super) const COORDINATOR: Effect =
     NoEffect("internal topics are written and read like all other partitions");
 pub(super) const FLUSHES: Effect =
-    NoEffect("appends go to disk at once; ack.durability says whether clients wait for it");
+    NoEffect("writes go to disk at once; ack.durability sets whether clients wait for the disk");
 pub(super) const JAVA: Effect = NoEffect("nothing written in Java is loaded");
 pub(super) const JMX: Effect = NoEffect("metrics are neither sampled nor reported by JMX");
-pub(super) const LAZY_EXPIRY: Effect = NoEffect("expiry is looked at when the memory is needed");
+pub(super) const LAZY_EXPIRY: Effect = NoEffect("entries expire when their memory is needed");
 pub(super) const MOVES: Effect =
     NoEffect("each core moves its own partitions, one at a time and at an even pace");
-pub(super) const ONE_START: Effect = NoEffect("a start has no such phases");
+pub(super) const ONE_START: Effect = NoEffect("startup has no separate phases or time limit");
 pub(super) const ONE_THREAD_PER_CORE: Effect =
     NoEffect("one thread for each core does all of its work; see cores");
-pub(super) const PREALLOCATED: Effect = NoEffect("segments always take their space in steps");
-pub(super) const PURGATORY: Effect = NoEffect("a wait is removed when it ends");
+pub(super) const PREALLOCATED: Effect = NoEffect("segments always allocate disk space in steps");
+pub(super) const PURGATORY: Effect = NoEffect("a waiting request is removed when it completes");
 pub(super) const REMOVED_AT_ONCE: Effect =
-    NoEffect("readers keep the files that they have opened, so that none has to wait");
+    NoEffect("readers keep their files open, so deletion needs no delay");
 pub(super) const SASL: Effect = NoEffect("there is no authentication yet");
 pub(super) const SHARE: Effect = NoEffect("there are no share groups yet");
 pub(super) const STABLE_ONLY: Effect = NoEffect("only stable versions are served");
@@ -95,5 +95,5 @@ pub(super) const OUTGOING: Effect =
 pub(super) const SYSTEM_BUFFERS: Effect =
     NoEffect("the kernel sizes the buffers of outgoing connections");
 pub(super) const WAITS_FOR_QUORUM: Effect =
-    NoEffect("a broker keeps trying until a controller answers");
+    NoEffect("a broker retries until a controller responds");
 pub(super) const ELECTS_AT_ONCE: Effect = NoEffect("an election is held as soon as it is allowed");

@@ -4,7 +4,7 @@
 use super::reasons::{ACLS_REQUIRED, AUTHORIZER, TIERED};
 use crate::config::definition::Effect::{self, Effective, NoEffect};
 
-const BROKER_IDS: Effect = NoEffect("a broker has the id that node.id says");
+const BROKER_IDS: Effect = NoEffect("node.id sets the broker's id");
 const JMX: Effect = NoEffect("metrics are not reported by JMX");
 const MESSAGE_FORMAT: Effect = NoEffect("there is one message format; Kafka 4 dropped the setting");
 const OLD_ADDRESS: Effect = NoEffect("replaced by listeners and advertised.listeners");
