@@ -129,7 +129,7 @@ mod tests {
     }
 
     fn reply(operation: u64) -> Reply {
-        Reply { shard: ShardId::FIRST, operation, item: 0 }
+        Reply::to_request(ShardId::FIRST, operation, 0)
     }
 
     fn batch() -> Prepared {
@@ -142,7 +142,7 @@ mod tests {
 
     /// The batches of a route that can be appended.
     fn ready(order: &mut AppendOrder, route: Route) -> Vec<u64> {
-        std::iter::from_fn(|| order.next(route)).map(|(reply, _)| reply.operation).collect()
+        std::iter::from_fn(|| order.next(route)).map(|(reply, _)| reply.key).collect()
     }
 
     #[test]

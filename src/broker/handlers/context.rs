@@ -25,7 +25,7 @@ use crate::log::Part;
 use crate::metadata::Image;
 use crate::prng::Prng;
 use crate::protocol::{Response, Writer, write_response};
-use crate::store::{Reply, Store};
+use crate::store::{Acks, Destination, Reply, Store};
 use crate::trace::Event;
 use crate::types::{
     Address, ClientFault, ConnectionId, Instant, NodeId, Now, Offset, ShardId, TopicPartition,
@@ -39,14 +39,6 @@ const BODY_BUFFERS_MAX: usize = 16;
 /// The front of a shared frame that each client gets for itself: the length, the header and the throttle
 /// time of a Metadata response.
 const OWN_HEAD_BYTES: usize = 16;
-
-/// The item of replies to appends that no request waits for: no request has as many items.
-const SILENT_ITEM: u32 = Reply::leader_only_item(u32::MAX >> 2);
-
-/// The connection whose append is answered, if no request waits for that.
-pub fn silent_connection(reply: Reply) -> Option<ConnectionId> {
-    (reply.item == SILENT_ITEM).then(|| ConnectionId::new(reply.operation))
-}
 
 /// Who this broker is.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -447,12 +439,15 @@ impl Context<'_> {
     /// The address of an answer to item `item` of the request at hand.
     pub fn reply(&self, item: usize) -> Reply {
         let item = u32::try_from(item).expect("fewer items than bytes in a frame");
-        Reply { shard: self.shard, operation: self.operation, item }
+        Reply::to_request(self.shard, self.operation, item)
     }
 
     /// The address of an answer that no request waits for.
     pub(super) fn silent_reply(&self, connection: ConnectionId) -> Reply {
-        Reply { shard: self.shard, operation: connection.get(), item: SILENT_ITEM }
+        Reply {
+            acks: Acks::Leader,
+            ..Reply::new(self.shard, Destination::Connection, connection.get())
+        }
     }
 
     /// Asks the shard that owns a partition. This shard answers itself at once, if it can; any

@@ -10,7 +10,7 @@ use crate::record::{
     SECTION_BYTES_MAX, SkimError, Skimmer, TimestampType, Validated, decompress, recompress,
     validate,
 };
-use crate::store::Reply;
+use crate::store::{Destination, Reply};
 use crate::types::{ConnectionId, ShardId, TopicPartition};
 
 /// Records up to this size are decompressed in the turn.
@@ -92,7 +92,7 @@ impl Job {
 
     /// A step of the compaction of a partition of `shard`, which nobody waits for.
     pub fn compact(id: TopicPartition, shard: ShardId, step: Box<CompactionStep>) -> Self {
-        let reply = Reply { shard, operation: 0, item: 0 };
+        let reply = Reply::new(shard, Destination::Compaction, 0);
         Self { id, reply, work: Work::Compact(step) }
     }
 

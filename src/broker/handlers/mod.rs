@@ -93,7 +93,7 @@ pub use self::api_versions::Software;
 pub use self::append_order::AppendOrder;
 pub use self::context::{
     ClusterView, Context, Frame, Handled, HeldQuestion, Identity, Mutations, Outbound, Question,
-    Responder, silent_connection,
+    Responder,
 };
 pub use self::coordinator_call::{CoordinatorQuestion, CoordinatorRequest};
 pub use self::coordinator_log::{LoadedBatches, LoadedEntry};
@@ -109,9 +109,7 @@ pub use self::shared_responses::{LARGE_RESPONSE_BYTES, SharedResponses};
 pub use self::table::{access, is_of_data_path, supported_versions};
 pub use self::telemetry::{PushedMetrics, Subscriptions};
 pub use self::topics::{TopicEntry, Topics};
-pub use self::verification::{
-    TransactionalWrite, VerificationRequest, is_for_verification, offsets_batch_options,
-};
+pub use self::verification::{TransactionalWrite, VerificationRequest, offsets_batch_options};
 
 /// Only records are large. A request of anything else that is longer would be about more topics,
 /// partitions or settings than a core can look at without keeping others waiting; Kafka has the one

@@ -32,7 +32,7 @@ use crate::protocol::messages::produce::{
 };
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _, Records};
 use crate::record::{BatchHeader, FaultKind, Invalid, Rules, Validated, record_faults, validate};
-use crate::store::{AppendAnswer, AppendError, Appended, Batch, Outcome, Reply};
+use crate::store::{Acks, AppendAnswer, AppendError, Appended, Batch, Outcome, Reply};
 use crate::types::{
     ClientFault, ConnectionId, Instant, PartitionIndex, Timestamp, TopicPartition, Uuid,
 };
@@ -187,10 +187,10 @@ fn hold(
     route: (ConnectionId, TopicPartition),
     batch: Prepared,
     unverified: Option<&TransactionalWrite>,
-    item: usize,
+    reply: Reply,
 ) {
     ctx.votes.count(ctx.placement.owner(route.1));
-    let (reply, header) = (ctx.reply(item), batch.header);
+    let header = batch.header;
     ctx.append_order.wait(route, reply, Some(batch), unverified.cloned());
     if let Some(transaction) = unverified.cloned() {
         ctx.verify_batch(route, reply, VerificationRequest { transaction, header });
@@ -254,19 +254,20 @@ impl Produce {
         let bytes = data.records.as_ref().map_or(&[][..], Records::bytes);
         let id =
             TopicPartition { topic: entry.topic.id, partition: PartitionIndex::new(data.index) };
-        let item = match self.acks {
+        let acks = match self.acks {
             -1 if entry.lacks_replicas(data.index) => {
                 return self.refuse_unreplicated(ctx, id, bytes, item);
             }
-            -1 => item,
-            _ => Reply::leader_only_item(item as u32) as usize,
+            -1 => Acks::All,
+            _ => Acks::Leader,
         };
+        let reply = Reply { acks, ..ctx.reply(item) };
         let rules = entry.rules(ctx.settings, ctx.now.timestamp, frame.version >= ZSTD_FROM);
         let rules = Rules { transactional_allowed: transaction.is_some(), ..rules };
         let route = (frame.connection, id);
         let by_job = |ctx: &mut Context<'_>| {
             ctx.votes.count(ctx.placement.owner(id));
-            let (copy, reply) = (ctx.outbound.copy(bytes), ctx.reply(item));
+            let copy = ctx.outbound.copy(bytes);
             ctx.append_order.wait(route, reply, None, transaction.cloned());
             let job = Job::prepare(route, reply, copy, rules, entry.compression());
             ctx.outbound.prepare(job);
@@ -290,17 +291,17 @@ impl Produce {
             && validated.header.attributes.codec() != Ok(compression.codec())
         {
             return match recompressed(&validated, &small, compression) {
-                Ok(prepared) => self.append_prepared(ctx, route, prepared, unverified, item),
+                Ok(prepared) => self.append_prepared(ctx, route, prepared, unverified, reply),
                 Err(invalid) => refused(ctx, invalid),
             };
         }
         if unverified.is_some() || ctx.append_order.holds_back(route) {
             let body = ctx.outbound.copy(validated.stored_section);
-            hold(ctx, route, Prepared { header: validated.header, body }, unverified, item);
+            hold(ctx, route, Prepared { header: validated.header, body }, unverified, reply);
             return None;
         }
         let log_append_time = entry.log_append_time(ctx.now.timestamp);
-        self.append(ctx, route, &validated, log_append_time, item)
+        self.append(ctx, route, &validated, log_append_time, reply)
     }
 
     /// The partition's owner has to learn of the refusal, since it judges the producer's next batch.
@@ -325,14 +326,14 @@ impl Produce {
         (connection, id): (ConnectionId, TopicPartition),
         validated: &Validated<'_>,
         log_append_time: Option<Timestamp>,
-        item: usize,
+        reply: Reply,
     ) -> Option<Result<Appended, Box<Refusal>>> {
         let (header, body) = (validated.header, validated.stored_section);
         let route = ctx.route(id);
         if route != Some(ctx.shard) {
             let body = ctx.outbound.copy(body);
             let ask = Ask::Append { header: Box::new(header), body, log_append_time };
-            ctx.ask_elsewhere(route, id, ask, ctx.reply(item));
+            ctx.ask_elsewhere(route, id, ask, reply);
             return None;
         }
         let Some(slot) = ctx.store.slot(id) else {
@@ -340,8 +341,8 @@ impl Produce {
         };
         let batch = Batch { header: &header, body, log_append_time };
         let is_silent = self.is_silent();
-        let reply = if is_silent { ctx.silent_reply(connection) } else { ctx.reply(item) };
-        match ctx.store.append(slot, &batch, Some(reply), ctx.now) {
+        let answer_to = if is_silent { ctx.silent_reply(connection) } else { reply };
+        match ctx.store.append(slot, &batch, Some(answer_to), ctx.now) {
             Outcome::Answered(answer) => Some(self.outcome(answer)),
             Outcome::Pending if is_silent => {
                 ctx.silent_appends += 1;
@@ -350,7 +351,7 @@ impl Produce {
             Outcome::Pending => None,
             Outcome::NoRoom => {
                 let body = ctx.outbound.copy(body);
-                ctx.store.queue(id, header, body, log_append_time, ctx.reply(item));
+                ctx.store.queue(id, header, body, log_append_time, reply);
                 None
             }
         }
@@ -362,12 +363,11 @@ impl Produce {
         route: (ConnectionId, TopicPartition),
         prepared: Prepared,
         unverified: Option<&TransactionalWrite>,
-        item: usize,
+        reply: Reply,
     ) -> Option<Result<Appended, Box<Refusal>>> {
-        let reply = ctx.reply(item);
         if unverified.is_some() || ctx.append_order.holds_back(route) {
             ctx.outbound.keep(&prepared.body);
-            hold(ctx, route, prepared, unverified, item);
+            hold(ctx, route, prepared, unverified, reply);
             return None;
         }
         match ctx.append(route.1, prepared, reply)? {
@@ -393,7 +393,7 @@ impl Produce {
     }
 
     fn decide(&mut self, item: u32, outcome: Result<Appended, Box<Refusal>>) -> bool {
-        let item = &mut self.items[Reply::index_of(item)];
+        let item = &mut self.items[item as usize];
         assert!(item.outcome.is_none(), "each item is answered once");
         item.outcome = Some(outcome);
         self.waiting -= 1;

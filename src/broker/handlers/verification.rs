@@ -7,16 +7,8 @@ use super::coordinator_call::CoordinatorRequest;
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::TransactionProtocol;
 use crate::record::{BatchHeader, BatchOptions, Producer};
-use crate::store::Reply;
+use crate::store::{Destination, Reply};
 use crate::types::{ConnectionId, TopicPartition};
-
-/// The item of replies for batches in the append order: no request has as many items.
-const ITEM: u32 = u32::MAX - 3;
-
-/// Whether an answer is for [`super::AppendOrder::verification_ended`].
-pub fn is_for_verification(reply: Reply) -> bool {
-    reply.item == ITEM
-}
 
 /// The transaction that a request writes in.
 #[derive(Clone, Debug)]
@@ -59,8 +51,8 @@ impl Context<'_> {
         reply: Reply,
         request: VerificationRequest,
     ) {
-        let operation = self.append_order.begin_verification(route, reply);
-        let reply = Reply { shard: self.shard, operation, item: ITEM };
+        let key = self.append_order.begin_verification(route, reply);
+        let reply = Reply::new(self.shard, Destination::Verification, key);
         self.ask_host(route.1, CoordinatorRequest::Verify(Box::new(request)), reply);
     }
 }

@@ -2,19 +2,16 @@
 
 use super::balancing::BalanceMessage;
 use super::cluster::QUORUM_DISK;
-use super::coordinators::is_for_host;
-use super::timestamps::is_for_lookup;
 use super::{Effect, Message, Shard, directories};
 use crate::controller;
 use crate::coordinator::transaction::TransactionResponse;
 use crate::handlers::{
     Answer, Ask, CoordinatorQuestion, HeldQuestion, Job, JobResult, Outbound, Prepared, Question,
-    is_for_verification, silent_connection,
 };
 use crate::io::DiskResult;
 use crate::protocol::ApiKey;
 use crate::record::Invalid;
-use crate::store::{Owner, Reply, StoreEvent};
+use crate::store::{Destination, Owner, Reply, StoreEvent};
 use crate::types::{ConnectionId, Now, ShardId, TopicPartition};
 
 impl Shard {
@@ -65,7 +62,7 @@ impl Shard {
     /// Asks a partition of this shard, and delivers the answer if it comes at once.
     #[inline]
     pub(super) fn serve_partition(&mut self, now: Now, id: TopicPartition, ask: Ask, reply: Reply) {
-        if let Some(answer) = self.parts.context(now, reply.operation).serve(id, ask, reply) {
+        if let Some(answer) = self.parts.context(now, reply.key).serve(id, ask, reply) {
             self.deliver(now, reply, answer);
         }
     }
@@ -89,7 +86,7 @@ impl Shard {
                 self.send(waiter.shard, Message::Readable { fetch: waiter.fetch });
             }
             StoreEvent::Read(reply, id, answer) => {
-                let answer = self.parts.context(now, reply.operation).read_ended(id, reply, answer);
+                let answer = self.parts.context(now, reply.key).read_ended(id, reply, answer);
                 if let Some(answer) = answer {
                     self.deliver(now, reply, answer);
                 }
@@ -120,23 +117,21 @@ impl Shard {
             self.send(reply.shard, Message::Answer { reply, answer });
             return;
         }
-        if is_for_host(reply) {
-            return self.host_answered(now, reply.operation, answer);
+        match reply.to {
+            Destination::Request => {
+                let id = reply.key;
+                // Whoever asked may be gone.
+                let Some(operation) = self.operations.get_mut(id) else { return };
+                let settled =
+                    operation.answered(&mut self.parts.context(now, id), reply.item, answer);
+                self.settled(now, id, settled);
+            }
+            Destination::Connection => self.silently_appended(now, ConnectionId::new(reply.key)),
+            Destination::Coordinators => self.host_answered(now, reply.key, answer),
+            Destination::Verification => self.batch_verified(now, reply.key, answer),
+            Destination::Lookup => self.looked_up(answer),
+            Destination::Compaction => unreachable!("a compaction asks no partition"),
         }
-        if is_for_lookup(reply) {
-            return self.looked_up(answer);
-        }
-        if is_for_verification(reply) {
-            return self.batch_verified(now, reply.operation, answer);
-        }
-        if let Some(connection) = silent_connection(reply) {
-            return self.silently_appended(now, connection);
-        }
-        let id = reply.operation;
-        // Whoever asked may be gone.
-        let Some(operation) = self.operations.get_mut(id) else { return };
-        let settled = operation.answered(&mut self.parts.context(now, id), reply.item, answer);
-        self.settled(now, id, settled);
     }
 
     /// Hands the controller's answer to the operation that it is for.
@@ -145,10 +140,10 @@ impl Shard {
             self.send(reply.shard, Message::Commanded { reply, answer });
             return;
         }
-        if is_for_host(reply) {
-            return self.host_commanded(now, reply.operation, &answer);
+        if reply.to == Destination::Coordinators {
+            return self.host_commanded(now, reply.key, &answer);
         }
-        let id = reply.operation;
+        let id = reply.key;
         let Some(operation) = self.operations.get_mut(id) else { return };
         let settled = operation.commanded(&mut self.parts.context(now, id), answer);
         match operation.api {
@@ -168,10 +163,10 @@ impl Shard {
         match result {
             JobResult::Found(found) => {
                 self.parts.outbound.record_searches -= 1;
-                let answer = self.parts.context(now, reply.operation).record_found(id, found);
+                let answer = self.parts.context(now, reply.key).record_found(id, found);
                 self.deliver(now, reply, answer);
             }
-            JobResult::LoadedBatches(read) => self.batches_loaded(now, reply.operation, read),
+            JobResult::LoadedBatches(read) => self.batches_loaded(now, reply.key, read),
             JobResult::Compacted(work) => {
                 if let Err(fault) = self.parts.store.compaction_computed(id, *work, now) {
                     self.fail(fault);
@@ -195,15 +190,15 @@ impl Shard {
     ) {
         let invalid = prepared.as_ref().err().copied();
         if let Some(request) = self.parts.append_order.job_ended(route, reply, prepared.ok()) {
-            self.parts.context(now, reply.operation).verify_batch(route, reply, request);
+            self.parts.context(now, reply.key).verify_batch(route, reply, request);
         }
         // The client may have left without waiting for an answer.
         if let Some(invalid) = invalid
-            && let Some(operation) = self.operations.get_mut(reply.operation)
+            && let Some(operation) = self.operations.get_mut(reply.key)
         {
-            let mut context = self.parts.context(now, reply.operation);
+            let mut context = self.parts.context(now, reply.key);
             let settled = operation.refused(&mut context, reply.item, invalid);
-            self.settled(now, reply.operation, settled);
+            self.settled(now, reply.key, settled);
         }
         self.append_ready(now, route);
     }
@@ -224,10 +219,10 @@ impl Shard {
 
     fn append_ready(&mut self, now: Now, route: (ConnectionId, TopicPartition)) {
         while let Some((reply, batch)) = self.parts.append_order.next(route) {
-            if let Some(operation) = self.operations.get_mut(reply.operation) {
+            if let Some(operation) = self.operations.get_mut(reply.key) {
                 operation.stamps.prepared = now.instant;
             }
-            let answer = self.parts.context(now, reply.operation).append(route.1, batch, reply);
+            let answer = self.parts.context(now, reply.key).append(route.1, batch, reply);
             if let Some(answer) = answer {
                 self.deliver(now, reply, answer);
             }

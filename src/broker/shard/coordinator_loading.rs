@@ -130,7 +130,7 @@ impl Shard {
         let JobResult::LoadedBatches(read) = job.run() else {
             unreachable!("records were asked for")
         };
-        self.batches_loaded(now, reply.operation, read);
+        self.batches_loaded(now, reply.key, read);
     }
 
     /// The disk has read a part of a piece.

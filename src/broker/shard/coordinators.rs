@@ -17,18 +17,11 @@ use crate::io::MemoryRange;
 use crate::metadata::Topic;
 use crate::planted::{Bug, planted};
 use crate::record::{BatchBuilder, BatchHeader, BatchOptions, HEADER_BYTES, NewRecord};
-use crate::store::{AppendAnswer, AppendError, Batch, Marker, Outcome, Reply, Store};
+use crate::store::{AppendAnswer, AppendError, Batch, Destination, Marker, Outcome, Reply, Store};
 use crate::types::{Instant, LeaderEpoch, Now, TopicPartition};
 
-/// The item of replies that are for the host: no request has as many items.
-const ITEM: u32 = u32::MAX;
 /// Bytes of appends that may wait for room: more are refused, and clients try again.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
-
-/// Whether an answer is for the host, not for an operation.
-pub(super) fn is_for_host(reply: Reply) -> bool {
-    reply.item == ITEM
-}
 
 /// An answer that the host waits for.
 #[derive(Debug)]
@@ -271,7 +264,7 @@ impl Shard {
         self.deliver(now, reply.expect("each request is answered once"), answer);
     }
 
-    /// Takes an answer that [`is_for_host`].
+    /// Takes an answer for [`Destination::Coordinators`].
     pub(super) fn host_answered(&mut self, now: Now, key: u64, answer: Answer) {
         // The coordinator that waited may have been unloaded.
         let Some(wait) = self.coordinators.take_wait(key) else { return };
@@ -327,19 +320,18 @@ impl Shard {
             return Some(Err(AppendFailure::TooLarge));
         };
         let batch = Batch { header: &header, body: &body, log_append_time: None };
-        let operation = self.coordinators.wait(Wait::Append(id, append, 0));
-        let reply = Reply { shard: self.parts.shard, operation, item: ITEM };
+        let reply = self.reply_to_host(Wait::Append(id, append, 0));
         let store_append =
             if is_decision { Store::append_decision } else { Store::append_or_queue };
         match store_append(&mut self.parts.store, slot, &batch, &body, reply, now) {
             Outcome::Pending => None,
             Outcome::NoRoom => {
                 self.coordinators.queued_bytes += body.len();
-                self.coordinators.waits.insert(operation, Wait::Append(id, append, body.len()));
+                self.coordinators.waits.insert(reply.key, Wait::Append(id, append, body.len()));
                 None
             }
             Outcome::Answered(answer) => {
-                self.coordinators.take_wait(operation);
+                self.coordinators.take_wait(reply.key);
                 Some(result_of(answer))
             }
         }
@@ -347,8 +339,7 @@ impl Shard {
 
     /// The reply by which an answer comes to the host.
     pub(super) fn reply_to_host(&mut self, wait: Wait) -> Reply {
-        let operation = self.coordinators.wait(wait);
-        Reply { shard: self.parts.shard, operation, item: ITEM }
+        Reply::new(self.parts.shard, Destination::Coordinators, self.coordinators.wait(wait))
     }
 
     /// Does what is due.

@@ -5,22 +5,15 @@ use std::collections::VecDeque;
 
 use super::{Effect, Shard};
 use crate::handlers::{Answer, Ask};
-use crate::store::Reply;
+use crate::store::{Destination, Reply};
 use crate::types::{Instant, Now, Offset, Timestamp, TopicPartition};
 
-/// The item of replies that are for lookups: no request has as many items.
-const ITEM: u32 = u32::MAX - 1;
 /// Records looked up in one turn.
 const LOOKS_PER_TURN: usize = 64;
 /// Lookups that may wait; who asks beyond that learns nothing.
 const WAITING_MAX: usize = 4;
 /// The answer if only markers and aborted records follow an offset: the next record has no age yet.
 const NOT_WRITTEN_YET: Timestamp = Timestamp::new(i64::MAX);
-
-/// Whether an answer is for a lookup, not for an operation.
-pub(super) fn is_for_lookup(reply: Reply) -> bool {
-    reply.item == ITEM
-}
 
 #[derive(Debug)]
 struct Lookup {
@@ -67,7 +60,7 @@ impl Shard {
                 self.effects.push(Effect::Timestamps(done.found));
                 continue;
             };
-            let reply = Reply { shard: self.parts.shard, operation: 0, item: ITEM };
+            let reply = Reply::new(self.parts.shard, Destination::Lookup, 0);
             self.lookups.reading = true;
             if let Some(answer) = self.parts.context(now, 0).ask_for(id, Ask::At { offset }, reply)
             {

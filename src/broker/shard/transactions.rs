@@ -105,11 +105,11 @@ impl Shard {
                         partition,
                         RemoteSubject::Marker(marker),
                         partition,
-                        reply.operation,
+                        reply.key,
                     ) {
                         continue;
                     }
-                    let mut context = self.parts.context(now, reply.operation);
+                    let mut context = self.parts.context(now, reply.key);
                     context.ask_host(partition, CoordinatorRequest::Marker(marker), reply);
                 }
                 TransactionEffect::AllocateProducerId(transactional_id) => {

@@ -77,8 +77,8 @@ impl Shard {
         let question = CoordinatorRequest::Transactions(Box::new(question));
         let reply = self.reply_to_host(Wait::Verification(Box::new(pending)));
         match coordinator {
-            Some(led) if self.ask_remote(led, remote, id, reply.operation) => {}
-            Some(id) => self.parts.context(now, reply.operation).ask_host(id, question, reply),
+            Some(led) if self.ask_remote(led, remote, id, reply.key) => {}
+            Some(id) => self.parts.context(now, reply.key).ask_host(id, question, reply),
             None => self.deliver(now, reply, question.without_partition()),
         }
     }

@@ -19,6 +19,7 @@ mod reading;
 mod record;
 mod removal;
 mod replication;
+mod reply;
 mod requests;
 mod retention;
 mod roles;
@@ -77,6 +78,7 @@ pub use self::owner::Owner;
 pub use self::reading::{ReadAnswer, ReadDone, ReadFailure, ReadOutcome};
 pub use self::record::PartitionRecord;
 pub use self::removal::{DELETED_SUFFIX, is_name_aside, name_aside};
+pub use self::reply::{Acks, Destination, Reply};
 pub use self::retention::{DeleteError, Deletion};
 pub use self::space::RESERVE_PREFIX;
 pub use self::start::{
@@ -89,36 +91,7 @@ pub use self::survey::{
 pub use self::transfers::{TransferRoom, TransferredPartition};
 pub use crate::partition::Marker;
 
-/// The destination of a result: one item of an operation on some shard.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Reply {
-    /// The requesting shard.
-    pub shard: ShardId,
-    /// The operation's id on that shard.
-    pub operation: u64,
-    /// Identifies the item within the operation.
-    pub item: u32,
-}
-
-impl Reply {
-    /// Value of an item's two highest bits if the append does not wait for followers.
-    const LEADER_ONLY: u32 = 1 << 30;
-
-    /// The item under which a batch with `acks=0` or `acks=1` is appended.
-    pub const fn leader_only_item(index: u32) -> u32 {
-        index | Self::LEADER_ONLY
-    }
-
-    /// The index of a produced batch within its request.
-    pub const fn index_of(item: u32) -> usize {
-        (item & !Self::LEADER_ONLY) as usize
-    }
-
-    const fn is_leader_only(self) -> bool {
-        self.item / Self::LEADER_ONLY == 1
-    }
-}
-
+/// What a store is made with.
 #[derive(Clone, Debug)]
 pub struct StoreConfig {
     /// The parent directory of the write-ahead logs.

@@ -214,7 +214,7 @@ impl World {
     fn read_first(&mut self, slot: u32) -> ReadOutcome {
         let end = self.store.partition(slot).high_watermark();
         let limits = ReadLimits { offset: Offset::ZERO, end, bytes_max: 1, first_whole: true };
-        let reply = Reply { shard: ShardId::FIRST, operation: 0, item: 0 };
+        let reply = Reply::to_request(ShardId::FIRST, 0, 0);
         self.store.read(slot, limits, reply)
     }
 
@@ -267,7 +267,7 @@ fn full() -> (World, u32) {
 fn appends_that_wait_in_the_store_are_refused_on_a_full_device_too() {
     let (mut world, slot) = full();
     let (header, body) = world.batch_of(9, 0, &[7; KIB]);
-    let reply = Reply { shard: ShardId::FIRST, operation: 0, item: 0 };
+    let reply = Reply::to_request(ShardId::FIRST, 0, 0);
     let batch = Batch { header: &header, body: &body, log_append_time: None };
     let outcome = world.store.append_or_queue(slot, &batch, &body, reply, world.now);
     assert_eq!(outcome, Outcome::NoRoom);
@@ -615,7 +615,7 @@ fn segments_whose_records_have_no_timestamp_are_not_read_for_one() {
     world.now.instant = world.now.instant.after(Duration::from_secs(3600));
     world.settle();
     world.store.relieve();
-    let reply = Reply { shard: ShardId::FIRST, operation: 0, item: 0 };
+    let reply = Reply::to_request(ShardId::FIRST, 0, 0);
     let wanted = TimestampTarget::AtOrAfter(Timestamp::new(0));
     assert!(matches!(world.store.search(slot, wanted, reply), ReadOutcome::Done(_)));
 }

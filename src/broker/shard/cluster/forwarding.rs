@@ -23,9 +23,8 @@ use crate::planted::{Bug, planted};
 use crate::protocol::{ApiKey, CallFailure, CallResponse, CallResult, ErrorCode};
 use crate::shard::Shard;
 use crate::shard::connections::Party;
-use crate::shard::coordinators::is_for_host;
 use crate::shard::requests::Deferred;
-use crate::store::Reply;
+use crate::store::{Destination, Reply};
 use crate::types::{ClientFault, ConnectionId, Instant, NodeId, Now, Offset, ProducerId};
 
 /// Without a controller, a client gets an error after this time: longer than an election, and well
@@ -241,7 +240,7 @@ impl Shard {
                 ErrandKind::Forward(ref it, _) => self.connections.get(it.connection).is_some(),
                 ErrandKind::CreateTopics(reply, _) | ErrandKind::ProducerIds(reply) => reply
                     .is_none_or(|it| {
-                        is_for_host(it) || self.operations.get_mut(it.operation).is_some()
+                        it.to != Destination::Request || self.operations.get_mut(it.key).is_some()
                     }),
                 ErrandKind::Answered(..) => true,
             };

@@ -100,7 +100,7 @@ pub(in crate::sim) fn read_all(
     let mut bytes = Vec::new();
     let mut offset = store.partition(slot).log.start_offset();
     let end = store.partition(slot).high_watermark();
-    let reply = Reply { shard: ShardId::FIRST, operation: 0, item: 0 };
+    let reply = Reply::to_request(ShardId::FIRST, 0, 0);
     while offset < end.offset {
         let limits = ReadLimits { offset, end, bytes_max: 1 << 20, first_whole: true };
         let answer = match store.read(slot, limits, reply) {

@@ -133,7 +133,7 @@ impl Follower {
     }
 
     fn read(&mut self, slot: u32, limits: ReadLimits) -> Vec<u8> {
-        let reply = Reply { shard: ShardId::FIRST, operation: 0, item: 0 };
+        let reply = Reply::to_request(ShardId::FIRST, 0, 0);
         if let ReadOutcome::Done(answer) = self.store.read(slot, limits, reply) {
             self.store.events().push(StoreEvent::Read(reply, ID, answer));
         }

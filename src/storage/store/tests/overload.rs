@@ -29,7 +29,7 @@ fn is_told_of_room(world: &mut World) -> bool {
 fn a_request_gets_its_turn_although_other_cores_keep_the_queue_filled() {
     let (mut world, slot, first) = without_room();
     assert!(!world.store.has_room(3 * KIB));
-    let reply = Reply { shard: ShardId::new(1), operation: 0, item: 0 };
+    let reply = Reply::to_request(ShardId::new(1), 0, 0);
     let mut sequences = first..;
     let is_served = (0..3).any(|_| {
         for sequence in sequences.by_ref().take(20) {

@@ -4,8 +4,8 @@ use super::*;
 use crate::partition::LeaderTerms;
 use crate::types::LeaderEpoch;
 
-const ACKS_ALL: u32 = 0;
-const ACKS_ONE: u32 = Reply::leader_only_item(0);
+const ACKS_ALL: Acks = Acks::All;
+const ACKS_ONE: Acks = Acks::Leader;
 
 fn leader(terms: LeaderTerms) -> World {
     let mut world = World::new();
@@ -18,10 +18,10 @@ fn leader(terms: LeaderTerms) -> World {
 
 impl World {
     /// Appends and commits a batch. Returns the responses received so far.
-    fn produce(&mut self, item: u32, sequence: i32) -> Vec<Result<i64, AppendError>> {
+    fn produce(&mut self, acks: Acks, sequence: i32) -> Vec<Result<i64, AppendError>> {
         let (header, body) = self.batch_of(9, sequence, b"value");
         let batch = Batch { header: &header, body: &body, log_append_time: None };
-        let reply = Reply { shard: ShardId::FIRST, operation: 0, item };
+        let reply = Reply { acks, ..Reply::to_request(ShardId::FIRST, 0, 0) };
         if let Outcome::Answered(answer) = self.store.append(0, &batch, Some(reply), self.now) {
             return vec![Err(answer.unwrap_err())];
         }

@@ -2,7 +2,7 @@
 
 use super::*;
 
-const REPLY: Reply = Reply { shard: ShardId::FIRST, operation: 0, item: 0 };
+const REPLY: Reply = Reply::to_request(ShardId::FIRST, 0, 0);
 
 impl World {
     fn open_transaction(&mut self, slot: u32, id: i64, sequence: i32) {
