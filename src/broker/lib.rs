@@ -1,8 +1,10 @@
 //! A shard, and the requests that it serves.
 
 pub mod balance;
+pub mod calls;
 pub mod connection;
 pub mod handlers;
+pub mod partitions;
 pub mod peers;
 pub mod replication;
 pub mod shard;

@@ -10,6 +10,8 @@ const LAYERS: &[&[&str]] = &[
     &["protocol", "log", "wal"],
     &["consensus", "metadata", "connection", "partition", "load", "verification"],
     &["store", "controller", "coordinator", "replication", "membership", "peers", "balance"],
+    &["partitions"],
+    &["calls"],
     &["handlers"],
     &["shard"],
     &["runtime", "sim", "client"],

@@ -7,50 +7,11 @@ use std::collections::BTreeMap;
 use super::context::{Context, Frame, Handled};
 use super::coordinator_topics::CoordinatorKind;
 use super::operation::Kind;
-use super::peer::Answer;
-use super::verification::VerificationRequest;
-use crate::coordinator::group::{GroupError, Request, Response};
-use crate::coordinator::transaction::{TransactionError, TransactionRequest, TransactionResponse};
-use crate::store::{AppendAnswer, AppendError, Marker, Reply};
+use crate::coordinator::group::{Request, Response};
+use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
+use crate::partitions::{Answer, CoordinatorRequest};
+use crate::store::AppendAnswer;
 use crate::types::TopicPartition;
-
-/// What the host of coordinators is asked about one partition of its shard.
-#[derive(Debug)]
-pub enum CoordinatorRequest {
-    /// For a partition of `__consumer_offsets`; answered by [`Answer::Group`].
-    Groups(Box<Request>),
-    /// For a partition of `__transaction_state`; answered by [`Answer::Transaction`].
-    Transactions(Box<TransactionRequest>),
-    /// For any partition, as in WriteTxnMarkers; answered by [`Answer::Appended`].
-    Marker(Marker),
-    /// For any partition; answered by [`Answer::Transaction`].
-    Verify(Box<VerificationRequest>),
-}
-
-impl CoordinatorRequest {
-    /// The answer where the partition is missing. Clients then look for the coordinator again, which
-    /// creates its topic.
-    pub fn without_partition(self) -> Answer {
-        match self {
-            Self::Groups(request) => {
-                Answer::Group(Box::new(request.refused(GroupError::NotCoordinator)))
-            }
-            Self::Transactions(_) | Self::Verify(_) => {
-                let refused = TransactionResponse::Refused(TransactionError::NotCoordinator);
-                Answer::Transaction(Box::new(refused))
-            }
-            Self::Marker(_) => AppendError::NotHere.into(),
-        }
-    }
-}
-
-/// A request on its way to the shard that owns partition `id`.
-#[derive(Debug)]
-pub struct CoordinatorQuestion {
-    pub id: TopicPartition,
-    pub request: CoordinatorRequest,
-    pub reply: Reply,
-}
 
 /// How an API makes its response from answers of type `A`.
 pub(super) trait Respond<A = Response>: Debug + Send {
@@ -110,11 +71,6 @@ impl From<Option<Kind>> for Handled {
 }
 
 impl Context<'_> {
-    /// Sends a request to the shard that owns a partition. The answer never comes at once.
-    pub fn ask_host(&mut self, id: TopicPartition, request: CoordinatorRequest, reply: Reply) {
-        self.outbound.coordinator_questions.push(CoordinatorQuestion { id, request, reply });
-    }
-
     /// Asks all questions. Returns what the request waits for; none if the response is written.
     pub(super) fn call_coordinators(
         &mut self,
@@ -130,7 +86,7 @@ impl Context<'_> {
             };
             call.answers.push(None);
             call.waiting += 1;
-            self.ask_host(id, request, self.reply(item));
+            self.outbound.ask_host(id, request, self.reply(item));
         }
         if call.waiting > 0 { Some(Kind::Coordinator(Box::new(call))) } else { call.respond(self) }
     }

@@ -2,10 +2,10 @@
 //! on first use.
 
 use super::context::Context;
-use super::topics::Topics;
 use crate::config::BrokerSettings;
 use crate::controller::{Allowance, Answer, Command, CreateTopicError, NewTopic};
 use crate::metadata::{Image, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::partitions::Topics;
 use crate::record::coordinator_partition;
 use crate::trace::{Event, TransactionEvent};
 use crate::types::{PartitionIndex, TopicPartition};

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use super::context::{Context, Frame, Handled, Responder};
 use super::error::ask_error_code;
 use super::operation::Kind;
-use super::peer::{Answer, Ask};
+use crate::partitions::{Answer, Ask};
 use crate::protocol::messages::delete_records::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
     DeleteRecordsTopicResult,

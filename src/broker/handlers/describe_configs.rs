@@ -10,12 +10,12 @@ mod id_shortage;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::{Context, Frame, Handled};
-use super::topics::Topics;
 use crate::config::{
     BrokerSettings, Described, Kind, Source, Synonym, describe_broker, describe_broker_defaults,
     describe_client_metrics, describe_group,
 };
 use crate::metadata::{Image, resource_type, validate_topic_name};
+use crate::partitions::Topics;
 use crate::protocol::messages::create_topics::CreatableTopicConfigs;
 use crate::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::{Context, Frame, Handled};
 use super::operation::Kind;
-use super::peer::{Answer, Ask, PartitionSize};
 use crate::metadata::DirectoryState;
+use crate::partitions::{Answer, Ask, PartitionSize};
 use crate::protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse,
     DescribeLogDirsResult, DescribeLogDirsTopic,

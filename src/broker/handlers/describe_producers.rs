@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::context::{Context, Frame, Handled, Responder};
 use super::error::ask_error_code;
 use super::operation::Kind;
-use super::peer::{ActiveProducer, Answer, Ask};
+use crate::partitions::{ActiveProducer, Answer, Ask};
 use crate::protocol::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, PartitionResponse, ProducerState,
     TopicResponse,

@@ -2,6 +2,7 @@
 //! standalone broker is its only voter; a cluster's broker comes here only if it cannot forward.
 
 use super::context::{Context, Frame, Handled};
+use crate::calls::controller::NO_CONTROLLER;
 use crate::controller::METADATA_LOG;
 use crate::protocol::messages::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumResponse, Listener, Node, PartitionQuorum, ReplicaState,
@@ -19,8 +20,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         return Handled::Close("a DescribeQuorum request that cannot be decoded");
     };
     if ctx.cluster.is_member {
-        let (error_code, error_message) =
-            (ErrorCode::RequestTimedOut.code(), Some(super::controller_calls::NO_CONTROLLER));
+        let (error_code, error_message) = (ErrorCode::RequestTimedOut.code(), Some(NO_CONTROLLER));
         return ctx.respond(
             frame,
             &DescribeQuorumResponse { error_code, error_message, ..Default::default() },

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use super::context::{Context, Frame, Handled};
 use super::metadata::TOPIC_OPERATIONS;
 use super::replicas::Replicas;
-use super::topics::is_internal;
 use crate::metadata::{PartitionState, Topic, validate_topic_name};
+use crate::partitions::is_internal;
 use crate::protocol::messages::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
     DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,

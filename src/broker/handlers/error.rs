@@ -2,14 +2,14 @@
 
 use std::borrow::Cow;
 
-use super::peer::AskError;
-use super::session::SessionError;
 use crate::controller::{
     AlterSettingsError, CreatePartitionsError, CreateTopicError, DeleteTopicError,
     FeatureUpdateError, InvalidAssignment, MovePartitionError,
 };
 use crate::coordinator::group::GroupError;
 use crate::coordinator::transaction::TransactionError;
+use crate::partitions::AskError;
+use crate::partitions::fetch_session::SessionError;
 use crate::protocol::{ApiKey, ErrorCode};
 use crate::record::Invalid;
 use crate::store::AppendError;

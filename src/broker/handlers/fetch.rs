@@ -16,10 +16,9 @@ use super::error::{ask_error_code, session_error_code};
 use super::follower_fetch;
 use super::leader_hints::LeaderHints;
 use super::operation::Kind;
-use super::peer::{Answer, Ask, AskError, Bounds, ReadResult};
-use super::session::{Mode, SessionRequest, TopicKey, Wanted};
-use super::topics::Topics;
 use crate::log::Part;
+use crate::partitions::fetch_session::{Mode, SessionRequest, TopicKey, Wanted};
+use crate::partitions::{Answer, Ask, AskError, Bounds, ReadResult, Topics};
 use crate::protocol::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchRequest, FetchResponse, FetchableTopicResponse,
     LeaderIdAndEpoch, NodeEndpoint, PartitionData,

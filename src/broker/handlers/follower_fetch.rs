@@ -10,8 +10,8 @@ use super::context::{Context, Frame, Handled};
 use super::error::{ask_error_code, session_error_code};
 use super::fetch::{TOPIC_IDS_FROM, Unread, bounded_partition, unread_partition};
 use super::operation::Kind;
-use super::peer::{Answer, Ask, AskError, Bounds, FollowerRead};
 use crate::log::{Part, Parts};
+use crate::partitions::{Answer, Ask, AskError, Bounds, FollowerRead};
 use crate::protocol::messages::fetch::{
     FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
 };

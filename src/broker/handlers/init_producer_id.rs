@@ -3,10 +3,10 @@
 //! Without ids and without a controller the error is COORDINATOR_LOAD_IN_PROGRESS, as in Kafka.
 
 use super::context::{Context, Frame, Handled, Responder};
-use super::controller_calls::BRIEF_PATIENCE;
 use super::coordinator_call::{Caller, Respond, only};
 use super::error::transaction_error_code;
 use super::operation::Kind;
+use crate::calls::controller::BRIEF_PATIENCE;
 use crate::controller::{Answer, Command};
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::{ProducerRequest, TransactionRequest, TransactionResponse};

@@ -11,8 +11,8 @@ use super::context::{Context, Frame, Handled, Responder};
 use super::error::ask_error_code;
 use super::fetch::READ_COMMITTED;
 use super::operation::Kind;
-use super::peer::{Answer, Ask, Bounds, FoundRecord};
 use crate::log::TimestampTarget;
+use crate::partitions::{Answer, Ask, Bounds, FoundRecord};
 use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
     ListOffsetsTopicResponse,

@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, CallingApi, CoordinatorRequest, Respond};
+use super::coordinator_call::{Caller, CallingApi, Respond};
 use super::coordinator_topics::CoordinatorKind;
 use super::error::transaction_error_code;
 use crate::coordinator::re2;
 use crate::coordinator::transaction::{
     TransactionError, TransactionFilter, TransactionRequest, TransactionResponse, TransactionStatus,
 };
+use crate::partitions::CoordinatorRequest;
 use crate::protocol::messages::list_transactions::{
     ListTransactionsRequest, ListTransactionsResponse, TransactionState,
 };

@@ -11,10 +11,10 @@ use std::sync::Arc;
 use super::context::{Context, Frame, Handled};
 use super::operation::Kind;
 use super::replicas::Replicas;
-use super::topics::is_internal;
 use crate::config::Endpoint;
 use crate::controller::{Allowance, Answer, Command, CreateTopicError, NewTopic};
 use crate::metadata::{Broker, Image, Topic, validate_topic_name};
+use crate::partitions::is_internal;
 use crate::protocol::messages::metadata::{
     MetadataRequest, MetadataResponse, MetadataResponseBroker, MetadataResponsePartition,
     MetadataResponseTopic,

@@ -10,16 +10,11 @@ mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod api_versions;
-mod append_order;
-mod ask;
-pub(crate) mod broker_calls;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
 mod context;
 pub mod control;
-pub(crate) mod controller_calls;
 mod coordinator_call;
-mod coordinator_log;
 mod coordinator_topics;
 mod create_partitions;
 mod create_topics;
@@ -43,13 +38,10 @@ mod error;
 mod fetch;
 mod find_coordinator;
 mod follower_fetch;
-mod follower_session;
 mod heartbeat;
 mod init_producer_id;
-mod job;
 mod join_group;
 mod leader_hints;
-mod leading;
 mod leave_group;
 mod list_config_resources;
 mod list_groups;
@@ -62,54 +54,36 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod operation;
-mod peer;
 mod produce;
-mod producer_ids;
 mod raft_voters;
 mod replicas;
-mod session;
 mod shared_responses;
 mod streams_group_describe;
 mod streams_group_heartbeat;
 mod sync_group;
 mod table;
 mod telemetry;
-mod topics;
 mod txn_offset_commit;
 mod unregister_broker;
 mod update_features;
-mod verification;
 mod write_txn_markers;
 
 use core::net::SocketAddr;
 use std::sync::Arc;
 
+use crate::partitions::Answer;
 use crate::protocol::{ApiKey, ErrorCode, RequestHeader};
 use crate::record::Invalid;
 use crate::types::{ClientFault, ConnectionId, Instant};
 
 pub use self::access::{Access, PendingWrites, Subject};
 pub use self::api_versions::Software;
-pub use self::append_order::AppendOrder;
-pub use self::context::{
-    ClusterView, Context, Frame, Handled, HeldQuestion, Identity, Mutations, Outbound, Question,
-    Responder,
-};
-pub use self::coordinator_call::{CoordinatorQuestion, CoordinatorRequest};
-pub use self::coordinator_log::{LoadedBatches, LoadedEntry};
+pub use self::context::{ClusterView, Context, Frame, Handled, Identity, Mutations, Responder};
 pub use self::coordinator_topics::CoordinatorKind;
-pub use self::follower_session::FollowerSession;
-pub use self::job::{Job, JobResult, Prepared};
-pub use self::leading::{FollowerWake, Leading};
-pub use self::operation::{Kind, Operation, OperationId, Operations};
-pub use self::peer::{Answer, Ask, AskError, ReadResult};
-pub use self::producer_ids::ProducerIds;
-pub use self::session::{Session, Sessions};
+pub use self::operation::{Kind, Operation, Operations};
 pub use self::shared_responses::{LARGE_RESPONSE_BYTES, SharedResponses};
 pub use self::table::{access, is_of_data_path, supported_versions};
 pub use self::telemetry::{PushedMetrics, Subscriptions};
-pub use self::topics::{TopicEntry, Topics};
-pub use self::verification::{TransactionalWrite, VerificationRequest, offsets_batch_options};
 
 /// Only records are large. A request of anything else that is longer would be about more topics,
 /// partitions or settings than a core can look at without keeping others waiting; Kafka has the one

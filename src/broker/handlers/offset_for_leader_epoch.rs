@@ -4,7 +4,7 @@
 use super::context::{Context, Frame, Handled, Responder};
 use super::error::ask_error_code;
 use super::operation::Kind;
-use super::peer::{Answer, Ask};
+use crate::partitions::{Answer, Ask};
 use crate::protocol::messages::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
     OffsetForLeaderTopicResult,

@@ -28,6 +28,7 @@ use super::streams_group_heartbeat::StreamsGroupHeartbeat;
 use super::update_features::UpdateFeatures;
 use crate::connection::Turn;
 use crate::metrics::{Stamps, Times};
+use crate::partitions::OperationId;
 use crate::protocol::ApiKey;
 use crate::types::{ConnectionId, Instant};
 
@@ -133,9 +134,6 @@ impl Operation {
         self.stamps.times(now, wait)
     }
 }
-
-/// Names an operation for good: an answer that comes late finds nothing.
-pub type OperationId = u64;
 
 /// The operations of a shard.
 #[derive(Debug, Default)]

@@ -17,14 +17,14 @@ use super::context::{Context, Frame, Handled};
 use super::error::{
     append_error_code, invalid_batch_code, transaction_error_code, transaction_error_text,
 };
-use super::job::{Job, Prepared, SMALL_BYTES, recompressed};
 use super::leader_hints::LeaderHints;
 use super::operation::Kind;
-use super::peer::{Answer, Ask};
-use super::topics::TopicEntry;
-use super::verification::{TransactionalWrite, VerificationRequest};
 use crate::coordinator::transaction::TransactionProtocol;
 use crate::metadata::Topic;
+use crate::partitions::{
+    Answer, Ask, Job, Prepared, SMALL_BYTES, TopicEntry, TransactionalWrite, VerificationRequest,
+    may_need_verification, recompressed,
+};
 use crate::protocol::messages::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData,
     PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData,
@@ -193,7 +193,7 @@ fn hold(
     let header = batch.header;
     ctx.append_order.wait(route, reply, Some(batch), unverified.cloned());
     if let Some(transaction) = unverified.cloned() {
-        ctx.verify_batch(route, reply, VerificationRequest { transaction, header });
+        ctx.partitions().verify_batch(route, reply, VerificationRequest { transaction, header });
     }
 }
 
@@ -286,7 +286,8 @@ impl Produce {
             Ok(validated) => validated,
             Err(invalid) => return refused(ctx, invalid),
         };
-        let unverified = transaction.filter(|_| ctx.may_need_verification(id, validated.header));
+        let unverified =
+            transaction.filter(|_| may_need_verification(ctx.store, id, validated.header));
         if let Some(compression) = entry.compression()
             && validated.header.attributes.codec() != Ok(compression.codec())
         {
@@ -333,7 +334,7 @@ impl Produce {
         if route != Some(ctx.shard) {
             let body = ctx.outbound.copy(body);
             let ask = Ask::Append { header: Box::new(header), body, log_append_time };
-            ctx.ask_elsewhere(route, id, ask, reply);
+            ctx.outbound.ask_elsewhere(route, id, ask, reply);
             return None;
         }
         let Some(slot) = ctx.store.slot(id) else {
@@ -370,7 +371,8 @@ impl Produce {
             hold(ctx, route, prepared, unverified, reply);
             return None;
         }
-        match ctx.append(route.1, prepared, reply)? {
+        let ask = prepared.into_ask(ctx.topics, route.1, ctx.now.timestamp);
+        match ctx.ask_for(route.1, ask, reply)? {
             Answer::Appended(answer) => Some(self.outcome(answer)),
             other => unreachable!("an append was answered by {other:?}"),
         }

@@ -2,7 +2,7 @@
 //! in a cluster without an active controller.
 
 use super::context::{Context, Frame, Handled};
-use super::controller_calls::NO_CONTROLLER;
+use crate::calls::controller::NO_CONTROLLER;
 use crate::protocol::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use crate::protocol::messages::remove_raft_voter::{
     RemoveRaftVoterRequest, RemoveRaftVoterResponse,

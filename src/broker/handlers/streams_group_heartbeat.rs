@@ -10,7 +10,6 @@ use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, Respond, only};
 use super::error::group_error_code;
 use super::operation::Kind;
-use super::topics::is_internal;
 use crate::controller::{Allowance, Answer, Command, CreateTopicError, NewTopic, STREAMS_VERSION};
 use crate::coordinator::group::{
     CopartitionGroup, EndpointPartitions, GroupError, InternalTopic, Refused, Request, Response,
@@ -18,6 +17,7 @@ use crate::coordinator::group::{
     SubtopologyTasks, Topology,
 };
 use crate::metadata::validate_topic_name;
+use crate::partitions::is_internal;
 use crate::protocol::messages::streams_group_heartbeat::{
     self as wire, Endpoint, EndpointToPartitions, Status, StreamsGroupHeartbeatRequest,
     StreamsGroupHeartbeatResponse, TaskIds, TopicInfo, TopicPartition,

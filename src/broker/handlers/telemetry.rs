@@ -128,7 +128,7 @@ pub(super) fn push(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         ErrorCode::None
     };
     if let (ErrorCode::None, Some(codec)) = (error, codec) {
-        ctx.outbound.pushed_metrics.push(PushedMetrics {
+        ctx.pushed_metrics.push(PushedMetrics {
             client_id: frame.client_id.unwrap_or_default().to_owned(),
             instance: request.client_instance_id,
             codec,

@@ -2,14 +2,16 @@
 //! `__consumer_offsets` is verified first, as for Produce; then the group writes the offsets.
 
 use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, CallingApi, CoordinatorRequest, Respond, only};
+use super::coordinator_call::{Caller, CallingApi, Respond, only};
 use super::error::{group_error_code, transaction_error_code};
 use super::offset_commit::{CommitOutline, commit_codes};
 use super::operation::Kind;
-use super::verification::{TransactionalWrite, VerificationRequest, offsets_batch_options};
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::group::{CommitPartition, CommitRequest, GroupError, Request, Response};
 use crate::coordinator::transaction::{TransactionError, TransactionProtocol, TransactionResponse};
+use crate::partitions::{
+    CoordinatorRequest, TransactionalWrite, VerificationRequest, offsets_batch_options,
+};
 use crate::protocol::messages::txn_offset_commit::{
     TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition,
     TxnOffsetCommitResponseTopic,

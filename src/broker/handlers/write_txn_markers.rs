@@ -2,8 +2,9 @@
 //! tools that abort a hanging transaction (KIP-664). In a cluster, commits need the inter-broker listener.
 
 use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, CallingApi, CoordinatorRequest, QUESTIONS_MAX, Respond};
+use super::coordinator_call::{Caller, CallingApi, QUESTIONS_MAX, Respond};
 use super::error::append_error_code;
+use crate::partitions::CoordinatorRequest;
 use crate::protocol::messages::write_txn_markers::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
     WriteTxnMarkersRequest, WriteTxnMarkersResponse,

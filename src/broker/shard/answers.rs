@@ -5,10 +5,10 @@ use super::cluster::QUORUM_DISK;
 use super::{Effect, Message, Shard, directories};
 use crate::controller;
 use crate::coordinator::transaction::TransactionResponse;
-use crate::handlers::{
+use crate::io::DiskResult;
+use crate::partitions::{
     Answer, Ask, CoordinatorQuestion, HeldQuestion, Job, JobResult, Outbound, Prepared, Question,
 };
-use crate::io::DiskResult;
 use crate::protocol::ApiKey;
 use crate::record::Invalid;
 use crate::store::{Destination, Owner, Reply, StoreEvent};
@@ -32,15 +32,15 @@ impl Shard {
                 self.route_to_host(now, question);
             }
         }
-        if self.parts.outbound.has_effects() {
-            let Outbound { questions, jobs, events, pushed_metrics, .. } = &mut self.parts.outbound;
+        if self.parts.outbound.has_effects() || !self.parts.pushed_metrics.is_empty() {
+            let Outbound { questions, jobs, events, .. } = &mut self.parts.outbound;
             self.effects.extend(questions.drain(..).map(|question| {
                 let Question { to, id, ask, reply } = question;
                 Effect::Send { to, message: Message::Ask { id, ask, reply } }
             }));
             self.effects.extend(jobs.drain(..).map(|job| Effect::Compute(Box::new(job))));
             self.effects.extend(events.drain(..).map(Effect::Log));
-            let pushed = pushed_metrics.drain(..).map(Box::new);
+            let pushed = self.parts.pushed_metrics.drain(..).map(Box::new);
             self.effects.extend(pushed.map(Effect::ClientMetrics));
         }
         self.parts.store.take_requests(&mut self.disk_requests);
@@ -62,7 +62,7 @@ impl Shard {
     /// Asks a partition of this shard, and delivers the answer if it comes at once.
     #[inline]
     pub(super) fn serve_partition(&mut self, now: Now, id: TopicPartition, ask: Ask, reply: Reply) {
-        if let Some(answer) = self.parts.context(now, reply.key).serve(id, ask, reply) {
+        if let Some(answer) = self.parts.partitions(now).serve(id, ask, reply) {
             self.deliver(now, reply, answer);
         }
     }
@@ -86,7 +86,7 @@ impl Shard {
                 self.send(waiter.shard, Message::Readable { fetch: waiter.fetch });
             }
             StoreEvent::Read(reply, id, answer) => {
-                let answer = self.parts.context(now, reply.key).read_ended(id, reply, answer);
+                let answer = self.parts.partitions(now).read_ended(id, reply, answer);
                 if let Some(answer) = answer {
                     self.deliver(now, reply, answer);
                 }
@@ -163,7 +163,7 @@ impl Shard {
         match result {
             JobResult::Found(found) => {
                 self.parts.outbound.record_searches -= 1;
-                let answer = self.parts.context(now, reply.key).record_found(id, found);
+                let answer = self.parts.partitions(now).record_found(id, found);
                 self.deliver(now, reply, answer);
             }
             JobResult::LoadedBatches(read) => self.batches_loaded(now, reply.key, read),
@@ -190,7 +190,7 @@ impl Shard {
     ) {
         let invalid = prepared.as_ref().err().copied();
         if let Some(request) = self.parts.append_order.job_ended(route, reply, prepared.ok()) {
-            self.parts.context(now, reply.key).verify_batch(route, reply, request);
+            self.parts.partitions(now).verify_batch(route, reply, request);
         }
         // The client may have left without waiting for an answer.
         if let Some(invalid) = invalid
@@ -222,8 +222,8 @@ impl Shard {
             if let Some(operation) = self.operations.get_mut(reply.key) {
                 operation.stamps.prepared = now.instant;
             }
-            let answer = self.parts.context(now, reply.key).append(route.1, batch, reply);
-            if let Some(answer) = answer {
+            let ask = batch.into_ask(&self.parts.topics, route.1, now.timestamp);
+            if let Some(answer) = self.parts.partitions(now).ask(route.1, ask, reply) {
                 self.deliver(now, reply, answer);
             }
         }

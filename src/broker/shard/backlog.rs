@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::handlers::OperationId;
+use crate::partitions::OperationId;
 use crate::protocol::ApiKey;
 use crate::types::ConnectionId;
 

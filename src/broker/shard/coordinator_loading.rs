@@ -6,11 +6,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::coordinators::{HostedMachine, Wait};
 use super::{Effect, Shard};
-use crate::handlers::{
-    Ask, AskError, CoordinatorKind, Job, JobResult, LoadedBatches, LoadedEntry, ReadResult,
-};
+use crate::handlers::CoordinatorKind;
 use crate::io::{DiskDone, DiskOp, DiskQueue, DiskResult};
 use crate::log::Part;
+use crate::partitions::{Ask, AskError, Job, JobResult, LoadedBatches, LoadedEntry, ReadResult};
 use crate::planted::{Bug, planted};
 use crate::protocol::DecodeError;
 use crate::store::Owner;

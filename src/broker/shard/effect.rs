@@ -2,8 +2,9 @@
 
 use core::net::SocketAddr;
 
-use crate::handlers::{Job, PushedMetrics};
+use crate::handlers::PushedMetrics;
 use crate::io::DiskRequest;
+use crate::partitions::Job;
 use crate::trace::Event;
 use crate::types::{ConnectionId, ShardId, Timestamp};
 

@@ -4,8 +4,8 @@ use core::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::balance::ThreadTimes;
-use crate::handlers::JobResult;
 use crate::io::DiskResult;
+use crate::partitions::JobResult;
 use crate::peers::NameLookup;
 use crate::protocol::CallFailure;
 use crate::store::Reply;

@@ -52,16 +52,20 @@ use self::throttle::Throttle;
 use self::timestamps::Lookups;
 use self::timing::Timing;
 use crate::balance::{BalanceConfig, Placement, ShardVotes};
+use crate::calls::ProducerIds;
 use crate::config::BrokerSettings;
 use crate::connection::Outbox;
 use crate::controller::{Allowance, Candidate, Policy};
 use crate::handlers::{
-    AppendOrder, ClusterView, Context, Identity, Leading, Mutations, OperationId, Operations,
-    Outbound, ProducerIds, Responder, Sessions, SharedResponses, Subscriptions, Topics,
+    ClusterView, Context, Identity, Mutations, Operations, PushedMetrics, Responder,
+    SharedResponses, Subscriptions,
 };
 use crate::io::{DiskRequest, FileName};
 use crate::metadata::Image;
 use crate::metrics::Metrics;
+use crate::partitions::{
+    AppendOrder, FetchSessions, Leading, OperationId, Outbound, Partitions, Topics,
+};
 use crate::peers::Peers;
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
@@ -128,9 +132,10 @@ struct Parts {
     store: Store,
     outbound: Outbound,
     append_order: AppendOrder,
-    sessions: Sessions,
+    sessions: FetchSessions,
     leading: Leading,
     subscriptions: Subscriptions,
+    pushed_metrics: Vec<PushedMetrics>,
     producer_ids: ProducerIds,
     responder: Responder,
     shared_responses: SharedResponses,
@@ -163,6 +168,21 @@ impl Parts {
         Some(Address { host: endpoint.host.clone(), port: endpoint.port })
     }
 
+    fn partitions(&mut self, now: Now) -> Partitions<'_> {
+        Partitions {
+            now,
+            shard: self.shard,
+            node: self.identity.node,
+            placement: &self.placement,
+            settings: &self.settings,
+            image: &self.image,
+            store: &mut self.store,
+            outbound: &mut self.outbound,
+            append_order: &mut self.append_order,
+            leading: &mut self.leading,
+        }
+    }
+
     fn context(&mut self, now: Now, operation: OperationId) -> Context<'_> {
         Context {
             now,
@@ -179,6 +199,7 @@ impl Parts {
             sessions: &mut self.sessions,
             leading: &mut self.leading,
             subscriptions: &mut self.subscriptions,
+            pushed_metrics: &mut self.pushed_metrics,
             producer_ids: &mut self.producer_ids,
             responder: &mut self.responder,
             shared_responses: &mut self.shared_responses,
@@ -280,9 +301,10 @@ impl Shard {
                 store: Store::new(store),
                 outbound: Outbound::new(lent_bytes_max),
                 append_order: AppendOrder::default(),
-                sessions: Sessions::new(sessions),
+                sessions: FetchSessions::new(sessions),
                 leading: Leading::default(),
                 subscriptions: Subscriptions::default(),
+                pushed_metrics: Vec::new(),
                 producer_ids: ProducerIds::default(),
                 responder: Responder::default(),
                 shared_responses: SharedResponses::default(),

@@ -5,10 +5,10 @@ use super::connections::{Connection, Party};
 use super::{Effect, Message, Shard};
 use crate::connection::{LENGTH_BYTES, Received, Response, Turn, next_frame, write_out};
 use crate::handlers::{
-    self, Access, Asked, Handled, Kind, LARGE_RESPONSE_BYTES, Operation, OperationId, Origin,
-    Settled, Subject,
+    self, Access, Asked, Handled, Kind, LARGE_RESPONSE_BYTES, Operation, Origin, Settled, Subject,
 };
 use crate::metrics::{Mark, Stamps};
+use crate::partitions::OperationId;
 use crate::protocol::{ApiKey, CallFailure};
 use crate::types::{ClientFault, ConnectionId, Now, ShardId};
 

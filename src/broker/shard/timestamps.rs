@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use super::{Effect, Shard};
-use crate::handlers::{Answer, Ask};
+use crate::partitions::{Answer, Ask};
 use crate::store::{Destination, Reply};
 use crate::types::{Instant, Now, Offset, Timestamp, TopicPartition};
 
@@ -62,8 +62,7 @@ impl Shard {
             };
             let reply = Reply::new(self.parts.shard, Destination::Lookup, 0);
             self.lookups.reading = true;
-            if let Some(answer) = self.parts.context(now, 0).ask_for(id, Ask::At { offset }, reply)
-            {
+            if let Some(answer) = self.parts.partitions(now).ask(id, Ask::At { offset }, reply) {
                 self.looked_up(answer);
             }
         }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use super::coordinators::{HostedMachine, Wait};
 use super::{Effect, Shard};
+use crate::calls::broker::RemoteSubject;
 use crate::controller::{self, Command};
 use crate::coordinator::transaction::{
     MarkerId, TransactionEffect, TransactionNotice, Transactions,
 };
-use crate::handlers::broker_calls::RemoteSubject;
-use crate::handlers::{Answer, CoordinatorRequest};
+use crate::partitions::{Answer, CoordinatorRequest};
 use crate::record::BatchOptions;
 use crate::store::{AppendAnswer, AppendError, Marker};
 use crate::trace::{Event, TransactionEvent};
@@ -109,8 +109,11 @@ impl Shard {
                     ) {
                         continue;
                     }
-                    let mut context = self.parts.context(now, reply.key);
-                    context.ask_host(partition, CoordinatorRequest::Marker(marker), reply);
+                    self.parts.outbound.ask_host(
+                        partition,
+                        CoordinatorRequest::Marker(marker),
+                        reply,
+                    );
                 }
                 TransactionEffect::AllocateProducerId(transactional_id) => {
                     self.allocate_producer_id(now, id, transactional_id);

@@ -4,7 +4,8 @@
 use super::Shard;
 use super::backlog::Work;
 use super::connections::Party;
-use crate::handlers::{self, Asked, LARGE_RESPONSE_BYTES, OperationId, Settled};
+use crate::handlers::{self, Asked, LARGE_RESPONSE_BYTES, Settled};
+use crate::partitions::OperationId;
 use crate::protocol::ApiKey;
 use crate::store::StoreFigures;
 use crate::types::{ConnectionId, Now};

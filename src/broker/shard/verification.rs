@@ -9,12 +9,13 @@ use std::sync::Arc;
 
 use super::Shard;
 use super::coordinators::Wait;
+use crate::calls::broker::RemoteSubject;
 use crate::coordinator::transaction::{
     ProducerRequest, TransactionError, TransactionProtocol, TransactionRequest, TransactionResponse,
 };
-use crate::handlers::broker_calls::RemoteSubject;
-use crate::handlers::{Answer, CoordinatorKind, CoordinatorRequest, VerificationRequest};
+use crate::handlers::CoordinatorKind;
 use crate::partition::VerificationGuard;
+use crate::partitions::{Answer, CoordinatorRequest, VerificationRequest};
 use crate::store::Reply;
 use crate::types::{Now, TopicPartition};
 
@@ -78,7 +79,7 @@ impl Shard {
         let reply = self.reply_to_host(Wait::Verification(Box::new(pending)));
         match coordinator {
             Some(led) if self.ask_remote(led, remote, id, reply.key) => {}
-            Some(id) => self.parts.context(now, reply.key).ask_host(id, question, reply),
+            Some(id) => self.parts.outbound.ask_host(id, question, reply),
             None => self.deliver(now, reply, question.without_partition()),
         }
     }

@@ -4,9 +4,10 @@
 use crate::config::{ID_SHORTAGE, Source};
 use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
 use crate::handlers::context::{Context, Frame, Handled};
-use crate::handlers::coordinator_call::{Caller, CallingApi, CoordinatorRequest, Respond};
+use crate::handlers::coordinator_call::{Caller, CallingApi, Respond};
 use crate::handlers::coordinator_topics::CoordinatorKind;
 use crate::metadata::resource_type;
+use crate::partitions::CoordinatorRequest;
 use crate::protocol::Array;
 use crate::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResourceResult, DescribeConfigsResponse,

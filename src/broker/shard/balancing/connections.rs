@@ -5,7 +5,8 @@ use core::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::balance::{Affinity, ShardVotes};
-use crate::handlers::{FollowerSession, Session, Software};
+use crate::handlers::Software;
+use crate::partitions::{FetchSession, FollowerSession};
 use crate::shard::connections::{Party, Paused};
 use crate::shard::{Effect, Parts, SHARED_BUFFER_BYTES, Shard};
 use crate::types::{ConnectionId, Instant, Now, ShardId};
@@ -36,7 +37,7 @@ pub struct TransferredConnection {
     is_counted: bool,
     affinity: Affinity,
     unhandled: Vec<u8>,
-    fetch_session: Option<Session>,
+    fetch_session: Option<FetchSession>,
     follower_session: Option<FollowerSession>,
 }
 

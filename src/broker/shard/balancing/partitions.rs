@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::BalanceMessage;
 use crate::balance::TransferOrder;
-use crate::handlers::HeldQuestion;
+use crate::partitions::HeldQuestion;
 use crate::planted::{Bug, planted};
 use crate::replication::Leadership;
 use crate::shard::{Message, Shard};

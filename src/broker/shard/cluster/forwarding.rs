@@ -14,9 +14,10 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::listener::{Refusal, is_for_quorum};
+use crate::calls;
+use crate::calls::controller::BRIEF_PATIENCE;
 use crate::controller::{Answer, Command, NewTopic};
-use crate::handlers::controller_calls::BRIEF_PATIENCE;
-use crate::handlers::{self, Access, Asked, ClusterView, Handled, Origin, controller_calls};
+use crate::handlers::{self, Access, Asked, ClusterView, Handled, Origin};
 use crate::membership;
 use crate::peers::Lane;
 use crate::planted::{Bug, planted};
@@ -161,7 +162,7 @@ impl Shard {
         if looks
             && !self.recognize_broker(connection, asked, body)
             && asked.api == ApiKey::AddPartitionsToTxn
-            && handlers::broker_calls::is_from_broker(asked, body)
+            && calls::broker::is_from_broker(asked.api, asked.version, body)
         {
             return Err((
                 ClientFault::Unsupported,
@@ -193,8 +194,8 @@ impl Shard {
         let (settings, image) = (&self.parts.settings, &self.parts.image);
         if settings.cluster.is_some()
             && open.party == Party::Client
-            && handlers::broker_calls::is_from_broker(asked, body)
-            && !handlers::broker_calls::refuses_brokers(settings, image, &open.listener)
+            && calls::broker::is_from_broker(asked.api, asked.version, body)
+            && !calls::broker::refuses_brokers(settings, image, &open.listener)
         {
             open.party = Party::Broker;
         }
@@ -294,14 +295,15 @@ impl Shard {
         let call = match &errand.kind {
             ErrandKind::Forward(deferred, request) => {
                 let open = self.connections.get(deferred.connection).expect("it is wanted");
-                controller_calls::envelope(request, open.peer.ip())
+                calls::controller::envelope(request, open.peer.ip())
             }
             ErrandKind::CreateTopics(_, topics) => {
-                controller_calls::create_topics(topics, &self.parts.settings)
+                calls::controller::create_topics(topics, &self.parts.settings)
             }
-            ErrandKind::ProducerIds(_) => {
-                controller_calls::allocate_producer_ids(&self.parts.image, self.parts.identity.node)
-            }
+            ErrandKind::ProducerIds(_) => calls::controller::allocate_producer_ids(
+                &self.parts.image,
+                self.parts.identity.node,
+            ),
             ErrandKind::Answered(..) => membership::describe_quorum(),
         };
         self.call(now, lane, &address, call, CALL_TIMEOUT, key);
@@ -345,7 +347,7 @@ impl Shard {
             }
             ErrandKind::CreateTopics(None, _) => ErrandResult::Unawaited,
             ErrandKind::CreateTopics(Some(reply), ref topics) => {
-                let answer = controller_calls::not_created(topics, has_controller);
+                let answer = calls::controller::not_created(topics, has_controller);
                 self.errands.keep_unawaited(key, errand);
                 ErrandResult::Command(reply, answer)
             }
@@ -390,7 +392,7 @@ impl ErrandKind {
     /// The result, and whether it may have changed the image; none if the call is to be repeated.
     fn result(&self, response: CallResponse<'_>) -> Option<(ErrandResult, bool)> {
         Some(match self {
-            Self::Forward(deferred, _) => match controller_calls::open_envelope(response) {
+            Self::Forward(deferred, _) => match calls::controller::open_envelope(response) {
                 Ok(frame) => (
                     ErrandResult::Response(*deferred, frame),
                     handlers::access(deferred.api) == Access::Changes,
@@ -399,14 +401,14 @@ impl ErrandKind {
                 Err(_) => (ErrandResult::Disconnect(deferred.connection), false),
             },
             Self::CreateTopics(reply, topics) => {
-                let answer = controller_calls::created(topics, response)?;
+                let answer = calls::controller::created(topics, response)?;
                 match reply {
                     Some(reply) => (ErrandResult::Command(*reply, answer), true),
                     None => (ErrandResult::Unawaited, false),
                 }
             }
             Self::ProducerIds(reply) => {
-                let first = controller_calls::first_producer_id(response)?;
+                let first = calls::controller::first_producer_id(response)?;
                 let first =
                     if planted(Bug::ReuseProducerIdBlock) { ProducerId::new(0) } else { first };
                 let awaited = |reply| ErrandResult::Command(reply, Answer::ProducerIds(first));

@@ -5,9 +5,10 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::calls;
+use crate::calls::broker::{RemoteSubject, Subjects};
 use crate::coordinator::transaction::TransactionResponse;
-use crate::handlers::Answer;
-use crate::handlers::broker_calls::{self, RemoteSubject, Subjects};
+use crate::partitions::Answer;
 use crate::peers::{Lane, Peer};
 use crate::planted::{Bug, planted};
 use crate::protocol::{CallResult, ErrorCode};
@@ -122,8 +123,8 @@ impl Shard {
             {
                 let (subjects, taken) = take_request(&mut items);
                 let (call, timeout) = match to.is_marker {
-                    true => (broker_calls::write_markers(&subjects), MARKER_TIMEOUT),
-                    false => (broker_calls::add_partitions(&subjects), VERIFICATION_TIMEOUT),
+                    true => (calls::broker::write_markers(&subjects), MARKER_TIMEOUT),
+                    false => (calls::broker::add_partitions(&subjects), VERIFICATION_TIMEOUT),
                 };
                 self.remote_transactions.next += 1;
                 let token = self.remote_transactions.next;
@@ -158,9 +159,9 @@ impl Shard {
         let (to, _, items) =
             self.remote_transactions.sent.remove(&token).expect("each call is answered once");
         let read = if to.is_marker {
-            broker_calls::marker_codes
+            calls::broker::marker_codes
         } else {
-            broker_calls::verification_codes
+            calls::broker::verification_codes
         };
         let codes = result.map(read).unwrap_or_default();
         for item in &items {
@@ -171,7 +172,7 @@ impl Shard {
 
     fn remote_item_answered(&mut self, now: Now, item: &RemoteItem, code: Option<ErrorCode>) {
         if let RemoteSubject::Verification { producer, .. } = item.subject {
-            let error = broker_calls::verification_error(code);
+            let error = calls::broker::verification_error(code);
             let response =
                 error.map_or(TransactionResponse::Granted(producer), TransactionResponse::Refused);
             return self.host_answered(now, item.wait, Answer::Transaction(Box::new(response)));

@@ -49,14 +49,17 @@ impl Shard {
     fn check_contacts(&mut self, now: Now, fetched_since: Option<Instant>) {
         let led: Vec<TopicPartition> =
             self.parts.leading.leaderships.by_partition.keys().copied().collect();
-        let (mut context, mut has_stranded) = (self.parts.context(now, 0), false);
+        let (mut partitions, mut has_stranded) = (self.parts.partitions(now), false);
         for id in led {
-            if context.with_leadership(id, |it, _| it.check_contact(fetched_since)) == Some(true) {
-                context.store.dismiss_clients(context.store.slot(id).expect("it is led"), now);
+            if partitions.with_leadership(id, |it, _| it.check_contact(fetched_since)) == Some(true)
+            {
+                partitions
+                    .store
+                    .dismiss_clients(partitions.store.slot(id).expect("it is led"), now);
                 has_stranded = true;
             }
             // The fetches of an idle partition are not counted otherwise.
-            context.leading.wake_followers(id);
+            partitions.leading.wake_followers(id);
         }
         if has_stranded {
             let problem = "this broker has no session with the controller, and lacks in-sync \

@@ -74,9 +74,9 @@ impl Shard {
         self.parts.leading.next_check = next_check;
         let led: Vec<TopicPartition> =
             self.parts.leading.leaderships.by_partition.keys().copied().collect();
-        let mut context = self.parts.context(now, 0);
+        let mut partitions = self.parts.partitions(now);
         for id in led {
-            context
+            partitions
                 .with_leadership(id, |leadership, facts| leadership.check_lag(facts, next_check));
         }
         self.parts.leading.sessions.retain(|it| self.connections.get(it).is_some());
@@ -84,7 +84,7 @@ impl Shard {
 
     pub(super) fn in_sync_answered(&mut self, now: Now, result: CallResult<'_>) {
         for id in self.parts.leading.leaderships.answered(now.instant, result) {
-            self.parts.context(now, 0).with_leadership(id, |_, _| ());
+            self.parts.partitions(now).with_leadership(id, |_, _| ());
             // The next follower may be ready to join.
             self.parts.leading.wake_followers(id);
         }

@@ -71,7 +71,7 @@ impl Shard {
             allows_unclean_election: settings.unclean_election,
             is_throttled: settings.leader_throttled.contains(id.partition, state.leader),
         };
-        self.parts.context(now, 0).with_leadership(id, |leadership, facts| {
+        self.parts.partitions(now).with_leadership(id, |leadership, facts| {
             leadership.policy = policy;
             leadership.report_recovery(facts.image, state);
         });

@@ -74,7 +74,7 @@ impl Shard {
             false => partition.end().offset,
         };
         let serves_leader_only = partition.replica.has_refused_leader_only;
-        let is_proposed = self.parts.context(now, 0).with_leadership(id, |leadership, facts| {
+        let is_proposed = self.parts.partitions(now).with_leadership(id, |leadership, facts| {
             leadership.hand_over(facts, awaited_end, serves_leader_only)
         });
         is_proposed == Some(true)

@@ -24,7 +24,7 @@ use self::nodes::SimNode;
 use self::watch::Observations;
 use super::model::{ClusterModel, Model};
 use super::report::{RunReport, Violation};
-use crate::handlers::Job;
+use crate::partitions::Job;
 use crate::prng::Prng;
 use crate::shard::Input;
 

@@ -23,8 +23,8 @@ use super::settings::{
 use super::{balancing, check};
 use crate::balance::ThreadTimes;
 use crate::config::BrokerSettings;
-use crate::handlers::Job;
 use crate::io::simulated::Rot;
+use crate::partitions::Job;
 use crate::prng::Prng;
 use crate::record::crc32c;
 use crate::shard::{Effect, Exit, Input, Message, TransferredConnection};

@@ -2,9 +2,9 @@
 //! its partitions for each request, it reads only those that are due: named by the request, woken by their
 //! owner, or not idle at the last response.
 
+use super::OperationId;
+use super::fetch_session::{EPOCH_FINAL, EPOCH_INITIAL, SessionError};
 use super::leading::FollowerWake;
-use super::operation::OperationId;
-use super::session::{EPOCH_FINAL, EPOCH_INITIAL, SessionError};
 use crate::protocol::messages::fetch::{FetchPartition, FetchRequest};
 use crate::replication::{FetchPosition, FollowerId};
 use crate::types::{ConnectionId, LeaderEpoch, Map, Offset, PartitionIndex, TopicPartition};
@@ -15,34 +15,34 @@ const PARTITIONS_MAX: usize = 1 << 19;
 const FULL_FOLLOWER_BYTES: u64 = 64 << 10;
 
 #[derive(Debug, Default)]
-pub(super) struct SessionPartition {
-    pub(super) position: FetchPosition,
-    pub(super) bytes_max: u64,
+pub(crate) struct SessionPartition {
+    pub(crate) position: FetchPosition,
+    pub(crate) bytes_max: u64,
     /// The log start offset and the high watermark of the last response.
-    pub(super) told: Option<(Offset, Offset)>,
+    pub(crate) told: Option<(Offset, Offset)>,
     /// Its item in the pending fetch.
-    pub(super) item: Option<usize>,
+    pub(crate) item: Option<usize>,
     /// The size of a read that did not fit into a response.
-    pub(super) backlog_bytes: u64,
+    pub(crate) backlog_bytes: u64,
     /// The last request that got records of it. Partitions that have waited longest come first.
-    pub(super) served: u64,
+    pub(crate) served: u64,
     is_due: bool,
 }
 
 #[derive(Debug, Default)]
 pub struct FollowerSession {
     /// 0 if the follower wants no session.
-    pub(super) id: i32,
+    pub(crate) id: i32,
     epoch: i32,
-    pub(super) follower: FollowerId,
-    pub(super) requests: u64,
-    pub(super) pending: Option<OperationId>,
-    pub(super) partitions: Map<TopicPartition, SessionPartition>,
+    pub(crate) follower: FollowerId,
+    pub(crate) requests: u64,
+    pub(crate) pending: Option<OperationId>,
+    pub(crate) partitions: Map<TopicPartition, SessionPartition>,
     due: Vec<TopicPartition>,
 }
 
 impl FollowerSession {
-    pub(super) fn set_due(&mut self, id: TopicPartition) {
+    pub(crate) fn set_due(&mut self, id: TopicPartition) {
         let partition = self.partitions.get_mut(&id);
         if partition.is_some_and(|it| !std::mem::replace(&mut it.is_due, true)) {
             self.due.push(id);
@@ -50,7 +50,7 @@ impl FollowerSession {
     }
 
     /// The partitions to read, in the order in which they get room in the response.
-    pub(super) fn take_due(&mut self) -> Vec<(u64, TopicPartition)> {
+    pub(crate) fn take_due(&mut self) -> Vec<(u64, TopicPartition)> {
         let due = self.due.drain(..).filter_map(|id| {
             let partition = self.partitions.get_mut(&id)?;
             std::mem::take(&mut partition.is_due).then_some((partition.served, id))
@@ -61,7 +61,7 @@ impl FollowerSession {
     }
 
     /// The expected bytes have not come, and must not keep other partitions out of the next response.
-    pub(super) fn forget_backlogs(&mut self) {
+    pub(crate) fn forget_backlogs(&mut self) {
         for id in &self.due {
             self.partitions.entry(*id).and_modify(|partition| partition.backlog_bytes = 0);
         }
@@ -115,15 +115,15 @@ pub struct FollowerSessions {
 }
 
 impl FollowerSessions {
-    pub(super) fn is_fetching(&self, connection: ConnectionId) -> bool {
+    pub(crate) fn is_fetching(&self, connection: ConnectionId) -> bool {
         self.sessions.get(&connection).is_some_and(|session| session.pending.is_some())
     }
 
-    pub(super) fn of(&mut self, connection: ConnectionId) -> &mut FollowerSession {
+    pub(crate) fn of(&mut self, connection: ConnectionId) -> &mut FollowerSession {
         self.sessions.get_mut(&connection).expect("a pending fetch has its session")
     }
 
-    pub(super) fn remove(&mut self, connection: ConnectionId) {
+    pub(crate) fn remove(&mut self, connection: ConnectionId) {
         self.sessions.remove(&connection);
     }
 
@@ -144,7 +144,7 @@ impl FollowerSessions {
     }
 
     /// Takes a request in, which becomes the `operation`.
-    pub(super) fn request(
+    pub(crate) fn request(
         &mut self,
         connection: ConnectionId,
         follower: FollowerId,

@@ -1,9 +1,9 @@
 //! Answers questions about partitions of this shard.
 
-use super::context::Context;
+use super::Partitions;
 use super::job::{Job, JobResult};
 use super::leading::PendingDeletion;
-use super::peer::{
+use super::questions::{
     ActiveProducer, Answer, Ask, AskError, Bounds, FoundRecord, PartitionSize, ReadResult,
 };
 use crate::log::{FoundBatch, Parts, ReadError, ReadLimits};
@@ -16,7 +16,7 @@ use crate::store::{
 use crate::trace::Event;
 use crate::types::{LeaderEpoch, Offset, TopicPartition};
 
-impl Context<'_> {
+impl Partitions<'_> {
     /// Answers now, or later through the events of the store or a job.
     pub fn serve(&mut self, id: TopicPartition, ask: Ask, reply: Reply) -> Option<Answer> {
         let Some(slot) = self.store.slot(id) else { return not_here(&ask, self.is_offline(id)) };
@@ -152,8 +152,7 @@ impl Context<'_> {
             }
         } else {
             let state = self.image.partition(partition.id);
-            let is_in_sync = state
-                .is_some_and(|it| it.in_sync_replicas.contains(&self.identity.node))
+            let is_in_sync = state.is_some_and(|it| it.in_sync_replicas.contains(&self.node))
                 && self.store.has_session(self.now.instant);
             if !is_valid || !is_in_sync || self.store.is_truncating(slot) {
                 return not_here(read, false);

@@ -69,7 +69,7 @@ fn remembered_bytes(topic: &TopicKey) -> usize {
 
 /// A session.
 #[derive(Debug)]
-pub struct Session {
+pub struct FetchSession {
     epoch: i32,
     uses_ids: bool,
     /// By place in the order of the answer; places are given ascending and never again.
@@ -80,7 +80,7 @@ pub struct Session {
     last_used: Instant,
 }
 
-impl Session {
+impl FetchSession {
     fn new(uses_ids: bool, now: Instant) -> Self {
         let (entries, places) = (BTreeMap::new(), Map::default());
         Self { epoch: 1, uses_ids, entries, places, next_place: 0, bytes: 0, last_used: now }
@@ -175,14 +175,14 @@ pub enum Mode {
 
 /// The sessions of a shard.
 #[derive(Debug)]
-pub struct Sessions {
-    sessions: Map<i32, Session>,
+pub struct FetchSessions {
+    sessions: Map<i32, FetchSession>,
     sessions_max: usize,
     /// What all remember.
     bytes: usize,
 }
 
-impl Sessions {
+impl FetchSessions {
     /// Room for `sessions_max` sessions.
     pub fn new(sessions_max: usize) -> Self {
         Self { sessions: Map::default(), sessions_max, bytes: 0 }
@@ -197,7 +197,7 @@ impl Sessions {
         self.sessions.is_empty()
     }
 
-    pub fn get_mut(&mut self, id: i32) -> Option<&mut Session> {
+    pub fn get_mut(&mut self, id: i32) -> Option<&mut FetchSession> {
         self.sessions.get_mut(&id)
     }
 
@@ -247,7 +247,7 @@ impl Sessions {
         self.take(id).is_some()
     }
 
-    pub fn take(&mut self, id: i32) -> Option<Session> {
+    pub fn take(&mut self, id: i32) -> Option<FetchSession> {
         self.sessions.remove(&id).inspect(|session| self.bytes -= session.bytes)
     }
 
@@ -257,7 +257,7 @@ impl Sessions {
 
     /// Takes the session of a connection from another shard. Returns `false` without room: the client then
     /// begins a new one.
-    pub fn adopt(&mut self, id: i32, session: Session) -> bool {
+    pub fn adopt(&mut self, id: i32, session: FetchSession) -> bool {
         let fits = !self.is_full()
             && self.bytes + session.bytes <= REMEMBERED_BYTES_MAX
             && !self.sessions.contains_key(&id);
@@ -273,7 +273,7 @@ impl Sessions {
         if wanted.is_empty() {
             return 0;
         }
-        let mut session = Session::new(uses_ids, now);
+        let mut session = FetchSession::new(uses_ids, now);
         wanted.iter().for_each(|wanted| session.set(wanted.clone()));
         if !self.make_room(&session, now) {
             return 0;
@@ -291,9 +291,9 @@ impl Sessions {
     /// A session that is idle gives way, else one that is smaller (as in Kafka: a session saves
     /// more the larger it is). Too much memory is given back by idle ones only: no client may drive
     /// out all others.
-    fn make_room(&mut self, new: &Session, now: Instant) -> bool {
+    fn make_room(&mut self, new: &FetchSession, now: Instant) -> bool {
         while self.bytes + new.bytes > REMEMBERED_BYTES_MAX {
-            let idle = |session: &Session| now.since(session.last_used) > IDLE;
+            let idle = |session: &FetchSession| now.since(session.last_used) > IDLE;
             let idle = self.sessions.iter().filter(|(_, session)| idle(session));
             let Some(id) = idle.map(|(id, _)| *id).min() else { return false };
             self.remove(id);
@@ -301,13 +301,14 @@ impl Sessions {
         if self.sessions.len() < self.sessions_max {
             return true;
         }
-        let key = |(id, session): (&i32, &Session)| (session.last_used, session.entries.len(), *id);
+        let key =
+            |(id, session): (&i32, &FetchSession)| (session.last_used, session.entries.len(), *id);
         let Some((last_used, _, oldest)) = self.sessions.iter().map(key).min() else {
             return false;
         };
         let mut gives_way = (now.since(last_used) > IDLE).then_some(oldest);
         if gives_way.is_none() {
-            let size_of = |(id, session): (&i32, &Session)| (session.entries.len(), *id);
+            let size_of = |(id, session): (&i32, &FetchSession)| (session.entries.len(), *id);
             let smallest = self.sessions.iter().map(size_of).min();
             gives_way =
                 smallest.filter(|(entries, _)| *entries < new.entries.len()).map(|(_, id)| id);
@@ -336,14 +337,14 @@ mod tests {
     }
 
     struct World {
-        sessions: Sessions,
+        sessions: FetchSessions,
         prng: Prng,
         now: u64,
     }
 
     impl World {
         fn new(sessions_max: usize) -> Self {
-            Self { sessions: Sessions::new(sessions_max), prng: Prng::new(1), now: 0 }
+            Self { sessions: FetchSessions::new(sessions_max), prng: Prng::new(1), now: 0 }
         }
 
         fn ask(

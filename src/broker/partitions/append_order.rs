@@ -45,7 +45,7 @@ impl AppendOrder {
     }
 
     /// Adds a batch: none while a job prepares it.
-    pub(super) fn wait(
+    pub(crate) fn wait(
         &mut self,
         route: Route,
         reply: Reply,

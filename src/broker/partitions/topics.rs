@@ -13,7 +13,7 @@ use crate::record::{Codec, Compression, Rules, SECTION_BYTES_MAX, TimestampRule,
 use crate::types::{Map, PartitionIndex, Timestamp, TopicPartition, Uuid};
 
 /// Whether clients may not write to a topic of this name.
-pub(super) fn is_internal(name: &str) -> bool {
+pub(crate) fn is_internal(name: &str) -> bool {
     matches!(name, OFFSETS_TOPIC | TRANSACTIONS_TOPIC | "__share_group_state")
 }
 

@@ -4,7 +4,7 @@
 use core::ops::Range;
 use std::collections::VecDeque;
 
-use super::controller_calls::BRIEF_PATIENCE;
+use super::controller::BRIEF_PATIENCE;
 use crate::controller::PRODUCER_IDS_PER_BLOCK;
 use crate::types::{Instant, ProducerId};
 
@@ -50,7 +50,7 @@ impl ProducerIds {
     }
 
     /// Whether the controller is overdue with a block, so that waiting for another one is futile.
-    pub(super) fn is_overdue(&self, now: Instant) -> bool {
+    pub(crate) fn is_overdue(&self, now: Instant) -> bool {
         self.ordered_at.is_some_and(|at| now.since(at) >= BRIEF_PATIENCE)
     }
 }

@@ -2,7 +2,8 @@
 //! core.
 
 use super::coordinator_log::{self, LoadedBatches};
-use super::peer::{AskError, FoundRecord};
+use super::questions::{Ask, AskError, FoundRecord};
+use super::topics::Topics;
 use crate::io::MemoryRange;
 use crate::log::{CompactionStep, CompactionWork, FoundBatch, Ranges};
 use crate::record::{
@@ -11,10 +12,10 @@ use crate::record::{
     validate,
 };
 use crate::store::{Destination, Reply};
-use crate::types::{ConnectionId, ShardId, TopicPartition};
+use crate::types::{ConnectionId, ShardId, Timestamp, TopicPartition};
 
 /// Records up to this size are decompressed in the turn.
-pub(super) const SMALL_BYTES: usize = 64 << 10;
+pub(crate) const SMALL_BYTES: usize = 64 << 10;
 /// What is brought into another codec is held whole without its compression, so it is refused above
 /// this, unless batches of twice that are allowed anyway. Kafka holds any amount.
 const RECOMPRESSED_BYTES_MAX: usize = 16 << 20;
@@ -47,6 +48,14 @@ pub struct Prepared {
     pub header: BatchHeader,
     /// Everything behind the header.
     pub body: MemoryRange,
+}
+
+impl Prepared {
+    /// The question that appends the batch to partition `id`.
+    pub fn into_ask(self, topics: &Topics, id: TopicPartition, now: Timestamp) -> Ask {
+        let log_append_time = topics.by_id(id.topic).and_then(|entry| entry.log_append_time(now));
+        Ask::Append { header: Box::new(self.header), body: self.body, log_append_time }
+    }
 }
 
 /// What a job brought.
@@ -169,7 +178,7 @@ fn prepare(
 ///
 /// # Errors
 /// The records cannot be decompressed, or are too large without compression or in the other codec.
-pub(super) fn recompressed(
+pub(crate) fn recompressed(
     validated: &Validated<'_>,
     rules: &Rules,
     compression: Compression,

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use super::ask::{bounds, check_epoch, check_last_fetched};
-use super::context::{Context, Frame};
+use super::Partitions;
 use super::follower_session::FollowerSessions;
-use super::peer::{Answer, AskError, FollowerRead};
+use super::questions::{Answer, AskError, FollowerRead};
+use super::serving::{bounds, check_epoch, check_last_fetched};
 use crate::log::{Part, ReadEnd, ReadLimits};
 use crate::metadata::METADATA_VERSION;
 use crate::planted::{Bug, planted};
@@ -86,23 +86,7 @@ impl Leading {
     }
 }
 
-impl Context<'_> {
-    /// Whether a request with this replica id comes from a follower. A standalone broker has none.
-    #[inline]
-    pub(super) fn is_replica(&self, replica_id: i32) -> bool {
-        replica_id >= 0 && self.cluster.is_member
-    }
-
-    /// Whether a request poses as a follower's on a listener for clients.
-    pub(super) fn is_misplaced_replica(&self, replica_id: i32, frame: &Frame<'_>) -> bool {
-        replica_id >= 0 && self.is_on_client_listener(frame)
-    }
-
-    /// Whether a request to a node of a cluster came to a listener that brokers do not use.
-    pub(super) fn is_on_client_listener(&self, frame: &Frame<'_>) -> bool {
-        super::broker_calls::refuses_brokers(self.settings, self.image, frame.listener)
-    }
-
+impl Partitions<'_> {
     /// Gives an input to a partition's leadership and carries out what follows: the high watermark, a proposal,
     /// answers to deletions. `None` if the partition is not led here.
     pub fn with_leadership<T>(

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Asked;
 use crate::config::BrokerSettings;
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::TransactionError;
@@ -171,11 +170,11 @@ pub(crate) fn refuses_brokers(settings: &BrokerSettings, image: &Image, listener
 }
 
 /// Whether a request is of a kind that brokers send to each other.
-pub(crate) fn is_from_broker(asked: &Asked<'_>, body: &[u8]) -> bool {
-    match asked.api {
-        ApiKey::Fetch => FetchRequest::decode(body, asked.version)
+pub(crate) fn is_from_broker(api: ApiKey, version: i16, body: &[u8]) -> bool {
+    match api {
+        ApiKey::Fetch => FetchRequest::decode(body, version)
             .is_ok_and(|it| it.replica_id >= 0 || it.replica_state.replica_id >= 0),
-        ApiKey::AddPartitionsToTxn => asked.version >= 4,
+        ApiKey::AddPartitionsToTxn => version >= 4,
         ApiKey::WriteTxnMarkers => true,
         _ => false,
     }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use crate::config::BrokerSettings;
 use crate::controller::{Answer, CreateTopicError, CreatedTopic, NewTopic, PRODUCER_IDS_PER_BLOCK};
 use crate::metadata::Image;
+use crate::partitions::is_internal;
 use crate::protocol::messages::allocate_producer_ids::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse,
 };
@@ -20,7 +21,7 @@ use crate::protocol::messages::envelope::{
 use crate::protocol::{Array, Call, CallResponse, ErrorCode, Message as _, Writer};
 use crate::types::{CollectTree as _, NodeId, ProducerId};
 
-pub(super) const NO_CONTROLLER: &str =
+pub(crate) const NO_CONTROLLER: &str =
     "the cluster has no active controller: a majority of the voters has to be running";
 
 const CONTROLLER_IS_LATE: &str = "the controller has not answered yet: if this lasts, check that a majority of the voters is running";
@@ -81,7 +82,7 @@ pub(crate) fn create_topics(topics: &[NewTopic], settings: &BrokerSettings) -> C
             },
             replication_factor: match topic.replication_factor {
                 -1 if settings.is_set("default.replication.factor")
-                    && !super::topics::is_internal(&topic.name) =>
+                    && !is_internal(&topic.name) =>
                 {
                     defaults.replication_factor
                 }

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::context::Context;
-use super::coordinator_call::CoordinatorRequest;
+use super::Partitions;
+use super::host_questions::CoordinatorRequest;
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::TransactionProtocol;
 use crate::record::{BatchHeader, BatchOptions, Producer};
-use crate::store::{Destination, Reply};
+use crate::store::{Destination, Reply, Store};
 use crate::types::{ConnectionId, TopicPartition};
 
 /// The transaction that a request writes in.
@@ -36,14 +36,18 @@ pub fn offsets_batch_options(producer: TransactionalProducer) -> BatchOptions {
     BatchOptions { producer, transactional: true, ..Default::default() }
 }
 
-impl Context<'_> {
-    /// Whether a batch may need a verification. Only the partition's owner can rule it out.
-    pub(super) fn may_need_verification(&self, id: TopicPartition, header: BatchHeader) -> bool {
-        let partition = self.store.slot(id).map(|slot| self.store.partition(slot));
-        header.attributes.is_transactional()
-            && partition.is_none_or(|partition| partition.producers.needs_verification(&header))
-    }
+/// Whether a batch may need a verification. Only the partition's owner can rule it out.
+pub(crate) fn may_need_verification(
+    store: &Store,
+    id: TopicPartition,
+    header: BatchHeader,
+) -> bool {
+    let partition = store.slot(id).map(|slot| store.partition(slot));
+    header.attributes.is_transactional()
+        && partition.is_none_or(|partition| partition.producers.needs_verification(&header))
+}
 
+impl Partitions<'_> {
     /// Begins the verification of a batch that waits in the append order under `reply`.
     pub fn verify_batch(
         &mut self,
@@ -53,6 +57,6 @@ impl Context<'_> {
     ) {
         let key = self.append_order.begin_verification(route, reply);
         let reply = Reply::new(self.shard, Destination::Verification, key);
-        self.ask_host(route.1, CoordinatorRequest::Verify(Box::new(request)), reply);
+        self.outbound.ask_host(route.1, CoordinatorRequest::Verify(Box::new(request)), reply);
     }
 }

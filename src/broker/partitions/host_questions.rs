@@ -1,0 +1,46 @@
+//! Questions that the host of coordinators answers on the shard that owns a partition.
+
+use super::questions::Answer;
+use super::verification::VerificationRequest;
+use crate::coordinator::group::{GroupError, Request};
+use crate::coordinator::transaction::{TransactionError, TransactionRequest, TransactionResponse};
+use crate::store::{AppendError, Marker, Reply};
+use crate::types::TopicPartition;
+
+/// What the host of coordinators is asked about one partition of its shard.
+#[derive(Debug)]
+pub enum CoordinatorRequest {
+    /// For a partition of `__consumer_offsets`; answered by [`Answer::Group`].
+    Groups(Box<Request>),
+    /// For a partition of `__transaction_state`; answered by [`Answer::Transaction`].
+    Transactions(Box<TransactionRequest>),
+    /// For any partition, as in WriteTxnMarkers; answered by [`Answer::Appended`].
+    Marker(Marker),
+    /// For any partition; answered by [`Answer::Transaction`].
+    Verify(Box<VerificationRequest>),
+}
+
+impl CoordinatorRequest {
+    /// The answer where the partition is missing. Clients then look for the coordinator again, which
+    /// creates its topic.
+    pub fn without_partition(self) -> Answer {
+        match self {
+            Self::Groups(request) => {
+                Answer::Group(Box::new(request.refused(GroupError::NotCoordinator)))
+            }
+            Self::Transactions(_) | Self::Verify(_) => {
+                let refused = TransactionResponse::Refused(TransactionError::NotCoordinator);
+                Answer::Transaction(Box::new(refused))
+            }
+            Self::Marker(_) => AppendError::NotHere.into(),
+        }
+    }
+}
+
+/// A request on its way to the shard that owns partition `id`.
+#[derive(Debug)]
+pub struct CoordinatorQuestion {
+    pub id: TopicPartition,
+    pub request: CoordinatorRequest,
+    pub reply: Reply,
+}

@@ -1,0 +1,71 @@
+//! The partition service: it answers questions about the partitions of its shard, and routes questions
+//! about all others to their owners. Requests, coordinators and replication use it alike. It knows no
+//! API and writes no response; an answer goes to the address in its [`Reply`].
+
+mod append_order;
+mod coordinator_log;
+pub(crate) mod fetch_session;
+mod follower_session;
+mod host_questions;
+mod job;
+mod leading;
+mod outbound;
+mod questions;
+mod serving;
+mod topics;
+mod verification;
+
+use crate::balance::Placement;
+use crate::config::BrokerSettings;
+use crate::metadata::Image;
+use crate::store::{Reply, Store};
+use crate::types::{NodeId, Now, ShardId, TopicPartition};
+
+pub use self::append_order::AppendOrder;
+pub use self::coordinator_log::{LoadedBatches, LoadedEntry};
+pub use self::fetch_session::{FetchSession, FetchSessions};
+pub use self::follower_session::FollowerSession;
+pub use self::host_questions::{CoordinatorQuestion, CoordinatorRequest};
+pub use self::job::{Job, JobResult, Prepared};
+pub(crate) use self::job::{SMALL_BYTES, recompressed};
+pub use self::leading::{FollowerWake, Leading};
+pub use self::outbound::{HeldQuestion, Outbound, Question};
+pub use self::questions::{
+    ActiveProducer, Answer, Ask, AskError, Bounds, FollowerRead, FoundRecord, PartitionSize,
+    ReadResult,
+};
+pub(crate) use self::topics::is_internal;
+pub use self::topics::{TopicEntry, Topics};
+pub(crate) use self::verification::may_need_verification;
+pub use self::verification::{TransactionalWrite, VerificationRequest, offsets_batch_options};
+
+/// Names an operation for good: an answer that comes late finds nothing.
+pub type OperationId = u64;
+
+/// The parts of a shard that the service borrows for one input.
+#[derive(Debug)]
+pub struct Partitions<'a> {
+    pub now: Now,
+    pub shard: ShardId,
+    pub node: NodeId,
+    pub placement: &'a Placement,
+    pub settings: &'a BrokerSettings,
+    pub image: &'a Image,
+    pub store: &'a mut Store,
+    pub outbound: &'a mut Outbound,
+    pub append_order: &'a mut AppendOrder,
+    pub leading: &'a mut Leading,
+}
+
+impl Partitions<'_> {
+    /// Asks the shard that owns a partition. Returns the answer if this shard has it at once;
+    /// otherwise the answer goes to `reply`.
+    pub fn ask(&mut self, id: TopicPartition, ask: Ask, reply: Reply) -> Option<Answer> {
+        let route = self.placement.route(id);
+        if route == Some(self.shard) {
+            return self.serve(id, ask, reply);
+        }
+        self.outbound.ask_elsewhere(route, id, ask, reply);
+        None
+    }
+}

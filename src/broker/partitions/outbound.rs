@@ -1,0 +1,246 @@
+//! The questions, commands and jobs that a turn sends out, and the memory that they borrow.
+
+use std::collections::VecDeque;
+
+use super::host_questions::{CoordinatorQuestion, CoordinatorRequest};
+use super::job::Job;
+use super::questions::Ask;
+use crate::controller::Command;
+use crate::io::{Buffer, MemoryRange};
+use crate::store::Reply;
+use crate::trace::Event;
+use crate::types::{ShardId, TopicPartition};
+
+/// Bodies of batches for other shards are copied into buffers of at most this size, unless larger.
+const BODY_BUFFER_BYTES: usize = 1 << 20;
+/// Buffers kept for that, which together are at most a quarter of what may be lent.
+const BODY_BUFFERS_MAX: usize = 16;
+
+/// A question on its way to another shard.
+#[derive(Debug)]
+pub struct Question {
+    /// The shard that owns the partition.
+    pub to: ShardId,
+    pub id: TopicPartition,
+    pub ask: Ask,
+    /// Who wants the answer.
+    pub reply: Reply,
+}
+
+/// A question that waits until its partition has arrived at another shard.
+#[derive(Debug)]
+pub enum HeldQuestion {
+    Partition(TopicPartition, Ask, Reply),
+    Host(CoordinatorQuestion),
+}
+
+/// What a turn wants from others, and the memory that others hold of this shard's until they have
+/// done it: batches for other shards and for jobs, and what jobs make of them.
+#[derive(Debug)]
+pub struct Outbound {
+    /// For other shards.
+    pub questions: Vec<Question>,
+    /// For the coordinators of this shard and of others.
+    pub coordinator_questions: Vec<CoordinatorQuestion>,
+    /// For paused partitions, in the order of asking.
+    pub held: VecDeque<HeldQuestion>,
+    /// The number of jobs that look for a record.
+    pub record_searches: usize,
+    /// For the controller.
+    pub commands: Vec<(Reply, Command)>,
+    /// For whoever computes off this core.
+    pub jobs: Vec<Job>,
+    /// For the log.
+    pub events: Vec<Event>,
+    bodies: VecDeque<Buffer>,
+    /// Buffers that took their last bytes while others held some of them.
+    lent: Vec<Buffer>,
+    /// What jobs have made.
+    made: Vec<MemoryRange>,
+    /// The most that jobs under way may take beside what they were given.
+    working_bytes: usize,
+    lent_bytes_max: usize,
+    /// A request of this size waits until that much may be lent.
+    wanted: Option<usize>,
+}
+
+impl Outbound {
+    /// Nothing, with `lent_bytes_max` for what others may hold.
+    pub fn new(lent_bytes_max: usize) -> Self {
+        Self {
+            questions: Vec::new(),
+            coordinator_questions: Vec::new(),
+            held: VecDeque::new(),
+            record_searches: 0,
+            commands: Vec::new(),
+            jobs: Vec::new(),
+            events: Vec::new(),
+            bodies: VecDeque::new(),
+            lent: Vec::new(),
+            made: Vec::new(),
+            working_bytes: 0,
+            lent_bytes_max,
+            wanted: None,
+        }
+    }
+
+    /// Queues a question for the shard at `route`, or holds it while its partition has no route.
+    #[inline]
+    pub(crate) fn ask_elsewhere(
+        &mut self,
+        route: Option<ShardId>,
+        id: TopicPartition,
+        ask: Ask,
+        reply: Reply,
+    ) {
+        match route {
+            Some(to) => self.questions.push(Question { to, id, ask, reply }),
+            None => self.held.push_back(HeldQuestion::Partition(id, ask, reply)),
+        }
+    }
+
+    /// Sends a request to the shard that owns a partition. The answer never comes at once.
+    pub fn ask_host(&mut self, id: TopicPartition, request: CoordinatorRequest, reply: Reply) {
+        self.coordinator_questions.push(CoordinatorQuestion { id, request, reply });
+    }
+
+    /// Whether anything waits for the controller or for coordinators.
+    pub fn is_asking(&self) -> bool {
+        !self.commands.is_empty() || !self.coordinator_questions.is_empty()
+    }
+
+    /// Whether anything is to leave the shard.
+    pub fn has_effects(&self) -> bool {
+        !self.questions.is_empty() || !self.jobs.is_empty() || !self.events.is_empty()
+    }
+
+    /// Bytes that others hold, in whole buffers, or will hold when jobs are done.
+    pub fn lent_bytes(&mut self) -> usize {
+        self.lent.retain(|buffer| !buffer.is_unshared());
+        self.made.retain(|range| !range.is_unshared());
+        let bodies = self.bodies.iter().filter(|buffer| !buffer.is_unshared());
+        let buffers = bodies.chain(&self.lent).map(Buffer::capacity);
+        let made = self.made.iter().map(MemoryRange::pinned_bytes);
+        buffers.chain(made).sum::<usize>() + self.working_bytes
+    }
+
+    /// Whether `bytes` more may be lent. What is larger than all that may be, may alone.
+    ///
+    /// Memory that has come back is for the requests that wait for it. A request that does not fit yet holds
+    /// up no others: a stalled partition may keep its share for long.
+    pub fn may_lend(&mut self, bytes: usize) -> bool {
+        let lent = self.lent_bytes();
+        let fits = |bytes| lent == 0 || lent + bytes <= self.lent_bytes_max;
+        let may = fits(bytes) && !self.wanted.is_some_and(fits);
+        if !may {
+            self.wanted = Some(self.wanted.map_or(bytes, |wanted| wanted.min(bytes)));
+        }
+        may
+    }
+
+    /// Whether requests that were refused by [`Outbound::may_lend`] may come again.
+    pub fn may_lend_again(&mut self) -> bool {
+        let Some(wanted) = self.wanted.take() else { return false };
+        self.may_lend(wanted)
+    }
+
+    /// Has a batch prepared off this core.
+    pub fn prepare(&mut self, job: Job) {
+        self.working_bytes += job.working_bytes_max();
+        self.jobs.push(job);
+    }
+
+    /// A job that might take `working_bytes_max` is done, and has made this.
+    pub fn prepared(&mut self, working_bytes_max: usize, made: Option<&MemoryRange>) {
+        self.working_bytes -= working_bytes_max;
+        self.made.extend(made.filter(|_| working_bytes_max > 0).cloned());
+    }
+
+    /// Counts what was made of a batch until it is appended.
+    pub fn keep(&mut self, made: &MemoryRange) {
+        self.made.push(made.clone());
+    }
+
+    /// A copy of `bytes` that another core may keep.
+    pub fn copy(&mut self, bytes: &[u8]) -> MemoryRange {
+        let fits = self.bodies.back().is_some_and(|buffer| buffer.remaining() >= bytes.len());
+        if !fits {
+            let buffer = self.next_buffer(bytes.len());
+            self.bodies.push_back(buffer);
+        }
+        let buffer = self.bodies.back_mut().expect("just made");
+        let start = buffer.len();
+        buffer.extend(bytes);
+        buffer.range(start..start + bytes.len())
+    }
+
+    /// The oldest buffer if nobody needs it any more, else a new one.
+    fn next_buffer(&mut self, bytes: usize) -> Buffer {
+        let oldest = self.bodies.pop_front_if(|buffer| buffer.is_unshared());
+        if let Some(mut buffer) = oldest
+            && buffer.capacity() >= bytes
+        {
+            buffer.clear();
+            return buffer;
+        }
+        if self.bodies.len() >= BODY_BUFFERS_MAX {
+            self.lent.extend(self.bodies.pop_front());
+        }
+        let usual = BODY_BUFFER_BYTES.min(self.lent_bytes_max / (4 * BODY_BUFFERS_MAX));
+        Buffer::with_capacity(bytes.max(usual))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    #[test]
+    fn what_others_hold_is_counted_until_they_let_go() {
+        let mut outbound = Outbound::new(64 * MIB);
+        let body = vec![7; MIB];
+        let mut held = VecDeque::new();
+        while outbound.may_lend(MIB) {
+            held.push_back(outbound.copy(&body));
+            assert!(held.len() <= 64, "{} MiB are lent", held.len());
+            assert_eq!(outbound.lent_bytes(), held.len() * MIB);
+        }
+        assert_eq!(held.len(), 64);
+        assert!(!outbound.may_lend_again());
+        // The first are no longer among the buffers that are used again.
+        held.pop_front();
+        assert!(outbound.may_lend_again());
+        assert!(!outbound.may_lend_again(), "nobody waits any more");
+        held.clear();
+        assert_eq!(outbound.lent_bytes(), 0);
+        assert!(outbound.may_lend(65 * MIB), "alone, whatever its size");
+    }
+
+    #[test]
+    fn returned_memory_goes_to_the_request_that_waits_for_it() {
+        let mut outbound = Outbound::new(8 * MIB);
+        let held = outbound.copy(&vec![7; 6 * MIB]);
+        assert!(!outbound.may_lend(4 * MIB) && !outbound.may_lend_again());
+        assert!(outbound.may_lend(MIB), "the large request cannot use this memory");
+        drop(held);
+        assert!(!outbound.may_lend(MIB), "the waiting request has not been woken yet");
+        assert!(outbound.may_lend_again() && outbound.may_lend(4 * MIB));
+    }
+
+    #[test]
+    fn what_jobs_make_is_counted_before_it_is_made() {
+        let mut outbound = Outbound::new(8 * MIB);
+        let made = MemoryRange::copy_of(&vec![7; MIB]);
+        outbound.working_bytes += 3 * MIB;
+        outbound.working_bytes += 3 * MIB;
+        assert!(!outbound.may_lend(3 * MIB));
+        outbound.prepared(3 * MIB, None);
+        assert!(outbound.may_lend_again() && outbound.may_lend(3 * MIB));
+        outbound.prepared(3 * MIB, Some(&made));
+        assert_eq!(outbound.lent_bytes(), MIB);
+        drop(made);
+        assert_eq!(outbound.lent_bytes(), 0);
+    }
+}
