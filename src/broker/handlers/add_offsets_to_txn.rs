@@ -7,7 +7,7 @@ use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, Respond, only};
 use super::coordinator_topics::CoordinatorKind;
 use super::error::transaction_error_code;
-use super::operation::Kind;
+use super::pending::{NextWait, Pending, Step};
 use crate::controller::Answer;
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::{
@@ -20,7 +20,7 @@ use crate::protocol::{ApiKey, Message as _};
 
 /// A request before it goes to the coordinator.
 #[derive(Debug)]
-pub struct AddOffsetsToTxn {
+struct AddOffsetsToTxn {
     caller: Caller,
     transactional_id: Arc<str>,
     producer: TransactionalProducer,
@@ -45,18 +45,12 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         return add.ask(ctx).into();
     }
     ctx.create_coordinator_topic(CoordinatorKind::Groups);
-    Handled::Pending(Kind::AddOffsetsToTxn(Box::new(add)))
+    Handled::wait_for(add)
 }
 
 impl AddOffsetsToTxn {
     /// Returns what the request waits for next; none if the response is written.
-    pub(super) fn commanded(&self, ctx: &mut Context<'_>, answer: Answer) -> Option<Kind> {
-        // The response has no field for the reason of a failure, which is logged.
-        ctx.coordinator_topic_created(CoordinatorKind::Groups, answer).ok();
-        self.ask(ctx)
-    }
-
-    fn ask(&self, ctx: &mut Context<'_>) -> Option<Kind> {
+    fn ask(&self, ctx: &mut Context<'_>) -> NextWait {
         let Some(partition) = ctx.partition_of_group(&self.group) else {
             let refused = TransactionResponse::Refused(TransactionError::Unavailable);
             return OffsetsAdded.go_on(ctx, vec![refused], self.caller);
@@ -65,6 +59,14 @@ impl AddOffsetsToTxn {
         let add = ProducerRequest::Add { producer, partitions: vec![partition], protocol };
         let add = TransactionRequest::Producer(Arc::clone(&self.transactional_id), add);
         ctx.ask_transactions(self.caller, [add], OffsetsAdded)
+    }
+}
+
+impl Pending for AddOffsetsToTxn {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, _: i32) -> Step {
+        // The response has no field for the reason of a failure, which is logged.
+        ctx.coordinator_topic_created(CoordinatorKind::Groups, answer).ok();
+        self.ask(ctx).into()
     }
 }
 

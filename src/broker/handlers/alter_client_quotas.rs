@@ -1,7 +1,7 @@
 //! AlterClientQuotas: the quotas of users, clients and addresses (KIP-546).
 
 use super::context::{Context, Frame, Handled};
-use super::operation::Kind;
+use super::pending::{Pending, Step};
 use crate::controller::{Answer, Command, QuotaAlteration};
 use crate::metadata::{QuotaEntity, QuotaValue};
 use crate::protocol::messages::alter_client_quotas::{
@@ -12,7 +12,7 @@ use crate::types::CollectTree as _;
 
 /// A request under way.
 #[derive(Debug)]
-pub struct AlterClientQuotas {
+struct AlterClientQuotas {
     version: i16,
     entities: Vec<QuotaEntity>,
 }
@@ -39,11 +39,11 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let entities = alterations.iter().map(|alteration| alteration.entity.clone()).collect();
     ctx.command(Command::AlterQuotas { alterations, validate_only: request.validate_only });
     let operation = AlterClientQuotas { version: frame.version, entities };
-    Handled::Pending(Kind::AlterClientQuotas(Box::new(operation)))
+    Handled::wait_for(operation)
 }
 
-impl AlterClientQuotas {
-    pub(super) fn commanded(&self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) {
+impl Pending for AlterClientQuotas {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
         let Answer::QuotasAltered(results) = answer else {
             unreachable!("an alteration of quotas was answered by {answer:?}")
         };
@@ -75,5 +75,6 @@ impl AlterClientQuotas {
         let entries = Array::new(&entries);
         let response = AlterClientQuotasResponse { entries, ..Default::default() };
         ctx.responder.respond(correlation_id, self.version, &response, []);
+        Step::Responded
     }
 }

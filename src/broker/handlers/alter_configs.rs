@@ -6,7 +6,7 @@
 
 use super::context::{Context, Frame, Handled};
 use super::error::alter_settings_error_code;
-use super::operation::Kind;
+use super::pending::{Pending, Step};
 use crate::config::Operation;
 use crate::controller::{Alteration, Answer, Command, SettingChange};
 use crate::protocol::messages::alter_configs::{self, AlterConfigsRequest, AlterConfigsResponse};
@@ -17,7 +17,7 @@ use crate::protocol::{Array, ErrorCode, Message as _};
 
 /// A request of either API under way.
 #[derive(Debug)]
-pub struct AlterConfigs {
+struct AlterConfigs {
     version: i16,
     incremental: bool,
     /// Types and names, in the order of the request.
@@ -90,11 +90,11 @@ fn begin(
     let operation =
         AlterConfigs { version: frame.version, incremental, resources: resources.collect() };
     ctx.command(Command::AlterSettings { alterations, validate_only });
-    Handled::Pending(Kind::AlterConfigs(Box::new(operation)))
+    Handled::wait_for(operation)
 }
 
-impl AlterConfigs {
-    pub(super) fn commanded(&self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) {
+impl Pending for AlterConfigs {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
         let Answer::Altered(results) = answer else {
             unreachable!("an alteration was answered by {answer:?}")
         };
@@ -119,7 +119,8 @@ impl AlterConfigs {
                 .collect();
             let responses = Array::new(&responses);
             let response = IncrementalAlterConfigsResponse { responses, ..Default::default() };
-            return ctx.responder.respond(correlation_id, self.version, &response, []);
+            ctx.responder.respond(correlation_id, self.version, &response, []);
+            return Step::Responded;
         }
         let responses: Vec<_> = rows
             .map(|((error_code, message), (resource_type, resource_name))| {
@@ -134,5 +135,6 @@ impl AlterConfigs {
         let response =
             AlterConfigsResponse { responses: Array::new(&responses), ..Default::default() };
         ctx.responder.respond(correlation_id, self.version, &response, []);
+        Step::Responded
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::context::{Context, Frame, Handled};
 use super::error::move_partition_error_code;
-use super::operation::Kind;
+use super::pending::{Pending, Step};
 use crate::controller::{Answer, Command, PartitionMoves};
 use crate::protocol::messages::alter_replica_log_dirs::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsRequest,
@@ -17,7 +17,7 @@ use crate::protocol::{Array, ErrorCode, Message as _};
 
 /// A request under way.
 #[derive(Debug)]
-pub struct AlterReplicaLogDirs {
+struct AlterReplicaLogDirs {
     version: i16,
     /// What was asked, in the order of the command.
     topics: Vec<(String, Vec<i32>)>,
@@ -41,11 +41,11 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let topics = moves.iter().map(|it| (it.topic.clone(), it.partitions.clone())).collect();
     ctx.command(Command::MovePartitions { moves });
     let operation = AlterReplicaLogDirs { version: frame.version, topics };
-    Handled::Pending(Kind::AlterReplicaLogDirs(Box::new(operation)))
+    Handled::wait_for(operation)
 }
 
-impl AlterReplicaLogDirs {
-    pub(super) fn commanded(&self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) {
+impl Pending for AlterReplicaLogDirs {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
         let Answer::Moving(results) = answer else {
             unreachable!("moves were answered by {answer:?}")
         };
@@ -69,5 +69,6 @@ impl AlterReplicaLogDirs {
         let results = Array::new(&results);
         let response = AlterReplicaLogDirsResponse { results, ..Default::default() };
         ctx.responder.respond(correlation_id, self.version, &response, []);
+        Step::Responded
     }
 }

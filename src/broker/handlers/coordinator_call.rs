@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::context::{Context, Frame, Handled};
 use super::coordinator_topics::CoordinatorKind;
-use super::operation::Kind;
+use super::pending::{NextWait, Pending, Step};
 use crate::coordinator::group::{Request, Response};
 use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
 use crate::partitions::{Answer, CoordinatorRequest};
@@ -19,7 +19,7 @@ pub(super) trait Respond<A = Response>: Debug + Send {
     fn respond(&self, ctx: &mut Context<'_>, answers: Vec<A>, to: Caller);
 
     /// Writes the response, or returns what the request waits for next.
-    fn go_on(&self, ctx: &mut Context<'_>, answers: Vec<A>, to: Caller) -> Option<Kind> {
+    fn go_on(&self, ctx: &mut Context<'_>, answers: Vec<A>, to: Caller) -> NextWait {
         self.respond(ctx, answers, to);
         None
     }
@@ -50,7 +50,7 @@ impl Caller {
 
 /// A pending request.
 #[derive(Debug)]
-pub struct CoordinatorCall {
+struct CoordinatorCall {
     caller: Caller,
     answers: Vec<Option<Answer>>,
     /// Questions without an answer.
@@ -64,12 +64,6 @@ pub(super) type Share<T> = (Option<TopicPartition>, Vec<T>);
 /// The parts of one request that may each become a question.
 pub(super) const QUESTIONS_MAX: usize = 100_000;
 
-impl From<Option<Kind>> for Handled {
-    fn from(pending: Option<Kind>) -> Self {
-        pending.map_or(Self::Responded, Self::Pending)
-    }
-}
-
 impl Context<'_> {
     /// Asks all questions. Returns what the request waits for; none if the response is written.
     pub(super) fn call_coordinators(
@@ -77,7 +71,7 @@ impl Context<'_> {
         caller: Caller,
         questions: impl IntoIterator<Item = (Option<TopicPartition>, CoordinatorRequest)>,
         api: CallingApi,
-    ) -> Option<Kind> {
+    ) -> NextWait {
         let mut call = CoordinatorCall { caller, answers: Vec::new(), waiting: 0, api };
         for (item, (id, request)) in questions.into_iter().enumerate() {
             let Some(id) = id else {
@@ -88,7 +82,7 @@ impl Context<'_> {
             call.waiting += 1;
             self.outbound.ask_host(id, request, self.reply(item));
         }
-        if call.waiting > 0 { Some(Kind::Coordinator(Box::new(call))) } else { call.respond(self) }
+        if call.waiting > 0 { Some(Box::new(call)) } else { call.respond(self) }
     }
 
     /// Asks the groups of each partition.
@@ -110,7 +104,7 @@ impl Context<'_> {
         caller: Caller,
         requests: impl IntoIterator<Item = TransactionRequest>,
         api: impl Respond<TransactionResponse> + 'static,
-    ) -> Option<Kind> {
+    ) -> NextWait {
         let topics = self.topics;
         let questions = requests.into_iter().map(|request| {
             let key = request.transactional_id().unwrap_or_default();
@@ -157,22 +151,8 @@ pub(super) fn only<A>(answers: Vec<A>) -> A {
 }
 
 impl CoordinatorCall {
-    /// Takes an answer; `true` when it was the last.
-    pub(super) fn answered(&mut self, item: u32, answer: Answer) -> bool {
-        let place = &mut self.answers[item as usize];
-        assert!(place.is_none(), "each question is answered once");
-        *place = Some(answer);
-        self.waiting -= 1;
-        self.waiting == 0
-    }
-
-    /// About the memory that it takes.
-    pub(super) fn memory_bytes(&self) -> usize {
-        self.caller.request_bytes + size_of_val(&*self.answers)
-    }
-
     /// Writes the response, unless there is more to wait for.
-    pub(super) fn respond(&mut self, ctx: &mut Context<'_>) -> Option<Kind> {
+    fn respond(&mut self, ctx: &mut Context<'_>) -> NextWait {
         let (mut groups, mut transactions, mut markers) = (Vec::new(), Vec::new(), Vec::new());
         for answer in self.answers.drain(..) {
             match answer.expect("all have answered") {
@@ -187,5 +167,23 @@ impl CoordinatorCall {
             CallingApi::Transactions(api) => api.go_on(ctx, transactions, self.caller),
             CallingApi::Markers(api) => api.go_on(ctx, markers, self.caller),
         }
+    }
+}
+
+impl Pending for CoordinatorCall {
+    fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer, _: i32) -> Step {
+        let place = &mut self.answers[item as usize];
+        assert!(place.is_none(), "each question is answered once");
+        *place = Some(answer);
+        self.waiting -= 1;
+        if self.waiting > 0 {
+            return Step::Waiting;
+        }
+        self.respond(ctx).into()
+    }
+
+    /// About the memory that it takes.
+    fn memory_bytes(&self) -> Option<usize> {
+        Some(self.caller.request_bytes + size_of_val(&*self.answers))
     }
 }

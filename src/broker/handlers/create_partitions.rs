@@ -4,7 +4,7 @@
 
 use super::context::{Context, Frame, Handled, Mutations};
 use super::error::create_partitions_error_code;
-use super::operation::Kind;
+use super::pending::{Pending, Step};
 use crate::controller::{Answer, Command, CreatePartitionsError, NewPartitions};
 use crate::protocol::messages::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopicResult,
@@ -17,7 +17,7 @@ const THROTTLED_FROM: i16 = 3;
 
 /// A request under way.
 #[derive(Debug)]
-pub struct CreatePartitions {
+struct CreatePartitions {
     version: i16,
     validate_only: bool,
     names: Vec<String>,
@@ -42,11 +42,11 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let allowance = ctx.allowance_from(THROTTLED_FROM, frame);
     ctx.command(Command::CreatePartitions { topics, validate_only, allowance });
     let operation = CreatePartitions { version, validate_only, names };
-    Handled::Pending(Kind::CreatePartitions(Box::new(operation)))
+    Handled::wait_for(operation)
 }
 
-impl CreatePartitions {
-    pub(super) fn commanded(&self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) {
+impl Pending for CreatePartitions {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
         let Answer::PartitionsCreated(results) = answer else {
             unreachable!("new partitions were answered by {answer:?}")
         };
@@ -71,5 +71,6 @@ impl CreatePartitions {
         let results = Array::new(&results);
         let response = CreatePartitionsResponse { results, ..Default::default() };
         ctx.responder.respond(correlation_id, self.version, &response, []);
+        Step::Responded
     }
 }

@@ -2,7 +2,7 @@
 
 use super::context::{Context, Frame, Handled, Mutations};
 use super::error::create_topic_error_code;
-use super::operation::Kind;
+use super::pending::{Pending, Step};
 use crate::controller::{Answer, Command, CreateTopicError, CreatedTopic, NewTopic};
 use crate::protocol::messages::create_topics::{
     CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, CreateTopicsRequest,
@@ -16,7 +16,7 @@ const THROTTLED_FROM: i16 = 6;
 
 /// A request under way.
 #[derive(Debug)]
-pub struct CreateTopics {
+struct CreateTopics {
     version: i16,
     validate_only: bool,
     names: Vec<String>,
@@ -32,7 +32,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let (version, validate_only) = (frame.version, request.validate_only);
     let allowance = ctx.allowance_from(THROTTLED_FROM, frame);
     ctx.command(Command::CreateTopics { topics, validate_only, allowance });
-    Handled::Pending(Kind::CreateTopics(Box::new(CreateTopics { version, validate_only, names })))
+    Handled::wait_for(CreateTopics { version, validate_only, names })
 }
 
 fn new_topic(topic: &CreatableTopic<'_>) -> NewTopic {
@@ -53,8 +53,8 @@ fn new_topic(topic: &CreatableTopic<'_>) -> NewTopic {
     }
 }
 
-impl CreateTopics {
-    pub(super) fn commanded(&self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) {
+impl Pending for CreateTopics {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
         let Answer::Created(results) = answer else {
             unreachable!("a creation was answered by {answer:?}")
         };
@@ -99,6 +99,7 @@ impl CreateTopics {
         let topics = Array::new(&topics);
         let response = CreateTopicsResponse { topics, ..Default::default() };
         ctx.responder.respond(correlation_id, self.version, &response, []);
+        Step::Responded
     }
 }
 

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use super::context::{Context, Frame, Handled, Responder};
 use super::error::ask_error_code;
-use super::operation::Kind;
+use super::pending::{Pending, Step};
 use crate::partitions::{Answer, Ask};
 use crate::protocol::messages::delete_records::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
@@ -26,7 +26,7 @@ const NO_LOW_WATERMARK: i64 = -1;
 
 /// A request under way.
 #[derive(Debug)]
-pub struct DeleteRecords {
+struct DeleteRecords {
     version: i16,
     /// Names, and where their items begin.
     topics: Vec<(String, usize)>,
@@ -72,12 +72,12 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             operation.waiting += 1;
             let offset = (wanted.offset != HIGH_WATERMARK).then(|| Offset::new(wanted.offset));
             if let Some(answer) = ctx.ask(id, Ask::DeleteRecords { offset }, item) {
-                operation.answered(ctx, item as u32, answer);
+                operation.take(ctx, item as u32, answer);
             }
         }
     }
     if operation.waiting > 0 {
-        return Handled::Pending(Kind::DeleteRecords(Box::new(operation)));
+        return Handled::wait_for(operation);
     }
     operation.respond(ctx.responder, frame.correlation_id);
     Handled::Responded
@@ -104,22 +104,14 @@ fn result(answer: Answer) -> Result<Offset, ErrorCode> {
 }
 
 impl DeleteRecords {
-    pub(super) fn memory_bytes(&self) -> usize {
-        size_of_val(&*self.items) + size_of_val(&*self.topics)
-    }
-
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        self.until
-    }
-
     /// Takes an answer; `true` when it was the last.
-    pub(super) fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> bool {
+    fn take(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> bool {
         let (result, index) = (result(answer), item as usize);
         if let (Ok(offset), Some(until), Some(id)) =
             (result, self.until, self.items[index].at_leader.take())
         {
             let answer = ctx.ask(id, Ask::AwaitDeletion { offset, until }, index);
-            return answer.is_some_and(|answer| self.answered(ctx, item, answer));
+            return answer.is_some_and(|answer| self.take(ctx, item, answer));
         }
         self.items[index].result = Some(result);
         self.waiting -= 1;
@@ -127,7 +119,7 @@ impl DeleteRecords {
     }
 
     /// Writes the response.
-    pub(super) fn respond(&self, responder: &mut Responder, correlation_id: i32) {
+    fn respond(&self, responder: &mut Responder, correlation_id: i32) {
         let partitions: Vec<DeleteRecordsPartitionResult> =
             self.items.iter().map(partition_result).collect();
         let ends = self.topics.iter().skip(1).map(|(_, start)| *start);
@@ -142,6 +134,35 @@ impl DeleteRecords {
             .collect();
         let response = DeleteRecordsResponse { topics: Array::new(&topics), ..Default::default() };
         responder.respond(correlation_id, self.version, &response, []);
+    }
+}
+
+impl Pending for DeleteRecords {
+    fn answered(
+        &mut self,
+        ctx: &mut Context<'_>,
+        item: u32,
+        answer: Answer,
+        correlation_id: i32,
+    ) -> Step {
+        if !self.take(ctx, item, answer) {
+            return Step::Waiting;
+        }
+        self.respond(ctx.responder, correlation_id);
+        Step::Responded
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.until
+    }
+
+    fn look_again(&mut self, ctx: &mut Context<'_>, correlation_id: i32) -> Step {
+        self.respond(ctx.responder, correlation_id);
+        Step::Responded
+    }
+
+    fn memory_bytes(&self) -> Option<usize> {
+        Some(size_of_val(&*self.items) + size_of_val(&*self.topics))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::context::{Context, Frame, Handled, Mutations};
 use super::error::delete_topic_error_code;
-use super::operation::Kind;
+use super::pending::{Pending, Step};
 use crate::controller::{Answer, Command, DeleteTopicError, TopicReference};
 use crate::protocol::messages::delete_topics::{
     DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse,
@@ -15,7 +15,7 @@ const THROTTLED_FROM: i16 = 5;
 
 /// A request under way.
 #[derive(Debug)]
-pub struct DeleteTopics {
+struct DeleteTopics {
     version: i16,
     topics: Vec<TopicReference>,
 }
@@ -34,11 +34,11 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let topics: Vec<TopicReference> = names.chain(states).collect();
     let allowance = ctx.allowance_from(THROTTLED_FROM, frame);
     ctx.command(Command::DeleteTopics { topics: topics.clone(), allowance });
-    Handled::Pending(Kind::DeleteTopics(Box::new(DeleteTopics { version: frame.version, topics })))
+    Handled::wait_for(DeleteTopics { version: frame.version, topics })
 }
 
-impl DeleteTopics {
-    pub(super) fn commanded(&self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) {
+impl Pending for DeleteTopics {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
         let Answer::Deleted(results) = answer else {
             unreachable!("a deletion was answered by {answer:?}")
         };
@@ -71,6 +71,7 @@ impl DeleteTopics {
         let responses = Array::new(&responses);
         let response = DeleteTopicsResponse { responses, ..Default::default() };
         ctx.responder.respond(correlation_id, self.version, &response, []);
+        Step::Responded
     }
 }
 

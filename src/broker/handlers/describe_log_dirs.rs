@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::{Context, Frame, Handled};
-use super::operation::Kind;
+use super::pending::{Pending, Step};
 use crate::metadata::DirectoryState;
 use crate::partitions::{Answer, Ask, PartitionSize};
 use crate::protocol::messages::describe_log_dirs::{
@@ -18,7 +18,7 @@ use crate::types::{CollectTree as _, Uuid};
 
 /// A request under way.
 #[derive(Debug)]
-pub struct DescribeLogDirs {
+struct DescribeLogDirs {
     version: i16,
     /// Names, and where their items begin.
     topics: Vec<(String, usize)>,
@@ -75,7 +75,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         }
     }
     if operation.waiting > 0 {
-        return Handled::Pending(Kind::DescribeLogDirs(Box::new(operation)));
+        return Handled::wait_for(operation);
     }
     operation.respond(ctx, frame.correlation_id);
     Handled::Responded
@@ -89,19 +89,8 @@ fn size(answer: Answer) -> Option<PartitionSize> {
 }
 
 impl DescribeLogDirs {
-    pub(super) fn memory_bytes(&self) -> usize {
-        size_of_val(&*self.items) + size_of_val(&*self.topics)
-    }
-
-    /// Takes an answer; `true` when it was the last.
-    pub(super) fn answered(&mut self, item: u32, answer: Answer) -> bool {
-        self.items[item as usize].size = size(answer);
-        self.waiting -= 1;
-        self.waiting == 0
-    }
-
     /// Writes the response.
-    pub(super) fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32) {
+    fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32) {
         let broker = ctx.image.brokers.get(&ctx.identity.node);
         let directories = broker.map_or(&[][..], |broker| &broker.log_directories);
         let directories: Vec<_> = directories.iter().filter(|it| !is_retired(ctx, it)).collect();
@@ -151,6 +140,28 @@ impl DescribeLogDirs {
             (name.as_str(), inside.collect::<Vec<_>>())
         });
         topics.filter(|(_, partitions)| !partitions.is_empty()).collect()
+    }
+}
+
+impl Pending for DescribeLogDirs {
+    fn answered(
+        &mut self,
+        ctx: &mut Context<'_>,
+        item: u32,
+        answer: Answer,
+        correlation_id: i32,
+    ) -> Step {
+        self.items[item as usize].size = size(answer);
+        self.waiting -= 1;
+        if self.waiting > 0 {
+            return Step::Waiting;
+        }
+        self.respond(ctx, correlation_id);
+        Step::Responded
+    }
+
+    fn memory_bytes(&self) -> Option<usize> {
+        Some(size_of_val(&*self.items) + size_of_val(&*self.topics))
     }
 }
 

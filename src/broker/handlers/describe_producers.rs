@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::{Context, Frame, Handled, Responder};
 use super::error::ask_error_code;
-use super::operation::Kind;
+use super::pending::{Pending, Step};
 use crate::partitions::{ActiveProducer, Answer, Ask};
 use crate::protocol::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, PartitionResponse, ProducerState,
@@ -19,7 +19,7 @@ type Found = Result<Vec<ActiveProducer>, (ErrorCode, &'static str)>;
 
 /// A request under way.
 #[derive(Debug)]
-pub struct DescribeProducers {
+struct DescribeProducers {
     version: i16,
     /// Names, and where their items begin.
     topics: Vec<(String, usize)>,
@@ -59,18 +59,13 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         }
     }
     if operation.waiting > 0 {
-        return Handled::Pending(Kind::DescribeProducers(Box::new(operation)));
+        return Handled::wait_for(operation);
     }
     operation.respond(ctx.responder, frame.correlation_id);
     Handled::Responded
 }
 
 impl DescribeProducers {
-    /// About the memory that it takes, before its answers.
-    pub(super) fn memory_bytes(&self) -> usize {
-        size_of_val(&*self.items) + size_of_val(&*self.topics)
-    }
-
     fn take(&mut self, answer: Answer) -> Found {
         let Answer::Producers(found) = answer else {
             unreachable!("producers were answered by {answer:?}")
@@ -83,16 +78,8 @@ impl DescribeProducers {
         Ok(found)
     }
 
-    /// Takes an answer; `true` when it was the last.
-    pub(super) fn answered(&mut self, item: u32, answer: Answer) -> bool {
-        let found = self.take(answer);
-        self.items[item as usize].1 = Some(found);
-        self.waiting -= 1;
-        self.waiting == 0
-    }
-
     /// Writes the response.
-    pub(super) fn respond(&self, responder: &mut Responder, correlation_id: i32) {
+    fn respond(&self, responder: &mut Responder, correlation_id: i32) {
         let found = |item: &(i32, Option<Found>)| {
             let producers = item.1.as_ref().and_then(|found| found.as_ref().ok());
             producers.into_iter().flatten().map(producer_state).collect()
@@ -113,6 +100,30 @@ impl DescribeProducers {
         let topics = Array::new(&topics);
         let response = DescribeProducersResponse { topics, ..Default::default() };
         responder.respond(correlation_id, self.version, &response, []);
+    }
+}
+
+impl Pending for DescribeProducers {
+    fn answered(
+        &mut self,
+        ctx: &mut Context<'_>,
+        item: u32,
+        answer: Answer,
+        correlation_id: i32,
+    ) -> Step {
+        let found = self.take(answer);
+        self.items[item as usize].1 = Some(found);
+        self.waiting -= 1;
+        if self.waiting > 0 {
+            return Step::Waiting;
+        }
+        self.respond(ctx.responder, correlation_id);
+        Step::Responded
+    }
+
+    /// About the memory that it takes, before its answers.
+    fn memory_bytes(&self) -> Option<usize> {
+        Some(size_of_val(&*self.items) + size_of_val(&*self.topics))
     }
 }
 

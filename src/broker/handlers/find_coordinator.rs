@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::context::{Context, Frame, Handled};
 use super::coordinator_topics::CoordinatorKind;
-use super::operation::Kind;
+use super::pending::{Pending, Step};
 use crate::controller::Answer;
 use crate::metadata::{Image, PartitionState};
 use crate::protocol::messages::find_coordinator::{
@@ -26,7 +26,7 @@ const OFFLINE: &str = "the log directory of the coordinator is missing or has fa
 
 /// A request that waits for the topic.
 #[derive(Debug)]
-pub struct FindCoordinator {
+struct FindCoordinator {
     kind: CoordinatorKind,
     version: i16,
     /// The listener whose addresses the client is told.
@@ -56,18 +56,19 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         let keys = keys.into_iter().map(str::to_owned).collect();
         let listener = Arc::clone(frame.listener);
         let find = FindCoordinator { kind, version: frame.version, listener, keys };
-        return Handled::Pending(Kind::FindCoordinator(Box::new(find)));
+        return Handled::wait_for(find);
     }
     respond(ctx, frame.correlation_id, frame.version, frame.listener, &keys, &kind);
     Handled::Responded
 }
 
-impl FindCoordinator {
-    pub(super) fn commanded(&self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) {
+impl Pending for FindCoordinator {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
         let created = ctx.coordinator_topic_created(self.kind, answer).map(|()| self.kind);
         let created = created.map_err(|problem| (ErrorCode::CoordinatorNotAvailable, problem));
         let keys: Vec<&str> = self.keys.iter().map(String::as_str).collect();
         respond(ctx, correlation_id, self.version, &self.listener, &keys, &created);
+        Step::Responded
     }
 }
 

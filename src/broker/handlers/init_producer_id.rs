@@ -5,7 +5,7 @@
 use super::context::{Context, Frame, Handled, Responder};
 use super::coordinator_call::{Caller, Respond, only};
 use super::error::transaction_error_code;
-use super::operation::Kind;
+use super::pending::{Pending, Step};
 use crate::calls::controller::BRIEF_PATIENCE;
 use crate::controller::{Answer, Command};
 use crate::coordinator::TransactionalProducer;
@@ -16,10 +16,10 @@ use crate::types::{Instant, ProducerId};
 
 /// A request under way.
 #[derive(Debug)]
-pub struct InitProducerId {
+struct InitProducerId {
     version: i16,
     /// When it stops waiting for the controller of a cluster.
-    pub(super) deadline: Option<Instant>,
+    deadline: Option<Instant>,
 }
 
 /// Handles a request.
@@ -48,10 +48,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         None => {
             let deadline = ctx.cluster.is_member.then(|| ctx.now.instant.after(BRIEF_PATIENCE));
             ctx.command(Command::AllocateProducerIds);
-            Handled::Pending(Kind::InitProducerId(InitProducerId {
-                version: frame.version,
-                deadline,
-            }))
+            Handled::wait_for(InitProducerId { version: frame.version, deadline })
         }
     }
 }
@@ -64,9 +61,9 @@ fn granted(id: ProducerId) -> InitProducerIdResponse {
     InitProducerIdResponse { producer_id: id.get(), producer_epoch: 0, ..Default::default() }
 }
 
-impl InitProducerId {
+impl Pending for InitProducerId {
     /// The controller has handed out a block.
-    pub(super) fn commanded(&self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
         let Answer::ProducerIds(first) = answer else {
             unreachable!("producer ids were answered by {answer:?}")
         };
@@ -75,12 +72,18 @@ impl InitProducerId {
             ctx.producer_ids.take().expect("a block has ids")
         });
         write(ctx.responder, correlation_id, self.version, id);
+        Step::Responded
     }
 
-    pub(super) fn time_out(&self, ctx: &mut Context<'_>, correlation_id: i32) {
+    fn deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
+    fn look_again(&mut self, ctx: &mut Context<'_>, correlation_id: i32) -> Step {
         let response =
             ctx.producer_ids.take().map_or(refused(ErrorCode::CoordinatorLoadInProgress), granted);
         ctx.responder.respond(correlation_id, self.version, &response, []);
+        Step::Responded
     }
 }
 

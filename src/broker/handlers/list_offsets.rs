@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use super::context::{Context, Frame, Handled, Responder};
 use super::error::ask_error_code;
 use super::fetch::READ_COMMITTED;
-use super::operation::Kind;
+use super::pending::{Pending, Step};
 use crate::log::TimestampTarget;
 use crate::partitions::{Answer, Ask, Bounds, FoundRecord};
 use crate::protocol::messages::list_offsets::{
@@ -41,7 +41,7 @@ const SPECIAL: [(i64, i16); 6] = [
 
 /// A request under way.
 #[derive(Debug)]
-pub struct ListOffsets {
+struct ListOffsets {
     version: i16,
     read_committed: bool,
     is_replica: bool,
@@ -95,7 +95,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         }
     }
     if operation.waiting > 0 {
-        return Handled::Pending(Kind::ListOffsets(Box::new(operation)));
+        return Handled::wait_for(operation);
     }
     operation.respond(ctx.responder, frame.correlation_id);
     Handled::Responded
@@ -161,20 +161,8 @@ impl ListOffsets {
         self.items[item].take(ctx.ask(id, ask, item)?, self.read_committed)
     }
 
-    pub(super) fn memory_bytes(&self) -> usize {
-        size_of_val(&*self.items) + size_of_val(&*self.topics)
-    }
-
-    /// Takes an answer; `true` when it was the last.
-    pub(super) fn answered(&mut self, item: u32, answer: Answer) -> bool {
-        let item = &mut self.items[item as usize];
-        item.result = item.take(answer, self.read_committed);
-        self.waiting -= usize::from(item.result.is_some());
-        self.waiting == 0
-    }
-
     /// Writes the response.
-    pub(super) fn respond(&self, responder: &mut Responder, correlation_id: i32) {
+    fn respond(&self, responder: &mut Responder, correlation_id: i32) {
         let partitions: Vec<ListOffsetsPartitionResponse> =
             self.items.iter().map(|item| partition_response(item, self.version)).collect();
         let ends = self.topics.iter().skip(1).map(|(_, start)| *start);
@@ -189,6 +177,29 @@ impl ListOffsets {
             .collect();
         let response = ListOffsetsResponse { topics: Array::new(&topics), ..Default::default() };
         responder.respond(correlation_id, self.version, &response, []);
+    }
+}
+
+impl Pending for ListOffsets {
+    fn answered(
+        &mut self,
+        ctx: &mut Context<'_>,
+        item: u32,
+        answer: Answer,
+        correlation_id: i32,
+    ) -> Step {
+        let item = &mut self.items[item as usize];
+        item.result = item.take(answer, self.read_committed);
+        self.waiting -= usize::from(item.result.is_some());
+        if self.waiting > 0 {
+            return Step::Waiting;
+        }
+        self.respond(ctx.responder, correlation_id);
+        Step::Responded
+    }
+
+    fn memory_bytes(&self) -> Option<usize> {
+        Some(size_of_val(&*self.items) + size_of_val(&*self.topics))
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::context::{Context, Frame, Handled};
-use super::operation::Kind;
+use super::pending::{Pending, Step};
 use super::replicas::Replicas;
 use crate::config::Endpoint;
 use crate::controller::{Allowance, Answer, Command, CreateTopicError, NewTopic};
@@ -59,8 +59,8 @@ pub(super) fn named_brokers<'a>(
 
 /// A request that waits for topics to be created.
 #[derive(Debug)]
-pub struct Metadata {
-    pub(super) query: MetadataQuery,
+struct Metadata {
+    query: MetadataQuery,
     /// Topics that the controller was asked to create.
     missing: Vec<String>,
 }
@@ -121,12 +121,12 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let missing = topics.iter().map(|topic| topic.name.clone()).collect();
     let allowance = Allowance::UNLIMITED;
     ctx.command(Command::CreateTopics { topics, validate_only: false, allowance });
-    Handled::Pending(Kind::Metadata(Box::new(Metadata { query, missing })))
+    Handled::wait_for(Metadata { query, missing })
 }
 
-impl Metadata {
+impl Pending for Metadata {
     /// The controller has created what could be.
-    pub(super) fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, _: i32) -> Step {
         let Answer::Created(results) = answer else {
             unreachable!("a creation was answered by {answer:?}")
         };
@@ -154,6 +154,12 @@ impl Metadata {
             }
             self.query.refused.insert(topic, code);
         }
+        Step::Waiting
+    }
+
+    fn look_again(&mut self, ctx: &mut Context<'_>, correlation_id: i32) -> Step {
+        self.query.respond(ctx, correlation_id);
+        Step::Responded
     }
 }
 

@@ -3,7 +3,7 @@
 
 use super::context::{Context, Frame, Handled, Responder};
 use super::error::ask_error_code;
-use super::operation::Kind;
+use super::pending::{Pending, Step};
 use crate::partitions::{Answer, Ask};
 use crate::protocol::messages::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
@@ -14,7 +14,7 @@ use crate::types::{LeaderEpoch, Offset, TopicPartition};
 
 /// A request under way.
 #[derive(Debug)]
-pub struct OffsetForLeaderEpoch {
+struct OffsetForLeaderEpoch {
     version: i16,
     /// Names, and where their items begin.
     topics: Vec<(String, usize)>,
@@ -57,7 +57,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         }
     }
     if operation.waiting > 0 {
-        return Handled::Pending(Kind::OffsetForLeaderEpoch(Box::new(operation)));
+        return Handled::wait_for(operation);
     }
     operation.respond(ctx.responder, frame.correlation_id);
     Handled::Responded
@@ -85,19 +85,8 @@ fn result(answer: Answer) -> Result<Found, ErrorCode> {
 }
 
 impl OffsetForLeaderEpoch {
-    pub(super) fn memory_bytes(&self) -> usize {
-        size_of_val(&*self.items) + size_of_val(&*self.topics)
-    }
-
-    /// Takes an answer; `true` when it was the last.
-    pub(super) fn answered(&mut self, item: u32, answer: Answer) -> bool {
-        self.items[item as usize].result = Some(result(answer));
-        self.waiting -= 1;
-        self.waiting == 0
-    }
-
     /// Writes the response.
-    pub(super) fn respond(&self, responder: &mut Responder, correlation_id: i32) {
+    fn respond(&self, responder: &mut Responder, correlation_id: i32) {
         let partitions: Vec<EpochEndOffset> = self.items.iter().map(epoch_end_offset).collect();
         let ends = self.topics.iter().skip(1).map(|(_, start)| *start);
         let topics: Vec<OffsetForLeaderTopicResult<'_>> = self
@@ -112,6 +101,28 @@ impl OffsetForLeaderEpoch {
         let topics = Array::new(&topics);
         let response = OffsetForLeaderEpochResponse { topics, ..Default::default() };
         responder.respond(correlation_id, self.version, &response, []);
+    }
+}
+
+impl Pending for OffsetForLeaderEpoch {
+    fn answered(
+        &mut self,
+        ctx: &mut Context<'_>,
+        item: u32,
+        answer: Answer,
+        correlation_id: i32,
+    ) -> Step {
+        self.items[item as usize].result = Some(result(answer));
+        self.waiting -= 1;
+        if self.waiting > 0 {
+            return Step::Waiting;
+        }
+        self.respond(ctx.responder, correlation_id);
+        Step::Responded
+    }
+
+    fn memory_bytes(&self) -> Option<usize> {
+        Some(size_of_val(&*self.items) + size_of_val(&*self.topics))
     }
 }
 

@@ -5,63 +5,26 @@ use std::collections::BTreeSet;
 
 use slab::Slab;
 
-use super::add_offsets_to_txn::AddOffsetsToTxn;
-use super::alter_client_quotas::AlterClientQuotas;
-use super::alter_configs::AlterConfigs;
-use super::alter_replica_log_dirs::AlterReplicaLogDirs;
-use super::coordinator_call::CoordinatorCall;
-use super::create_partitions::CreatePartitions;
-use super::create_topics::CreateTopics;
-use super::delete_records::DeleteRecords;
-use super::delete_topics::DeleteTopics;
-use super::describe_log_dirs::DescribeLogDirs;
-use super::describe_producers::DescribeProducers;
-use super::fetch::Fetch;
-use super::find_coordinator::FindCoordinator;
+use super::context::Context;
+use super::fetch::{self, Fetch};
 use super::follower_fetch::FollowerFetch;
-use super::init_producer_id::InitProducerId;
-use super::list_offsets::ListOffsets;
-use super::metadata::Metadata;
-use super::offset_for_leader_epoch::OffsetForLeaderEpoch;
+use super::pending::{Pending, Step};
 use super::produce::Produce;
-use super::streams_group_heartbeat::StreamsGroupHeartbeat;
-use super::update_features::UpdateFeatures;
 use crate::connection::Turn;
+use crate::controller;
 use crate::metrics::{Stamps, Times};
-use crate::partitions::OperationId;
-use crate::protocol::ApiKey;
+use crate::partitions::{Answer, OperationId};
+use crate::protocol::{ApiKey, ErrorCode};
+use crate::record::Invalid;
 use crate::types::{ConnectionId, Instant};
 
-/// What an operation is about. One variant per API that waits.
+/// What an operation is about. Only the data path has variants of its own.
 #[derive(Debug)]
 pub enum Kind {
     Produce(Produce),
     Fetch(Box<Fetch>),
     FollowerFetch(Box<FollowerFetch>),
-    ListOffsets(Box<ListOffsets>),
-    OffsetForLeaderEpoch(Box<OffsetForLeaderEpoch>),
-    DeleteRecords(Box<DeleteRecords>),
-    /// Metadata that creates topics.
-    Metadata(Box<Metadata>),
-    CreateTopics(Box<CreateTopics>),
-    DeleteTopics(Box<DeleteTopics>),
-    CreatePartitions(Box<CreatePartitions>),
-    /// AlterConfigs and IncrementalAlterConfigs.
-    AlterConfigs(Box<AlterConfigs>),
-    AlterClientQuotas(Box<AlterClientQuotas>),
-    AlterReplicaLogDirs(Box<AlterReplicaLogDirs>),
-    UpdateFeatures(Box<UpdateFeatures>),
-    DescribeLogDirs(Box<DescribeLogDirs>),
-    DescribeProducers(Box<DescribeProducers>),
-    InitProducerId(InitProducerId),
-    /// FindCoordinator that creates the coordinators' topic.
-    FindCoordinator(Box<FindCoordinator>),
-    /// StreamsGroupHeartbeat that creates the application's topics.
-    StreamsGroupHeartbeat(Box<StreamsGroupHeartbeat>),
-    /// AddOffsetsToTxn that creates the topic of the groups.
-    AddOffsetsToTxn(Box<AddOffsetsToTxn>),
-    /// Any request to coordinators.
-    Coordinator(Box<CoordinatorCall>),
+    Other(Box<dyn Pending>),
 }
 
 impl Kind {
@@ -77,25 +40,35 @@ impl Kind {
     /// About the memory that the operation takes: that of its parts, of which a small request can
     /// have many. None for what waits for the controller, which has a copy of all that was asked.
     pub fn memory_bytes(&self) -> Option<usize> {
-        Some(match self {
-            Self::Produce(produce) => produce.memory_bytes(),
-            Self::Fetch(fetch) => fetch.memory_bytes(),
+        match self {
+            Self::Produce(produce) => Some(produce.memory_bytes()),
+            Self::Fetch(fetch) => Some(fetch.memory_bytes()),
             // Its session bounds it.
-            Self::FollowerFetch(_) => 0,
-            Self::ListOffsets(list) => list.memory_bytes(),
-            Self::OffsetForLeaderEpoch(epochs) => epochs.memory_bytes(),
-            Self::Coordinator(call) => call.memory_bytes(),
-            Self::DeleteRecords(delete) => delete.memory_bytes(),
-            Self::DescribeLogDirs(directories) => directories.memory_bytes(),
-            Self::DescribeProducers(producers) => producers.memory_bytes(),
-            Self::Metadata(_) | Self::CreateTopics(_) | Self::DeleteTopics(_) => return None,
-            Self::CreatePartitions(_) | Self::AlterConfigs(_) => return None,
-            Self::AlterClientQuotas(_) | Self::UpdateFeatures(_) => return None,
-            Self::AddOffsetsToTxn(_) => return None,
-            Self::InitProducerId(_) | Self::FindCoordinator(_) => return None,
-            Self::AlterReplicaLogDirs(_) | Self::StreamsGroupHeartbeat(_) => return None,
-        })
+            Self::FollowerFetch(_) => Some(0),
+            Self::Other(pending) => pending.memory_bytes(),
+        }
     }
+
+    /// When the operation has to look again by itself.
+    pub fn deadline(&self) -> Option<Instant> {
+        match self {
+            Self::Produce(produce) => produce.deadline(),
+            Self::Fetch(fetch) => fetch.deadline(),
+            Self::FollowerFetch(fetch) => Some(fetch.deadline()),
+            Self::Other(pending) => pending.deadline(),
+        }
+    }
+}
+
+/// How a waiting request goes on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Settled {
+    Waiting,
+    Responded,
+    /// It is done, and there is no response.
+    Silent,
+    /// It has failed with this error and gets no response: disconnect the client.
+    Unacknowledged(ErrorCode),
 }
 
 /// A request under way.
@@ -133,6 +106,113 @@ impl Operation {
         };
         self.stamps.times(now, wait)
     }
+
+    /// Takes a partition's answer.
+    pub fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> Settled {
+        let (correlation_id, version) = (self.correlation_id, self.version);
+        if let Answer::Appended(Ok(appended)) = &answer {
+            let stamps = &mut self.stamps;
+            stamps.appended = stamps.appended.max(appended.at.0);
+            stamps.durable = stamps.durable.max(appended.at.1);
+            stamps.checkpoint_until = stamps.checkpoint_until.max(appended.checkpoint_until);
+        }
+        match &mut self.kind {
+            Kind::Produce(produce) => match produce.answered(item, answer, version) {
+                true => return settle_produce(produce, ctx, correlation_id, version),
+                false => return Settled::Waiting,
+            },
+            Kind::Fetch(fetch) => match fetch.answered(ctx, item, answer) {
+                fetch::Progress::Done => fetch.respond(ctx, correlation_id),
+                fetch::Progress::Waiting => return Settled::Waiting,
+            },
+            Kind::FollowerFetch(fetch) => match fetch.answered(ctx, item, answer) {
+                true => fetch.respond(ctx, correlation_id, version),
+                false => return Settled::Waiting,
+            },
+            Kind::Other(pending) => {
+                let step = pending.answered(ctx, item, answer, correlation_id);
+                return self.follow(step);
+            }
+        }
+        Settled::Responded
+    }
+
+    /// Takes the controller's answer. Metadata then responds in [`Operation::look_again`].
+    pub fn commanded(&mut self, ctx: &mut Context<'_>, answer: controller::Answer) -> Settled {
+        let Kind::Other(pending) = &mut self.kind else {
+            unreachable!("{:?} asks no controller", self.kind)
+        };
+        let step = pending.commanded(ctx, answer, self.correlation_id);
+        self.follow(step)
+    }
+
+    /// A partition that the operation watches has more to show, or its time has come.
+    pub fn look_again(&mut self, ctx: &mut Context<'_>) -> Settled {
+        match &mut self.kind {
+            Kind::Fetch(fetch) => match fetch.look_again(ctx) {
+                fetch::Progress::Done => fetch.respond(ctx, self.correlation_id),
+                fetch::Progress::Waiting => return Settled::Waiting,
+            },
+            Kind::FollowerFetch(fetch) => match fetch.look_again(ctx) {
+                true => fetch.respond(ctx, self.correlation_id, self.version),
+                false => return Settled::Waiting,
+            },
+            Kind::Produce(produce) => {
+                produce.time_out();
+                produce.respond(ctx, self.correlation_id, self.version);
+            }
+            Kind::Other(pending) => {
+                let step = pending.look_again(ctx, self.correlation_id);
+                return self.follow(step);
+            }
+        }
+        Settled::Responded
+    }
+
+    fn follow(&mut self, step: Step) -> Settled {
+        match step {
+            Step::Waiting => Settled::Waiting,
+            Step::Responded => Settled::Responded,
+            Step::Next(next) => {
+                self.kind = Kind::Other(next);
+                Settled::Waiting
+            }
+        }
+    }
+
+    /// A job has found a batch invalid.
+    pub fn refused(&mut self, ctx: &mut Context<'_>, item: u32, invalid: Invalid) -> Settled {
+        self.stamps.prepared = ctx.now.instant;
+        let Kind::Produce(produce) = &mut self.kind else {
+            unreachable!("only a produce has batches prepared")
+        };
+        if !produce.refused(item, invalid) {
+            return Settled::Waiting;
+        }
+        settle_produce(produce, ctx, self.correlation_id, self.version)
+    }
+
+    /// Nobody waits for the response any more.
+    pub fn abandon(&mut self, ctx: &mut Context<'_>) {
+        match &mut self.kind {
+            Kind::Fetch(fetch) => fetch.unwatch(ctx),
+            Kind::FollowerFetch(fetch) => fetch.abandon(ctx),
+            _ => {}
+        }
+    }
+}
+
+fn settle_produce(
+    produce: &Produce,
+    ctx: &mut Context<'_>,
+    correlation_id: i32,
+    version: i16,
+) -> Settled {
+    if !produce.is_silent() {
+        produce.respond(ctx, correlation_id, version);
+        return Settled::Responded;
+    }
+    produce.first_error().map_or(Settled::Silent, Settled::Unacknowledged)
 }
 
 /// The operations of a shard.

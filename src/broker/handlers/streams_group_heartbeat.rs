@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, Respond, only};
 use super::error::group_error_code;
-use super::operation::Kind;
+use super::pending::{NextWait, Pending, Step};
 use crate::controller::{Allowance, Answer, Command, CreateTopicError, NewTopic, STREAMS_VERSION};
 use crate::coordinator::group::{
     CopartitionGroup, EndpointPartitions, GroupError, InternalTopic, Refused, Request, Response,
@@ -34,7 +34,7 @@ struct Call;
 
 /// A heartbeat whose group needs topics that the controller is creating.
 #[derive(Debug)]
-pub struct StreamsGroupHeartbeat {
+struct StreamsGroupHeartbeat {
     caller: Caller,
     beat: Box<StreamsHeartbeat>,
 }
@@ -157,7 +157,7 @@ impl Respond for Call {
         }
     }
 
-    fn go_on(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) -> Option<Kind> {
+    fn go_on(&self, ctx: &mut Context<'_>, answers: Vec<Response>, to: Caller) -> NextWait {
         let [Response::StreamsHeartbeat(Ok(beat))] = &answers[..] else {
             self.respond(ctx, answers, to);
             return None;
@@ -171,7 +171,7 @@ impl Respond for Call {
         ctx.command(Command::CreateTopics { topics, validate_only: false, allowance });
         let beat = beat_of(answers).expect("it was just looked at");
         let waits = StreamsGroupHeartbeat { caller: to, beat };
-        Some(Kind::StreamsGroupHeartbeat(Box::new(waits)))
+        Some(Box::new(waits))
     }
 }
 
@@ -196,10 +196,10 @@ fn new_topic(topic: &InternalTopic) -> NewTopic {
     }
 }
 
-impl StreamsGroupHeartbeat {
+impl Pending for StreamsGroupHeartbeat {
     /// The controller has created what it could. The member learns by its next heartbeat that the
     /// topics are there, and now why they cannot be.
-    pub(super) fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer) {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, _: i32) -> Step {
         let Answer::Created(results) = answer else {
             unreachable!("a creation was answered by {answer:?}")
         };
@@ -228,6 +228,7 @@ impl StreamsGroupHeartbeat {
             detail.push_str(&format!("; Creation failed: {shown}{more}."));
         }
         respond(ctx, &self.beat, self.caller);
+        Step::Responded
     }
 }
 

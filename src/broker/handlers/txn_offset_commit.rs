@@ -5,7 +5,7 @@ use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, CallingApi, Respond, only};
 use super::error::{group_error_code, transaction_error_code};
 use super::offset_commit::{CommitOutline, commit_codes};
-use super::operation::Kind;
+use super::pending::NextWait;
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::group::{CommitPartition, CommitRequest, GroupError, Request, Response};
 use crate::coordinator::transaction::{TransactionError, TransactionProtocol, TransactionResponse};
@@ -95,7 +95,7 @@ impl Respond<TransactionResponse> for UnverifiedCommit {
         ctx: &mut Context<'_>,
         answers: Vec<TransactionResponse>,
         to: Caller,
-    ) -> Option<Kind> {
+    ) -> NextWait {
         if let [TransactionResponse::Refused(_)] = answers[..] {
             self.respond(ctx, answers, to);
             return None;

@@ -2,7 +2,7 @@
 
 use super::context::{Context, Frame, Handled};
 use super::error::feature_update_error_code;
-use super::operation::Kind;
+use super::pending::{Pending, Step};
 use crate::controller::{Answer, Command, FeatureUpdate};
 use crate::protocol::messages::update_features::{
     UpdatableFeatureResult, UpdateFeaturesRequest, UpdateFeaturesResponse,
@@ -15,7 +15,7 @@ const UNSAFE_DOWNGRADE: i8 = 3;
 
 /// A request under way.
 #[derive(Debug)]
-pub struct UpdateFeatures {
+struct UpdateFeatures {
     version: i16,
     names: Vec<String>,
 }
@@ -41,13 +41,13 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let names = updates.iter().map(|update| update.name.clone()).collect();
     ctx.command(Command::UpdateFeatures { updates, validate_only: request.validate_only });
     let operation = UpdateFeatures { version: frame.version, names };
-    Handled::Pending(Kind::UpdateFeatures(Box::new(operation)))
+    Handled::wait_for(operation)
 }
 
-impl UpdateFeatures {
+impl Pending for UpdateFeatures {
     /// The controller has answered. The first error stands for all: there are results of single
     /// features only where there is none, and before version 2.
-    pub(super) fn commanded(&self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) {
+    fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
         let Answer::FeaturesUpdated(results) = answer else {
             unreachable!("an update of features was answered by {answer:?}")
         };
@@ -75,5 +75,6 @@ impl UpdateFeatures {
             ..Default::default()
         };
         ctx.responder.respond(correlation_id, self.version, &response, []);
+        Step::Responded
     }
 }

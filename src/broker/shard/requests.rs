@@ -294,7 +294,7 @@ impl Shard {
         let received = open.without_room_since.take().unwrap_or(now.instant);
         let stamps = Stamps { received, begun: now.instant, ..Stamps::default() };
         let memory_bytes = kind.memory_bytes().unwrap_or(COMMAND_TIMES * bytes);
-        let deadline = Operation::due(&kind);
+        let deadline = kind.deadline();
         let Asked { api, version, correlation_id, .. } = *asked;
         let operation = Operation {
             connection,

@@ -11,6 +11,7 @@ use core::ops::RangeInclusive;
 pub(super) use self::error::{code_and_message, error_code};
 use super::context::{Context, Frame, Handled};
 use super::operation::Kind;
+use super::pending::Step;
 use super::{
     Asked, Origin, alter_partition_reassignments, api_versions, describe_configs, elect_leaders,
     list_partition_reassignments, table, unregister_broker,
@@ -139,20 +140,14 @@ fn command(
     api: ApiKey,
     controller: &mut ActiveController,
 ) -> Handled {
-    let kind = match as_on_a_broker(ctx, frame, api) {
-        Handled::Pending(kind) => kind,
+    let mut pending = match as_on_a_broker(ctx, frame, api) {
+        Handled::Pending(Kind::Other(pending)) => pending,
         other => return other,
     };
     let (_, command) = ctx.outbound.commands.pop().expect("the handler waits for its command");
-    let (answer, id) = (controller.command(ctx.settings, &command), frame.correlation_id);
-    match kind {
-        Kind::CreateTopics(it) => it.commanded(ctx, answer, id),
-        Kind::DeleteTopics(it) => it.commanded(ctx, answer, id),
-        Kind::CreatePartitions(it) => it.commanded(ctx, answer, id),
-        Kind::AlterConfigs(it) => it.commanded(ctx, answer, id),
-        Kind::AlterClientQuotas(it) => it.commanded(ctx, answer, id),
-        Kind::UpdateFeatures(it) => it.commanded(ctx, answer, id),
-        other => unreachable!("{other:?} is not served by the controller"),
+    let answer = controller.command(ctx.settings, &command);
+    match pending.commanded(ctx, answer, frame.correlation_id) {
+        Step::Responded => Handled::Responded,
+        _ => unreachable!("{pending:?} needs more than the controller"),
     }
-    Handled::Responded
 }
