@@ -8,6 +8,8 @@ mod allocations;
 mod controller_away;
 #[path = "shard/crowds.rs"]
 mod crowds;
+#[path = "shard/gate.rs"]
+mod gate;
 #[path = "shard/journal.rs"]
 mod journal;
 #[path = "shard/node.rs"]

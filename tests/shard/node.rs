@@ -108,7 +108,11 @@ impl Node {
 
     /// A new client whose bytes arrive in the next turn.
     pub fn client(&mut self, bytes: &[u8]) -> ConnectionId {
-        self.open("PLAINTEXT", End { incoming: bytes.to_vec().into(), ..End::default() })
+        self.client_at("PLAINTEXT", bytes)
+    }
+
+    pub fn client_at(&mut self, listener: &str, bytes: &[u8]) -> ConnectionId {
+        self.open(listener, End { incoming: bytes.to_vec().into(), ..End::default() })
     }
 
     /// Like `client`, but the client reads no responses.

@@ -10,7 +10,7 @@
 use core::ops::RangeInclusive;
 
 use super::context::{Context, Frame, Handled};
-use super::table;
+use super::table::{self, ListenerKind};
 use crate::metadata::{MILLSTREAM_REPLICATION, known_features};
 use crate::peers::{LISTENER_HINT, NODE_SOFTWARE};
 use crate::protocol::messages::api_versions::{
@@ -33,7 +33,7 @@ pub struct Software {
 
 /// Handles a request on a broker's listener.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    list(ctx, frame, table::served().map(|(api, versions)| (api, versions.clone())))
+    list(ctx, frame, table::served(ListenerKind::Broker))
 }
 
 /// Handles a request of any version on a listener that serves `apis`.
@@ -42,7 +42,8 @@ pub(super) fn list(
     frame: &Frame<'_>,
     apis: impl Iterator<Item = (ApiKey, RangeInclusive<i16>)>,
 ) -> Handled {
-    if table::handler(ApiKey::ApiVersions, frame.version).is_err() {
+    if !table::supported_versions(ApiKey::ApiVersions).is_some_and(|it| it.contains(&frame.version))
+    {
         let frame = Frame { version: 0, ..*frame };
         return respond(ctx, &frame, apis, ErrorCode::UnsupportedVersion.code(), None);
     }
@@ -85,11 +86,6 @@ fn listener_hint(ctx: &Context<'_>, frame: &Frame<'_>) -> Option<String> {
         cluster.controller_listener_names.iter().chain([&cluster.inter_broker_listener]);
     let is_for_clients = !for_nodes.any(|name| **name == **frame.listener);
     is_for_clients.then(|| format!("{LISTENER_HINT}{}", cluster.inter_broker_listener))
-}
-
-/// Answers a request in a version that is not served.
-pub(super) fn unsupported(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    handle(ctx, frame)
 }
 
 fn respond(

@@ -21,7 +21,7 @@ use crate::partitions::{
     Answer, AppendOrder, Ask, FetchSessions, Leading, OperationId, Outbound, Partitions, Topics,
 };
 use crate::prng::Prng;
-use crate::protocol::{Response, Writer, write_response};
+use crate::protocol::{ApiKey, Response, Writer, write_response};
 use crate::store::{Acks, Destination, Reply, Store};
 use crate::types::{
     Address, ClientFault, ConnectionId, Instant, NodeId, Now, Offset, ShardId, TopicPartition,
@@ -146,6 +146,7 @@ pub enum Handled {
 /// A decoded header, and the bytes of the body.
 #[derive(Clone, Copy, Debug)]
 pub struct Frame<'a> {
+    pub api: ApiKey,
     /// Given back with the response.
     pub correlation_id: i32,
     /// The version of request and response.
@@ -361,7 +362,7 @@ impl Context<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::{ApiKey, Message as _, ResponseHeader};
+    use crate::protocol::{Message as _, ResponseHeader};
 
     #[test]
     fn an_answer_says_how_long_to_wait_and_what_went_wrong() {

@@ -3,6 +3,7 @@
 use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, Respond, in_order};
 use super::error::group_error_code;
+use super::permission::AclResource;
 use crate::coordinator::group::{DescribedGroup, GroupError, Request, Response};
 use crate::protocol::messages::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup as Described,
@@ -13,7 +14,7 @@ use crate::protocol::{Array, Message as _};
 /// The first version in which a group that does not exist is an error (KIP-1043).
 const NOT_FOUND_FROM: i16 = 6;
 /// The bits of every operation on a group: read, delete, describe, and its settings.
-pub(super) const GROUP_OPERATIONS: i32 = 0b1101_0100_1000;
+pub(super) const GROUP_OPERATIONS: i32 = AclResource::Group.operations();
 /// Not asked for.
 pub(super) const NO_OPERATIONS: i32 = i32::MIN;
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use super::context::{Context, Frame, Handled};
 use super::pending::{Pending, Step};
+use super::permission::AclResource;
 use super::replicas::Replicas;
 use crate::config::Endpoint;
 use crate::controller::{Allowance, Answer, Command, CreateTopicError, NewTopic};
@@ -24,8 +25,8 @@ use crate::trace::Event;
 use crate::types::Uuid;
 
 /// The bits of every operation on a cluster, and on a topic: nobody is refused anything yet.
-const CLUSTER_OPERATIONS: i32 = 0b1_1111_1010_0000;
-pub(super) const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
+const CLUSTER_OPERATIONS: i32 = AclResource::Cluster.operations();
+pub(super) const TOPIC_OPERATIONS: i32 = AclResource::Topic.operations();
 /// Topics of one request that are reported when they cannot be created.
 const REPORTED_MAX: usize = 100;
 /// The first version whose clients know LISTENER_NOT_FOUND.

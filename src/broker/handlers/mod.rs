@@ -38,6 +38,7 @@ mod error;
 mod fetch;
 mod find_coordinator;
 mod follower_fetch;
+mod gate;
 mod heartbeat;
 mod init_producer_id;
 mod join_group;
@@ -55,6 +56,7 @@ mod offset_fetch;
 mod offset_for_leader_epoch;
 mod operation;
 mod pending;
+mod permission;
 mod produce;
 mod raft_voters;
 mod replicas;
@@ -69,82 +71,16 @@ mod unregister_broker;
 mod update_features;
 mod write_txn_markers;
 
-use core::net::SocketAddr;
-use std::sync::Arc;
-
-use crate::protocol::{ApiKey, RequestHeader};
-use crate::types::{ClientFault, ConnectionId};
-
 pub use self::access::{Access, PendingWrites, Subject};
 pub use self::api_versions::Software;
 pub use self::context::{ClusterView, Context, Frame, Handled, Identity, Mutations, Responder};
 pub use self::coordinator_topics::CoordinatorKind;
+pub use self::gate::{Asked, Gate, Party, Refusal, Session};
 pub use self::operation::{Kind, Operation, Operations, Settled};
+pub use self::permission::{AclOperation, AclResource, Permission};
 pub use self::shared_responses::{LARGE_RESPONSE_BYTES, SharedResponses};
-pub use self::table::{access, is_of_data_path, supported_versions};
+pub use self::table::{
+    Handler, ListenerKind, Route, access, is_forwarded, is_of_data_path, permission, served,
+    supported_versions,
+};
 pub use self::telemetry::{PushedMetrics, Subscriptions};
-
-/// Only records are large. A request of anything else that is longer would be about more topics,
-/// partitions or settings than a core can look at without keeping others waiting; Kafka has the one
-/// limit for all, `socket.request.max.bytes`.
-const BODY_BYTES_MAX: usize = 8 << 20;
-
-/// What a request's header says.
-#[derive(Clone, Copy, Debug)]
-pub struct Asked<'a> {
-    pub api: ApiKey,
-    /// The version of request and response.
-    pub version: i16,
-    /// Given back with the response.
-    pub correlation_id: i32,
-    /// What the client calls itself.
-    pub client_id: Option<&'a str>,
-}
-
-impl<'a> Asked<'a> {
-    /// The header of a frame, and the request behind it.
-    ///
-    /// # Errors
-    /// Why the client is to be disconnected.
-    pub fn split(frame: &'a [u8]) -> Result<(Self, &'a [u8]), (ClientFault, &'static str)> {
-        let Ok((header, body)) = RequestHeader::split_frame(frame) else {
-            return Err((ClientFault::Malformed, "a request without a header"));
-        };
-        let api = header.api().ok_or((ClientFault::Unsupported, "a request of an unknown API"))?;
-        if api != ApiKey::Produce && body.len() > BODY_BYTES_MAX {
-            return Err((ClientFault::TooLarge, "a request other than Produce above 8 MiB"));
-        }
-        let (version, correlation_id) = (header.request_api_version, header.correlation_id);
-        Ok((Self { api, version, correlation_id, client_id: header.client_id }, body))
-    }
-}
-
-/// Where a request comes from.
-#[derive(Clone, Copy, Debug)]
-pub struct Origin<'a> {
-    pub connection: ConnectionId,
-    /// The client's address.
-    pub peer: SocketAddr,
-    /// The name of the listener that the client connected to.
-    pub listener: &'a Arc<str>,
-    /// What the client runs, as far as it has said so.
-    pub software: Option<&'a Software>,
-}
-
-/// Handles a request of a client.
-pub fn handle(
-    ctx: &mut Context<'_>,
-    asked: &Asked<'_>,
-    body: &[u8],
-    origin: Origin<'_>,
-) -> Handled {
-    let Asked { api, version, correlation_id, client_id } = *asked;
-    let Origin { connection, peer, listener, software } = origin;
-    let frame =
-        Frame { correlation_id, version, client_id, connection, peer, listener, software, body };
-    match table::handler(api, version) {
-        Ok(handler) => handler(ctx, &frame),
-        Err(true) if api == ApiKey::ApiVersions => api_versions::unsupported(ctx, &frame),
-        Err(_) => Handled::Refuse(ClientFault::Unsupported, "the API is not supported"),
-    }
-}

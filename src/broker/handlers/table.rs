@@ -1,17 +1,26 @@
-//! Which APIs are served, in which versions, by whom, and what they do to other requests of their
-//! connection. What is not here is not advertised.
+//! One row for each API: the listeners that serve it, in which versions and by which route, what it
+//! reads and writes, and its permission. An API without a row is neither advertised nor admitted.
 
 use core::ops::RangeInclusive;
 
 use super::access::Access::{self, Changes, Neither, Reads, Writes};
 use super::access::Subject::{Groups, Records};
 use super::context::{Context, Frame, Handled};
+use super::control::{ControllerHandler, nodes, partitions};
+use super::permission::AclOperation::{
+    self, Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe,
+    DescribeConfigs, Read, Write,
+};
+use super::permission::AclResource::{
+    self, Cluster, DelegationToken, Group, Topic, TransactionalId, User,
+};
+use super::permission::Permission;
 use super::{
     acls, add_offsets_to_txn, add_partitions_to_txn, alter_client_quotas, alter_configs,
     alter_partition_reassignments, alter_replica_log_dirs, api_versions, consumer_group_describe,
-    consumer_group_heartbeat, create_partitions, create_topics, delegation_tokens, delete_groups,
-    delete_records, delete_topics, describe_client_quotas, describe_cluster, describe_configs,
-    describe_groups, describe_log_dirs, describe_producers, describe_quorum,
+    consumer_group_heartbeat, control, create_partitions, create_topics, delegation_tokens,
+    delete_groups, delete_records, delete_topics, describe_client_quotas, describe_cluster,
+    describe_configs, describe_groups, describe_log_dirs, describe_producers, describe_quorum,
     describe_topic_partitions, describe_transactions, describe_user_scram_credentials,
     elect_leaders, end_txn, fetch, find_coordinator, heartbeat, init_producer_id, join_group,
     leave_group, list_config_resources, list_groups, list_offsets, list_partition_reassignments,
@@ -20,110 +29,370 @@ use super::{
     sync_group, telemetry, txn_offset_commit, unregister_broker, update_features,
     write_txn_markers,
 };
+use crate::consensus::Quorum;
 use crate::protocol::ApiKey;
 
 /// Handles one API's requests.
-pub(super) type Handler = fn(&mut Context<'_>, &Frame<'_>) -> Handled;
+pub type Handler = fn(&mut Context<'_>, &Frame<'_>) -> Handled;
 
+/// The kinds of listeners. Each serves its own set of APIs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ListenerKind {
+    /// For clients and other brokers.
+    Broker,
+    /// One of `controller.listener.names`.
+    Controller,
+}
+
+/// The way from the gate to a request's response.
+#[derive(Clone, Copy, Debug)]
+pub enum Route {
+    /// The handler runs on the shard of the connection.
+    Local(Handler),
+    /// The request goes to the active controller in an Envelope. A standalone broker runs the handler.
+    Forwarded(Handler),
+    /// The handler runs at once, and its response is held until the metadata log is committed.
+    Controller(ControllerHandler),
+    /// The metadata quorum decodes the request and responds.
+    Quorum,
+    /// The request carries a forwarded one, which passes the gate in its turn.
+    Envelope,
+}
+
+/// An API at one kind of listener.
+#[derive(Debug)]
+pub(super) struct Service {
+    pub(super) versions: RangeInclusive<i16>,
+    pub(super) route: Route,
+    permission: Option<Permission>,
+}
+
+#[derive(Debug)]
 struct Row {
     api: ApiKey,
-    versions: RangeInclusive<i16>,
-    handler: Handler,
     access: Access,
+    /// Each service takes the permission that is set when the service is added.
+    permission: Option<Permission>,
+    on_broker: Option<Service>,
+    on_controller: Option<Service>,
 }
 
-const fn row(api: ApiKey, versions: RangeInclusive<i16>, handler: Handler, access: Access) -> Row {
-    Row { api, versions, handler, access }
+const fn row(api: ApiKey, access: Access) -> Row {
+    Row { api, access, permission: None, on_broker: None, on_controller: None }
 }
 
-static TABLE: [Row; 62] = [
-    row(ApiKey::Produce, 3..=13, produce::handle, Writes(Records)),
-    row(ApiKey::Fetch, 4..=18, fetch::handle, Reads(Records)),
-    row(ApiKey::ListOffsets, 1..=11, list_offsets::handle, Reads(Records)),
-    row(ApiKey::Metadata, 0..=13, metadata::handle, Neither),
-    row(ApiKey::OffsetCommit, 2..=10, offset_commit::handle, Writes(Groups)),
-    row(ApiKey::OffsetFetch, 1..=10, offset_fetch::handle, Reads(Groups)),
-    row(ApiKey::FindCoordinator, 0..=6, find_coordinator::handle, Neither),
-    row(ApiKey::JoinGroup, 0..=9, join_group::handle, Neither),
-    row(ApiKey::Heartbeat, 0..=4, heartbeat::handle, Neither),
-    row(ApiKey::LeaveGroup, 0..=5, leave_group::handle, Writes(Groups)),
-    row(ApiKey::SyncGroup, 0..=5, sync_group::handle, Neither),
-    row(ApiKey::DescribeGroups, 0..=6, describe_groups::handle, Reads(Groups)),
-    row(ApiKey::ListGroups, 0..=5, list_groups::handle, Reads(Groups)),
-    row(ApiKey::ApiVersions, 0..=5, api_versions::handle, Neither),
-    row(ApiKey::CreateTopics, 2..=7, create_topics::handle, Changes),
-    row(ApiKey::DeleteTopics, 1..=6, delete_topics::handle, Changes),
-    row(ApiKey::DeleteRecords, 0..=2, delete_records::handle, Changes),
-    row(ApiKey::InitProducerId, 0..=5, init_producer_id::handle, Changes),
-    row(ApiKey::OffsetForLeaderEpoch, 2..=4, offset_for_leader_epoch::handle, Reads(Records)),
-    row(ApiKey::AddPartitionsToTxn, 0..=5, add_partitions_to_txn::handle, Changes),
-    row(ApiKey::AddOffsetsToTxn, 0..=4, add_offsets_to_txn::handle, Changes),
-    row(ApiKey::EndTxn, 0..=5, end_txn::handle, Changes),
-    row(ApiKey::WriteTxnMarkers, 1..=2, write_txn_markers::handle, Changes),
-    row(ApiKey::TxnOffsetCommit, 0..=5, txn_offset_commit::handle, Changes),
-    row(ApiKey::DescribeAcls, 1..=3, acls::describe, Neither),
-    row(ApiKey::CreateAcls, 1..=3, acls::create, Changes),
-    row(ApiKey::DeleteAcls, 1..=3, acls::delete, Changes),
-    row(ApiKey::DescribeConfigs, 1..=4, describe_configs::handle, Neither),
-    row(ApiKey::AlterConfigs, 0..=2, alter_configs::handle, Changes),
-    row(ApiKey::AlterReplicaLogDirs, 1..=2, alter_replica_log_dirs::handle, Changes),
-    row(ApiKey::DescribeLogDirs, 1..=5, describe_log_dirs::handle, Reads(Records)),
-    row(ApiKey::CreatePartitions, 0..=3, create_partitions::handle, Changes),
-    row(ApiKey::CreateDelegationToken, 1..=3, delegation_tokens::create, Changes),
-    row(ApiKey::RenewDelegationToken, 1..=2, delegation_tokens::renew, Changes),
-    row(ApiKey::ExpireDelegationToken, 1..=2, delegation_tokens::expire, Changes),
-    row(ApiKey::DescribeDelegationToken, 1..=3, delegation_tokens::describe, Neither),
-    row(ApiKey::DeleteGroups, 0..=3, delete_groups::handle, Changes),
-    row(ApiKey::ElectLeaders, 0..=2, elect_leaders::handle, Changes),
-    row(ApiKey::IncrementalAlterConfigs, 0..=1, alter_configs::handle_incremental, Changes),
-    row(ApiKey::AlterPartitionReassignments, 0..=1, alter_partition_reassignments::handle, Changes),
-    row(ApiKey::ListPartitionReassignments, 0..=0, list_partition_reassignments::handle, Neither),
-    row(ApiKey::OffsetDelete, 0..=0, offset_delete::handle, Changes),
-    row(ApiKey::DescribeClientQuotas, 0..=1, describe_client_quotas::handle, Neither),
-    row(ApiKey::AlterClientQuotas, 0..=1, alter_client_quotas::handle, Changes),
-    row(
-        ApiKey::DescribeUserScramCredentials,
-        0..=0,
-        describe_user_scram_credentials::handle,
-        Neither,
-    ),
-    row(ApiKey::DescribeQuorum, 0..=2, describe_quorum::handle, Neither),
-    row(ApiKey::UpdateFeatures, 0..=2, update_features::handle, Changes),
-    row(ApiKey::DescribeCluster, 0..=2, describe_cluster::handle, Neither),
-    row(ApiKey::DescribeProducers, 0..=0, describe_producers::handle, Reads(Records)),
-    row(ApiKey::UnregisterBroker, 0..=0, unregister_broker::handle, Changes),
-    row(ApiKey::DescribeTransactions, 0..=0, describe_transactions::handle, Reads(Records)),
-    row(ApiKey::ListTransactions, 0..=2, list_transactions::handle, Reads(Records)),
-    row(ApiKey::ConsumerGroupHeartbeat, 0..=1, consumer_group_heartbeat::handle, Writes(Groups)),
-    row(ApiKey::ConsumerGroupDescribe, 0..=1, consumer_group_describe::handle, Reads(Groups)),
-    row(ApiKey::GetTelemetrySubscriptions, 0..=0, telemetry::subscriptions, Neither),
-    row(ApiKey::PushTelemetry, 0..=0, telemetry::push, Neither),
-    row(ApiKey::ListConfigResources, 0..=1, list_config_resources::handle, Neither),
-    row(ApiKey::DescribeTopicPartitions, 0..=0, describe_topic_partitions::handle, Neither),
-    row(ApiKey::AddRaftVoter, 0..=1, raft_voters::add, Changes),
-    row(ApiKey::RemoveRaftVoter, 0..=0, raft_voters::remove, Changes),
-    row(ApiKey::StreamsGroupHeartbeat, 0..=0, streams_group_heartbeat::handle, Writes(Groups)),
-    row(ApiKey::StreamsGroupDescribe, 0..=0, streams_group_describe::handle, Reads(Groups)),
+/// The row of an API that only nodes send.
+const fn of_nodes(api: ApiKey) -> Row {
+    row(api, Neither).needs(ClusterAction, Cluster)
+}
+
+impl Row {
+    /// Sets the permission of the services that follow.
+    const fn needs(self, operation: AclOperation, resource: AclResource) -> Self {
+        Self { permission: Some(Permission { operation, resource }), ..self }
+    }
+
+    const fn broker(self, versions: RangeInclusive<i16>, route: Route) -> Self {
+        Self { on_broker: Some(Service { versions, route, permission: self.permission }), ..self }
+    }
+
+    const fn controller(self, versions: RangeInclusive<i16>, route: Route) -> Self {
+        Self {
+            on_controller: Some(Service { versions, route, permission: self.permission }),
+            ..self
+        }
+    }
+
+    const fn local(self, versions: RangeInclusive<i16>, handler: Handler) -> Self {
+        self.broker(versions, Route::Local(handler))
+    }
+
+    const fn forwarded(self, versions: RangeInclusive<i16>, handler: Handler) -> Self {
+        self.broker(versions, Route::Forwarded(handler))
+    }
+
+    /// Controller listeners serve the same versions as broker listeners.
+    const fn and_controller(self, handler: ControllerHandler) -> Self {
+        let versions = &self.on_broker.as_ref().expect("the broker's service comes first").versions;
+        let versions = *versions.start()..=*versions.end();
+        self.controller(versions, Route::Controller(handler))
+    }
+
+    /// Controller listeners serve the versions that the quorum implements.
+    const fn quorum(self) -> Self {
+        let mut index = 0;
+        while Quorum::APIS[index].0.key() != self.api.key() {
+            index += 1;
+        }
+        let versions = &Quorum::APIS[index].1;
+        self.controller(*versions.start()..=*versions.end(), Route::Quorum)
+    }
+
+    fn service(&self, listener: ListenerKind) -> Option<&Service> {
+        match listener {
+            ListenerKind::Broker => self.on_broker.as_ref(),
+            ListenerKind::Controller => self.on_controller.as_ref(),
+        }
+    }
+}
+
+static TABLE: &[Row] = &[
+    row(ApiKey::Produce, Writes(Records)).needs(Write, Topic).local(3..=13, produce::handle),
+    row(ApiKey::Fetch, Reads(Records))
+        .needs(Read, Topic)
+        .local(4..=18, fetch::handle)
+        .needs(ClusterAction, Cluster)
+        .quorum(),
+    row(ApiKey::ListOffsets, Reads(Records))
+        .needs(Describe, Topic)
+        .local(1..=11, list_offsets::handle),
+    row(ApiKey::Metadata, Neither).needs(Describe, Topic).local(0..=13, metadata::handle),
+    row(ApiKey::OffsetCommit, Writes(Groups))
+        .needs(Read, Group)
+        .local(2..=10, offset_commit::handle),
+    row(ApiKey::OffsetFetch, Reads(Groups))
+        .needs(Describe, Group)
+        .local(1..=10, offset_fetch::handle),
+    row(ApiKey::FindCoordinator, Neither)
+        .needs(Describe, Group)
+        .local(0..=6, find_coordinator::handle),
+    row(ApiKey::JoinGroup, Neither).needs(Read, Group).local(0..=9, join_group::handle),
+    row(ApiKey::Heartbeat, Neither).needs(Read, Group).local(0..=4, heartbeat::handle),
+    row(ApiKey::LeaveGroup, Writes(Groups)).needs(Read, Group).local(0..=5, leave_group::handle),
+    row(ApiKey::SyncGroup, Neither).needs(Read, Group).local(0..=5, sync_group::handle),
+    row(ApiKey::DescribeGroups, Reads(Groups))
+        .needs(Describe, Group)
+        .local(0..=6, describe_groups::handle),
+    row(ApiKey::ListGroups, Reads(Groups)).needs(Describe, Group).local(0..=5, list_groups::handle),
+    row(ApiKey::ApiVersions, Neither)
+        .local(0..=5, api_versions::handle)
+        .and_controller(control::api_versions),
+    row(ApiKey::CreateTopics, Changes)
+        .needs(Create, Topic)
+        .forwarded(2..=7, create_topics::handle)
+        .and_controller(control::command),
+    row(ApiKey::DeleteTopics, Changes)
+        .needs(Delete, Topic)
+        .forwarded(1..=6, delete_topics::handle)
+        .and_controller(control::command),
+    row(ApiKey::DeleteRecords, Changes).needs(Delete, Topic).local(0..=2, delete_records::handle),
+    row(ApiKey::InitProducerId, Changes)
+        .needs(Write, TransactionalId)
+        .local(0..=5, init_producer_id::handle),
+    row(ApiKey::OffsetForLeaderEpoch, Reads(Records))
+        .needs(Describe, Topic)
+        .local(2..=4, offset_for_leader_epoch::handle),
+    row(ApiKey::AddPartitionsToTxn, Changes)
+        .needs(Write, TransactionalId)
+        .local(0..=5, add_partitions_to_txn::handle),
+    row(ApiKey::AddOffsetsToTxn, Changes)
+        .needs(Write, TransactionalId)
+        .local(0..=4, add_offsets_to_txn::handle),
+    row(ApiKey::EndTxn, Changes).needs(Write, TransactionalId).local(0..=5, end_txn::handle),
+    row(ApiKey::WriteTxnMarkers, Changes)
+        .needs(ClusterAction, Cluster)
+        .local(1..=2, write_txn_markers::handle),
+    row(ApiKey::TxnOffsetCommit, Changes)
+        .needs(Write, TransactionalId)
+        .local(0..=5, txn_offset_commit::handle),
+    row(ApiKey::DescribeAcls, Neither)
+        .needs(Describe, Cluster)
+        .local(1..=3, acls::describe)
+        .and_controller(control::as_on_a_broker),
+    row(ApiKey::CreateAcls, Changes)
+        .needs(Alter, Cluster)
+        .local(1..=3, acls::create)
+        .and_controller(control::as_on_a_broker),
+    row(ApiKey::DeleteAcls, Changes)
+        .needs(Alter, Cluster)
+        .local(1..=3, acls::delete)
+        .and_controller(control::as_on_a_broker),
+    row(ApiKey::DescribeConfigs, Neither)
+        .needs(DescribeConfigs, Topic)
+        .local(1..=4, describe_configs::handle)
+        .and_controller(control::describe_configs),
+    row(ApiKey::AlterConfigs, Changes)
+        .needs(AlterConfigs, Topic)
+        .forwarded(0..=2, alter_configs::handle)
+        .and_controller(control::command),
+    row(ApiKey::AlterReplicaLogDirs, Changes)
+        .needs(Alter, Cluster)
+        .local(1..=2, alter_replica_log_dirs::handle),
+    row(ApiKey::DescribeLogDirs, Reads(Records))
+        .needs(Describe, Cluster)
+        .local(1..=5, describe_log_dirs::handle),
+    row(ApiKey::CreatePartitions, Changes)
+        .needs(Alter, Topic)
+        .forwarded(0..=3, create_partitions::handle)
+        .and_controller(control::command),
+    row(ApiKey::CreateDelegationToken, Changes)
+        .needs(CreateTokens, User)
+        .local(1..=3, delegation_tokens::create)
+        .and_controller(control::as_on_a_broker),
+    row(ApiKey::RenewDelegationToken, Changes)
+        .local(1..=2, delegation_tokens::renew)
+        .and_controller(control::as_on_a_broker),
+    row(ApiKey::ExpireDelegationToken, Changes)
+        .local(1..=2, delegation_tokens::expire)
+        .and_controller(control::as_on_a_broker),
+    row(ApiKey::DescribeDelegationToken, Neither)
+        .needs(Describe, DelegationToken)
+        .local(1..=3, delegation_tokens::describe),
+    row(ApiKey::DeleteGroups, Changes).needs(Delete, Group).local(0..=3, delete_groups::handle),
+    row(ApiKey::ElectLeaders, Changes)
+        .needs(Alter, Cluster)
+        .forwarded(0..=2, elect_leaders::handle)
+        .and_controller(control::elect_leaders),
+    row(ApiKey::IncrementalAlterConfigs, Changes)
+        .needs(AlterConfigs, Topic)
+        .forwarded(0..=1, alter_configs::handle_incremental)
+        .and_controller(control::command),
+    row(ApiKey::AlterPartitionReassignments, Changes)
+        .needs(Alter, Cluster)
+        .forwarded(0..=1, alter_partition_reassignments::handle)
+        .and_controller(control::reassign),
+    row(ApiKey::ListPartitionReassignments, Neither)
+        .needs(Describe, Cluster)
+        .forwarded(0..=0, list_partition_reassignments::handle)
+        .and_controller(control::list_reassignments),
+    row(ApiKey::OffsetDelete, Changes).needs(Delete, Group).local(0..=0, offset_delete::handle),
+    row(ApiKey::DescribeClientQuotas, Neither)
+        .needs(DescribeConfigs, Cluster)
+        .local(0..=1, describe_client_quotas::handle),
+    row(ApiKey::AlterClientQuotas, Changes)
+        .needs(AlterConfigs, Cluster)
+        .forwarded(0..=1, alter_client_quotas::handle)
+        .and_controller(control::command),
+    row(ApiKey::DescribeUserScramCredentials, Neither)
+        .needs(Describe, Cluster)
+        .local(0..=0, describe_user_scram_credentials::handle),
+    row(ApiKey::DescribeQuorum, Neither)
+        .needs(Describe, Cluster)
+        .forwarded(0..=2, describe_quorum::handle)
+        .quorum(),
+    row(ApiKey::UpdateFeatures, Changes)
+        .needs(Alter, Cluster)
+        .forwarded(0..=2, update_features::handle)
+        .and_controller(control::command),
+    row(ApiKey::DescribeCluster, Neither)
+        .local(0..=2, describe_cluster::handle)
+        .needs(Alter, Cluster)
+        .quorum(),
+    row(ApiKey::DescribeProducers, Reads(Records))
+        .needs(Read, Topic)
+        .local(0..=0, describe_producers::handle),
+    row(ApiKey::UnregisterBroker, Changes)
+        .needs(Alter, Cluster)
+        .forwarded(0..=0, unregister_broker::handle)
+        .and_controller(control::unregister_broker),
+    row(ApiKey::DescribeTransactions, Reads(Records))
+        .needs(Describe, TransactionalId)
+        .local(0..=0, describe_transactions::handle),
+    row(ApiKey::ListTransactions, Reads(Records))
+        .needs(Describe, TransactionalId)
+        .local(0..=2, list_transactions::handle),
+    row(ApiKey::ConsumerGroupHeartbeat, Writes(Groups))
+        .needs(Read, Group)
+        .local(0..=1, consumer_group_heartbeat::handle),
+    row(ApiKey::ConsumerGroupDescribe, Reads(Groups))
+        .needs(Describe, Group)
+        .local(0..=1, consumer_group_describe::handle),
+    row(ApiKey::GetTelemetrySubscriptions, Neither).local(0..=0, telemetry::subscriptions),
+    row(ApiKey::PushTelemetry, Neither).local(0..=0, telemetry::push),
+    row(ApiKey::ListConfigResources, Neither)
+        .needs(DescribeConfigs, Cluster)
+        .local(0..=1, list_config_resources::handle),
+    row(ApiKey::DescribeTopicPartitions, Neither)
+        .needs(Describe, Topic)
+        .local(0..=0, describe_topic_partitions::handle),
+    row(ApiKey::AddRaftVoter, Changes)
+        .needs(Alter, Cluster)
+        .forwarded(0..=1, raft_voters::add)
+        .quorum(),
+    row(ApiKey::RemoveRaftVoter, Changes)
+        .needs(Alter, Cluster)
+        .forwarded(0..=0, raft_voters::remove)
+        .quorum(),
+    row(ApiKey::StreamsGroupHeartbeat, Writes(Groups))
+        .needs(Read, Group)
+        .local(0..=0, streams_group_heartbeat::handle),
+    row(ApiKey::StreamsGroupDescribe, Reads(Groups))
+        .needs(Describe, Group)
+        .local(0..=0, streams_group_describe::handle),
+    of_nodes(ApiKey::Vote).quorum(),
+    of_nodes(ApiKey::BeginQuorumEpoch).quorum(),
+    of_nodes(ApiKey::EndQuorumEpoch).quorum(),
+    of_nodes(ApiKey::FetchSnapshot).quorum(),
+    of_nodes(ApiKey::UpdateRaftVoter).quorum(),
+    of_nodes(ApiKey::AlterPartition).controller(2..=3, Route::Controller(partitions::alter)),
+    of_nodes(ApiKey::BrokerRegistration)
+        .controller(0..=4, Route::Controller(nodes::register_broker)),
+    of_nodes(ApiKey::BrokerHeartbeat).controller(0..=2, Route::Controller(nodes::heartbeat)),
+    of_nodes(ApiKey::AllocateProducerIds)
+        .controller(0..=0, Route::Controller(nodes::allocate_producer_ids)),
+    of_nodes(ApiKey::ControllerRegistration)
+        .controller(0..=0, Route::Controller(nodes::register_controller)),
+    of_nodes(ApiKey::AssignReplicasToDirs)
+        .controller(0..=0, Route::Controller(partitions::assign_directories)),
+    of_nodes(ApiKey::Envelope).controller(0..=0, Route::Envelope),
 ];
 
-pub(super) fn served() -> impl Iterator<Item = (ApiKey, &'static RangeInclusive<i16>)> {
-    TABLE.iter().map(|row| (row.api, &row.versions))
+/// The rows by API key, since each request looks its row up several times.
+static ROWS: [Option<&Row>; 128] = {
+    let (mut rows, mut index) = ([None; 128], 0);
+    while index < TABLE.len() {
+        let place = &mut rows[TABLE[index].api.key() as usize];
+        assert!(place.is_none(), "an API has one row");
+        *place = Some(&TABLE[index]);
+        index += 1;
+    }
+    rows
+};
+
+#[inline]
+fn row_of(api: ApiKey) -> Option<&'static Row> {
+    *ROWS.get(api.key() as usize)?
+}
+
+#[inline]
+pub(super) fn service(api: ApiKey, listener: ListenerKind) -> Option<&'static Service> {
+    row_of(api)?.service(listener)
+}
+
+/// The APIs of a listener, with their versions. Standby controllers list the same as the active one: a
+/// Kafka broker that misses an API gives up for good.
+pub fn served(listener: ListenerKind) -> impl Iterator<Item = (ApiKey, RangeInclusive<i16>)> {
+    TABLE.iter().filter_map(move |row| Some((row.api, row.service(listener)?.versions.clone())))
 }
 
 /// The versions of an API that clients may use; none if the API is not supported.
 pub fn supported_versions(api: ApiKey) -> Option<&'static RangeInclusive<i16>> {
-    served().find(|(served, _)| *served == api).map(|(_, versions)| versions)
+    service(api, ListenerKind::Broker).map(|it| &it.versions)
 }
 
-/// Who handles an API in a version: `Err(true)` when the API is served, but not in this version.
-pub(super) fn handler(api: ApiKey, version: i16) -> Result<Handler, bool> {
-    let row = TABLE.iter().find(|row| row.api == api).ok_or(false)?;
-    if row.versions.contains(&version) { Ok(row.handler) } else { Err(true) }
+/// The handler of a standalone broker. Panics if broker listeners do not serve the API.
+pub(super) fn broker_handler(api: ApiKey) -> Handler {
+    match service(api, ListenerKind::Broker).map(|it| it.route) {
+        Some(Route::Local(handler) | Route::Forwarded(handler)) => handler,
+        _ => unreachable!("brokers do not serve {api}"),
+    }
+}
+
+/// Whether a broker of a cluster sends a client's request on to the active controller.
+pub fn is_forwarded(api: ApiKey) -> bool {
+    service(api, ListenerKind::Broker).is_some_and(|it| matches!(it.route, Route::Forwarded(_)))
+}
+
+/// The permission that Kafka demands for an API at a listener; none if the API is open to all
+/// clients, or is not served there.
+pub fn permission(api: ApiKey, listener: ListenerKind) -> Option<Permission> {
+    service(api, listener)?.permission
 }
 
 /// What an API does to other requests of its connection.
+#[inline]
 pub fn access(api: ApiKey) -> Access {
-    TABLE.iter().find(|row| row.api == api).map_or(Neither, |row| row.access)
+    row_of(api).map_or(Neither, |row| row.access)
 }
 
 /// Whether producers and consumers send an API all the time, and administrative tools do not.

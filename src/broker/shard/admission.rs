@@ -4,10 +4,10 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use super::connections::Party;
 use super::{Message, Shard};
 use crate::balance::Affinity;
 use crate::config::NetworkSettings;
+use crate::handlers::Party;
 use crate::quota::{ConnectionLimits, Verdict};
 use crate::trace::Event;
 use crate::types::{CollectTree as _, ConnectionId, Now, ShardId};
@@ -60,7 +60,8 @@ impl Shard {
         let is_limited = party == Party::Client && !self.is_kept_for_brokers(&listener);
         self.metrics.connections_opened += 1;
         let affinity = Affinity::new(self.parts.shard, now.instant);
-        self.connections.open(connection, peer, listener, party, affinity, now.instant);
+        let session = self.connections.new_session(peer, listener, party);
+        self.connections.open(connection, session, affinity, now.instant);
         if is_limited {
             self.await_admission(connection, peer.ip());
         }
@@ -86,7 +87,7 @@ impl Shard {
         let open = self.connections.get_mut(connection).expect("it is served");
         if !open.is_counted && !limits_of(&self.parts.settings.network).is_empty() {
             open.is_counted = true;
-            let address = open.peer.ip();
+            let address = open.session.peer.ip();
             self.send(ShardId::FIRST, Message::Connected { connection, address, is_served: true });
         }
     }
@@ -119,14 +120,14 @@ impl Shard {
             }
             false => self.admission.connected(connection, address),
         }
-        self.admit(now);
+        self.admit_connections(now);
         if self.admission.is_full() {
             self.parts.outbound.events.push(Event::ConnectionsWait);
         }
     }
 
     /// Decides about those who wait, as far as that is possible now.
-    pub(super) fn admit(&mut self, now: Now) {
+    pub(super) fn admit_connections(&mut self, now: Now) {
         while let Some(((shard, connection), verdict)) = self.admission.decide(now.instant) {
             self.send(shard, Message::Admitted { connection, verdict });
         }
@@ -135,7 +136,7 @@ impl Shard {
     /// The first shard has decided about a connection.
     pub(super) fn admitted(&mut self, now: Now, connection: ConnectionId, verdict: Verdict) {
         let Some(open) = self.connections.get_mut(connection) else { return };
-        let address = open.peer.ip();
+        let address = open.session.peer.ip();
         open.is_confirmed = true;
         let has_waited = std::mem::take(&mut open.paused.admission);
         self.connections.unadmitted -= usize::from(has_waited);

@@ -261,7 +261,7 @@ impl Shard {
             Message::Admitted { connection, verdict } => self.admitted(now, connection, verdict),
             Message::Disconnected { connection, address } => {
                 self.admission.gone((from, connection), address);
-                self.admit(now);
+                self.admit_connections(now);
             }
             Message::Drained => self.shard_drained(),
             Message::DirectoryFailed { id } => self.set_directory_offline(now, id),

@@ -11,10 +11,9 @@ use smallvec::SmallVec;
 use super::unsent::Unsent;
 use crate::balance::Affinity;
 use crate::connection::{Inbox, Outbox, Permits, Pipeline};
-use crate::handlers::{Access, LARGE_RESPONSE_BYTES, PendingWrites, Software};
+use crate::handlers::{Access, LARGE_RESPONSE_BYTES, Party, PendingWrites, Session};
 use crate::partitions::OperationId;
 use crate::planted::{Bug, planted};
-use crate::quota;
 use crate::types::{ConnectionId, Instant, Map};
 
 /// Requests of one connection that may wait for their answers at the same time.
@@ -56,24 +55,10 @@ pub(super) struct Paused {
     pub(super) transfer: bool,
 }
 
-/// The other end of a connection. Quotas apply to clients only.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Party {
-    Client,
-    /// It has sent a broker's request on the inter-broker listener.
-    Broker,
-    /// A node or a tool on the controller listener.
-    ControllerClient,
-}
-
 /// A connection.
 #[derive(Debug)]
 pub(super) struct Connection {
-    /// The client's address and port.
-    pub(super) peer: SocketAddr,
-    /// The name of the listener that it came through.
-    pub(super) listener: Arc<str>,
-    pub(super) party: Party,
+    pub(super) session: Session,
     pub(super) inbox: Inbox,
     pub(super) outbox: Outbox,
     pub(super) pipeline: Pipeline,
@@ -83,10 +68,6 @@ pub(super) struct Connection {
     counted_bytes: usize,
     /// It has a part of a shared response to send.
     pub(super) holds_shared: bool,
-    /// It has sent a Fetch, which shows whether it is a follower.
-    pub(super) has_fetched: bool,
-    /// It has sent a request of a producer or a consumer; kept in a cluster only.
-    pub(super) has_carried_data: bool,
     pub(super) waiting: SmallVec<[OperationId; 2]>,
     /// Memory of those that wait.
     pub(super) waiting_bytes: usize,
@@ -104,10 +85,6 @@ pub(super) struct Connection {
     pub(super) ended: bool,
     /// The outbox is among those to be sent.
     pub(super) flushing: bool,
-    /// What its client calls itself.
-    pub(super) client: Arc<str>,
-    /// What its client runs, once it has said so.
-    pub(super) software: Option<Box<Software>>,
     /// Until when its client waits for its quota's sake.
     pub(super) muted_until: Option<Instant>,
     /// It is closed after that.
@@ -168,14 +145,6 @@ impl Connection {
         self.paused.order &= self.pending_writes.hold_back(self.next);
     }
 
-    /// Remembers what the client calls itself.
-    pub(super) fn know_client(&mut self, client_id: Option<&str>) {
-        let client = quota::distinct(client_id.unwrap_or_default());
-        if *self.client != *client {
-            self.client = Arc::from(client);
-        }
-    }
-
     /// Notes that bytes went either way.
     pub(super) fn touch(&mut self, now: Instant) {
         self.last_active = now;
@@ -218,27 +187,30 @@ impl Connections {
         }
     }
 
-    pub(super) fn open(
-        &mut self,
-        id: ConnectionId,
+    pub(super) fn new_session(
+        &self,
         peer: SocketAddr,
         listener: Arc<str>,
         party: Party,
+    ) -> Session {
+        Session::new(peer, listener, party, Arc::clone(&self.nobody))
+    }
+
+    pub(super) fn open(
+        &mut self,
+        id: ConnectionId,
+        session: Session,
         affinity: Affinity,
         now: Instant,
     ) {
         let connection = Connection {
-            peer,
-            listener,
-            party,
+            session,
             inbox: Inbox::default(),
             outbox: Outbox::default(),
             pipeline: Pipeline::default(),
             unsent_bytes_max: OUTBOX_BYTES_MAX,
             counted_bytes: 0,
             holds_shared: false,
-            has_fetched: false,
-            has_carried_data: false,
             waiting: SmallVec::new(),
             waiting_bytes: 0,
             pending_writes: PendingWrites::default(),
@@ -249,8 +221,6 @@ impl Connections {
             closing: false,
             ended: false,
             flushing: false,
-            client: Arc::clone(&self.nobody),
-            software: None,
             muted_until: None,
             refused: false,
             is_counted: false,
@@ -288,7 +258,7 @@ impl Connections {
     }
 
     pub(super) fn of_client(&self, id: ConnectionId) -> Option<&Connection> {
-        self.get(id).filter(|open| open.party == Party::Client)
+        self.get(id).filter(|open| open.session.party == Party::Client)
     }
 
     pub(super) fn get_mut(&mut self, id: ConnectionId) -> Option<&mut Connection> {
@@ -334,7 +304,7 @@ impl Connections {
         let Some(stall_max) = self.unsent.stall_max() else { return Vec::new() };
         let holders = self.connections.iter().filter_map(|(_, (id, open))| {
             // A response that waits behind a pending request has not been offered to the client.
-            let is_stalled = open.party == Party::Client
+            let is_stalled = open.session.party == Party::Client
                 && !open.outbox.is_empty()
                 && !open.flushing
                 && now.since(open.last_active) > stall_max;
@@ -354,15 +324,14 @@ impl Connections {
 
     /// Those that the first shard does not know of, which it is told now, by id.
     pub(super) fn take_uncounted(&mut self) -> Vec<(ConnectionId, IpAddr)> {
-        let uncounted = self
-            .connections
-            .iter_mut()
-            .map(|(_, entry)| entry)
-            .filter(|(_, open)| !open.is_counted && open.party != Party::ControllerClient);
+        let uncounted =
+            self.connections.iter_mut().map(|(_, entry)| entry).filter(|(_, open)| {
+                !open.is_counted && open.session.party != Party::ControllerClient
+            });
         let mut uncounted: Vec<_> = uncounted
             .map(|(id, open)| {
                 open.is_counted = true;
-                (*id, open.peer.ip())
+                (*id, open.session.peer.ip())
             })
             .collect();
         uncounted.sort_unstable();

@@ -57,7 +57,7 @@ use crate::config::BrokerSettings;
 use crate::connection::Outbox;
 use crate::controller::{Allowance, Candidate, Policy};
 use crate::handlers::{
-    ClusterView, Context, Identity, Mutations, Operations, PushedMetrics, Responder,
+    ClusterView, Context, Gate, Identity, Mutations, Operations, PushedMetrics, Responder,
     SharedResponses, Subscriptions,
 };
 use crate::io::{DiskRequest, FileName};
@@ -166,6 +166,15 @@ impl Parts {
         let broker = self.image.brokers.get(&node)?;
         let endpoint = broker.endpoint(listener).or(broker.endpoints.first())?;
         Some(Address { host: endpoint.host.clone(), port: endpoint.port })
+    }
+
+    #[inline]
+    fn gate(&self, throttle: &Throttle) -> Gate<'_> {
+        Gate {
+            settings: &self.settings,
+            image: &self.image,
+            has_quotas: !throttle.quotas.is_empty(),
+        }
     }
 
     fn partitions(&mut self, now: Now) -> Partitions<'_> {
@@ -406,7 +415,7 @@ impl Shard {
             self.sweep(now);
         }
         self.tick_quotas(now);
-        self.admit(now);
+        self.admit_connections(now);
         self.parts.store.tick(now);
         self.tick_coordinators(now);
         self.tick_lookups(now);

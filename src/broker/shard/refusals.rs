@@ -109,11 +109,11 @@ impl Shard {
     ) {
         let Some(open) = self.connections.get(connection) else { return };
         self.metrics.disconnected[fault as usize] += 1;
-        let client = header.and_then(|header| header.client_id).unwrap_or(&open.client);
+        let client = header.and_then(|header| header.client_id).unwrap_or(&open.session.client);
         let client = DisconnectedClient {
             fault,
             problem,
-            peer: open.peer,
+            peer: open.session.peer,
             client: client.chars().take(CLIENT_CHARS_MAX).collect(),
             request: header.map(|it| (it.request_api_key, it.request_api_version)),
         };

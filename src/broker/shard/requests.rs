@@ -1,11 +1,12 @@
 //! Bytes of clients become requests, requests become responses.
 
 use super::backlog::Work;
-use super::connections::{Connection, Party};
+use super::connections::Connection;
 use super::{Effect, Message, Shard};
 use crate::connection::{LENGTH_BYTES, Received, Response, Turn, next_frame, write_out};
 use crate::handlers::{
-    self, Access, Asked, Handled, Kind, LARGE_RESPONSE_BYTES, Operation, Origin, Settled, Subject,
+    self, Access, Asked, Handled, Kind, LARGE_RESPONSE_BYTES, Operation, Party, Refusal, Route,
+    Settled, Subject,
 };
 use crate::metrics::{Mark, Stamps};
 use crate::partitions::OperationId;
@@ -131,31 +132,27 @@ impl Shard {
         {
             return Flow::Again;
         }
-        if self.parts.cluster.is_member
-            && let Some(flow) = self.divert(now, connection, &asked, (frame, body))
-        {
-            return flow;
-        }
-        let operation = self.operations.next_id();
-        let fetch_bytes_max = self.fetch_bytes_max(connection, &asked);
-        let allowance = self.allowance(now, &asked);
         let Some(open) = self.connections.get_mut(connection) else { return Flow::Gone };
         if open.must_wait(handlers::access(asked.api)) {
             return Flow::Again;
         }
-        let mut context = self.parts.context(now, operation);
-        (context.fetch_bytes_max, context.allowance) = (fetch_bytes_max, allowance);
-        let software = open.software.as_deref();
-        let origin = Origin { connection, peer: open.peer, listener: &open.listener, software };
-        let handled = handlers::handle(&mut context, &asked, body, origin);
+        let admitted =
+            self.parts.gate(&self.throttle).admit(&mut open.session, &asked, body, false);
+        let Ok(Route::Local(handler)) = admitted else {
+            return self.divert(now, connection, &asked, (frame, body), admitted);
+        };
+        let mut context = self.parts.context(now, self.operations.next_id());
+        context.fetch_bytes_max = self.throttle.fetch_bytes_max(open.session.party, &asked);
+        context.allowance = self.throttle.allowance(now, &asked);
+        let handled = handler(&mut context, &open.session.frame(connection, &asked, body));
         if let Some(software) = context.introduced {
-            open.software = Some(software);
+            open.session.software = Some(software);
         }
         open.pending_writes.begin_appends(context.silent_appends);
         let (votes, session) = (context.votes, &mut open.affinity.fetch_session);
         *session = context.fetch_session.unwrap_or(*session);
         if !matches!(handled, Handled::NoRoom | Handled::Close(_) | Handled::Refuse(..)) {
-            open.know_client(asked.client_id);
+            open.session.know_client(asked.client_id);
             self.charge_request(now, connection, &asked, frame.len());
             if self.balancing.is_on() && !votes.is_empty() {
                 self.count_votes(now, connection, votes);
@@ -213,24 +210,27 @@ impl Shard {
         Flow::Again
     }
 
-    /// Hands a request to the controller; none if it is for this broker's handlers.
+    /// Carries out the gate's decision for a request that no local handler takes.
+    #[inline(never)]
     fn divert(
         &mut self,
         now: Now,
         connection: ConnectionId,
         asked: &Asked<'_>,
-        bytes: (&[u8], &[u8]),
-    ) -> Option<Flow> {
-        if self.connections.get_mut(connection)?.must_wait(handlers::access(asked.api)) {
-            return Some(Flow::Again);
-        }
-        match self.cluster_request(now, connection, asked, bytes) {
-            Ok(is_taken) => is_taken.then_some(Flow::Next),
-            Err(reason) => {
-                self.refuse_request(now, connection, reason, bytes.0);
-                Some(Flow::Gone)
+        (frame, body): (&[u8], &[u8]),
+        admitted: Result<Route, Refusal>,
+    ) -> Flow {
+        let taken = admitted.and_then(|route| match route {
+            Route::Forwarded(_) => {
+                self.forward(now, connection, asked, frame);
+                Ok(())
             }
-        }
+            Route::Envelope => self.open_envelope(now, connection, asked, body),
+            route => self.serve_node(now, connection, (asked, body), route, None),
+        });
+        let Err(reason) = taken else { return Flow::Next };
+        self.refuse_request(now, connection, reason, frame);
+        Flow::Gone
     }
 
     /// Reserves the place of a response that comes by [`Shard::respond_deferred`].
@@ -263,7 +263,7 @@ impl Shard {
             rest = frame.get(u32::from_be_bytes(*length) as usize..).unwrap_or_default();
             ApiKey::from_key(i16::from_be_bytes(*frame.first_chunk()?))
         });
-        open.has_carried_data || apis.any(handlers::is_of_data_path)
+        open.session.has_carried_data || apis.any(handlers::is_of_data_path)
     }
 
     /// Must not be called while a request is being handled: it goes on with the connection's next one.
@@ -273,7 +273,8 @@ impl Shard {
         open.waiting_bytes -= memory_bytes;
         open.written(handlers::access(api));
         // The quorum's fetches are kept out of the figures of consumers.
-        let api = if open.party == Party::ControllerClient { ApiKey::Envelope } else { api };
+        let api =
+            if open.session.party == Party::ControllerClient { ApiKey::Envelope } else { api };
         let mark = Mark { api: api.key(), ready: now.instant };
         let response = Response { mark, bytes, inserted: Default::default() };
         open.pipeline.respond(turn, Some(response), &mut open.outbox);
@@ -463,11 +464,11 @@ impl Shard {
             return self.peer_failed(now, connection, CallFailure::Closed);
         };
         self.forget_muted(connection, closed.muted_until);
-        if closed.party == Party::ControllerClient {
+        if closed.session.party == Party::ControllerClient {
             self.controller_connection_closed(now, connection);
         }
         if closed.is_counted {
-            let message = Message::Disconnected { connection, address: closed.peer.ip() };
+            let message = Message::Disconnected { connection, address: closed.session.peer.ip() };
             self.send(ShardId::FIRST, message);
         }
         for id in closed.waiting {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::{Message, Shard};
 use crate::controller::Allowance;
-use crate::handlers::Asked;
+use crate::handlers::{Asked, Party};
 use crate::protocol::ApiKey;
 use crate::quota::{self, Kind, Limits, Quotas, Usage, Windows};
 use crate::types::{ConnectionId, Instant, Now, ShardId};
@@ -36,6 +36,24 @@ impl Throttle {
     pub(super) fn new(windows: Windows, mutation_windows: Windows) -> Self {
         let quotas = Quotas::new(windows, mutation_windows);
         Self { quotas, muted: BTreeSet::new(), work: Vec::new() }
+    }
+
+    /// The bytes that a fetch may bring.
+    pub(super) fn fetch_bytes_max(&self, party: Party, asked: &Asked<'_>) -> u64 {
+        if asked.api != ApiKey::Fetch || self.quotas.is_empty() || party != Party::Client {
+            return u64::MAX;
+        }
+        let client = quota::distinct(asked.client_id.unwrap_or_default());
+        self.quotas.fetch_bytes_max(USER, client)
+    }
+
+    /// The partitions that a request may create and delete.
+    pub(super) fn allowance(&mut self, now: Now, asked: &Asked<'_>) -> Allowance {
+        if !MUTATING.contains(&asked.api) || self.quotas.is_empty() {
+            return Allowance::UNLIMITED;
+        }
+        let client = quota::distinct(asked.client_id.unwrap_or_default());
+        Allowance::new(self.quotas.mutations_left(USER, client, now.instant))
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -89,11 +107,11 @@ impl Shard {
         let Some(open) = self.connections.get_mut(connection) else { return };
         let Throttle { quotas, work, .. } = &mut self.throttle;
         if asked.api == ApiKey::Produce {
-            quotas.charge(Kind::Produce, USER, &open.client, bytes as f64, now.instant);
+            quotas.charge(Kind::Produce, USER, &open.session.client, bytes as f64, now.instant);
         }
         if quotas.has(Kind::RequestTime) {
             let weight = 1 + bytes / BYTES_PER_WEIGHT;
-            work.push((Arc::clone(&open.client), weight as u64));
+            work.push((Arc::clone(&open.session.client), weight as u64));
         }
     }
 
@@ -109,27 +127,6 @@ impl Shard {
             let wait = self.throttle.quotas.mutation_wait(USER, client, now.instant);
             self.parts.responder.set_throttle_time(wait);
         }
-    }
-
-    /// The bytes that a fetch may bring.
-    pub(super) fn fetch_bytes_max(&self, connection: ConnectionId, asked: &Asked<'_>) -> u64 {
-        if asked.api != ApiKey::Fetch
-            || self.throttle.quotas.is_empty()
-            || self.connections.of_client(connection).is_none()
-        {
-            return u64::MAX;
-        }
-        let client = quota::distinct(asked.client_id.unwrap_or_default());
-        self.throttle.quotas.fetch_bytes_max(USER, client)
-    }
-
-    /// The partitions that a request may create and delete.
-    pub(super) fn allowance(&mut self, now: Now, asked: &Asked<'_>) -> Allowance {
-        if !MUTATING.contains(&asked.api) || self.throttle.quotas.is_empty() {
-            return Allowance::UNLIMITED;
-        }
-        let client = quota::distinct(asked.client_id.unwrap_or_default());
-        Allowance::new(self.throttle.quotas.mutations_left(USER, client, now.instant))
     }
 
     /// Says in the responder's answer how long the client is to wait, and makes it wait.
@@ -166,7 +163,7 @@ impl Shard {
         bytes: usize,
     ) -> Duration {
         let Some(open) = self.connections.of_client(connection) else { return Duration::ZERO };
-        let (quotas, client, now) = (&mut self.throttle.quotas, &open.client, now.instant);
+        let (quotas, client, now) = (&mut self.throttle.quotas, &open.session.client, now.instant);
         let bandwidth = match api {
             ApiKey::Produce => quotas.throttle(Kind::Produce, USER, client, now),
             ApiKey::Fetch => {

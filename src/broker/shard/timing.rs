@@ -85,8 +85,8 @@ impl Shard {
         let slow = SlowRequest {
             api: api.key(),
             at: now.timestamp,
-            client: open.client.clone(),
-            address: open.peer.ip(),
+            client: open.session.client.clone(),
+            address: open.session.peer.ip(),
             bytes,
             partitions,
             times,

@@ -3,8 +3,7 @@
 
 use super::Shard;
 use super::backlog::Work;
-use super::connections::Party;
-use crate::handlers::{self, Asked, LARGE_RESPONSE_BYTES, Settled};
+use crate::handlers::{self, Asked, LARGE_RESPONSE_BYTES, Party, Settled};
 use crate::partitions::OperationId;
 use crate::protocol::ApiKey;
 use crate::store::StoreFigures;
@@ -86,16 +85,16 @@ impl Shard {
         is_in_slice: bool,
     ) -> bool {
         let (api, work) = (asked.api, Work::Connection(connection));
-        self.recognize_broker(connection, asked, body);
         let unsent = &self.connections.unsent;
         let (is_tight, is_large_api) = (unsent.is_tight, unsent.large_apis.contains(&api));
         let Some(open) = self.connections.get_mut(connection) else { return false };
-        let is_for_client = match open.party {
+        self.parts.gate(&self.throttle).recognize_broker(&mut open.session, asked, body);
+        let is_for_client = match open.session.party {
             Party::Client => true,
             Party::Broker => false,
             Party::ControllerClient => {
                 matches!(api, ApiKey::Envelope | ApiKey::DescribeConfigs)
-                    || handlers::control::is_forwarded(api)
+                    || handlers::is_forwarded(api)
             }
         };
         if !is_in_slice && is_for_client {
@@ -103,7 +102,7 @@ impl Shard {
             self.backlog.push(api, work);
             return true;
         }
-        if !is_tight || open.party != Party::Client {
+        if !is_tight || open.session.party != Party::Client {
             return false;
         }
         if open.unsent_bytes() > UNSENT_BYTES_MAX {

@@ -24,7 +24,7 @@ fn endpoint(name: &str, host: &str, port: u16) -> Endpoint {
     Endpoint { name: name.to_owned(), host: host.to_owned(), port }
 }
 
-pub(super) fn register_broker(
+pub(in crate::handlers) fn register_broker(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,
     controller: InOffice<'_>,
@@ -60,7 +60,7 @@ pub(super) fn register_broker(
     ctx.respond(frame, &response)
 }
 
-pub(super) fn heartbeat(
+pub(in crate::handlers) fn heartbeat(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,
     controller: InOffice<'_>,
@@ -91,7 +91,7 @@ pub(super) fn heartbeat(
     ctx.respond(frame, &response)
 }
 
-pub(super) fn register_controller(
+pub(in crate::handlers) fn register_controller(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,
     controller: InOffice<'_>,
@@ -118,7 +118,7 @@ pub(super) fn register_controller(
     )
 }
 
-pub(super) fn allocate_producer_ids(
+pub(in crate::handlers) fn allocate_producer_ids(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,
     controller: InOffice<'_>,

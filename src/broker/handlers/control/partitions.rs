@@ -24,7 +24,11 @@ fn next_results<'a, T>(rest: &mut &'a [T], count: usize) -> Array<'a, T> {
     Array::new(rest.split_off(..count).expect("each item of the request has a result"))
 }
 
-pub(super) fn alter(ctx: &mut Context<'_>, frame: &Frame<'_>, controller: InOffice<'_>) -> Handled {
+pub(in crate::handlers) fn alter(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    controller: InOffice<'_>,
+) -> Handled {
     let Ok(request) = AlterPartitionRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an AlterPartition request that cannot be decoded");
     };
@@ -84,7 +88,7 @@ fn alter_one(
     (result, state.in_sync_replicas.iter().map(|replica| replica.get()).collect())
 }
 
-pub(super) fn assign_directories(
+pub(in crate::handlers) fn assign_directories(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,
     controller: InOffice<'_>,

@@ -1,13 +1,10 @@
 //! The transfer of a connection to another shard. No further request of it is handled until all responses are
 //! sent. Then it goes, with its socket, its unhandled bytes and its fetch session.
 
-use core::net::SocketAddr;
-use std::sync::Arc;
-
 use crate::balance::{Affinity, ShardVotes};
-use crate::handlers::Software;
+use crate::handlers::{Party, Session};
 use crate::partitions::{FetchSession, FollowerSession};
-use crate::shard::connections::{Party, Paused};
+use crate::shard::connections::Paused;
 use crate::shard::{Effect, Parts, SHARED_BUFFER_BYTES, Shard};
 use crate::types::{ConnectionId, Instant, Now, ShardId};
 
@@ -27,13 +24,7 @@ pub(super) struct LeavingConnection {
 /// A connection between two shards, without its socket.
 #[derive(Debug)]
 pub struct TransferredConnection {
-    peer: SocketAddr,
-    listener: Arc<str>,
-    party: Party,
-    client: Arc<str>,
-    software: Option<Box<Software>>,
-    has_fetched: bool,
-    has_carried_data: bool,
+    session: Session,
     is_counted: bool,
     affinity: Affinity,
     unhandled: Vec<u8>,
@@ -103,13 +94,7 @@ impl Shard {
             unhandled: open.inbox.held().to_vec(),
             fetch_session: self.parts.sessions.take(open.affinity.fetch_session),
             follower_session: self.parts.leading.sessions.take(connection),
-            peer: open.peer,
-            listener: open.listener,
-            party: open.party,
-            client: open.client,
-            software: open.software,
-            has_fetched: open.has_fetched,
-            has_carried_data: open.has_carried_data,
+            session: open.session,
             is_counted: open.is_counted,
             affinity: open.affinity,
         });
@@ -124,16 +109,15 @@ impl Shard {
         connection: ConnectionId,
         state: TransferredConnection,
     ) {
-        let TransferredConnection { peer, listener, party, mut affinity, unhandled, .. } = state;
+        let TransferredConnection { session, mut affinity, unhandled, .. } = state;
         if let Some(session) = state.fetch_session {
             let is_kept = self.parts.sessions.adopt(affinity.fetch_session, session);
             affinity.has_lost_session = !is_kept && affinity.home() != self.parts.shard;
         }
-        let is_limited = party != Party::ControllerClient && !self.is_kept_for_brokers(&listener);
-        self.connections.open(connection, peer, listener, party, affinity, now.instant);
+        let is_limited = session.party != Party::ControllerClient
+            && !self.is_kept_for_brokers(&session.listener);
+        self.connections.open(connection, session, affinity, now.instant);
         let open = self.connections.get_mut(connection).expect("just opened");
-        (open.client, open.software) = (state.client, state.software);
-        (open.has_fetched, open.has_carried_data) = (state.has_fetched, state.has_carried_data);
         (open.is_counted, open.is_confirmed) = (state.is_counted, state.is_counted);
         open.inbox.keep(&unhandled);
         let (bytes, is_incomplete) = (open.inbox.capacity_bytes(), open.inbox.missing_bytes() > 0);

@@ -13,20 +13,18 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::listener::{Refusal, is_for_quorum};
 use crate::calls;
 use crate::calls::controller::BRIEF_PATIENCE;
 use crate::controller::{Answer, Command, NewTopic};
-use crate::handlers::{self, Access, Asked, ClusterView, Handled, Origin};
+use crate::handlers::{self, Access, Asked, ClusterView, Handled};
 use crate::membership;
 use crate::peers::Lane;
 use crate::planted::{Bug, planted};
 use crate::protocol::{ApiKey, CallFailure, CallResponse, CallResult, ErrorCode};
 use crate::shard::Shard;
-use crate::shard::connections::Party;
 use crate::shard::requests::Deferred;
 use crate::store::{Destination, Reply};
-use crate::types::{ClientFault, ConnectionId, Instant, NodeId, Now, Offset, ProducerId};
+use crate::types::{ConnectionId, Instant, NodeId, Now, Offset, ProducerId};
 
 /// Without a controller, a client gets an error after this time: longer than an election, and well
 /// below the request timeouts of clients.
@@ -142,64 +140,19 @@ impl Errands {
 }
 
 impl Shard {
-    /// Takes a request that is for the controller; `Ok(false)` if it is for this broker's handlers.
-    pub(in crate::shard) fn cluster_request(
+    /// Sends an admitted request on to the active controller.
+    pub(in crate::shard) fn forward(
         &mut self,
         now: Now,
         connection: ConnectionId,
         asked: &Asked<'_>,
-        (frame, body): (&[u8], &[u8]),
-    ) -> Result<bool, Refusal> {
+        frame: &[u8],
+    ) {
         let open = self.connections.get_mut(connection).expect("it has sent the request");
-        if open.party == Party::ControllerClient {
-            return self.controller_request(now, connection, asked, body).map(|()| true);
-        }
-        open.has_carried_data |= handlers::is_of_data_path(asked.api);
-        // A follower shows by its first Fetch. Later ones matter only to quotas.
-        let looks = asked.api != ApiKey::Fetch
-            || !std::mem::replace(&mut open.has_fetched, true)
-            || !self.throttle.quotas.is_empty();
-        if looks
-            && !self.recognize_broker(connection, asked, body)
-            && asked.api == ApiKey::AddPartitionsToTxn
-            && calls::broker::is_from_broker(asked.api, asked.version, body)
-        {
-            return Err((
-                ClientFault::Unsupported,
-                "brokers have to use inter.broker.listener.name",
-            ));
-        }
-        let is_served = || {
-            handlers::supported_versions(asked.api).is_some_and(|it| it.contains(&asked.version))
-        };
-        if !handlers::control::is_forwarded(asked.api) || !is_served() {
-            return Ok(false);
-        }
-        let open = self.connections.get_mut(connection).expect("it has sent the request");
-        open.know_client(asked.client_id);
+        open.session.know_client(asked.client_id);
         self.answered_at_once(now, asked.api, connection, frame.len());
         let deferred = self.defer(connection, asked.api, frame.len());
         self.errands.push(now, ErrandKind::Forward(deferred, frame.to_vec()), PATIENCE);
-        Ok(true)
-    }
-
-    /// Whether a connection is a broker's, as this request or an earlier one shows.
-    pub(in crate::shard) fn recognize_broker(
-        &mut self,
-        connection: ConnectionId,
-        asked: &Asked<'_>,
-        body: &[u8],
-    ) -> bool {
-        let Some(open) = self.connections.get_mut(connection) else { return false };
-        let (settings, image) = (&self.parts.settings, &self.parts.image);
-        if settings.cluster.is_some()
-            && open.party == Party::Client
-            && calls::broker::is_from_broker(asked.api, asked.version, body)
-            && !calls::broker::refuses_brokers(settings, image, &open.listener)
-        {
-            open.party = Party::Broker;
-        }
-        open.party == Party::Broker
     }
 
     /// Takes a command that the active controller decides; gives back one about this node's directories.
@@ -295,7 +248,7 @@ impl Shard {
         let call = match &errand.kind {
             ErrandKind::Forward(deferred, request) => {
                 let open = self.connections.get(deferred.connection).expect("it is wanted");
-                calls::controller::envelope(request, open.peer.ip())
+                calls::controller::envelope(request, open.session.peer.ip())
             }
             ErrandKind::CreateTopics(_, topics) => {
                 calls::controller::create_topics(topics, &self.parts.settings)
@@ -372,14 +325,8 @@ impl Shard {
         let (asked, body) = Asked::split(request).expect("it was split when it came");
         let connection = deferred.connection;
         let open = self.connections.get(connection).expect("it is wanted");
-        let origin =
-            Origin { connection, peer: open.peer, listener: &open.listener, software: None };
-        let mut context = self.parts.context(now, 0);
-        let handled = match is_for_quorum(&asked) {
-            true => handlers::handle(&mut context, &asked, body, origin),
-            false => handlers::control::serve(&mut context, None, &asked, body, origin),
-        };
-        match handled {
+        let frame = open.session.frame(connection, &asked, body);
+        match handlers::control::without_controller(&mut self.parts.context(now, 0), &frame) {
             Handled::Responded => {
                 ErrandResult::Response(deferred, self.parts.responder.bytes().to_vec())
             }

@@ -5,16 +5,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use crate::connection::LENGTH_BYTES;
-use crate::consensus::Quorum;
-use crate::handlers::{self, Asked, Handled, Origin};
+use crate::controller::ControlError;
+use crate::handlers::control::ControllerHandler;
+use crate::handlers::{Asked, Handled, Refusal, Route};
 use crate::planted::{Bug, planted};
 use crate::protocol::messages::envelope::{EnvelopeRequest, EnvelopeResponse};
 use crate::protocol::{ApiKey, ErrorCode, Message as _, Writer, write_response};
 use crate::shard::Shard;
 use crate::shard::requests::Deferred;
 use crate::types::{ClientFault, ConnectionId, Now, Offset};
-
-pub(super) type Refusal = (ClientFault, &'static str);
 
 #[derive(Debug)]
 struct NodeRequest {
@@ -54,37 +53,26 @@ fn envelope_response(correlation_id: i32, content: Result<&[u8], ErrorCode>) -> 
     writer.into_bytes()
 }
 
-pub(super) fn is_for_quorum(asked: &Asked<'_>) -> bool {
-    Quorum::APIS
-        .iter()
-        .any(|(api, versions)| *api == asked.api && versions.contains(&asked.version))
-}
-
 impl Shard {
-    pub(super) fn controller_request(
+    /// Serves the request inside an Envelope, or responds with the reason why it is not served.
+    pub(in crate::shard) fn open_envelope(
         &mut self,
         now: Now,
         connection: ConnectionId,
         asked: &Asked<'_>,
         body: &[u8],
     ) -> Result<(), Refusal> {
-        if asked.api != ApiKey::Envelope {
-            return self.serve_node(now, connection, asked, body, None);
-        }
         let envelope = EnvelopeRequest::decode(body, asked.version)
             .map_err(|_| (ClientFault::Malformed, "an Envelope request that cannot be decoded"))?;
-        let id = Some(asked.correlation_id);
-        let error = match Asked::split(envelope.request_data) {
-            _ if self.node().controller().is_none() => ErrorCode::NotController,
-            Ok((inner, body)) if handlers::control::is_forwarded(inner.api) => {
-                match self.serve_node(now, connection, &inner, body, id) {
-                    Ok(()) => return Ok(()),
-                    Err((ClientFault::Unsupported, _)) => ErrorCode::UnsupportedVersion,
-                    Err(_) => ErrorCode::InvalidRequest,
-                }
+        let error = if self.node().controller().is_none() {
+            ErrorCode::NotController
+        } else {
+            match self.serve_enveloped(now, connection, envelope.request_data, asked.correlation_id)
+            {
+                Ok(()) => return Ok(()),
+                Err((ClientFault::Unsupported, _)) => ErrorCode::UnsupportedVersion,
+                Err(_) => ErrorCode::InvalidRequest,
             }
-            Ok(_) | Err((ClientFault::Unsupported, _)) => ErrorCode::UnsupportedVersion,
-            Err(_) => ErrorCode::InvalidRequest,
         };
         let request =
             NodeRequest { deferred: self.defer(connection, asked.api, 0), envelope: None };
@@ -96,36 +84,75 @@ impl Shard {
         Ok(())
     }
 
-    fn serve_node(
+    fn serve_enveloped(
         &mut self,
         now: Now,
         connection: ConnectionId,
-        asked: &Asked<'_>,
-        body: &[u8],
+        frame: &[u8],
+        envelope: i32,
+    ) -> Result<(), Refusal> {
+        let (asked, body) = Asked::split(frame)?;
+        let open = self.connections.get_mut(connection).expect("it has sent the request");
+        let route = self.parts.gate(&self.throttle).admit(&mut open.session, &asked, body, true)?;
+        self.serve_node(now, connection, (&asked, body), route, Some(envelope))
+    }
+
+    /// Hands an admitted request to the quorum or the controller. `envelope` is the correlation id of
+    /// the Envelope that it came in.
+    pub(in crate::shard) fn serve_node(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        request: (&Asked<'_>, &[u8]),
+        route: Route,
         envelope: Option<i32>,
     ) -> Result<(), Refusal> {
-        if is_for_quorum(asked) {
-            let request =
-                NodeRequest { deferred: self.defer(connection, asked.api, body.len()), envelope };
-            let node = self.node();
-            if asked.api == ApiKey::DescribeCluster {
-                let all = node.loader.image().controllers.values();
-                node.quorum.set_registered_controllers(all.map(|it| (it.id, &it.endpoints[..])));
+        match route {
+            Route::Quorum => self.serve_by_quorum(now, connection, request, envelope),
+            Route::Controller(handler) => {
+                self.serve_by_controller(now, connection, request, handler, envelope)?
             }
-            node.requests.next += 1;
-            node.requests.for_quorum.insert(node.requests.next, request);
-            node.quorum.request(
-                now,
-                node.requests.next,
-                asked.api,
-                asked.version,
-                asked.correlation_id,
-                body,
-            );
-            return Ok(());
+            other => unreachable!("{other:?} leads neither to the quorum nor to the controller"),
         }
+        Ok(())
+    }
+
+    fn serve_by_quorum(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        (asked, body): (&Asked<'_>, &[u8]),
+        envelope: Option<i32>,
+    ) {
+        let request =
+            NodeRequest { deferred: self.defer(connection, asked.api, body.len()), envelope };
+        let node = self.node();
+        if asked.api == ApiKey::DescribeCluster {
+            let all = node.loader.image().controllers.values();
+            node.quorum.set_registered_controllers(all.map(|it| (it.id, &it.endpoints[..])));
+        }
+        node.requests.next += 1;
+        node.requests.for_quorum.insert(node.requests.next, request);
+        node.quorum.request(
+            now,
+            node.requests.next,
+            asked.api,
+            asked.version,
+            asked.correlation_id,
+            body,
+        );
+    }
+
+    fn serve_by_controller(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        (asked, body): (&Asked<'_>, &[u8]),
+        handler: ControllerHandler,
+        envelope: Option<i32>,
+    ) -> Result<(), Refusal> {
         let end_before = self.node().quorum.log_end();
-        let handled = self.ask_controller(now, connection, asked, body);
+        let handled = self.ask_controller(now, connection, asked, body, handler);
         self.carry_out_decisions(now);
         match handled {
             Handled::Responded => {}
@@ -161,18 +188,18 @@ impl Shard {
         connection: ConnectionId,
         asked: &Asked<'_>,
         body: &[u8],
+        handler: ControllerHandler,
     ) -> Handled {
-        let allowance = self.allowance(now, asked);
+        let allowance = self.throttle.allowance(now, asked);
         let open = self.connections.get(connection).expect("it has sent the request");
-        let origin =
-            Origin { connection, peer: open.peer, listener: &open.listener, software: None };
+        let frame = open.session.frame(connection, asked, body);
         let node = self.node.as_mut().expect("it listens");
         let committed = Arc::clone(node.loader.image());
         let controller = node.controller();
         let image = controller.as_ref().map_or(committed, |it| Arc::clone(it.head()));
         let mut context = self.parts.context(now, 0);
         (context.image, context.allowance) = (&image, allowance);
-        handlers::control::serve(&mut context, controller, asked, body, origin)
+        handler(&mut context, &frame, controller.ok_or(ControlError::NotController))
     }
 
     fn respond_to_node(&mut self, now: Now, request: NodeRequest, frame: Vec<u8>) {
