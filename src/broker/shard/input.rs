@@ -13,7 +13,7 @@ use crate::types::{ConnectionId, Offset, ShardId, TopicPartition};
 
 use super::balancing::TransferredConnection;
 use super::message::Message;
-use super::replication::ReplicationInput;
+use super::replica_host::ReplicationInput;
 
 /// An input.
 #[derive(Debug)]

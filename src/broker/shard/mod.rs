@@ -21,7 +21,7 @@ mod message;
 mod meta_properties;
 mod moves;
 mod refusals;
-mod replication;
+mod replica_host;
 mod report;
 mod requests;
 mod start;
@@ -46,7 +46,7 @@ use self::cluster::{ClusterNode, Errands, RemoteTransactions};
 use self::connections::Connections;
 use self::coordinators::Coordinators;
 use self::director::Director;
-use self::replication::{Following, ShardHealth};
+use self::replica_host::{Following, ShardHealth};
 use self::start::Start;
 use self::throttle::Throttle;
 use self::timestamps::Lookups;
@@ -82,7 +82,7 @@ pub use self::directories::FoundDirectory;
 pub use self::effect::{Effect, Exit};
 pub use self::input::Input;
 pub use self::message::Message;
-pub use self::replication::ReplicationInput;
+pub use self::replica_host::ReplicationInput;
 pub use self::report::{
     CleanupReport, ClusterReport, DeviceReport, MemoryReport, NamedPartition, PartitionReport,
     Report, Stage, UnstablePartition,
