@@ -4,6 +4,7 @@ pub mod balance;
 pub mod calls;
 pub mod connection;
 pub mod handlers;
+pub mod node;
 pub mod partitions;
 pub mod peers;
 pub mod replication;

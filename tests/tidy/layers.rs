@@ -13,6 +13,7 @@ const LAYERS: &[&[&str]] = &[
     &["partitions"],
     &["calls"],
     &["handlers"],
+    &["node"],
     &["shard"],
     &["runtime", "sim", "client"],
     &["cli", "main", "lib"],

@@ -6,6 +6,7 @@ use super::{Effect, Message, Shard, directories};
 use crate::controller;
 use crate::coordinator::transaction::TransactionResponse;
 use crate::io::DiskResult;
+use crate::node::JOURNAL_DISK;
 use crate::partitions::{
     Answer, Ask, CoordinatorQuestion, HeldQuestion, Job, JobResult, Outbound, Prepared, Question,
 };
@@ -92,9 +93,11 @@ impl Shard {
                 }
             }
             StoreEvent::Room => self.wake_without_room(now),
-            StoreEvent::MetadataIsOld if !self.stopping => self.write_snapshot(),
+            StoreEvent::MetadataIsOld if !self.stopping => {
+                self.with_journal(now, |it, _| it.write_snapshot())
+            }
             StoreEvent::MetadataIsOld => {}
-            StoreEvent::Plenty => self.retry_snapshot(),
+            StoreEvent::Plenty => self.with_journal(now, |it, _| it.retry_snapshot()),
             StoreEvent::Log(event) => self.effects.push(Effect::Log(event)),
             StoreEvent::Drained => self.send(ShardId::FIRST, Message::Drained),
             StoreEvent::Removed => self.partitions_removed(now),
@@ -242,7 +245,10 @@ impl Shard {
             Message::Image { image, changed } => self.apply_image(now, image, &changed),
             Message::ImageApplied { index } => self.image_applied(now, index),
             Message::Replay { directories } => self.replay(now, directories),
-            Message::Replayed { logs } => self.replayed(now, logs),
+            Message::Replayed { logs } => {
+                self.replayed(now, logs);
+                self.carry_out_journal(now);
+            }
             Message::Recover { image, sources, fences, directories } => {
                 self.recover(now, image, *sources, &fences, &directories);
             }
@@ -275,6 +281,9 @@ impl Shard {
             Owner::Recovery(key) => self.recovery_answered(now, key, token, result),
             Owner::Outside(0) => self.boot_answered(now, token, result),
             Owner::Outside(directories::OUTSIDE) => self.directory_answered(token, result),
+            Owner::Outside(JOURNAL_DISK) => {
+                self.with_journal(now, |it, store| it.disk_answered(store, token, result))
+            }
             Owner::Outside(QUORUM_DISK) => self.quorum_disk_answered(now, token, result),
             Owner::Outside(_) => self.loading_part_read(now, token, result),
             _ => {

@@ -196,7 +196,7 @@ impl Shard {
     }
 
     fn order_next_transfer(&mut self, now: Now) {
-        let has_one_image = self.director().has_published_all();
+        let has_one_image = self.director().journal.has_published_all();
         let (shards, planning) = (self.parts.shards, self.balancing.planning());
         if !has_one_image || planning.transfer.is_some() || planning.is_stopping {
             return;
@@ -212,7 +212,7 @@ impl Shard {
         let (order, _) = planning.transfer.take().expect("ordered");
         planning.planner.ended(now.instant, order, has_moved);
         let is_stopping = planning.is_stopping;
-        self.publish();
+        self.publish(now);
         if is_stopping {
             self.stop_all();
         }

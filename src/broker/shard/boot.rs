@@ -18,7 +18,7 @@ use crate::io::{
     DirectoryEntry, DiskDone, DiskError, DiskOp, DiskQueue, DiskResult, EntryKind, FileName,
 };
 use crate::metadata::{DirectoryState, Image, SnapshotFault};
-use crate::planted::{Bug, planted};
+use crate::node::{METADATA, snapshot_index, temporary};
 use crate::store::{DELETED_SUFFIX, Owner, Sources, clean_marker, has_kafka_run};
 use crate::types::{ClusterId, Now, ShardId, Uuid};
 use crate::wal::UNFINISHED_SUFFIX;
@@ -30,12 +30,7 @@ const RESTORED_MARKER: &str = "restored";
 pub(super) const WAL: &str = "wal";
 /// Kafka's `storage format` leaves it.
 const KAFKA_BOOTSTRAP: &str = "bootstrap.checkpoint";
-const METADATA: &str = "metadata";
-const SNAPSHOT_SUFFIX: &str = ".snapshot";
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 31;
-/// Digits of the last entry's number in a snapshot's name.
-const INDEX_DIGITS: usize = 20;
-
 /// What the first shard asked the disk for, outside of its store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u32)]
@@ -51,9 +46,6 @@ pub(super) enum Asked {
     ListWal,
     ListMetadata,
     ReadSnapshot,
-    WriteSnapshot,
-    RenameSnapshot,
-    SyncSnapshot,
     WriteMarker,
     SyncMarker,
     /// An old write-ahead log gets a name that says that it goes.
@@ -70,7 +62,7 @@ pub(super) enum Asked {
     RemoveRestored,
 }
 
-const ASKED: [Asked; 23] = [
+const ASKED: [Asked; 20] = [
     Asked::ListRoot,
     Asked::ReadMeta,
     Asked::WriteMeta,
@@ -82,9 +74,6 @@ const ASKED: [Asked; 23] = [
     Asked::ListWal,
     Asked::ListMetadata,
     Asked::ReadSnapshot,
-    Asked::WriteSnapshot,
-    Asked::RenameSnapshot,
-    Asked::SyncSnapshot,
     Asked::WriteMarker,
     Asked::SyncMarker,
     Asked::RenameWal,
@@ -130,6 +119,10 @@ pub(super) struct Boot {
     /// What the start goes on with once the snapshot of an amended image is durable.
     pub(super) amended: Option<(Arc<Image>, Sources)>,
     pub(super) strays: Strays,
+    /// The term of the journal entries of this run.
+    pub(super) term: u64,
+    /// Set once a snapshot of this run is durable.
+    pub(super) has_snapshot: bool,
 }
 
 /// A snapshot that had its name, so it was whole, and is not any more.
@@ -150,13 +143,6 @@ impl fmt::Display for DamagedSnapshot {
              older topics and settings, and delete records by them"
         )
     }
-}
-
-/// The last entry in the snapshot of this name, if it is one.
-fn snapshot_index(name: &str) -> Option<u64> {
-    let digits = name.strip_suffix(SNAPSHOT_SUFFIX)?;
-    let plain = digits.len() == INDEX_DIGITS && digits.bytes().all(|it| it.is_ascii_digit());
-    plain.then(|| digits.parse().ok())?
 }
 
 fn wal_id_named(name: &str) -> Option<u64> {
@@ -263,11 +249,6 @@ impl Shard {
             (_, Ok(done)) => done,
             (Asked::ReadSnapshot, Err(error)) => return self.snapshot_unreadable(error),
             (Asked::ReadOwner | Asked::ReadMarker, Err(_)) => DiskDone::Bytes(Vec::new()),
-            (Asked::WriteSnapshot | Asked::RenameSnapshot, Err(DiskError::Full))
-                if self.boot().amended.is_none() =>
-            {
-                return self.snapshot_refused(now);
-            }
             (_, Err(error)) => return self.boot_failed(asked, error),
         };
         match (asked, done) {
@@ -298,15 +279,6 @@ impl Shard {
             (Asked::ListWal, DiskDone::Listed(entries)) => self.wal_listed(&entries),
             (Asked::ListMetadata, DiskDone::Listed(entries)) => self.metadata_listed(&entries),
             (Asked::ReadSnapshot, DiskDone::Bytes(bytes)) => self.take_snapshot(&bytes),
-            (Asked::WriteSnapshot, _) => self.snapshot_written(),
-            (Asked::RenameSnapshot, _) if planted(Bug::ForgetSnapshotDirectory) => {
-                self.snapshot_durable(now);
-            }
-            (Asked::RenameSnapshot, _) => {
-                let path = self.root().join(METADATA);
-                self.ask_outside(Asked::SyncSnapshot, DiskOp::SyncDirectory { path });
-            }
-            (Asked::SyncSnapshot, _) => self.snapshot_durable(now),
             (Asked::RenameWal, _) => self.wal_renamed(),
             (Asked::SyncWals, _) => self.remove_wals(),
             (Asked::ReadOwner, DiskDone::Bytes(bytes)) => self.owner_read(&bytes),
@@ -568,22 +540,7 @@ impl Shard {
         }
     }
 
-    /// The paths of a snapshot while it is written, and afterwards.
-    pub(super) fn snapshot_paths(&self, index: u64) -> (FileName, FileName) {
-        let parent = self.root().join(METADATA);
-        let name = format!("{index:020}{SNAPSHOT_SUFFIX}");
-        (parent.join(&temporary(&name)), parent.join(&name))
-    }
-
-    pub(super) fn metadata_directory(&self) -> FileName {
-        self.root().join(METADATA)
-    }
-
     fn wal_directory(&self, wal_id: u64) -> FileName {
         self.root().join(WAL).join(&crate::wal::directory_name(wal_id))
     }
-}
-
-pub(super) fn temporary(name: &str) -> String {
-    format!("{name}.tmp")
 }

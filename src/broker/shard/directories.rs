@@ -5,7 +5,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::boot::{partition_named, temporary};
+use super::boot::partition_named;
 use super::meta_properties::{META_BYTES_MAX, META_PROPERTIES, MetaProperties};
 use super::{Effect, Message, Shard};
 use crate::io::{
@@ -14,6 +14,7 @@ use crate::io::{
 };
 use crate::log::LogDirectory;
 use crate::metadata::{DirectoryState, Image};
+use crate::node::temporary;
 use crate::planted::{Bug, planted};
 use crate::store::{Owner, RESERVE_PREFIX, Sources};
 use crate::trace::Event;

@@ -57,9 +57,9 @@ impl Shard {
         }
         records.extend(self.amended_broker(&image, &replacements, epoch));
         self.boot().has_lost_records = true;
-        let image = self.apply_before_recovery(records);
-        self.boot().amended = Some((image, sources));
-        self.write_snapshot();
+        let image = self.apply_before_recovery(&image, records);
+        self.boot().amended = Some((Arc::clone(&image), sources));
+        self.begin_journal(image);
     }
 
     fn amended_broker(

@@ -66,14 +66,13 @@ impl Shard {
     }
 
     /// All partitions are recovered: the node registers as `broker`, or as a controller alone.
-    pub(in crate::shard) fn begin_membership(&mut self, broker: Broker) {
+    pub(in crate::shard) fn begin_membership(&mut self, now: Now, broker: Broker) {
         let (id, epoch) = (broker.id, self.previous_epoch());
         // No image of this run may say that a directory is offline which only was in the last one.
-        if let Some(own) = Arc::make_mut(&mut self.director().head).brokers.get_mut(&id) {
-            own.log_directories.clone_from(&broker.log_directories);
-        }
+        self.director().journal.set_directories(id, &broker.log_directories);
         let incarnation = self.store_incarnation(&broker, epoch);
-        let stored = self.director().head.at.index;
+        self.carry_out_journal(now);
+        let stored = self.director().journal.head().at.index;
         let settings = self.parts.settings.cluster.as_ref().expect("it is a member");
         let features = supported_features().into_iter();
         let features: FeatureRanges =
@@ -129,7 +128,7 @@ impl Shard {
                     ..broker.clone()
                 };
                 // Without room the node starts all the same.
-                self.write_journal(vec![MetadataRecord::Broker(begun)], None);
+                self.write_journal(vec![MetadataRecord::Broker(begun)]);
             }
             None => {}
         }
@@ -166,6 +165,7 @@ impl Shard {
         }
         self.check_history();
         self.follow_cluster_image(now);
+        self.carry_out_journal(now);
         self.publish_view(now);
         self.call_controller(now);
         if self.membership().lifecycle.shutdown_deadline().is_some_and(|at| at <= now.instant) {
@@ -216,7 +216,7 @@ impl Shard {
 
     /// Projects one image at a time: changes that arrive meanwhile share the next entry.
     fn follow_cluster_image(&mut self, now: Now) {
-        let (published, id) = (self.director().applied_index, self.parts.identity.node);
+        let (published, id) = (self.director().journal.applied_index(), self.parts.identity.node);
         let is_broker = self.parts.settings.cluster.as_ref().is_some_and(|it| it.is_broker);
         let node = self.node();
         let (cluster, end) = (node.loader.image(), node.loader.applied());
@@ -252,7 +252,7 @@ impl Shard {
             return;
         }
         self.node().loader.forget_removals();
-        let index = self.director().head.at.index;
+        let index = self.director().journal.head().at.index;
         let member = self.membership();
         (member.projected, member.publishing) = (Some(cluster), Some((index, end)));
         if index <= published {
@@ -263,16 +263,18 @@ impl Shard {
     /// Writes the difference to the journal; false if there is no room for it.
     fn project(&mut self, cluster: &Image) -> bool {
         let previous = self.membership().projected.clone();
-        let (node, stored) = (self.parts.identity.node, Arc::clone(&self.director().head));
+        let (node, stored) = (self.parts.identity.node, Arc::clone(self.director().journal.head()));
         let forgotten = forgotten_replicas(node, &stored, &self.node().loader, previous.as_deref());
-        if !self.mark_strays(&forgotten) {
+        let director = self.director.as_mut().expect("only the first shard directs");
+        let is_done = director.drains_missing == 0 && !director.boot.has_offline();
+        if !director.journal.mark_strays(&mut self.parts.store, &forgotten, is_done) {
             return false;
         }
-        let removals = removed_topics(&self.director().head, cluster, previous.as_deref());
-        if !removals.is_empty() && !self.write_journal(removals, None) {
+        let removals = removed_topics(self.director().journal.head(), cluster, previous.as_deref());
+        if !removals.is_empty() && !self.write_journal(removals) {
             return false;
         }
-        let local = Arc::clone(&self.director().head);
+        let local = Arc::clone(self.director().journal.head());
         let boot = self.boot();
         let (directories, abandoned, first) =
             (boot.directory_states(), boot.abandoned(), boot.directory_id);
@@ -293,7 +295,12 @@ impl Shard {
             choose: &mut choose,
         };
         let records = projection.records();
-        records.is_empty() || self.write_journal(records, None)
+        records.is_empty() || self.write_journal(records)
+    }
+
+    fn write_journal(&mut self, records: Vec<MetadataRecord>) -> bool {
+        let director = self.director.as_mut().expect("only the first shard directs");
+        director.journal.write(&mut self.parts.store, records, None)
     }
 
     fn publish_view(&mut self, now: Now) {

@@ -1,0 +1,412 @@
+//! The journal of the broker's image. Its entries go into the first shard's write-ahead log, are
+//! published to all shards once they are durable, and end up in snapshots. It decides nothing itself.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use super::temporary;
+use crate::controller::{self, Answer};
+use crate::io::{DiskError, DiskOp, DiskRequest, DiskResult, FileName};
+use crate::membership::stray_marks;
+use crate::metadata::{
+    DirectoryState, Image, LogIndex, MetadataEntry, MetadataRecord, resource_type,
+};
+use crate::planted::{Bug, planted};
+use crate::store::{Owner, Reply, Store};
+use crate::trace::Event;
+use crate::types::{Lsn, NodeId, TopicPartition, Uuid};
+
+/// The part of [`Owner::Outside`] for the journal's snapshots.
+pub const JOURNAL_DISK: u32 = 4;
+/// The directory of the snapshots, in the first log directory.
+pub(crate) const METADATA: &str = "metadata";
+const SNAPSHOT_SUFFIX: &str = ".snapshot";
+/// Digits of the last entry's number in a snapshot's name.
+const INDEX_DIGITS: usize = 20;
+/// Entries after which a snapshot is written.
+const ENTRIES_PER_SNAPSHOT: usize = 1000;
+
+/// An entry of the metadata log, and what follows from it.
+#[derive(Debug)]
+struct Proposal {
+    image: Arc<Image>,
+    changed: Arc<[Uuid]>,
+    /// Names become free with it: what comes after has to wait until they are.
+    removes: bool,
+    answer: Option<(Reply, Answer)>,
+}
+
+/// An image that shards were told of.
+#[derive(Debug)]
+struct Published {
+    index: u64,
+    missing: u16,
+    removes: bool,
+    answer: Option<(Reply, Answer)>,
+}
+
+/// How far a snapshot is.
+#[derive(Debug, Default)]
+struct Snapshot {
+    /// The last entry in the snapshot being written.
+    writing: Option<u64>,
+    wanted: bool,
+    /// Set if the start fails without this snapshot, which therefore cannot wait for space.
+    is_required: bool,
+    /// Entries that no durable snapshot has, with the generation of the write-ahead log they are in.
+    logged: VecDeque<(u64, u64)>,
+    names: VecDeque<FileName>,
+}
+
+/// A disk request of the journal. Its token is its place in [`STEPS`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum DiskStep {
+    WriteSnapshot,
+    RenameSnapshot,
+    SyncSnapshot,
+    RemoveObsolete,
+}
+
+const STEPS: [DiskStep; 4] = [
+    DiskStep::WriteSnapshot,
+    DiskStep::RenameSnapshot,
+    DiskStep::SyncSnapshot,
+    DiskStep::RemoveObsolete,
+];
+
+/// The state from which the journal continues in this run.
+#[derive(Debug)]
+pub struct JournalStart {
+    /// The term of this run's entries.
+    pub term: u64,
+    pub image: Arc<Image>,
+    /// The file names of earlier snapshots, newest last.
+    pub snapshots: Vec<String>,
+    /// Set if the image has changes that only its snapshot makes durable.
+    pub is_amended: bool,
+}
+
+#[derive(Debug)]
+pub enum JournalOutput {
+    /// The result goes to [`Journal::disk_answered`].
+    Disk(DiskRequest),
+    Log(Event),
+    /// Send the image to all shards. Each one confirms it by [`Journal::image_applied`].
+    Publish {
+        image: Arc<Image>,
+        changed: Arc<[Uuid]>,
+    },
+    /// All shards have applied an entry, so its command can be answered.
+    Applied(Option<(Reply, Answer)>),
+    SnapshotDurable,
+    /// The last snapshot is durable or has found no space: the store can stop.
+    Closed,
+    Failed(String),
+}
+
+#[derive(Debug)]
+pub struct Journal {
+    /// The first log directory.
+    root: FileName,
+    shards: u16,
+    /// The term of this run's entries.
+    term: u64,
+    /// Entries that are not durable yet, in order.
+    proposed: VecDeque<(Lsn, Proposal)>,
+    /// The last entry that all shards have applied.
+    applied_index: u64,
+    /// The image with everything that was proposed.
+    head: Arc<Image>,
+    /// The image with everything that was decided.
+    decided: Arc<Image>,
+    unpublished: VecDeque<Proposal>,
+    published: VecDeque<Published>,
+    snapshot: Snapshot,
+    /// Settings without effect that were told of.
+    told: BTreeSet<&'static str>,
+    is_closing: bool,
+    outputs: VecDeque<JournalOutput>,
+}
+
+/// The last entry in the snapshot of this name, if it is one.
+pub(crate) fn snapshot_index(name: &str) -> Option<u64> {
+    let digits = name.strip_suffix(SNAPSHOT_SUFFIX)?;
+    let plain = digits.len() == INDEX_DIGITS && digits.bytes().all(|it| it.is_ascii_digit());
+    plain.then(|| digits.parse().ok())?
+}
+
+impl Journal {
+    pub fn new(root: FileName, shards: u16) -> Self {
+        let empty = Arc::new(Image::new(Uuid::ZERO));
+        Self {
+            root,
+            shards,
+            term: 1,
+            proposed: VecDeque::new(),
+            applied_index: 0,
+            head: Arc::clone(&empty),
+            decided: empty,
+            unpublished: VecDeque::new(),
+            published: VecDeque::new(),
+            snapshot: Snapshot::default(),
+            told: BTreeSet::new(),
+            is_closing: false,
+            outputs: VecDeque::new(),
+        }
+    }
+
+    #[inline]
+    pub fn next_output(&mut self) -> Option<JournalOutput> {
+        self.outputs.pop_front()
+    }
+
+    /// The image with all entries, durable or not. New entries are decided against it.
+    pub fn head(&self) -> &Arc<Image> {
+        &self.head
+    }
+
+    /// The last entry that all shards have applied.
+    pub fn applied_index(&self) -> u64 {
+        self.applied_index
+    }
+
+    pub fn is_closing(&self) -> bool {
+        self.is_closing
+    }
+
+    /// Whether all shards have applied every image that is durable.
+    pub fn has_published_all(&self) -> bool {
+        self.unpublished.is_empty() && self.published.is_empty()
+    }
+
+    /// Continues from a restored image, and writes its snapshot. Call before the first entry.
+    pub fn begin(&mut self, start: JournalStart) {
+        let JournalStart { term, image, snapshots, is_amended } = start;
+        (self.term, self.applied_index) = (term, image.at.index);
+        (self.head, self.decided) = (Arc::clone(&image), image);
+        let parent = self.root.join(METADATA);
+        self.snapshot.names.extend(snapshots.iter().map(|name| parent.join(name)));
+        self.snapshot.is_required = is_amended;
+        self.write_snapshot();
+    }
+
+    /// Replaces a broker's log directories in the head, without an entry.
+    pub fn set_directories(&mut self, node: NodeId, directories: &[DirectoryState]) {
+        if let Some(own) = Arc::make_mut(&mut self.head).brokers.get_mut(&node) {
+            own.log_directories = directories.to_vec();
+        }
+    }
+
+    /// Logs an entry; false if there is no room. The answer is given once all shards have applied it.
+    pub fn write(
+        &mut self,
+        store: &mut Store,
+        records: Vec<MetadataRecord>,
+        answer: Option<(Reply, Answer)>,
+    ) -> bool {
+        let index = self.head.at.index + 1;
+        let entry = MetadataEntry { at: LogIndex { term: self.term, index }, records };
+        let bytes = entry.encode();
+        if !store.has_metadata_room(bytes.len()) {
+            return false;
+        }
+        let image = self.head.apply(&entry).expect("the controller decides what can be applied");
+        let image = Arc::new(image);
+        self.log_settings_without_effect(&entry.records);
+        let changed = Self::changed(&self.head, &image, &entry.records).into();
+        self.head = Arc::clone(&image);
+        let removes =
+            entry.records.iter().any(|it| matches!(it, MetadataRecord::TopicRemoval { .. }));
+        let logged = store.log_metadata(&bytes);
+        self.proposed.push_back((logged.lsn, Proposal { image, changed, removes, answer }));
+        self.snapshot.logged.push_back((index, logged.generation));
+        self.keep_logged_entries(store);
+        true
+    }
+
+    /// Marks the `forgotten` replicas as strays. False until their shards have sealed them.
+    /// With `is_done`, no file of an earlier run is left, so the marks of earlier terms are removed.
+    pub fn mark_strays(
+        &mut self,
+        store: &mut Store,
+        forgotten: &[TopicPartition],
+        is_done: bool,
+    ) -> bool {
+        let marks = stray_marks(&self.head, forgotten, self.term, is_done);
+        // Marks that are only obsolete can wait for room.
+        let is_written = marks.is_empty() || self.write(store, marks, None);
+        forgotten.is_empty() || (is_written && self.applied_index == self.head.at.index)
+    }
+
+    /// The topics that an entry's records touch.
+    fn changed(before: &Image, after: &Image, records: &[MetadataRecord]) -> Vec<Uuid> {
+        let mut changed = Vec::new();
+        for record in records {
+            match record {
+                MetadataRecord::Topic { id, .. } | MetadataRecord::TopicRemoval { id } => {
+                    changed.push(*id);
+                }
+                MetadataRecord::Partition { topic, .. } => changed.push(*topic),
+                MetadataRecord::Setting {
+                    resource_type: resource_type::TOPIC, resource, ..
+                } => {
+                    let topic =
+                        after.topic_named(resource).or_else(|| before.topic_named(resource));
+                    changed.extend(topic.map(|topic| topic.id));
+                }
+                MetadataRecord::LeaderEpochs { .. } => {
+                    changed.extend(after.topics().map(|topic| topic.id));
+                }
+                other => changed.extend(Image::stray_mark_of(other).map(|(id, _)| id.topic)),
+            }
+        }
+        changed.sort_unstable();
+        changed.dedup();
+        changed
+    }
+
+    fn log_settings_without_effect(&mut self, records: &[MetadataRecord]) {
+        for (name, reason) in records.iter().filter_map(controller::without_effect) {
+            if self.told.insert(name) {
+                self.outputs
+                    .push_back(JournalOutput::Log(Event::SettingWithoutEffect { name, reason }));
+            }
+        }
+    }
+
+    /// Tells the store which of its files hold metadata that no snapshot has.
+    fn keep_logged_entries(&self, store: &mut Store) {
+        store.set_metadata_generation(
+            self.snapshot.logged.front().map(|(_, generation)| *generation),
+        );
+    }
+
+    /// Takes the entries that the write-ahead log has made durable. [`Journal::publish`] hands them on.
+    pub fn take_committed(&mut self, store: &Store) {
+        let (wal, early) = (store.wal(), planted(Bug::DecideBeforeCommit));
+        let durable = if early { wal.last_lsn() } else { wal.durable_lsn() };
+        while let Some((_, proposal)) = self.proposed.pop_front_if(|(lsn, _)| *lsn <= durable) {
+            self.decided = Arc::clone(&proposal.image);
+            self.unpublished.push_back(proposal);
+        }
+        if self.snapshot.logged.len() > ENTRIES_PER_SNAPSHOT {
+            self.write_snapshot();
+        }
+    }
+
+    /// Publishes the durable images. Call only while no partition is between two shards.
+    pub fn publish(&mut self) {
+        while !self.published.iter().any(|published| published.removes)
+            && let Some(Proposal { image, changed, removes, answer }) = self.unpublished.pop_front()
+        {
+            let (index, missing) = (image.at.index, self.shards);
+            self.published.push_back(Published { index, missing, removes, answer });
+            self.outputs.push_back(JournalOutput::Publish { image, changed });
+        }
+    }
+
+    /// One shard has applied the image whose last entry is `index`.
+    pub fn image_applied(&mut self, index: u64) {
+        let found = self.published.iter_mut().find(|published| published.index == index);
+        found.expect("shards answer what they were told").missing -= 1;
+        while let Some(done) = self.published.pop_front_if(|next| next.missing == 0) {
+            self.applied_index = done.index;
+            self.outputs.push_back(JournalOutput::Applied(done.answer));
+        }
+    }
+
+    /// Writes the last snapshot. [`JournalOutput::Closed`] follows.
+    pub fn close(&mut self) {
+        self.is_closing = true;
+        self.write_snapshot();
+    }
+
+    /// Writes a snapshot of the durable image, after the one that is in flight.
+    pub fn write_snapshot(&mut self) {
+        if self.snapshot.writing.is_some() {
+            self.snapshot.wanted = true;
+            return;
+        }
+        let index = self.decided.at.index;
+        self.snapshot.writing = Some(index);
+        let ((path, _), bytes) = (self.snapshot_paths(index), self.decided.encode_snapshot());
+        self.ask_disk(DiskStep::WriteSnapshot, DiskOp::WriteFile { path, bytes });
+    }
+
+    /// There may be room for a snapshot now.
+    pub fn retry_snapshot(&mut self) {
+        if self.snapshot.writing.is_none() && std::mem::take(&mut self.snapshot.wanted) {
+            self.write_snapshot();
+        }
+    }
+
+    pub fn disk_answered(&mut self, store: &mut Store, token: u32, result: DiskResult) {
+        match (STEPS[token as usize], result) {
+            (DiskStep::RemoveObsolete, _) => {}
+            (DiskStep::WriteSnapshot | DiskStep::RenameSnapshot, Err(DiskError::Full))
+                if !self.snapshot.is_required =>
+            {
+                self.snapshot_refused();
+            }
+            (step, Err(error)) => {
+                let reason =
+                    format!("the data directory {} cannot be used ({step:?}): {error}", self.root);
+                self.outputs.push_back(JournalOutput::Failed(reason));
+            }
+            (DiskStep::WriteSnapshot, Ok(_)) => {
+                let (from, to) = self.snapshot_paths(self.snapshot.writing.expect("being written"));
+                self.ask_disk(DiskStep::RenameSnapshot, DiskOp::Rename { from, to });
+            }
+            (DiskStep::RenameSnapshot, Ok(_)) if !planted(Bug::ForgetSnapshotDirectory) => {
+                let path = self.root.join(METADATA);
+                self.ask_disk(DiskStep::SyncSnapshot, DiskOp::SyncDirectory { path });
+            }
+            (DiskStep::RenameSnapshot | DiskStep::SyncSnapshot, Ok(_)) => {
+                self.snapshot_durable(store)
+            }
+        }
+    }
+
+    /// The device has no room for a snapshot: the write-ahead log keeps what it would hold.
+    fn snapshot_refused(&mut self) {
+        (self.snapshot.writing, self.snapshot.wanted) = (None, true);
+        if self.is_closing {
+            self.outputs.push_back(JournalOutput::Closed);
+        }
+    }
+
+    fn snapshot_durable(&mut self, store: &mut Store) {
+        let index = self.snapshot.writing.take().expect("being written");
+        let (_, path) = self.snapshot_paths(index);
+        let snapshot = &mut self.snapshot;
+        snapshot.is_required = false;
+        snapshot.logged.retain(|(logged, _)| *logged > index);
+        snapshot.names.retain(|name| *name != path);
+        snapshot.names.push_back(path);
+        // The one before stays, should this one rot.
+        let surplus = snapshot.names.len().saturating_sub(2);
+        let obsolete: Vec<FileName> = snapshot.names.drain(..surplus).collect();
+        for path in obsolete {
+            self.ask_disk(DiskStep::RemoveObsolete, DiskOp::Remove { path });
+        }
+        self.keep_logged_entries(store);
+        self.outputs.push_back(JournalOutput::SnapshotDurable);
+        if std::mem::take(&mut self.snapshot.wanted) {
+            self.write_snapshot();
+        } else if self.is_closing {
+            self.outputs.push_back(JournalOutput::Closed);
+        }
+    }
+
+    /// The paths of a snapshot while it is written, and afterwards.
+    fn snapshot_paths(&self, index: u64) -> (FileName, FileName) {
+        let parent = self.root.join(METADATA);
+        let name = format!("{index:0INDEX_DIGITS$}{SNAPSHOT_SUFFIX}");
+        (parent.join(&temporary(&name)), parent.join(&name))
+    }
+
+    fn ask_disk(&mut self, step: DiskStep, op: DiskOp) {
+        let (owner, token) = (Owner::Outside(JOURNAL_DISK).encode(), step as u32);
+        self.outputs.push_back(JournalOutput::Disk(DiskRequest { owner, token, op }));
+    }
+}
