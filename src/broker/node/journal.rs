@@ -19,7 +19,7 @@ use crate::types::{Lsn, NodeId, TopicPartition, Uuid};
 /// The part of [`Owner::Outside`] for the journal's snapshots.
 pub const JOURNAL_DISK: u32 = 4;
 /// The directory of the snapshots, in the first log directory.
-pub(crate) const METADATA: &str = "metadata";
+pub(super) const METADATA: &str = "metadata";
 const SNAPSHOT_SUFFIX: &str = ".snapshot";
 /// Digits of the last entry's number in a snapshot's name.
 const INDEX_DIGITS: usize = 20;
@@ -129,7 +129,7 @@ pub struct Journal {
 }
 
 /// The last entry in the snapshot of this name, if it is one.
-pub(crate) fn snapshot_index(name: &str) -> Option<u64> {
+pub(super) fn snapshot_index(name: &str) -> Option<u64> {
     let digits = name.strip_suffix(SNAPSHOT_SUFFIX)?;
     let plain = digits.len() == INDEX_DIGITS && digits.bytes().all(|it| it.is_ascii_digit());
     plain.then(|| digits.parse().ok())?

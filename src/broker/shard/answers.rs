@@ -2,11 +2,11 @@
 
 use super::balancing::BalanceMessage;
 use super::cluster::QUORUM_DISK;
-use super::{Effect, Message, Shard, directories};
+use super::{Effect, Message, Shard};
 use crate::controller;
 use crate::coordinator::transaction::TransactionResponse;
 use crate::io::DiskResult;
-use crate::node::JOURNAL_DISK;
+use crate::node::{BOOT_DISK, DIRECTORIES_DISK, JOURNAL_DISK};
 use crate::partitions::{
     Answer, Ask, CoordinatorQuestion, HeldQuestion, Job, JobResult, Outbound, Prepared, Question,
 };
@@ -245,14 +245,13 @@ impl Shard {
             Message::Image { image, changed } => self.apply_image(now, image, &changed),
             Message::ImageApplied { index } => self.image_applied(now, index),
             Message::Replay { directories } => self.replay(now, directories),
-            Message::Replayed { logs } => {
-                self.replayed(now, logs);
-                self.carry_out_journal(now);
-            }
+            Message::Replayed { logs } => self.with_boot(now, |boot, _| boot.replayed(now, logs)),
             Message::Recover { image, sources, fences, directories } => {
                 self.recover(now, image, *sources, &fences, &directories);
             }
-            Message::Recovered { has_lost_records } => self.shard_recovered(now, has_lost_records),
+            Message::Recovered { has_lost_records } => {
+                self.with_boot(now, |boot, _| boot.shard_recovered(has_lost_records))
+            }
             Message::Cluster(view) => self.take_view(*view),
             Message::DiskStalled(is_stalled) => self.count_stalled_shard(is_stalled),
             Message::DirectoryFull { id, is_full } => self.parts.leading.space.count(id, is_full),
@@ -269,9 +268,9 @@ impl Shard {
                 self.admission.gone((from, connection), address);
                 self.admit_connections(now);
             }
-            Message::Drained => self.shard_drained(),
+            Message::Drained => self.with_boot(now, |boot, _| boot.shard_drained()),
             Message::DirectoryFailed { id } => self.set_directory_offline(now, id),
-            Message::Stopped => self.shard_stopped(now, from),
+            Message::Stopped => self.with_boot(now, |boot, _| boot.shard_stopped()),
         }
     }
 
@@ -279,8 +278,12 @@ impl Shard {
         match owner {
             Owner::Replay(key) => self.replay_answered(now, key, token, result),
             Owner::Recovery(key) => self.recovery_answered(now, key, token, result),
-            Owner::Outside(0) => self.boot_answered(now, token, result),
-            Owner::Outside(directories::OUTSIDE) => self.directory_answered(token, result),
+            Owner::Outside(BOOT_DISK) => {
+                self.with_boot(now, |it, prng| it.disk_answered(prng, token, result))
+            }
+            Owner::Outside(DIRECTORIES_DISK) => {
+                self.with_boot(now, |it, prng| it.directory_answered(prng, token, result))
+            }
             Owner::Outside(JOURNAL_DISK) => {
                 self.with_journal(now, |it, store| it.disk_answered(store, token, result))
             }

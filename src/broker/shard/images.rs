@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{Effect, Message, Shard};
 use crate::metadata::{Image, Topic, resource_type};
+use crate::node::directory_name;
 use crate::partition::Partition;
 use crate::quota::Limits;
 use crate::trace::Event;
@@ -201,9 +202,4 @@ pub(super) fn partitions_of(topic: &Topic) -> impl Iterator<Item = TopicPartitio
     (0..count as i32)
         .map(PartitionIndex::new)
         .map(move |partition| TopicPartition { topic, partition })
-}
-
-/// The name of a partition's directory, as in Kafka.
-pub(super) fn directory_name(topic: &Topic, id: TopicPartition) -> String {
-    format!("{}-{}", topic.name, id.partition)
 }

@@ -4,11 +4,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::balancing::BalanceMessage;
-use super::directories::FoundDirectory;
 use crate::controller;
 use crate::handlers::ClusterView;
 use crate::io::FileName;
 use crate::metadata::Image;
+use crate::node::FoundDirectory;
 use crate::partitions::{Answer, Ask, CoordinatorQuestion, FollowerWake};
 use crate::quota::{Usage, Verdict};
 use crate::store::{Reply, Sources};

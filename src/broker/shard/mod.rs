@@ -6,7 +6,6 @@ mod admission;
 mod answers;
 mod backlog;
 mod balancing;
-mod boot;
 mod cluster;
 mod connections;
 mod coordinator_loading;
@@ -18,14 +17,12 @@ mod groups;
 mod images;
 mod input;
 mod message;
-mod meta_properties;
 mod moves;
 mod refusals;
 mod replica_host;
 mod report;
 mod requests;
 mod start;
-mod strays;
 mod throttle;
 mod timestamps;
 mod timing;
@@ -41,7 +38,6 @@ use std::sync::Arc;
 use self::admission::limits_of;
 use self::backlog::Backlog;
 use self::balancing::Balancing;
-use self::boot::Boot;
 use self::cluster::{ClusterNode, Errands, RemoteTransactions};
 use self::connections::Connections;
 use self::coordinators::Coordinators;
@@ -78,7 +74,6 @@ use crate::types::{
 };
 
 pub use self::balancing::TransferredConnection;
-pub use self::directories::FoundDirectory;
 pub use self::effect::{Effect, Exit};
 pub use self::input::Input;
 pub use self::message::Message;
@@ -283,14 +278,12 @@ fn windows_of(settings: &BrokerSettings) -> (Windows, Windows) {
 impl Shard {
     /// A shard that has not begun.
     pub fn new(config: ShardConfig) -> Self {
-        let ShardConfig { shard, shards, settings, identity, seed, store, .. } = config;
-        let mut prng = Prng::new(seed);
-        let store = StoreConfig { wal_id: prng.next_u64(), shard, ..store };
-        let first = shard == ShardId::FIRST;
-        let director = first.then(|| {
-            let boot = Boot::new(config.log_directories);
-            Director::new(config.root, boot, shards, identity.clone(), prng.fork())
-        });
+        let mut prng = Prng::new(config.seed);
+        let wal_id = prng.next_u64();
+        let director =
+            (config.shard == ShardId::FIRST).then(|| Director::new(&config, prng.fork()));
+        let ShardConfig { shard, shards, settings, identity, store, .. } = config;
+        let store = StoreConfig { wal_id, shard, ..store };
         let sessions = settings.network.fetch_sessions_max.div_ceil(usize::from(shards));
         let idle_max = settings.network.idle_max;
         let (windows, mutation_windows) = windows_of(&settings);
@@ -357,7 +350,7 @@ impl Shard {
     pub fn handle(&mut self, now: Now, input: Input) {
         let now = self.trust_clock(now);
         match input {
-            Input::Start => self.begin(now),
+            Input::Start => self.with_boot(now, |boot, _| boot.begin()),
             Input::Opened { connection, peer, listener } => {
                 self.opened(now, connection, peer, listener)
             }

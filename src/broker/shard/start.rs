@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::images::{directory_name, partitions_of};
-use super::{Effect, FoundDirectory, Message, Shard};
+use super::images::partitions_of;
+use super::{Effect, Message, Shard};
 use crate::io::{DiskQueue, DiskResult, FileName};
 use crate::metadata::Image;
+use crate::node::{FoundDirectory, directory_name};
 use crate::store::{Owner, Recovery, Returning, Sources};
 use crate::trace::Event;
 use crate::types::{Lsn, Now, ShardId, Uuid};

@@ -111,7 +111,8 @@ impl Shard {
     /// journal. It was never unfenced, so the next run continues its incarnation, and the controller
     /// keeps trusting the disk. In the journal such a registration is the one without endpoints.
     fn store_incarnation(&mut self, broker: &Broker, epoch: BrokerEpoch) -> Uuid {
-        let (image, is_restored) = (Arc::clone(&self.parts.image), self.boot().is_restored());
+        let (image, is_restored) =
+            (Arc::clone(&self.parts.image), self.director().boot.is_restored());
         let node = self.node();
         let mut incarnation = node.incarnation;
         match image.brokers.get(&broker.id).filter(|_| image.is_member) {
@@ -138,11 +139,11 @@ impl Shard {
     /// Naming the previous epoch keeps a broker eligible to lead (KIP-966). That is true after a kill
     /// too, if everything that it acknowledged was on disk and has been found again.
     fn previous_epoch(&mut self) -> BrokerEpoch {
-        let boot = self.boot();
+        let boot = &self.director().boot;
         if boot.is_restored() && !planted(Bug::TrustRestoredDisk) {
             return RESTORED_EPOCH;
         }
-        let (is_clean, is_whole) = (boot.clean, !boot.has_lost_records && boot.offline.is_empty());
+        let (is_clean, is_whole) = (boot.was_stopped_cleanly(), boot.has_found_all());
         let (image, topics) = (&self.parts.image, &self.parts.topics);
         let mut entries = image.topics().filter_map(|topic| topics.by_id(topic.id));
         let uses_memory = entries.any(|entry| {
@@ -266,7 +267,7 @@ impl Shard {
         let (node, stored) = (self.parts.identity.node, Arc::clone(self.director().journal.head()));
         let forgotten = forgotten_replicas(node, &stored, &self.node().loader, previous.as_deref());
         let director = self.director.as_mut().expect("only the first shard directs");
-        let is_done = director.drains_missing == 0 && !director.boot.has_offline();
+        let is_done = director.boot.is_drained();
         if !director.journal.mark_strays(&mut self.parts.store, &forgotten, is_done) {
             return false;
         }
@@ -275,9 +276,9 @@ impl Shard {
             return false;
         }
         let local = Arc::clone(self.director().journal.head());
-        let boot = self.boot();
+        let boot = &self.director().boot;
         let (directories, abandoned, first) =
-            (boot.directory_states(), boot.abandoned(), boot.directory_id);
+            (boot.directory_states(), boot.abandoned(), boot.first_directory().1);
         let policy = self.parts.policy();
         let mut chooser = None;
         let mut choose = || match policy.log_directories.is_empty() {
@@ -340,7 +341,7 @@ impl Shard {
             self.send_to_all(|| Message::Serve);
             self.warn_of_overridden_minimum();
             self.warn_of_shared_address();
-            self.remove_restored_marker();
+            self.with_boot(now, |boot, _| boot.remove_restored_marker());
         }
     }
 

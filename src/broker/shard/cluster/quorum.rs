@@ -141,11 +141,13 @@ impl Shard {
             records: image.founding_records(),
         });
         let (cluster_id, is_broker) = (stored.map(|image| image.cluster_id), settings.is_broker);
+        let boot = &self.director().boot;
+        let ((root, directory_id), is_restored) = (boot.first_directory(), boot.is_restored());
         let config = QuorumConfig {
+            root: root.clone(),
             node: self.parts.identity.node,
-            directory_id: self.boot().directory_id,
+            directory_id,
             cluster_id,
-            root: self.root(),
             settings,
             endpoints: self.parts.identity.controller_endpoints.clone(),
             seed: self.parts.prng.next_u64(),
@@ -156,7 +158,7 @@ impl Shard {
             quorum.forbid_founding();
         }
         quorum.hold_joining(is_broker);
-        if self.boot().is_restored() {
+        if is_restored {
             quorum.distrust_log();
         }
         self.node = Some(Box::new(ClusterNode {
@@ -233,7 +235,7 @@ impl Shard {
             }
             QuorumEvent::ClusterId(id) => {
                 node.loader = Loader::new(id);
-                self.write_meta(id);
+                self.with_boot(now, |boot, _| boot.write_meta(id));
             }
             QuorumEvent::Snapshot { end, epoch, records } => {
                 node.load_snapshot(self.parts.identity.node, (end, epoch), &records)?;

@@ -7,11 +7,11 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::boot::{Asked, Boot, CLEAN_MARKER, partition_named};
-use super::{Effect, FoundDirectory, Shard};
+use super::{Asked, Boot, CLEAN_MARKER, FoundDirectory, partition_named};
 use crate::io::{DiskOp, FileName};
 use crate::log::{Finding, LogDirectory, METADATA_BYTES_MAX, METADATA_FILE, topic_id_in};
 use crate::metadata::Image;
+use crate::prng::Prng;
 use crate::store::{
     DELETED_SUFFIX, FUTURE_SUFFIX, STRAY_SUFFIX, Sources, is_name_aside, kafka_checkpoints,
     name_aside,
@@ -84,25 +84,30 @@ fn is_unowned(image: &Image, directory: &LogDirectory, name: &str) -> bool {
     })
 }
 
-impl Shard {
-    pub(super) fn clear_strays(&mut self, image: Arc<Image>, sources: Sources) {
-        let (root, boot) = (self.root(), self.boot());
+fn path_aside(prng: &mut Prng, parent: &FileName, name: &str, suffix: &str) -> FileName {
+    let unique = Uuid::from_random(|| prng.next_u64());
+    parent.join(&name_aside(name, &unique.to_string(), suffix))
+}
+
+impl Boot {
+    pub(super) fn clear_strays(&mut self, prng: &mut Prng, image: Arc<Image>, sources: Sources) {
+        let root = self.root.clone();
         let mut strays =
-            Strays { marker_removals: boot.others.marker_removals(), ..Strays::default() };
-        let first = (boot.directory_id, &root, &boot.entries[..]);
-        for (_, parent, entries) in std::iter::once(first).chain(boot.others.readable()) {
+            Strays { marker_removals: self.others.marker_removals(), ..Strays::default() };
+        let first = (self.directory_id, &root, &self.entries[..]);
+        for (_, parent, entries) in std::iter::once(first).chain(self.others.readable()) {
             for name in kafka_checkpoints(entries) {
                 let (from, to) = (parent.join(name), parent.join(&format!("{name}.old")));
                 let sync = DiskOp::SyncDirectory { path: parent.clone() };
                 strays.marker_removals.extend([DiskOp::Rename { from, to }, sync]);
             }
         }
-        if boot.clean {
+        if self.clean {
             // It goes before anything is appended, so that it never stands beside newer data.
             let remove = DiskOp::Remove { path: root.join(CLEAN_MARKER) };
             strays.marker_removals.extend([remove, DiskOp::SyncDirectory { path: root }]);
         }
-        for FoundDirectory { directory, names } in &boot.directories {
+        for FoundDirectory { directory, names } in &self.directories {
             for name in names {
                 if [DELETED_SUFFIX, FUTURE_SUFFIX].iter().any(|suffix| is_name_aside(name, suffix))
                 {
@@ -117,38 +122,38 @@ impl Shard {
         for path in std::mem::take(&mut strays.deleted) {
             self.ask_outside(Asked::Tidy, DiskOp::RemoveDirectory { path });
         }
-        self.boot().strays = strays;
-        self.take_findings(&sources);
-        self.boot().strays.rest = Some((image, sources));
+        self.strays = strays;
+        self.take_findings(prng, &sources);
+        self.strays.rest = Some((image, sources));
         self.continue_strays();
     }
 
-    fn take_findings(&mut self, sources: &Sources) {
-        for (partition, finding) in std::mem::take(&mut self.boot().survey.findings) {
+    fn take_findings(&mut self, prng: &mut Prng, sources: &Sources) {
+        for (partition, finding) in std::mem::take(&mut self.survey.findings) {
             let (parent, name) = (partition.parent, partition.name);
-            let mut directories = self.boot().directories.iter_mut();
+            let mut directories = self.directories.iter_mut();
             // The log directory may have failed since the survey.
             let Some(home) = directories.find(|it| it.directory.path == parent) else { continue };
             if let Finding::StraySegments(files) = finding {
-                self.plan_segments(&parent, &name, &files);
+                self.plan_segments(prng, &parent, &name, &files);
                 continue;
             }
             home.names.remove(&name);
             // A new topic gets its first checkpoint only after the directory of its predecessor is renamed.
             let is_new = sources.partitions.get(&partition.id).is_none_or(|it| it.is_empty());
             let may_be_leftover = is_new && finding == Finding::StrayDirectory;
-            self.boot().strays.unowned.push(Unowned { parent, name, may_be_leftover });
+            self.strays.unowned.push(Unowned { parent, name, may_be_leftover });
         }
     }
 
     /// The files leave the partition's directory, which a move or a deletion would remove with them.
-    fn plan_segments(&mut self, parent: &FileName, name: &str, files: &[String]) {
-        let (from, to) = (parent.join(name), self.path_aside(parent, name, STRAY_SUFFIX));
+    fn plan_segments(&mut self, prng: &mut Prng, parent: &FileName, name: &str, files: &[String]) {
+        let (from, to) = (parent.join(name), path_aside(prng, parent, name, STRAY_SUFFIX));
         let sync = |path: &FileName| StrayStep::Disk(DiskOp::SyncDirectory { path: path.clone() });
         let rename = |file: &String| {
             StrayStep::Disk(DiskOp::Rename { from: from.join(file), to: to.join(file) })
         };
-        let steps = &mut self.boot().strays.steps;
+        let steps = &mut self.strays.steps;
         steps.extend([StrayStep::Disk(DiskOp::CreateDirectory { path: to.clone() }), sync(parent)]);
         // Newest first: what an interrupted start leaves is then still a stray to the next one.
         steps.extend(files.iter().rev().map(rename));
@@ -156,19 +161,14 @@ impl Shard {
         steps.extend([StrayStep::Log(event), sync(&to), sync(&from)]);
     }
 
-    fn path_aside(&mut self, parent: &FileName, name: &str, suffix: &str) -> FileName {
-        let unique = Uuid::from_random(|| self.parts.prng.next_u64());
-        parent.join(&name_aside(name, &unique.to_string(), suffix))
-    }
-
     pub(super) fn continue_strays(&mut self) {
-        while let Some(step) = self.boot().strays.steps.pop_front() {
+        while let Some(step) = self.strays.steps.pop_front() {
             match step {
                 StrayStep::Disk(op) => return self.ask_outside(Asked::SetAside, op),
-                StrayStep::Log(event) => self.effects.push(Effect::Log(event)),
+                StrayStep::Log(event) => self.log(event),
             }
         }
-        let strays = &mut self.boot().strays;
+        let strays = &mut self.strays;
         if let Some(Unowned { parent, name, .. }) = strays.unowned.last() {
             let path = parent.join(name).join(METADATA_FILE);
             let read = DiskOp::ReadFile { path, bytes_max: METADATA_BYTES_MAX };
@@ -189,9 +189,9 @@ impl Shard {
     }
 
     /// The content of the directory's `partition.metadata`, empty when there is none.
-    pub(super) fn owner_read(&mut self, bytes: &[u8]) {
-        let node = self.parts.identity.node;
-        let Boot { strays, directories, .. } = self.boot();
+    pub(super) fn owner_read(&mut self, prng: &mut Prng, bytes: &[u8]) {
+        let node = self.node;
+        let Self { strays, directories, .. } = self;
         let Unowned { parent, name, may_be_leftover } = strays.unowned.pop().expect("it was read");
         let (image, _) = strays.rest.as_ref().expect("the start waits");
         let found = directories.iter().find(|it| it.directory.path == parent);
@@ -201,8 +201,8 @@ impl Shard {
         let is_waste =
             topic.is_some_and(|it| is_waste(image, directories, (it, &name), is_in_known));
         let suffix = if is_waste { DELETED_SUFFIX } else { STRAY_SUFFIX };
-        let (from, to) = (parent.join(&name), self.path_aside(&parent, &name, suffix));
-        let strays = &mut self.boot().strays;
+        let (from, to) = (parent.join(&name), path_aside(prng, &parent, &name, suffix));
+        let strays = &mut self.strays;
         strays
             .steps
             .push_back(StrayStep::Disk(DiskOp::Rename { from: from.clone(), to: to.clone() }));

@@ -2,39 +2,50 @@
 //! left of it.
 
 mod amendment;
+mod directories;
+mod meta_properties;
+mod restoration;
+mod strays;
 mod survey;
 
 use core::fmt;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use self::directories::Others;
+use self::meta_properties::{META_BYTES_MAX, META_PROPERTIES, MetaProperties};
+use self::strays::Strays;
 use self::survey::Survey;
-use super::directories::{FoundDirectory, Others};
-use super::meta_properties::{META_BYTES_MAX, META_PROPERTIES, MetaProperties};
-use super::strays::Strays;
-use super::{Effect, Exit, Message, Shard};
+use super::journal::{JournalStart, METADATA, snapshot_index};
+use super::temporary;
 use crate::consensus::METADATA_DIRECTORY;
 use crate::io::{
-    DirectoryEntry, DiskDone, DiskError, DiskOp, DiskQueue, DiskResult, EntryKind, FileName,
+    DirectoryEntry, DiskDone, DiskError, DiskOp, DiskRequest, DiskResult, EntryKind, FileName,
 };
 use crate::metadata::{DirectoryState, Image, SnapshotFault};
-use crate::node::{METADATA, snapshot_index, temporary};
+use crate::prng::Prng;
 use crate::store::{DELETED_SUFFIX, Owner, Sources, clean_marker, has_kafka_run};
-use crate::types::{ClusterId, Now, ShardId, Uuid};
-use crate::wal::UNFINISHED_SUFFIX;
+use crate::trace::Event;
+use crate::types::{ClusterId, Lsn, NodeId, ShardId, Uuid};
+use crate::wal::{Replayed, UNFINISHED_SUFFIX};
 
+pub(crate) use self::directories::with_replacement_step;
+pub use self::directories::{DIRECTORIES_DISK, FoundDirectory};
+
+/// The part of [`Owner::Outside`] for the first log directory and the survey.
+pub const BOOT_DISK: u32 = 0;
 /// There after a clean stop only.
-pub(super) const CLEAN_MARKER: &str = "clean-shutdown";
+const CLEAN_MARKER: &str = "clean-shutdown";
 /// The operator creates it in a directory that comes from a backup.
 const RESTORED_MARKER: &str = "restored";
-pub(super) const WAL: &str = "wal";
+const WAL: &str = "wal";
 /// Kafka's `storage format` leaves it.
 const KAFKA_BOOTSTRAP: &str = "bootstrap.checkpoint";
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 31;
 /// What the first shard asked the disk for, outside of its store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u32)]
-pub(super) enum Asked {
+enum Asked {
     ListRoot,
     ReadMeta,
     WriteMeta,
@@ -85,52 +96,98 @@ const ASKED: [Asked; 20] = [
     Asked::RemoveRestored,
 ];
 
-/// What was found.
-#[derive(Debug, Default)]
-pub(super) struct Boot {
-    pub(super) entries: Vec<DirectoryEntry>,
-    pub(super) others: Others,
+#[derive(Debug)]
+pub enum BootOutput {
+    /// The result goes to [`Boot::disk_answered`], or for [`DIRECTORIES_DISK`] to [`Boot::directory_answered`].
+    Disk(DiskRequest),
+    Log(Event),
+    /// A new node has to learn its cluster's id from the quorum, and give it to [`Boot::write_meta`].
+    NeedsClusterId,
+    /// The shard is to read these write-ahead logs. Their content goes to [`Boot::replayed`].
+    Replay {
+        shard: ShardId,
+        directories: Vec<(u64, FileName)>,
+    },
+    /// Nothing forbids the start. Start the quorum, then call [`Boot::settle_directories`].
+    Surveyed {
+        image: Arc<Image>,
+        sources: Box<Sources>,
+    },
+    /// The journal's answer is [`Boot::snapshot_durable`].
+    BeginJournal(JournalStart),
+    /// The shard is to bring its partitions back, and confirm that by [`Boot::shard_recovered`].
+    Recover {
+        shard: ShardId,
+        image: Arc<Image>,
+        sources: Box<Sources>,
+        fences: Arc<[(u64, Lsn)]>,
+        directories: Arc<[FoundDirectory]>,
+    },
+    /// All shards have their partitions back.
+    Recovered,
+    /// The marker of a clean stop is durable.
+    Stopped,
+    Failed(String),
+}
+
+/// Leads the broker from its log directories to recovered partitions, and keeps the facts that it has
+/// found. At the stop it leaves the marker for the next start.
+#[derive(Debug)]
+pub struct Boot {
+    /// The first log directory.
+    root: FileName,
+    node: NodeId,
+    is_member: bool,
+    shards: u16,
+    outputs: VecDeque<BootOutput>,
+    replayed: Vec<(u64, Replayed)>,
+    replays_missing: u16,
+    recoveries_missing: u16,
+    drains_missing: u16,
+    stops_missing: u16,
+    entries: Vec<DirectoryEntry>,
+    others: Others,
     /// The log directories that can be used, the first one first.
-    pub(super) directories: Vec<FoundDirectory>,
+    directories: Vec<FoundDirectory>,
     /// Those that cannot be, and have partitions.
-    pub(super) offline: Vec<DirectoryState>,
+    offline: Vec<DirectoryState>,
     /// Those that failed later.
-    pub(super) failed: BTreeSet<Uuid>,
-    pub(super) cluster_id: ClusterId,
-    pub(super) directory_id: Uuid,
+    failed: BTreeSet<Uuid>,
+    cluster_id: ClusterId,
+    directory_id: Uuid,
     /// The last life ended as it should.
-    pub(super) clean: bool,
+    clean: bool,
     /// It also had all its log directories, so no segment has a torn tail.
     is_closed: bool,
     /// Recovery may have missed acknowledged records.
-    pub(super) has_lost_records: bool,
+    has_lost_records: bool,
     /// The paths in `log.dirs` beside the first.
     configured: Vec<FileName>,
-    pub(super) wals: Vec<(u64, FileName)>,
+    wals: Vec<(u64, FileName)>,
     /// Write-ahead logs that are on their way out.
     doomed: Vec<FileName>,
     renames_missing: u32,
     /// Newest last.
-    pub(super) snapshots: Vec<String>,
+    snapshots: Vec<String>,
     /// The newest one that is damaged.
-    pub(super) damaged: Option<DamagedSnapshot>,
-    pub(super) image: Option<Image>,
-    pub(super) survey: Survey,
+    damaged: Option<DamagedSnapshot>,
+    image: Option<Image>,
+    survey: Survey,
     /// What the start goes on with once the snapshot of an amended image is durable.
-    pub(super) amended: Option<(Arc<Image>, Sources)>,
-    pub(super) strays: Strays,
+    amended: Option<(Arc<Image>, Sources)>,
+    strays: Strays,
     /// The term of the journal entries of this run.
-    pub(super) term: u64,
+    term: u64,
     /// Set once a snapshot of this run is durable.
-    pub(super) has_snapshot: bool,
+    has_snapshot: bool,
 }
 
 /// A snapshot that had its name, so it was whole, and is not any more.
 #[derive(Debug)]
-pub(super) struct DamagedSnapshot {
-    pub(super) path: FileName,
+struct DamagedSnapshot {
+    path: FileName,
     /// The last entry of the metadata log in it.
-    pub(super) index: u64,
+    index: u64,
 }
 
 impl fmt::Display for DamagedSnapshot {
@@ -150,22 +207,84 @@ fn wal_id_named(name: &str) -> Option<u64> {
 }
 
 /// The topic and the partition whose directory has this name.
-pub(super) fn partition_named(name: &str) -> Option<(&str, u32)> {
+fn partition_named(name: &str) -> Option<(&str, u32)> {
     let (topic, partition) = name.rsplit_once('-')?;
     Some((topic, partition.parse().ok()?))
 }
 
 impl Boot {
     /// For a broker that has these log directories beside the first.
-    pub(super) fn new(others: Vec<FileName>) -> Self {
+    pub fn new(
+        root: FileName,
+        others: Vec<FileName>,
+        node: NodeId,
+        is_member: bool,
+        shards: u16,
+    ) -> Self {
         Self {
+            root,
+            node,
+            is_member,
+            shards,
+            replays_missing: shards,
+            recoveries_missing: shards,
+            drains_missing: shards,
+            stops_missing: shards,
             configured: others.clone(),
             others: Others::new(others.into_iter()),
-            ..Self::default()
+            outputs: VecDeque::new(),
+            replayed: Vec::new(),
+            entries: Vec::new(),
+            directories: Vec::new(),
+            offline: Vec::new(),
+            failed: BTreeSet::new(),
+            cluster_id: ClusterId::default(),
+            directory_id: Uuid::ZERO,
+            clean: false,
+            is_closed: false,
+            has_lost_records: false,
+            wals: Vec::new(),
+            doomed: Vec::new(),
+            renames_missing: 0,
+            snapshots: Vec::new(),
+            damaged: None,
+            image: None,
+            survey: Survey::default(),
+            amended: None,
+            strays: Strays::default(),
+            term: 1,
+            has_snapshot: false,
         }
     }
 
-    pub(super) fn directory_states(&self) -> Vec<DirectoryState> {
+    pub fn next_output(&mut self) -> Option<BootOutput> {
+        self.outputs.pop_front()
+    }
+
+    /// The path and the id of the first log directory.
+    pub fn first_directory(&self) -> (&FileName, Uuid) {
+        (&self.root, self.directory_id)
+    }
+
+    pub fn was_stopped_cleanly(&self) -> bool {
+        self.clean
+    }
+
+    /// Whether the start has found all log directories and all acknowledged records.
+    pub fn has_found_all(&self) -> bool {
+        !self.has_lost_records && self.offline.is_empty()
+    }
+
+    pub fn is_recovered(&self) -> bool {
+        self.recoveries_missing == 0
+    }
+
+    /// Whether neither a write-ahead log nor an offline directory can hold files of earlier runs.
+    pub fn is_drained(&self) -> bool {
+        self.drains_missing == 0 && !self.has_offline()
+    }
+
+    pub fn directory_states(&self) -> Vec<DirectoryState> {
         let found =
             self.directories.iter().map(|FoundDirectory { directory, .. }| DirectoryState {
                 id: directory.id,
@@ -176,16 +295,16 @@ impl Boot {
     }
 
     /// The offline directories that `log.dirs` no longer names.
-    pub(super) fn abandoned(&self) -> Vec<Uuid> {
+    pub fn abandoned(&self) -> Vec<Uuid> {
         let is_named = |it: &DirectoryState| self.configured.iter().any(|path| **path == *it.path);
         self.offline.iter().filter(|it| !is_named(it)).map(|it| it.id).collect()
     }
 
-    pub(super) fn has_offline(&self) -> bool {
+    fn has_offline(&self) -> bool {
         !self.offline.is_empty() || !self.failed.is_empty()
     }
 
-    pub(super) fn is_restored(&self) -> bool {
+    pub fn is_restored(&self) -> bool {
         self.has(RESTORED_MARKER)
     }
 
@@ -210,41 +329,61 @@ impl Boot {
     fn has_kafka_run(&self) -> bool {
         has_kafka_run(&self.entries) || self.others.readable().any(|it| has_kafka_run(it.2))
     }
-}
 
-impl Shard {
-    pub(super) fn ask_outside(&mut self, asked: Asked, op: DiskOp) {
-        let owner = Owner::Outside(0).encode();
-        DiskQueue::new(owner, &mut self.disk_requests).push(asked as u32, op);
+    fn ask_disk(&mut self, part: u32, token: u32, op: DiskOp) {
+        let owner = Owner::Outside(part).encode();
+        self.outputs.push_back(BootOutput::Disk(DiskRequest { owner, token, op }));
     }
 
-    pub(super) fn root(&self) -> FileName {
-        self.director.as_ref().expect("only the first shard boots").root.clone()
+    fn ask_outside(&mut self, asked: Asked, op: DiskOp) {
+        self.ask_disk(BOOT_DISK, asked as u32, op);
     }
 
-    pub(super) fn boot(&mut self) -> &mut Boot {
-        &mut self.director.as_mut().expect("only the first shard boots").boot
+    fn log(&mut self, event: Event) {
+        self.outputs.push_back(BootOutput::Log(event));
     }
 
-    pub(super) fn begin(&mut self, _now: Now) {
-        if self.director.is_some() {
-            self.look_at_directories();
+    fn fail(&mut self, reason: impl fmt::Display) {
+        self.outputs.push_back(BootOutput::Failed(reason.to_string()));
+    }
+
+    /// A shard has its partitions back.
+    pub fn shard_recovered(&mut self, has_lost_records: bool) {
+        self.has_lost_records |= has_lost_records;
+        self.recoveries_missing -= 1;
+        if self.is_recovered() {
+            self.outputs.push_back(BootOutput::Recovered);
         }
     }
 
-    pub(super) fn look_at_root(&mut self) {
-        let path = self.root();
+    pub fn directory_failed(&mut self, id: Uuid) {
+        self.failed.insert(id);
+    }
+
+    /// A shard has stopped; the last of all leaves the marker of a clean stop.
+    pub fn shard_stopped(&mut self) {
+        self.stops_missing -= 1;
+        if self.stops_missing == 0 {
+            let bytes = clean_marker(self.node, self.has_offline());
+            let path = self.root.join(CLEAN_MARKER);
+            self.ask_outside(Asked::WriteMarker, DiskOp::WriteFile { path, bytes });
+        }
+    }
+
+    fn look_at_root(&mut self) {
+        let path = self.root.clone();
         self.ask_outside(Asked::ListRoot, DiskOp::List { path });
     }
 
-    pub(super) fn boot_answered(&mut self, now: Now, token: u32, result: DiskResult) {
+    pub fn disk_answered(&mut self, prng: &mut Prng, token: u32, result: DiskResult) {
         let Some(&asked) = ASKED.get(token as usize) else {
-            return self.survey_answered(now, token, result);
+            return self.survey_answered(token, result);
         };
         let done = match (asked, result) {
             (Asked::Tidy, _) => return,
             (Asked::RemoveRestored, _) => {
-                return self.ask_outside(Asked::Tidy, DiskOp::SyncDirectory { path: self.root() });
+                return self
+                    .ask_outside(Asked::Tidy, DiskOp::SyncDirectory { path: self.root.clone() });
             }
             (_, Ok(done)) => done,
             (Asked::ReadSnapshot, Err(error)) => return self.snapshot_unreadable(error),
@@ -252,28 +391,28 @@ impl Shard {
             (_, Err(error)) => return self.boot_failed(asked, error),
         };
         match (asked, done) {
-            (Asked::ListRoot, DiskDone::Listed(entries)) => self.root_listed(now, entries),
-            (Asked::ListUnowned, DiskDone::Listed(logs)) => self.unowned_listed(now, &logs),
+            (Asked::ListRoot, DiskDone::Listed(entries)) => self.root_listed(prng, entries),
+            (Asked::ListUnowned, DiskDone::Listed(logs)) => self.unowned_listed(prng, &logs),
             (Asked::ReadMeta, DiskDone::Bytes(bytes)) => self.take_meta(&bytes),
             (Asked::WriteMeta, _) => {
-                let root = self.root();
+                let root = self.root.clone();
                 let (from, to) =
                     (root.join(&temporary(META_PROPERTIES)), root.join(META_PROPERTIES));
                 self.ask_outside(Asked::RenameMeta, DiskOp::Rename { from, to });
             }
             (Asked::RenameMeta, _) => self.make_directories(),
             (Asked::MakeWal, _) => {
-                let path = self.root().join(METADATA);
+                let path = self.root.join(METADATA);
                 self.ask_outside(Asked::MakeMetadata, DiskOp::CreateDirectory { path });
             }
             (Asked::MakeMetadata, _) => self.read_marker(),
             (Asked::ReadMarker, DiskDone::Bytes(bytes)) => {
-                self.boot().is_closed = bytes == clean_marker(self.parts.identity.node, false);
-                let path = self.root();
+                self.is_closed = bytes == clean_marker(self.node, false);
+                let path = self.root.clone();
                 self.ask_outside(Asked::SyncRoot, DiskOp::SyncDirectory { path });
             }
             (Asked::SyncRoot, _) => {
-                let path = self.root().join(WAL);
+                let path = self.root.join(WAL);
                 self.ask_outside(Asked::ListWal, DiskOp::List { path });
             }
             (Asked::ListWal, DiskDone::Listed(entries)) => self.wal_listed(&entries),
@@ -281,43 +420,42 @@ impl Shard {
             (Asked::ReadSnapshot, DiskDone::Bytes(bytes)) => self.take_snapshot(&bytes),
             (Asked::RenameWal, _) => self.wal_renamed(),
             (Asked::SyncWals, _) => self.remove_wals(),
-            (Asked::ReadOwner, DiskDone::Bytes(bytes)) => self.owner_read(&bytes),
+            (Asked::ReadOwner, DiskDone::Bytes(bytes)) => self.owner_read(prng, &bytes),
             (Asked::SetAside, _) => self.continue_strays(),
             (Asked::WriteMarker, _) => {
-                let path = self.root();
+                let path = self.root.clone();
                 self.ask_outside(Asked::SyncMarker, DiskOp::SyncDirectory { path });
             }
-            (Asked::SyncMarker, _) => self.effects.push(Effect::Exit(Exit::Stopped)),
+            (Asked::SyncMarker, _) => self.outputs.push_back(BootOutput::Stopped),
             (asked, done) => unreachable!("{asked:?} was answered by {done:?}"),
         }
     }
 
     fn boot_failed(&mut self, asked: Asked, error: DiskError) {
-        let root = self.root();
+        let root = self.root.clone();
         self.fail(format_args!("the data directory {root} cannot be used ({asked:?}): {error}"));
     }
 
-    pub(super) fn refuse_member_directory(&mut self) {
-        let root = self.root();
+    fn refuse_member_directory(&mut self) {
+        let root = self.root.clone();
         self.fail(format_args!(
             "{root} belongs to a node of a cluster: start it with its settings for the cluster (a \
              CONTROLLER listener, controller.quorum.voters or --join), or with an empty directory"
         ));
     }
 
-    fn root_listed(&mut self, now: Now, entries: Vec<DirectoryEntry>) {
-        let root = self.root();
-        self.boot().entries = entries;
-        let is_member = self.parts.cluster.is_member;
-        let boot = self.boot();
-        let is_formatted = is_member && (boot.has(KAFKA_BOOTSTRAP) || boot.has(METADATA_DIRECTORY));
-        if is_member {
-            boot.entries.retain(|entry| entry.name != METADATA_DIRECTORY);
-        } else if boot.has(METADATA_DIRECTORY) && boot.has(WAL) {
+    fn root_listed(&mut self, prng: &mut Prng, entries: Vec<DirectoryEntry>) {
+        let root = self.root.clone();
+        self.entries = entries;
+        let is_formatted =
+            self.is_member && (self.has(KAFKA_BOOTSTRAP) || self.has(METADATA_DIRECTORY));
+        if self.is_member {
+            self.entries.retain(|entry| entry.name != METADATA_DIRECTORY);
+        } else if self.has(METADATA_DIRECTORY) && self.has(WAL) {
             return self.refuse_member_directory();
         }
-        if let Some(path) = self.boot().partition_of_others(&root, is_formatted) {
-            let remedy = match self.boot().has_kafka_run() {
+        if let Some(path) = self.partition_of_others(&root, is_formatted) {
+            let remedy = match self.has_kafka_run() {
                 true => {
                     "Apache Kafka has written them, and this release cannot take over Kafka's \
                          partitions: go on with Kafka, or start with empty log directories"
@@ -332,78 +470,80 @@ impl Shard {
                  write-ahead logs. Nothing was changed. {remedy}"
             ));
         }
-        if !self.boot().has(WAL)
+        if !self.has(WAL)
             && !is_formatted
-            && let Some(owned) = self.boot().others.owned().cloned()
+            && let Some(owned) = self.others.owned().cloned()
         {
             return self.fail(format_args!(
                 "{owned} belongs to a broker, but none of the log directories has its write-ahead \
                  logs and metadata: mount the disk that has them, or name it in log.dirs"
             ));
         }
-        if self.boot().has(META_PROPERTIES) {
+        if self.has(META_PROPERTIES) {
             let (path, bytes_max) = (root.join(META_PROPERTIES), META_BYTES_MAX);
             return self.ask_outside(Asked::ReadMeta, DiskOp::ReadFile { path, bytes_max });
         }
-        if self.boot().has(WAL) {
+        if self.has(WAL) {
             return self.ask_outside(Asked::ListUnowned, DiskOp::List { path: root.join(WAL) });
         }
-        let prng = &mut self.parts.prng;
         let (cluster_id, directory_id) =
             (Uuid::from_random(|| prng.next_u64()), Uuid::from_random(|| prng.next_u64()));
-        self.boot().directory_id = directory_id;
-        if is_member { self.start_quorum(now, None) } else { self.write_meta(cluster_id.into()) }
+        self.directory_id = directory_id;
+        if self.is_member {
+            self.outputs.push_back(BootOutput::NeedsClusterId);
+        } else {
+            self.write_meta(cluster_id.into());
+        }
     }
 
     /// A power cut during the first start can keep the empty directory and lose `meta.properties`.
-    fn unowned_listed(&mut self, now: Now, logs: &[DirectoryEntry]) {
-        let root = self.root();
+    fn unowned_listed(&mut self, prng: &mut Prng, logs: &[DirectoryEntry]) {
+        let root = self.root.clone();
         if !logs.is_empty() {
             return self.fail(format_args!(
                 "{root} has data but no {META_PROPERTIES}: it cannot be told whose it is; put the \
                  file back, or start with an empty directory"
             ));
         }
-        let mut entries = std::mem::take(&mut self.boot().entries);
+        let mut entries = std::mem::take(&mut self.entries);
         entries.retain(|entry| entry.name != WAL);
-        self.root_listed(now, entries);
+        self.root_listed(prng, entries);
     }
 
     /// Goes on with a new directory, whose cluster is known now.
-    pub(super) fn write_meta(&mut self, cluster_id: ClusterId) {
-        let (root, node, directory_id) =
-            (self.root(), Some(self.parts.identity.node), self.boot().directory_id);
-        self.boot().cluster_id = cluster_id;
+    pub fn write_meta(&mut self, cluster_id: ClusterId) {
+        let (root, node, directory_id) = (self.root.clone(), Some(self.node), self.directory_id);
+        self.cluster_id = cluster_id;
         let bytes = MetaProperties { cluster_id, node, directory_id }.encode();
         let path = root.join(&temporary(META_PROPERTIES));
         self.ask_outside(Asked::WriteMeta, DiskOp::WriteFile { path, bytes });
     }
 
     fn take_meta(&mut self, bytes: &[u8]) {
-        let root = self.root();
+        let root = self.root.clone();
         let properties = match MetaProperties::parse(bytes) {
             Ok(properties) => properties,
             Err(problem) => return self.fail(format_args!("{root}/{META_PROPERTIES} {problem}")),
         };
-        if let Err(reason) = properties.check_node(&root, self.parts.identity.node) {
+        if let Err(reason) = properties.check_node(&root, self.node) {
             return self.fail(reason);
         }
         let MetaProperties { cluster_id, directory_id, .. } = properties;
-        self.boot().cluster_id = cluster_id;
-        self.boot().directory_id = directory_id;
+        self.cluster_id = cluster_id;
+        self.directory_id = directory_id;
         self.make_directories();
     }
 
     fn make_directories(&mut self) {
-        let path = self.root().join(WAL);
+        let path = self.root.join(WAL);
         self.ask_outside(Asked::MakeWal, DiskOp::CreateDirectory { path });
     }
 
     /// The marker stays until the survey has passed: a refused start must not look like a crash to the next.
     fn read_marker(&mut self) {
-        let root = self.root();
-        let clean = self.boot().has(CLEAN_MARKER);
-        self.boot().clean = clean;
+        let root = self.root.clone();
+        let clean = self.has(CLEAN_MARKER);
+        self.clean = clean;
         if clean {
             let path = root.join(CLEAN_MARKER);
             self.ask_outside(
@@ -416,15 +556,15 @@ impl Shard {
     }
 
     /// The cluster knows by now that this node has lost records.
-    pub(super) fn remove_restored_marker(&mut self) {
-        if self.boot().is_restored() {
-            let path = self.root().join(RESTORED_MARKER);
+    pub fn remove_restored_marker(&mut self) {
+        if self.is_restored() {
+            let path = self.root.join(RESTORED_MARKER);
             self.ask_outside(Asked::RemoveRestored, DiskOp::Remove { path });
         }
     }
 
     fn wal_listed(&mut self, entries: &[DirectoryEntry]) {
-        let parent = self.root().join(WAL);
+        let parent = self.root.join(WAL);
         let is_waste = |name: &str| {
             let mut suffixes = [DELETED_SUFFIX, UNFINISHED_SUFFIX].into_iter();
             suffixes.any(|suffix| name.strip_suffix(suffix).and_then(wal_id_named).is_some())
@@ -437,14 +577,14 @@ impl Shard {
             let wal_id = wal_id_named(&entry.name)?;
             (entry.kind == EntryKind::Directory).then(|| (wal_id, parent.join(&entry.name)))
         });
-        self.boot().wals = wals.collect();
-        let path = self.root().join(METADATA);
+        self.wals = wals.collect();
+        let path = self.root.join(METADATA);
         self.ask_outside(Asked::ListMetadata, DiskOp::List { path });
     }
 
     fn metadata_listed(&mut self, entries: &[DirectoryEntry]) {
         let names = entries.iter().map(|entry| entry.name.clone());
-        self.boot().snapshots = names.filter(|name| snapshot_index(name).is_some()).collect();
+        self.snapshots = names.filter(|name| snapshot_index(name).is_some()).collect();
         self.read_snapshot();
     }
 
@@ -460,9 +600,9 @@ impl Shard {
     }
 
     /// The path of the newest snapshot that has not been tried, and the last entry in it.
-    fn newest_snapshot(&mut self) -> Option<(FileName, u64)> {
-        let parent = self.root().join(METADATA);
-        let name = self.boot().snapshots.last()?;
+    fn newest_snapshot(&self) -> Option<(FileName, u64)> {
+        let parent = self.root.join(METADATA);
+        let name = self.snapshots.last()?;
         Some((parent.join(name), snapshot_index(name)?))
     }
 
@@ -475,16 +615,16 @@ impl Shard {
     }
 
     fn take_snapshot(&mut self, bytes: &[u8]) {
-        let own = self.boot().cluster_id;
+        let own = self.cluster_id;
         let (path, index) = self.newest_snapshot().expect("it was asked for");
         match Image::decode_snapshot(bytes) {
             Ok(mut image) if image.cluster_id.digest() == own.digest() => {
                 image.cluster_id = own;
-                self.boot().image = Some(image);
+                self.image = Some(image);
                 self.booted();
             }
             Ok(image) => {
-                let (root, theirs) = (self.root(), image.cluster_id);
+                let (root, theirs) = (self.root.clone(), image.cluster_id);
                 self.fail(format_args!(
                     "{root}/{META_PROPERTIES} names the cluster {own}, but the data are of the \
                      cluster {theirs}: put the right file back, or start with an empty directory"
@@ -493,9 +633,8 @@ impl Shard {
             Err(SnapshotFault::Version(version)) => self.fail(format_args!("{path} {version}")),
             Err(SnapshotFault::Damaged) => {
                 // The write-ahead logs may have all that came since the one before it.
-                let boot = self.boot();
-                boot.damaged.get_or_insert(DamagedSnapshot { path, index });
-                boot.snapshots.pop();
+                self.damaged.get_or_insert(DamagedSnapshot { path, index });
+                self.snapshots.pop();
                 self.read_snapshot();
             }
         }
@@ -503,44 +642,44 @@ impl Shard {
 
     /// Has the shards read the write-ahead logs, each some.
     fn booted(&mut self) {
-        let shards = usize::from(self.parts.shards);
+        let shards = usize::from(self.shards);
         let mut orders: Vec<Vec<(u64, FileName)>> = vec![Vec::new(); shards];
-        for (index, wal) in self.boot().wals.clone().into_iter().enumerate() {
+        for (index, wal) in self.wals.clone().into_iter().enumerate() {
             orders[index % shards].push(wal);
         }
-        for (shard, directories) in (0..self.parts.shards).zip(orders) {
-            self.send(ShardId::new(shard), Message::Replay { directories });
+        for (shard, directories) in (0..self.shards).zip(orders) {
+            self.outputs.push_back(BootOutput::Replay { shard: ShardId::new(shard), directories });
         }
     }
 
     /// Gives a write-ahead log that nothing needs a name under which no start looks for one: while
     /// its files go one by one, it could not be read.
-    pub(super) fn doom_wal(&mut self, wal_id: u64) {
+    fn doom_wal(&mut self, wal_id: u64) {
         let from = self.wal_directory(wal_id);
         let to = self
-            .root()
+            .root
             .join(WAL)
             .join(&format!("{}{DELETED_SUFFIX}", crate::wal::directory_name(wal_id)));
-        self.boot().doomed.push(to.clone());
-        self.boot().renames_missing += 1;
+        self.doomed.push(to.clone());
+        self.renames_missing += 1;
         self.ask_outside(Asked::RenameWal, DiskOp::Rename { from, to });
     }
 
     fn wal_renamed(&mut self) {
-        self.boot().renames_missing -= 1;
-        if self.boot().renames_missing == 0 {
-            let path = self.root().join(WAL);
+        self.renames_missing -= 1;
+        if self.renames_missing == 0 {
+            let path = self.root.join(WAL);
             self.ask_outside(Asked::SyncWals, DiskOp::SyncDirectory { path });
         }
     }
 
     fn remove_wals(&mut self) {
-        for path in std::mem::take(&mut self.boot().doomed) {
+        for path in std::mem::take(&mut self.doomed) {
             self.ask_outside(Asked::Tidy, DiskOp::RemoveDirectory { path });
         }
     }
 
     fn wal_directory(&self, wal_id: u64) -> FileName {
-        self.root().join(WAL).join(&crate::wal::directory_name(wal_id))
+        self.root.join(WAL).join(&crate::wal::directory_name(wal_id))
     }
 }

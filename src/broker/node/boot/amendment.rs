@@ -6,9 +6,12 @@
 
 use std::sync::Arc;
 
+use super::Boot;
 use crate::log::Finding;
-use crate::metadata::{DirectoryState, Image, MetadataRecord, PartitionState, RESTORED_EPOCH};
-use crate::shard::{Effect, Shard};
+use crate::metadata::{
+    DirectoryState, Image, LogIndex, MetadataEntry, MetadataRecord, PartitionState, RESTORED_EPOCH,
+};
+use crate::prng::Prng;
 use crate::store::Sources;
 use crate::trace::Event;
 use crate::types::{BrokerEpoch, LeaderEpoch, TopicPartition, Uuid};
@@ -28,13 +31,11 @@ fn begun_anew(image: &Image, id: TopicPartition, log_directory: Uuid) -> Metadat
     MetadataRecord::Partition { topic: id.topic, partition: id.partition, state }
 }
 
-impl Shard {
+impl Boot {
     /// Goes on with the strays, once the image has what the operator gave up.
-    pub(in crate::shard) fn amend_image(&mut self, image: Arc<Image>, sources: Sources) {
+    pub(super) fn amend_image(&mut self, prng: &mut Prng, image: Arc<Image>, sources: Sources) {
         let (mut records, mut epoch) = (Vec::new(), BrokerEpoch::new(-1));
-        for (partition, _) in
-            self.boot().survey.findings.iter().filter(|it| it.1 == Finding::GivenUp)
-        {
+        for (partition, _) in self.survey.findings.iter().filter(|it| it.1 == Finding::GivenUp) {
             let state = image.partition(partition.id).expect("the image named it");
             records.push(begun_anew(&image, partition.id, state.log_directory));
             // The controller notices a new directory, but not an emptied replica. As the last in-sync one
@@ -43,32 +44,40 @@ impl Shard {
                 epoch = RESTORED_EPOCH;
             }
         }
-        let replacements = self.boot().others.replacements();
+        let replacements = self.others.replacements();
         for (old, new) in &replacements {
             let before = records.len();
             let states = image.topics().flat_map(|topic| topic.states());
             let lost = states.filter(|(_, state)| state.log_directory == *old);
             records.extend(lost.map(|(id, _)| begun_anew(&image, id, new.id)));
             let (directory, partitions) = (new.path.clone(), records.len() - before);
-            self.effects.push(Effect::Log(Event::DirectoryReplaced { directory, partitions }));
+            self.log(Event::DirectoryReplaced { directory, partitions });
         }
         if records.is_empty() && replacements.is_empty() {
-            return self.clear_strays(image, sources);
+            return self.clear_strays(prng, image, sources);
         }
-        records.extend(self.amended_broker(&image, &replacements, epoch));
-        self.boot().has_lost_records = true;
+        records.extend(self.amended_broker(prng, &image, &replacements, epoch));
+        self.has_lost_records = true;
         let image = self.apply_before_recovery(&image, records);
-        self.boot().amended = Some((Arc::clone(&image), sources));
+        self.amended = Some((Arc::clone(&image), sources));
         self.begin_journal(image);
     }
 
+    /// Changes the image by an entry that only the next snapshot makes durable.
+    fn apply_before_recovery(&self, image: &Image, records: Vec<MetadataRecord>) -> Arc<Image> {
+        let at = LogIndex { term: self.term, index: image.at.index + 1 };
+        let image = image.apply(&MetadataEntry { at, records });
+        Arc::new(image.expect("the records change what the image has"))
+    }
+
     fn amended_broker(
-        &mut self,
+        &self,
+        prng: &mut Prng,
         image: &Image,
         replacements: &[(Uuid, DirectoryState)],
         epoch: BrokerEpoch,
     ) -> Option<MetadataRecord> {
-        let mut broker = image.brokers.get(&self.parts.identity.node)?.clone();
+        let mut broker = image.brokers.get(&self.node)?.clone();
         for directory in &mut broker.log_directories {
             if let Some((_, new)) = replacements.iter().find(|(old, _)| *old == directory.id) {
                 directory.clone_from(new);
@@ -77,7 +86,7 @@ impl Shard {
         if image.is_member {
             // The controller must not trust the empty replicas, even if this run ends before it registers.
             broker.epoch = epoch.min(broker.epoch);
-            broker.incarnation = Uuid::from_random(|| self.parts.prng.next_u64());
+            broker.incarnation = Uuid::from_random(|| prng.next_u64());
         }
         Some(MetadataRecord::Broker(broker))
     }

@@ -1,0 +1,169 @@
+//! Restores the broker's image from a snapshot and the write-ahead logs of earlier runs, hands the
+//! partitions to their shards, and removes those logs once no shard needs them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::{Boot, BootOutput, FoundDirectory, WAL};
+use crate::balance::home;
+use crate::formats::VERSION;
+use crate::metadata::{Image, MetadataEntry};
+use crate::node::JournalStart;
+use crate::planted::{Bug, planted};
+use crate::prng::Prng;
+use crate::store::Sources;
+use crate::trace::Event;
+use crate::types::{CollectTree as _, Now, ShardId, Uuid};
+use crate::wal::{Replayed, ReplayedEntry};
+
+impl Boot {
+    pub(super) fn begin_journal(&mut self, image: Arc<Image>) {
+        let (snapshots, is_amended) = (std::mem::take(&mut self.snapshots), self.amended.is_some());
+        let start = JournalStart { term: self.term, image, snapshots, is_amended };
+        self.outputs.push_back(BootOutput::BeginJournal(start));
+    }
+
+    /// A shard has read its share of the write-ahead logs.
+    pub fn replayed(&mut self, now: Now, logs: Vec<(u64, Replayed)>) {
+        self.replayed.extend(logs);
+        self.replays_missing -= 1;
+        if self.replays_missing > 0 {
+            return;
+        }
+        let mut sources = match Sources::of(std::mem::take(&mut self.replayed), now) {
+            Ok(sources) => sources,
+            Err(damaged) => return self.fail(damaged),
+        };
+        let metadata = std::mem::take(&mut sources.metadata);
+        let restored = self.restore_image(metadata);
+        let damaged = self.damaged.take();
+        match (restored, damaged) {
+            (Ok(image), Some(damaged))
+                if image.at.index >= damaged.index || planted(Bug::BelieveOldSnapshot) =>
+            {
+                // Nothing is missing: the next snapshot takes its place.
+                let problem = "damaged; the write-ahead logs have all that was in it".to_owned();
+                let event = Event::LogDamaged { directory: damaged.path.to_string(), problem };
+                self.log(event);
+                self.accept_image(image, sources);
+            }
+            (_, Some(damaged)) => self.fail(damaged),
+            (Ok(image), None) => self.accept_image(image, sources),
+            (Err(reason), None) => self.fail(reason),
+        }
+    }
+
+    /// Goes on with the directories, whose names may change, if the metadata know every topic that has
+    /// records.
+    fn accept_image(&mut self, image: Arc<Image>, sources: Sources) {
+        let lost = sources
+            .partitions
+            .keys()
+            .find(|id| image.topic(id.topic).is_none() && !image.removed.contains(&id.topic));
+        if let Some(id) = lost {
+            return self.fail(format_args!(
+                "the write-ahead log has appends of topic {} that the metadata does not know: \
+                 restore the directory \"metadata\"",
+                id.topic
+            ));
+        }
+        if image.is_member && !self.is_member {
+            return self.refuse_member_directory();
+        }
+        match self.check_directories() {
+            Ok(()) => self.survey(image, sources),
+            Err(problem) => self.fail(problem),
+        }
+    }
+
+    /// The image of the last snapshot, with what the write-ahead logs have behind it.
+    fn restore_image(&mut self, entries: Vec<ReplayedEntry>) -> Result<Arc<Image>, String> {
+        let cluster_id = self.cluster_id;
+        let mut image = self.image.take().unwrap_or_else(|| Image::new(cluster_id));
+        let mut decoded = Vec::new();
+        for entry in &entries {
+            let entry = MetadataEntry::decode(&entry.payload).ok_or_else(|| {
+                format!(
+                    "{}/{WAL} has metadata that this release (format version {VERSION}) does not \
+                     know: start the release that wrote them, or a later one",
+                    self.root
+                )
+            });
+            decoded.push(entry?);
+        }
+        decoded.sort_by_key(|entry| entry.at.index);
+        for entry in decoded {
+            if entry.at.index > image.at.index {
+                image = image.apply(&entry).map_err(|error| {
+                    format!(
+                        "the metadata log is damaged: entry {}: {}",
+                        error.at.index, error.reason
+                    )
+                })?;
+            }
+        }
+        self.term = image.at.term + 1;
+        Ok(Arc::new(image))
+    }
+
+    pub(super) fn send_recovery(&mut self, image: &Arc<Image>, mut sources: Sources) {
+        let image = &self.forget_removed(image, &sources);
+        sources.partitions.retain(|id, _| image.topic(id.topic).is_some());
+        let fences: Arc<[_]> = sources.fences.into();
+        let directories: Arc<[FoundDirectory]> = self.directories.as_slice().into();
+        let logs_bytes = sources.logs_bytes / u64::from(self.shards);
+        let share = || Sources { logs_bytes, ..Sources::default() };
+        let mut shares: Vec<Sources> = (0..self.shards).map(|_| share()).collect();
+        for (id, source) in sources.partitions {
+            shares[home(id, self.shards).index()].partitions.insert(id, source);
+        }
+        for (shard, share) in (0..).map(ShardId::new).zip(shares) {
+            self.outputs.push_back(BootOutput::Recover {
+                shard,
+                image: Arc::clone(image),
+                sources: Box::new(share),
+                fences: Arc::clone(&fences),
+                directories: Arc::clone(&directories),
+            });
+        }
+        // Earlier write-ahead logs may go only when a snapshot has what they hold of the metadata.
+        self.begin_journal(Arc::clone(image));
+    }
+
+    /// Forgets removed topics of which no write-ahead log has anything, now that all have been read and no
+    /// log directory has their partitions' names, if all are there: what comes later has nothing of them
+    /// either.
+    fn forget_removed(&self, image: &Arc<Image>, sources: &Sources) -> Arc<Image> {
+        let logged: BTreeSet<Uuid> = sources.partitions.keys().map(|id| id.topic).collect_tree();
+        let has_all = self.offline.is_empty();
+        if !has_all || image.removed.iter().all(|id| logged.contains(id)) {
+            return Arc::clone(image);
+        }
+        Arc::new(image.without_traces(|id| logged.contains(id)))
+    }
+
+    /// The journal has made a snapshot durable.
+    pub fn snapshot_durable(&mut self, prng: &mut Prng) {
+        self.has_snapshot = true;
+        self.forget_earlier_lives();
+        if let Some((image, sources)) = self.amended.take() {
+            self.clear_strays(prng, image, sources);
+        }
+    }
+
+    /// A shard needs nothing of earlier lives any more.
+    pub fn shard_drained(&mut self) {
+        self.drains_missing -= 1;
+        self.forget_earlier_lives();
+    }
+
+    fn forget_earlier_lives(&mut self) {
+        let drained = self.drains_missing == 0 || planted(Bug::DropWalBeforeDrain);
+        if !drained || !self.has_snapshot {
+            return;
+        }
+        for (wal_id, _) in std::mem::take(&mut self.wals) {
+            self.doom_wal(wal_id);
+        }
+    }
+}
