@@ -3,13 +3,18 @@
 
 mod boot;
 mod journal;
+mod member;
 
+use crate::config::BrokerSettings;
+use crate::controller::{Candidate, Policy};
 use crate::metadata::Topic;
-use crate::types::TopicPartition;
+use crate::store::Store;
+use crate::types::{NodeId, TopicPartition};
 
 pub(crate) use self::boot::with_replacement_step;
 pub use self::boot::{BOOT_DISK, Boot, BootOutput, DIRECTORIES_DISK, FoundDirectory};
 pub use self::journal::{JOURNAL_DISK, Journal, JournalOutput, JournalStart};
+pub use self::member::{MemberOutput, Membership, NodeParts};
 
 /// The name of a file while it is being written.
 fn temporary(name: &str) -> String {
@@ -19,4 +24,19 @@ fn temporary(name: &str) -> String {
 /// The name of a partition's directory, as in Kafka.
 pub(crate) fn directory_name(topic: &Topic, id: TopicPartition) -> String {
     format!("{}-{}", topic.name, id.partition)
+}
+
+/// The facts by which this node places new replicas in its log directories.
+pub(crate) fn policy<'a>(
+    broker: NodeId,
+    settings: &'a BrokerSettings,
+    store: &Store,
+) -> Policy<'a> {
+    let open = store.directories().filter(|it| !settings.is_cordoned(&it.directory.path));
+    let candidates = open.map(|it| Candidate {
+        id: it.directory.id,
+        free_bytes: it.space.map_or(0, |space| space.free_bytes),
+        is_full: it.is_full,
+    });
+    Policy { settings, broker, log_directories: candidates.collect() }
 }

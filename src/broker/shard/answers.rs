@@ -253,7 +253,9 @@ impl Shard {
                 self.with_boot(now, |boot, _| boot.shard_recovered(has_lost_records))
             }
             Message::Cluster(view) => self.take_view(*view),
-            Message::DiskStalled(is_stalled) => self.count_stalled_shard(is_stalled),
+            Message::DiskStalled(is_stalled) => {
+                self.with_membership(now, |it, _| it.count_stalled_shard(is_stalled))
+            }
             Message::DirectoryFull { id, is_full } => self.parts.leading.space.count(id, is_full),
             Message::Stop => self.stop(now),
             Message::Serve => self.serve(now),

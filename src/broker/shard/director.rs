@@ -8,7 +8,7 @@ use super::{Effect, Exit, Message, Shard, ShardConfig};
 use crate::controller::{self, Answer, Command, Decision};
 use crate::handlers::Identity;
 use crate::metadata::Broker;
-use crate::node::{Boot, BootOutput, Journal, JournalOutput};
+use crate::node::{Boot, BootOutput, Journal, JournalOutput, policy};
 use crate::prng::Prng;
 use crate::store::{Reply, Store};
 use crate::trace::Event;
@@ -100,7 +100,7 @@ impl Shard {
 
     fn decide(&mut self, command: &Command) -> Decision {
         let director = self.director.as_mut().expect("only the first shard directs");
-        let policy = self.parts.policy();
+        let policy = policy(self.parts.identity.node, &self.parts.settings, &self.parts.store);
         controller::decide(director.journal.head(), &policy, &mut director.prng, command)
     }
 

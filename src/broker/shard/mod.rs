@@ -51,7 +51,7 @@ use crate::balance::{BalanceConfig, Placement, ShardVotes};
 use crate::calls::ProducerIds;
 use crate::config::BrokerSettings;
 use crate::connection::Outbox;
-use crate::controller::{Allowance, Candidate, Policy};
+use crate::controller::Allowance;
 use crate::handlers::{
     ClusterView, Context, Gate, Identity, Mutations, Operations, PushedMetrics, Responder,
     SharedResponses, Subscriptions,
@@ -139,21 +139,6 @@ struct Parts {
 }
 
 impl Parts {
-    fn policy(&self) -> Policy<'_> {
-        let open =
-            self.store.directories().filter(|it| !self.settings.is_cordoned(&it.directory.path));
-        let candidates = open.map(|it| Candidate {
-            id: it.directory.id,
-            free_bytes: it.space.map_or(0, |space| space.free_bytes),
-            is_full: it.is_full,
-        });
-        Policy {
-            settings: &self.settings,
-            broker: self.identity.node,
-            log_directories: candidates.collect(),
-        }
-    }
-
     /// A broker's listener of `inter.broker.listener.name`, or else its first one. There it names the
     /// listener at which it serves brokers.
     fn broker_address(&self, node: NodeId) -> Option<Address> {

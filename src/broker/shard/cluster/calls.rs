@@ -111,7 +111,9 @@ impl Shard {
                         self.peers.retire(&completion);
                     }
                 }
-                Lane::Heartbeat => self.lifecycle_answered(now, result),
+                Lane::Heartbeat => {
+                    self.with_membership(now, |it, parts| it.answered(now, parts, result))
+                }
                 Lane::Probe(_) => self.probe_answered(now, token, result),
                 Lane::Controller(_) => self.errand_answered(now, token, result),
                 Lane::Markers(_) | Lane::Verification(_) => {

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::listener::ControllerRequests;
-use super::membership::Membership;
 use crate::consensus::{
     InheritedImage, Quorum, QuorumConfig, QuorumEvent, VoterFitness, has_recovery_between,
 };
@@ -14,6 +13,7 @@ use crate::io::{DiskQueue, DiskResult};
 use crate::metadata::{
     ControllerNode, Image, Loader, METADATA_VERSION, MILLSTREAM_REPLICATION, metadata_level,
 };
+use crate::node::Membership;
 use crate::peers::Lane;
 use crate::protocol::messages::api_versions::ApiVersionsRequest;
 use crate::protocol::{Call, CallFailure, CallResult};
@@ -174,14 +174,6 @@ impl Shard {
             membership: None,
         }));
         self.node().report_fitness(Offset::ZERO);
-    }
-
-    /// Whether the operator has recovered the quorum since this broker's registration in `stored`,
-    /// and so has accepted that the cluster forgets changes. Broker epochs are offsets.
-    pub(super) fn is_recovered_since(&mut self, stored: &Image) -> bool {
-        let (own, applied) =
-            (stored.brokers.get(&self.parts.identity.node), self.node().loader.applied());
-        own.is_some_and(|own| has_recovery_between(Offset::new(own.epoch.get()), applied))
     }
 
     pub(in crate::shard) fn quorum_disk_answered(

@@ -1,0 +1,447 @@
+//! The node's membership in its cluster: it registers, projects the cluster image into the journal, lets
+//! the shards serve once the broker is unfenced, and leads the controlled shutdown.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use super::{Boot, Journal, policy};
+use crate::config::{BrokerSettings, Durability};
+use crate::consensus::{Quorum, has_recovery_between};
+use crate::controller::{DirectoryChooser, supported_features};
+use crate::handlers::{ClusterView, Identity};
+use crate::membership::{
+    Lifecycle, LifecycleNotice, NodeFacts, Projection, forgotten_history, forgotten_replicas,
+    removed_topics,
+};
+use crate::metadata::{
+    Broker, ControllerNode, FeatureRanges, Image, Loader, MetadataRecord, RESTORED_EPOCH,
+};
+use crate::partitions::Topics;
+use crate::planted::{Bug, planted};
+use crate::protocol::{Call, CallResult};
+use crate::store::Store;
+use crate::trace::Event;
+use crate::types::{Address, BrokerEpoch, CollectTree as _, Instant, Now, Offset, Uuid};
+
+/// The pause after a projection has found no room in the write-ahead log.
+const ROOM_RETRY: Duration = Duration::from_millis(50);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum MemberStage {
+    Starting,
+    Serving,
+    HandingOver,
+    /// The quorum resigns; then all shards stop.
+    Leaving,
+}
+
+/// The parts of the first shard that the membership borrows for one input. An input may write to the
+/// journal, so the host carries out the journal's outputs too.
+#[derive(Debug)]
+pub struct NodeParts<'a> {
+    pub identity: &'a Identity,
+    pub settings: &'a BrokerSettings,
+    /// The image that the first shard has applied.
+    pub image: &'a Image,
+    /// The view that the shards have been given last.
+    pub view: &'a ClusterView,
+    pub topics: &'a Topics,
+    pub store: &'a mut Store,
+    pub boot: &'a Boot,
+    pub journal: &'a mut Journal,
+    pub quorum: &'a mut Quorum,
+    pub loader: &'a mut Loader,
+}
+
+#[derive(Debug)]
+pub enum MemberOutput {
+    Log(Event),
+    /// Give all shards this view.
+    View(ClusterView),
+    /// All shards may serve clients.
+    Serve,
+    /// A call to the active controller. Its result goes to [`Membership::answered`].
+    Call {
+        address: Address,
+        call: Call,
+        timeout: Duration,
+    },
+    Failed(String),
+    /// A failure after which the shard must not drive the quorum or the membership again.
+    Halted(String),
+}
+
+#[derive(Debug)]
+pub struct Membership {
+    lifecycle: Lifecycle,
+    stage: MemberStage,
+    has_controller: bool,
+    /// Set once the cluster is known to continue the stored history. No call is made before.
+    may_register: bool,
+    was_registered: bool,
+    has_met_acls: bool,
+    /// The cluster image that the journal has.
+    projected: Option<Arc<Image>>,
+    /// The journal entry that the shards have yet to apply, and the metadata offset that it stands for.
+    publishing: Option<(u64, Offset)>,
+    applied: Offset,
+    retry_at: Option<Instant>,
+    stalled_shards: i32,
+    outputs: VecDeque<MemberOutput>,
+}
+
+impl Membership {
+    pub fn deadline(&self) -> Option<Instant> {
+        let call = self.lifecycle.deadline().filter(|_| self.has_controller);
+        let deadlines = [call, self.lifecycle.shutdown_deadline(), self.retry_at];
+        deadlines.into_iter().flatten().min().filter(|_| self.stage != MemberStage::Leaving)
+    }
+
+    /// All partitions are recovered: the node registers as `broker`, or as a controller alone. It may
+    /// continue the incarnation of its previous run, and then replaces `incarnation`.
+    pub fn begin(node: &mut NodeParts<'_>, broker: Broker, incarnation: &mut Uuid) -> Self {
+        let (id, epoch) = (broker.id, node.previous_epoch());
+        // No image of this run may say that a directory is offline which only was in the last one.
+        node.journal.set_directories(id, &broker.log_directories);
+        *incarnation = node.store_incarnation(&broker, epoch, *incarnation);
+        let (incarnation, stored) = (*incarnation, node.journal.head().at.index);
+        let settings = node.settings.cluster.as_ref().expect("it is a member");
+        let features = supported_features().into_iter();
+        let features: FeatureRanges =
+            features.map(|it| (it.name.to_owned(), (it.level_min, it.level_max))).collect_tree();
+        let controller = settings.is_controller.then(|| ControllerNode {
+            id,
+            incarnation,
+            endpoints: node.identity.controller_endpoints.clone(),
+            features: features.clone(),
+            ..ControllerNode::default()
+        });
+        let broker =
+            settings.is_broker.then_some(Broker { incarnation, epoch, features, ..broker });
+        let (interval, timeout) = (settings.heartbeat_interval, settings.session_timeout);
+        Self {
+            lifecycle: Lifecycle::new(broker, controller, interval, timeout),
+            stage: MemberStage::Starting,
+            has_controller: false,
+            may_register: false,
+            was_registered: false,
+            has_met_acls: false,
+            projected: None,
+            publishing: Some((stored, Offset::new(0))),
+            applied: Offset::new(0),
+            retry_at: None,
+            stalled_shards: 0,
+            outputs: VecDeque::new(),
+        }
+    }
+
+    pub fn next_output(&mut self) -> Option<MemberOutput> {
+        self.outputs.pop_front()
+    }
+
+    fn warn(&mut self, problem: String) {
+        self.outputs.push_back(MemberOutput::Log(Event::ClusterProblem(problem)));
+    }
+
+    /// Follows the quorum and the journal. Call at the end of each turn, after the quorum has run.
+    pub fn tick(&mut self, now: Now, node: &mut NodeParts<'_>) {
+        if self.stage == MemberStage::Leaving {
+            return;
+        }
+        self.check_acls(now, node);
+        if self.stage == MemberStage::Leaving {
+            return;
+        }
+        self.check_history(node);
+        self.follow_cluster_image(now, node);
+        let controller = self.publish_view(now, node);
+        if let Some(address) = controller {
+            self.call_controller(now, node, address);
+        }
+    }
+
+    /// Leaves the quorum once the handover is done or overdue. Call after the outputs of
+    /// [`Membership::tick`] are carried out.
+    pub fn check_shutdown(&mut self, now: Now, node: &mut NodeParts<'_>) {
+        let is_due = self.lifecycle.shutdown_deadline().is_some_and(|at| at <= now.instant);
+        if is_due && self.stage != MemberStage::Leaving {
+            self.leave_quorum(now, node);
+        }
+    }
+
+    /// A broker would serve topics that ACLs close, so it does not start, or hands over and ends.
+    fn check_acls(&mut self, now: Now, node: &mut NodeParts<'_>) {
+        // ACLs in an older part of the log may have been deleted since.
+        let is_current = self.may_register || node.quorum.is_caught_up();
+        if !is_current || !node.loader.image().has_acls() || self.has_met_acls {
+            return;
+        }
+        self.has_met_acls = true;
+        if node.is_broker() {
+            self.leave(now, node);
+        } else {
+            self.warn("the cluster has ACLs, which this controller does not enforce".to_owned());
+        }
+    }
+
+    /// The first projection sets aside the topics that the cluster lacks. The check comes before the
+    /// registration, which would make the next start pass it.
+    fn check_history(&mut self, node: &NodeParts<'_>) {
+        if self.may_register || !node.quorum.is_caught_up() {
+            return;
+        }
+        let (id, is_expected) = (node.identity.node, node.is_quorum_recovered());
+        match forgotten_history(id, node.image, node.loader.image()).filter(|_| !is_expected) {
+            None => self.may_register = true,
+            Some(gap) => self.outputs.push_back(MemberOutput::Halted(format!(
+                "broker {id} has data of this cluster, but the cluster's metadata {gap}: were \
+                 the controllers emptied or restored? Nothing was deleted here. Bring their \
+                 directories back, or start this broker with empty ones"
+            ))),
+        }
+    }
+
+    /// Projects one image at a time: changes that arrive meanwhile share the next entry.
+    fn follow_cluster_image(&mut self, now: Now, node: &mut NodeParts<'_>) {
+        let (published, id) = (node.journal.applied_index(), node.identity.node);
+        let (cluster, end) = (node.loader.image(), node.loader.applied());
+        if let Some((_, offset)) = self.publishing.take_if(|(index, _)| *index <= published) {
+            self.applied = offset;
+        }
+        self.retry_at.take_if(|at| *at <= now.instant);
+        // An image without this run's registration may be older than the journal.
+        if self.lifecycle.is_registered_in(cluster) {
+            self.was_registered = true;
+            node.quorum.hold_joining(false);
+        } else if self.was_registered && !node.is_broker() {
+            // A registration of a controller only describes it: the quorum knows voters by their directories.
+        } else if self.stage != MemberStage::Starting {
+            return self.outputs.push_back(MemberOutput::Failed(format!(
+                "node {id} was unregistered, or another process has registered with its node.id: \
+                 start it again only if it is the one node with this id"
+            )));
+        } else if !planted(Bug::ProjectBeforeRegistration) {
+            return;
+        }
+        if self.publishing.is_some() || self.retry_at.is_some() {
+            return;
+        }
+        if self.projected.as_ref().is_some_and(|projected| Arc::ptr_eq(projected, cluster)) {
+            self.applied = end;
+            return;
+        }
+        let cluster = Arc::clone(cluster);
+        if !node.project(&cluster, self.projected.as_deref()) {
+            self.retry_at = Some(now.instant.after(ROOM_RETRY));
+            return;
+        }
+        node.loader.forget_removals();
+        let index = node.journal.head().at.index;
+        (self.projected, self.publishing) = (Some(cluster), Some((index, end)));
+        if index <= published {
+            (self.applied, self.publishing) = (end, None);
+        }
+    }
+
+    /// Returns the address of the active controller, if one is known.
+    fn publish_view(&mut self, now: Now, node: &NodeParts<'_>) -> Option<Address> {
+        let identity = node.identity;
+        let controller = node.quorum.leader().map(|(id, address)| {
+            let own = identity.own_controller.as_ref().filter(|_| id == identity.node);
+            (id, own.cloned().unwrap_or(address))
+        });
+        if controller != node.view.controller {
+            self.has_controller = controller.is_some();
+            self.lifecycle.controller_changed(now.instant);
+        }
+        let session_until = self.lifecycle.session_until(self.applied);
+        let is_ready = || {
+            !node.is_broker()
+                || (node.image.is_active(identity.node) && session_until > now.instant)
+        };
+        let begins =
+            self.stage == MemberStage::Starting && self.applied > Offset::new(0) && is_ready();
+        let view = ClusterView {
+            is_member: true,
+            controller,
+            session_until: Some(session_until),
+            applied: self.applied,
+        };
+        if view != *node.view {
+            self.outputs.push_back(MemberOutput::View(view.clone()));
+        }
+        if begins {
+            self.stage = MemberStage::Serving;
+            self.outputs.push_back(MemberOutput::Serve);
+            self.warn_of_overridden_minimum(node.settings);
+            self.warn_of_shared_address(node);
+        }
+        view.controller.map(|(_, address)| address)
+    }
+
+    fn warn_of_shared_address(&mut self, node: &NodeParts<'_>) {
+        let own = node.image.brokers.get(&node.identity.node);
+        if let Some(problem) = own.and_then(|own| node.image.shared_address(own, Broker::is_active))
+        {
+            self.warn(problem);
+        }
+    }
+
+    /// With eligible leader replicas, the cluster has one default that wins over every file.
+    fn warn_of_overridden_minimum(&mut self, settings: &BrokerSettings) {
+        let none = BTreeMap::new();
+        let Ok(of_file) = settings.altered(&none, &none) else { return };
+        let [wanted, used] = [&of_file, settings].map(|it| it.topic_defaults.in_sync_replicas_min);
+        if of_file.is_set("min.insync.replicas") && wanted != used {
+            self.warn(format!(
+                "min.insync.replicas={wanted} of this node has no effect, since the cluster has {used}: \
+                 run `millstream configs set --all-brokers min.insync.replicas={wanted}`"
+            ));
+        }
+    }
+
+    fn call_controller(&mut self, now: Now, node: &NodeParts<'_>, address: Address) {
+        if !self.may_register {
+            return;
+        }
+        if self.projected.is_none() && self.publishing.is_some() {
+            // The incarnation is not stored yet.
+            return;
+        }
+        let facts = NodeFacts {
+            cluster: node.loader.image(),
+            local: (self.applied > Offset::new(0)).then_some(node.image),
+            applied: self.applied,
+            is_stalled: self.stalled_shards > 0,
+            is_cordoned: &|path| node.settings.is_cordoned(path),
+        };
+        if let Some(call) = self.lifecycle.next_call(now.instant, &facts) {
+            let timeout = self.lifecycle.call_timeout();
+            self.outputs.push_back(MemberOutput::Call { address, call, timeout });
+        }
+    }
+
+    /// The disk of one shard has stalled, or responds again.
+    pub fn count_stalled_shard(&mut self, is_stalled: bool) {
+        self.stalled_shards += if is_stalled { 1 } else { -1 };
+    }
+
+    pub fn answered(&mut self, now: Now, node: &NodeParts<'_>, result: CallResult<'_>) {
+        let notice = self.lifecycle.answered(now.instant, result, node.loader.image());
+        self.outputs.extend(notice.map(|notice| match notice {
+            LifecycleNotice::Progress(text) => MemberOutput::Log(Event::Cluster(text)),
+            LifecycleNotice::Problem(text) => MemberOutput::Log(Event::ClusterProblem(text)),
+            LifecycleNotice::Fatal(reason) => MemberOutput::Failed(reason),
+        }));
+    }
+
+    /// Begins the controlled shutdown. A node with no leaderships to hand over leaves the quorum at once.
+    pub fn leave(&mut self, now: Now, node: &mut NodeParts<'_>) {
+        let settings = node.settings.cluster.as_ref();
+        let hands_over = settings.is_some_and(|it| it.is_broker && it.controlled_shutdown);
+        match self.stage {
+            MemberStage::Serving if hands_over => {
+                self.stage = MemberStage::HandingOver;
+                self.lifecycle.begin_shutdown(now.instant);
+            }
+            MemberStage::Starting | MemberStage::Serving => self.leave_quorum(now, node),
+            MemberStage::HandingOver | MemberStage::Leaving => {}
+        }
+    }
+
+    fn leave_quorum(&mut self, now: Now, node: &mut NodeParts<'_>) {
+        self.stage = MemberStage::Leaving;
+        if node.is_broker() && self.has_met_acls {
+            let reason = "the cluster has ACLs, which this broker cannot enforce: every client could read \
+                          and write its topics. Keep them on Kafka brokers, or remove all ACLs with \
+                          kafka-acls.sh";
+            return self.outputs.push_back(MemberOutput::Halted(reason.to_owned()));
+        }
+        node.quorum.stop(now);
+    }
+}
+
+impl NodeParts<'_> {
+    fn is_broker(&self) -> bool {
+        self.settings.cluster.as_ref().is_some_and(|it| it.is_broker)
+    }
+
+    /// Whether the operator has recovered the quorum since this broker's stored registration,
+    /// and so has accepted that the cluster forgets changes. Broker epochs are offsets.
+    fn is_quorum_recovered(&self) -> bool {
+        let (own, applied) = (self.image.brokers.get(&self.identity.node), self.loader.applied());
+        own.is_some_and(|own| has_recovery_between(Offset::new(own.epoch.get()), applied))
+    }
+
+    /// A run that ends between its registration and its first projection leaves an outdated epoch in the
+    /// journal. It was never unfenced, so the next run continues its incarnation, and the controller
+    /// keeps trusting the disk. In the journal such a registration is the one without endpoints.
+    fn store_incarnation(
+        &mut self,
+        broker: &Broker,
+        epoch: BrokerEpoch,
+        incarnation: Uuid,
+    ) -> Uuid {
+        let Some(own) = self.image.brokers.get(&broker.id).filter(|_| self.image.is_member) else {
+            return incarnation;
+        };
+        if own.endpoints.is_empty() && own.epoch == epoch && !self.boot.is_restored() {
+            return own.incarnation;
+        }
+        let begun =
+            Broker { incarnation, epoch, endpoints: Vec::new(), is_fenced: true, ..broker.clone() };
+        // Without room the node starts all the same.
+        self.journal.write(self.store, vec![MetadataRecord::Broker(begun)], None);
+        incarnation
+    }
+
+    /// Naming the previous epoch keeps a broker eligible to lead (KIP-966). That is true after a kill
+    /// too, if everything that it acknowledged was on disk and has been found again.
+    fn previous_epoch(&self) -> BrokerEpoch {
+        if self.boot.is_restored() && !planted(Bug::TrustRestoredDisk) {
+            return RESTORED_EPOCH;
+        }
+        let (is_clean, is_whole) = (self.boot.was_stopped_cleanly(), self.boot.has_found_all());
+        let mut entries = self.image.topics().filter_map(|topic| self.topics.by_id(topic.id));
+        let uses_memory = entries.any(|entry| {
+            entry.settings.durability == Durability::Memory
+                && entry.topic.partitions.iter().any(|it| it.log_directory != Uuid::ZERO)
+        });
+        let own = self.image.brokers.get(&self.identity.node);
+        own.filter(|own| own.epoch == RESTORED_EPOCH || (is_whole && (is_clean || !uses_memory)))
+            .map_or(BrokerEpoch::new(-1), |own| own.epoch)
+    }
+
+    /// Writes the difference to the journal; false if there is no room for it.
+    fn project(&mut self, cluster: &Image, previous: Option<&Image>) -> bool {
+        let node = self.identity.node;
+        let forgotten = forgotten_replicas(node, self.journal.head(), self.loader, previous);
+        if !self.journal.mark_strays(self.store, &forgotten, self.boot.is_drained()) {
+            return false;
+        }
+        let removals = removed_topics(self.journal.head(), cluster, previous);
+        if !removals.is_empty() && !self.journal.write(self.store, removals, None) {
+            return false;
+        }
+        let (local, (_, first)) = (Arc::clone(self.journal.head()), self.boot.first_directory());
+        let policy = policy(node, self.settings, self.store);
+        let mut chooser = None;
+        let mut choose = || match policy.log_directories.is_empty() {
+            // The controller has placed a replica here although all directories are cordoned.
+            true => first,
+            false => chooser.get_or_insert_with(|| DirectoryChooser::of(&local, &policy)).choose(),
+        };
+        let records = Projection {
+            node,
+            local: &local,
+            cluster,
+            previous,
+            directories: &self.boot.directory_states(),
+            abandoned: &self.boot.abandoned(),
+            choose: &mut choose,
+        }
+        .records();
+        records.is_empty() || self.journal.write(self.store, records, None)
+    }
+}
