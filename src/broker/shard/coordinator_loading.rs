@@ -3,15 +3,15 @@
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
-use super::coordinators::{HostedMachine, Wait};
+use super::coordinators::Wait;
 use super::{Effect, Shard};
 use crate::handlers::CoordinatorKind;
 use crate::io::{DiskDone, DiskOp, DiskQueue, DiskResult};
 use crate::log::Part;
-use crate::partitions::{Ask, AskError, Job, JobResult, LoadedBatches, LoadedEntry, ReadResult};
+use crate::partitions::{Ask, AskError, Job, JobResult, LoadedBatches, ReadResult};
 use crate::planted::{Bug, planted};
-use crate::protocol::DecodeError;
 use crate::store::Owner;
 use crate::trace::{Event, TransactionEvent};
 use crate::types::{LeaderEpoch, Now, Offset, ProducerId, TopicPartition};
@@ -186,8 +186,8 @@ impl Shard {
     fn loading_ended(&mut self, now: Now, id: TopicPartition) {
         let Some(coordinator) = self.coordinators.by_partition.get_mut(&id) else { return };
         let Some(loading) = coordinator.loading.take() else { return };
-        self.groups_loaded(now, id, &loading);
-        self.with_transactions(now, id, |transactions, out| transactions.loaded(now, out));
+        let image = Arc::clone(&self.parts.image);
+        self.with_guest(now, id, |guest| guest.loaded(now, &loading, &image));
     }
 
     fn records_ignored(&mut self, id: TopicPartition, problem: String) {
@@ -212,26 +212,5 @@ impl Shard {
             return self.log_transactions(TransactionEvent::NotLoaded { partition, problem });
         }
         self.effects.push(Effect::Log(Event::GroupsLost { partition, problem }));
-    }
-}
-
-impl HostedMachine {
-    fn replay(&mut self, entry: &LoadedEntry) -> Result<(), DecodeError> {
-        match (self, entry) {
-            (Self::Groups(groups), LoadedEntry::Record(record, None)) => {
-                groups.replay(&record.key, record.value.as_deref())
-            }
-            (Self::Groups(groups), LoadedEntry::Record(record, Some(producer))) => {
-                groups.replay_in_transaction(*producer, &record.key, record.value.as_deref())
-            }
-            (Self::Groups(groups), LoadedEntry::Marker { producer, committed }) => {
-                groups.end_transaction(*producer, *committed);
-                Ok(())
-            }
-            (Self::Transactions(transactions), LoadedEntry::Record(record, _)) => {
-                transactions.replay(&record.key, record.value.as_deref())
-            }
-            (Self::Transactions(_), LoadedEntry::Marker { .. }) => Ok(()),
-        }
     }
 }

@@ -2,15 +2,17 @@
 //! `__transaction_state` that this shard owns. The host routes requests and responses, appends records,
 //! reports commits and runs timers. `groups.rs` and `transactions.rs` carry out the machines' effects.
 
+use core::any::Any;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::Shard;
 use super::coordinator_loading::Loading;
+use super::guest::{Guest, GuestEffects, downcast};
 use super::verification::PendingVerification;
 use crate::coordinator::group::Groups;
-use crate::coordinator::transaction::{MarkerId, Transactions};
+use crate::coordinator::transaction::MarkerId;
 use crate::coordinator::{APPEND_BYTES_MAX, AppendFailure, AppendId, CoordinatorRecord, ReplyId};
 use crate::handlers::CoordinatorKind;
 use crate::io::MemoryRange;
@@ -40,16 +42,10 @@ pub(super) enum Wait {
     ProducerIds,
 }
 
-#[derive(Debug)]
-pub(super) enum HostedMachine {
-    Groups(Box<Groups>),
-    Transactions(Box<Transactions>),
-}
-
 /// The coordinator of one partition.
 #[derive(Debug)]
 pub(super) struct Coordinator {
-    pub(super) machine: HostedMachine,
+    pub(super) machine: Box<dyn Guest>,
     /// Another broker may have led in between, however briefly, if the partition has a later one.
     leader_epoch: Option<LeaderEpoch>,
     /// How far the partition has been read; none once it has been.
@@ -121,10 +117,7 @@ impl Coordinators {
     /// Takes over when something is to be done for a partition.
     pub(super) fn schedule(&mut self, id: TopicPartition) {
         let Some(coordinator) = self.by_partition.get_mut(&id) else { return };
-        let next = match &coordinator.machine {
-            HostedMachine::Groups(groups) => groups.deadline(),
-            HostedMachine::Transactions(transactions) => transactions.deadline(),
-        };
+        let next = coordinator.machine.deadline();
         let before = std::mem::replace(&mut coordinator.due, next);
         if before != next {
             before.map(|before| self.due.remove(&(before, id)));
@@ -132,15 +125,18 @@ impl Coordinators {
         }
     }
 
-    pub(super) fn machine(&mut self, id: TopicPartition) -> Option<&mut HostedMachine> {
-        self.by_partition.get_mut(&id).map(|coordinator| &mut coordinator.machine)
+    /// The guest of a partition, if it is of the kind `G`.
+    pub(super) fn machine<G: Guest>(&mut self, id: TopicPartition) -> Option<&mut G> {
+        downcast(&mut *self.by_partition.get_mut(&id)?.machine)
+    }
+
+    /// All guests of the kind `G`.
+    pub(super) fn machines<G: Guest>(&self) -> impl Iterator<Item = &G> {
+        self.by_partition.values().filter_map(|it| (&*it.machine as &dyn Any).downcast_ref())
     }
 
     pub(super) fn kind(&self, id: TopicPartition) -> Option<CoordinatorKind> {
-        self.by_partition.get(&id).map(|coordinator| match coordinator.machine {
-            HostedMachine::Groups(_) => CoordinatorKind::Groups,
-            HostedMachine::Transactions(_) => CoordinatorKind::Transactions,
-        })
+        self.by_partition.get(&id).map(|coordinator| coordinator.machine.kind())
     }
 
     /// Notes the sender of a request; the machine names it by the result.
@@ -208,11 +204,9 @@ impl Shard {
             partition.end().offset
         };
         let loading = Some(Loading::new(partition.log.start_offset(), end));
-        let machine = match kind {
-            CoordinatorKind::Groups => HostedMachine::Groups(self.new_groups()),
-            CoordinatorKind::Transactions => {
-                HostedMachine::Transactions(self.new_transactions(partitions))
-            }
+        let machine: Box<dyn Guest> = match kind {
+            CoordinatorKind::Groups => self.new_groups(),
+            CoordinatorKind::Transactions => self.new_transactions(partitions),
         };
         self.coordinators.by_partition.insert(
             id,
@@ -226,13 +220,24 @@ impl Shard {
         let settings = configured.then(|| self.settings_of_groups());
         let image = &self.parts.image;
         for coordinator in self.coordinators.by_partition.values_mut() {
-            match &mut coordinator.machine {
-                HostedMachine::Groups(groups) => {
-                    groups.metadata_changed(image, topics_created);
-                    settings.iter().for_each(|settings| groups.configure(settings.clone()));
-                }
-                HostedMachine::Transactions(transactions) => transactions.metadata_changed(image),
+            coordinator.machine.metadata_changed(image, topics_created);
+            if let Some(settings) = &settings
+                && let Some(groups) = downcast::<Groups>(&mut *coordinator.machine)
+            {
+                groups.configure(settings.clone());
             }
+        }
+    }
+
+    /// Gives an input to the guest of a partition, if it has one, and carries out the effects.
+    pub(super) fn with_guest(
+        &mut self,
+        now: Now,
+        id: TopicPartition,
+        input: impl FnOnce(&mut dyn Guest) -> Box<dyn GuestEffects>,
+    ) {
+        if let Some(coordinator) = self.coordinators.by_partition.get_mut(&id) {
+            input(&mut *coordinator.machine).carry_out(self, now, id);
         }
     }
 
@@ -271,9 +276,7 @@ impl Shard {
         let Some(wait) = self.coordinators.take_wait(key) else { return };
         match (wait, answer) {
             (Wait::Append(id, append, _), Answer::Appended(answer)) => {
-                let result = result_of(answer);
-                self.with_groups(now, id, |groups, out| groups.appended(now, append, result, out));
-                self.with_transactions(now, id, |it, out| it.appended(now, append, result, out));
+                self.with_guest(now, id, |guest| guest.appended(now, append, result_of(answer)));
             }
             (Wait::Load(id), Answer::Read(result)) => self.loading_piece_found(now, id, result),
             (Wait::SentMarker(id, marker), Answer::Appended(answer)) => {
@@ -352,8 +355,7 @@ impl Shard {
         let due = self.coordinators.due.iter().take_while(|(at, _)| *at <= now.instant);
         let ids: Vec<TopicPartition> = due.map(|(_, id)| *id).collect();
         for id in ids {
-            self.with_groups(now, id, |groups, out| groups.tick(now, out));
-            self.with_transactions(now, id, |transactions, out| transactions.tick(now, out));
+            self.with_guest(now, id, |guest| guest.tick(now));
         }
     }
 
@@ -400,18 +402,7 @@ impl Shard {
         self.coordinators.to_load.retain(|other| *other != id);
         self.coordinators.to_retry.retain(|(_, other)| *other != id);
         self.coordinators.end_waits(id);
-        match coordinator.machine {
-            HostedMachine::Groups(groups) => {
-                let mut effects = Vec::new();
-                groups.unload(&mut effects);
-                self.carry_out_for_groups(now, id, effects);
-            }
-            HostedMachine::Transactions(transactions) => {
-                let mut effects = Vec::new();
-                transactions.unload(&mut effects);
-                self.carry_out_for_transactions(now, id, effects);
-            }
-        }
+        coordinator.machine.unload().carry_out(self, now, id);
     }
 }
 

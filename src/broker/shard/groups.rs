@@ -5,14 +5,85 @@ use std::sync::Arc;
 
 use super::Shard;
 use super::coordinator_loading::Loading;
-use super::coordinators::{HostedMachine, Wait};
+use super::coordinators::Wait;
+use super::guest::{Guest, GuestEffects, effects_of};
 use crate::config::GroupSettings;
 use crate::coordinator::group::{Effect, Groups, Settings, SettingsOfGroups};
-use crate::metadata::resource_type;
-use crate::partitions::{Answer, Ask, offsets_batch_options};
+use crate::coordinator::{AppendFailure, AppendId};
+use crate::handlers::CoordinatorKind;
+use crate::metadata::{Image, resource_type};
+use crate::partitions::{Answer, Ask, LoadedEntry, offsets_batch_options};
+use crate::protocol::DecodeError;
 use crate::record::{BatchOptions, Codec, Compression};
 use crate::store::{Marker, Reply};
-use crate::types::{CollectTree as _, Now, TopicPartition, Uuid};
+use crate::types::{CollectTree as _, Instant, Now, TopicPartition, Uuid};
+
+impl Guest for Groups {
+    fn kind(&self) -> CoordinatorKind {
+        CoordinatorKind::Groups
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        Self::deadline(self)
+    }
+
+    fn replay(&mut self, entry: &LoadedEntry) -> Result<(), DecodeError> {
+        match entry {
+            LoadedEntry::Record(record, None) => {
+                Self::replay(self, &record.key, record.value.as_deref())
+            }
+            LoadedEntry::Record(record, Some(producer)) => {
+                self.replay_in_transaction(*producer, &record.key, record.value.as_deref())
+            }
+            LoadedEntry::Marker { producer, committed } => {
+                self.end_transaction(*producer, *committed);
+                Ok(())
+            }
+        }
+    }
+
+    fn loaded(&mut self, now: Now, loading: &Loading, image: &Image) -> Box<dyn GuestEffects> {
+        let exists = |name: &str, id: Uuid| {
+            image.topic_named(name).is_some_and(|topic| id == Uuid::ZERO || id == topic.id)
+        };
+        let deleted: Vec<&str> = loading.deleted.iter().map(String::as_str).collect();
+        for (producer, committed) in &loading.ended {
+            self.end_transaction(*producer, *committed);
+        }
+        effects_of(|out| {
+            Self::loaded(self, now, out);
+            self.topics_deleted(now, &deleted, out);
+            self.forget_missing_topics(now, exists, out);
+        })
+    }
+
+    fn metadata_changed(&mut self, image: &Arc<Image>, topics_created: bool) {
+        Self::metadata_changed(self, image, topics_created);
+    }
+
+    fn appended(
+        &mut self,
+        now: Now,
+        append: AppendId,
+        result: Result<(), AppendFailure>,
+    ) -> Box<dyn GuestEffects> {
+        effects_of(|out| Self::appended(self, now, append, result, out))
+    }
+
+    fn tick(&mut self, now: Now) -> Box<dyn GuestEffects> {
+        effects_of(|out| Self::tick(self, now, out))
+    }
+
+    fn unload(self: Box<Self>) -> Box<dyn GuestEffects> {
+        effects_of(|out| Self::unload(*self, out))
+    }
+}
+
+impl GuestEffects for Vec<Effect> {
+    fn carry_out(self: Box<Self>, shard: &mut Shard, now: Now, id: TopicPartition) {
+        shard.carry_out_for_groups(now, id, *self);
+    }
+}
 
 impl Shard {
     pub(super) fn new_groups(&mut self) -> Box<Groups> {
@@ -40,13 +111,6 @@ impl Shard {
         }
     }
 
-    fn groups(&mut self, id: TopicPartition) -> Option<&mut Groups> {
-        match self.coordinators.machine(id)? {
-            HostedMachine::Groups(groups) => Some(groups),
-            HostedMachine::Transactions(_) => None,
-        }
-    }
-
     /// Gives an input to the groups of a partition, if it has groups, and carries out the effects.
     pub(super) fn with_groups(
         &mut self,
@@ -54,18 +118,13 @@ impl Shard {
         id: TopicPartition,
         input: impl FnOnce(&mut Groups, &mut Vec<Effect>),
     ) {
-        let Some(groups) = self.groups(id) else { return };
+        let Some(groups) = self.coordinators.machine::<Groups>(id) else { return };
         let mut effects = Vec::new();
         input(groups, &mut effects);
         self.carry_out_for_groups(now, id, effects);
     }
 
-    pub(super) fn carry_out_for_groups(
-        &mut self,
-        now: Now,
-        id: TopicPartition,
-        effects: Vec<Effect>,
-    ) {
+    fn carry_out_for_groups(&mut self, now: Now, id: TopicPartition, effects: Vec<Effect>) {
         let mut effects = VecDeque::from(effects);
         while let Some(effect) = effects.pop_front() {
             match effect {
@@ -73,7 +132,10 @@ impl Shard {
                     self.host_respond(now, reply, Answer::Group(Box::new(response)));
                 }
                 Effect::Append { id: append, records } => {
-                    let producer = self.groups(id).and_then(|groups| groups.producer_of(append));
+                    let producer = self
+                        .coordinators
+                        .machine::<Groups>(id)
+                        .and_then(|groups| groups.producer_of(append));
                     let codec = Codec::from_id(self.parts.settings.offsets_codec);
                     let options = BatchOptions {
                         compression: Compression::new(codec.unwrap_or_default()),
@@ -81,7 +143,7 @@ impl Shard {
                     };
                     if let Some(result) =
                         self.append_records(now, id, append, &records, options, false)
-                        && let Some(groups) = self.groups(id)
+                        && let Some(groups) = self.coordinators.machine::<Groups>(id)
                     {
                         // Appends reach the log in the order of their ids.
                         let mut more = Vec::new();
@@ -92,23 +154,6 @@ impl Shard {
             }
         }
         self.coordinators.schedule(id);
-    }
-
-    /// The log has been replayed: applies what happened meanwhile, and begins to serve.
-    pub(super) fn groups_loaded(&mut self, now: Now, id: TopicPartition, loading: &Loading) {
-        let image = Arc::clone(&self.parts.image);
-        let exists = |name: &str, id: Uuid| {
-            image.topic_named(name).is_some_and(|topic| id == Uuid::ZERO || id == topic.id)
-        };
-        let deleted: Vec<&str> = loading.deleted.iter().map(String::as_str).collect();
-        self.with_groups(now, id, |groups, out| {
-            for (producer, committed) in &loading.ended {
-                groups.end_transaction(*producer, *committed);
-            }
-            groups.loaded(now, out);
-            groups.topics_deleted(now, &deleted, out);
-            groups.forget_missing_topics(now, exists, out);
-        });
     }
 
     /// Appends a marker to any partition. If the partition has groups by the time of the commit, they

@@ -14,6 +14,7 @@ mod director;
 mod directories;
 mod effect;
 mod groups;
+mod guest;
 mod images;
 mod input;
 mod message;

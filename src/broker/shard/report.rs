@@ -4,9 +4,8 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use super::Shard;
-use super::coordinators::HostedMachine;
-use crate::coordinator::group::GroupReport;
-use crate::coordinator::transaction::TransactionCensus;
+use crate::coordinator::group::{GroupReport, Groups};
+use crate::coordinator::transaction::{TransactionCensus, Transactions};
 use crate::io::FileName;
 use crate::log::Removed;
 use crate::metadata::{Image, Topic};
@@ -308,9 +307,7 @@ impl Shard {
 
     fn group_reports(&self) -> Vec<GroupReport> {
         let mut left = OFFSETS_MAX;
-        let coordinators = self.coordinators.by_partition.values();
-        let reports = coordinators.flat_map(|coordinator| {
-            let HostedMachine::Groups(groups) = &coordinator.machine else { return Vec::new() };
+        let reports = self.coordinators.machines::<Groups>().flat_map(|groups| {
             let reports = groups.report(left);
             let offsets = reports.iter().flat_map(|group| &group.committed);
             left -= offsets.map(|(_, partitions)| partitions.len()).sum::<usize>();
@@ -321,10 +318,8 @@ impl Shard {
 
     fn transaction_census(&self) -> TransactionCensus {
         let mut census = TransactionCensus::default();
-        for coordinator in self.coordinators.by_partition.values() {
-            if let HostedMachine::Transactions(transactions) = &coordinator.machine {
-                census.add(transactions.census());
-            }
+        for transactions in self.coordinators.machines::<Transactions>() {
+            census.add(transactions.census());
         }
         census
     }

@@ -3,18 +3,24 @@
 
 use std::sync::Arc;
 
-use super::coordinators::{HostedMachine, Wait};
+use super::coordinator_loading::Loading;
+use super::coordinators::Wait;
+use super::guest::{Guest, GuestEffects, effects_of};
 use super::{Effect, Shard};
 use crate::calls::broker::RemoteSubject;
 use crate::controller::{self, Command};
 use crate::coordinator::transaction::{
     MarkerId, TransactionEffect, TransactionNotice, Transactions,
 };
-use crate::partitions::{Answer, CoordinatorRequest};
+use crate::coordinator::{AppendFailure, AppendId};
+use crate::handlers::CoordinatorKind;
+use crate::metadata::Image;
+use crate::partitions::{Answer, CoordinatorRequest, LoadedEntry};
+use crate::protocol::DecodeError;
 use crate::record::BatchOptions;
 use crate::store::{AppendAnswer, AppendError, Marker};
 use crate::trace::{Event, TransactionEvent};
-use crate::types::{Now, TopicPartition};
+use crate::types::{Instant, Now, TopicPartition};
 
 /// All transactional ids together may take one part in this many of `memory.bytes`, in addition to it.
 const MEMORY_SHARE: usize = 4;
@@ -40,6 +46,56 @@ impl From<AppendAnswer> for MarkerOutcome {
     }
 }
 
+impl Guest for Transactions {
+    fn kind(&self) -> CoordinatorKind {
+        CoordinatorKind::Transactions
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        Self::deadline(self)
+    }
+
+    fn replay(&mut self, entry: &LoadedEntry) -> Result<(), DecodeError> {
+        match entry {
+            LoadedEntry::Record(record, _) => {
+                Self::replay(self, &record.key, record.value.as_deref())
+            }
+            LoadedEntry::Marker { .. } => Ok(()),
+        }
+    }
+
+    fn loaded(&mut self, now: Now, _: &Loading, _: &Image) -> Box<dyn GuestEffects> {
+        effects_of(|out| Self::loaded(self, now, out))
+    }
+
+    fn metadata_changed(&mut self, image: &Arc<Image>, _topics_created: bool) {
+        Self::metadata_changed(self, image);
+    }
+
+    fn appended(
+        &mut self,
+        now: Now,
+        append: AppendId,
+        result: Result<(), AppendFailure>,
+    ) -> Box<dyn GuestEffects> {
+        effects_of(|out| Self::appended(self, now, append, result, out))
+    }
+
+    fn tick(&mut self, now: Now) -> Box<dyn GuestEffects> {
+        effects_of(|out| Self::tick(self, now, out))
+    }
+
+    fn unload(self: Box<Self>) -> Box<dyn GuestEffects> {
+        effects_of(|out| Self::unload(*self, out))
+    }
+}
+
+impl GuestEffects for Vec<TransactionEffect> {
+    fn carry_out(self: Box<Self>, shard: &mut Shard, now: Now, id: TopicPartition) {
+        shard.carry_out_for_transactions(now, id, *self);
+    }
+}
+
 impl Shard {
     /// A coordinator for one of `partitions`.
     pub(super) fn new_transactions(&self, partitions: usize) -> Box<Transactions> {
@@ -56,7 +112,7 @@ impl Shard {
         id: TopicPartition,
         input: impl FnOnce(&mut Transactions, &mut Vec<TransactionEffect>),
     ) {
-        let Some(HostedMachine::Transactions(transactions)) = self.coordinators.machine(id) else {
+        let Some(transactions) = self.coordinators.machine(id) else {
             return;
         };
         let mut effects = Vec::new();
@@ -64,7 +120,7 @@ impl Shard {
         self.carry_out_for_transactions(now, id, effects);
     }
 
-    pub(super) fn carry_out_for_transactions(
+    fn carry_out_for_transactions(
         &mut self,
         now: Now,
         id: TopicPartition,

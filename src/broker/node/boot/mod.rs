@@ -42,6 +42,7 @@ const WAL: &str = "wal";
 /// Kafka's `storage format` leaves it.
 const KAFKA_BOOTSTRAP: &str = "bootstrap.checkpoint";
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 31;
+
 /// What the first shard asked the disk for, outside of its store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u32)]
