@@ -1,6 +1,5 @@
-//! The first shard's other duties: it keeps the journal of the broker's image, publishes each image to
-//! all shards, and leads the start and the stop. A standalone broker decides the journal's entries
-//! here; in a cluster they are projected from the metadata log (`cluster/membership.rs`).
+//! The first shard as the host of [`Boot`] and [`Journal`]. A standalone broker decides the journal's
+//! entries here; in a cluster they are projected from the metadata log (`node/member.rs`).
 
 use std::sync::Arc;
 

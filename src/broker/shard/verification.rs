@@ -2,7 +2,7 @@
 //! the coordinator whether the transaction includes the partition, or has it added. Otherwise a late
 //! batch could open a transaction that no marker ever ends.
 //!
-//! The batch waits on its connection's shard (`handlers/append_order.rs`). The store checks the
+//! The batch waits on its connection's shard (`partitions/append_order.rs`). The store checks the
 //! verification again at the moment of the append.
 
 use std::sync::Arc;
