@@ -31,8 +31,10 @@ impl Shard {
             self.node_parts().expect("the quorum starts before the recovery");
         *membership = Some(Membership::begin(&mut parts, broker, &mut incarnation));
         let node = self.node();
-        node.incarnation = incarnation;
-        node.active.iter_mut().for_each(|active| active.set_own_incarnation(incarnation));
+        // The controller fences any other incarnation of this node, so it is told only of a change.
+        if std::mem::replace(&mut node.incarnation, incarnation) != incarnation {
+            node.active.iter_mut().for_each(|active| active.set_own_incarnation(incarnation));
+        }
         self.carry_out_journal(now);
     }
 
