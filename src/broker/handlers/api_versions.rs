@@ -9,7 +9,7 @@
 
 use core::ops::RangeInclusive;
 
-use super::context::{Context, Frame, Handled};
+use super::context::{Context, Frame, Handled, Software};
 use super::table::{self, ListenerKind};
 use crate::metadata::{MILLSTREAM_REPLICATION, known_features};
 use crate::peers::{LISTENER_HINT, NODE_SOFTWARE};
@@ -23,13 +23,6 @@ const LEVEL_0_VERSION: i16 = 4;
 
 /// Each connection keeps its client's software: of longer names and versions it keeps the beginning.
 const SOFTWARE_BYTES_MAX: usize = 100;
-
-/// What a client says that it runs (KIP-511).
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Software {
-    pub name: Box<str>,
-    pub version: Box<str>,
-}
 
 /// Handles a request on a broker's listener.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {

@@ -4,7 +4,6 @@ use core::net::SocketAddr;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::api_versions::Software;
 use super::operation::Kind;
 use super::shared_responses::SharedResponses;
 use super::telemetry::{PushedMetrics, Subscriptions};
@@ -26,6 +25,13 @@ use crate::store::{Acks, Destination, Reply, Store};
 use crate::types::{
     Address, ClientFault, ConnectionId, Instant, NodeId, Now, Offset, ShardId, TopicPartition,
 };
+
+/// What a client says that it runs (KIP-511).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Software {
+    pub name: Box<str>,
+    pub version: Box<str>,
+}
 
 /// The front of a shared frame that each client gets for itself: the length, the header and the throttle
 /// time of a Metadata response.

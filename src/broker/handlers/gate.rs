@@ -4,8 +4,8 @@
 use core::net::SocketAddr;
 use std::sync::Arc;
 
-use super::api_versions::Software;
 use super::context::Frame;
+use super::context::Software;
 use super::table::{self, ListenerKind, Route};
 use crate::calls::broker::{is_from_broker, refuses_brokers};
 use crate::config::BrokerSettings;

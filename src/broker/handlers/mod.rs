@@ -72,7 +72,7 @@ mod update_features;
 mod write_txn_markers;
 
 pub use self::access::{Access, PendingWrites, Subject};
-pub use self::api_versions::Software;
+pub use self::context::Software;
 pub use self::context::{ClusterView, Context, Frame, Handled, Identity, Mutations, Responder};
 pub use self::coordinator_topics::CoordinatorKind;
 pub use self::gate::{Asked, Gate, Party, Refusal, Session};
