@@ -1,21 +1,22 @@
-//! Decides which shard a connection belongs with: the one that owns most of its traffic, or else the one that
+//! Chooses a connection's shard: the shard that owns most of its traffic, or else the shard that
 //! accepted it.
 
 use super::planner::PRESSURE_GAP;
 use super::{BalanceConfig, ShardLoad};
 use crate::types::{Instant, ShardId};
 
-/// A shard takes connections up to this pressure, and above it only from shards that are about as busy.
+/// A shard accepts moving connections up to this pressure. Above it, the shard may be at most
+/// `EQUAL_PRESSURE` busier than the connection's current shard.
 const OPEN_PRESSURE: u32 = 600;
 const EQUAL_PRESSURE: u32 = 100;
-/// A connection that has just moved is judged after 2 to this power of intervals at the latest.
+/// Caps the back-off after a move at 2^7 intervals.
 const DOUBLINGS_MAX: u8 = 7;
 
 /// Finds the shard that most questions go to, in constant space (Boyer and Moore's majority vote).
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ShardVotes {
     candidate: ShardId,
-    /// At most the votes for the candidate less all others.
+    /// The candidate's votes that other votes have not cancelled; a lower bound on its vote count.
     lead: u32,
     total: u32,
 }
@@ -48,13 +49,13 @@ pub struct Affinity {
     home: ShardId,
     votes: ShardVotes,
     since: Instant,
-    /// Each move doubles the time until the next, so that a connection does not chase a producer that goes
-    /// from partition to partition. A change of the placement forgives half of them.
+    /// Each move doubles the delay before the next, so that a connection does not chase a producer
+    /// that rotates through partitions. A placement change halves the count.
     moves: u8,
     placement_changes: u64,
-    /// The consumer's fetch session, which moves along; 0 without one.
+    /// Id of the fetch session that moves with the connection, or 0 if there is none.
     pub fetch_session: i32,
-    /// Its shard had no room for that session.
+    /// Set if the current shard had no room for the fetch session.
     pub has_lost_session: bool,
 }
 
@@ -93,8 +94,8 @@ impl Affinity {
             && now >= self.since.after(config.interval * (1 << self.moves))
     }
 
-    /// The shard that the connection should go to from `own`, if any. Unless it `may_visit`, that is only its
-    /// home. Counting begins anew.
+    /// Returns the shard to move the connection to from `own`, if any, and resets the votes.
+    /// Without `may_visit`, the only possible target is the home shard.
     pub fn judge(
         &mut self,
         now: Instant,
@@ -107,7 +108,7 @@ impl Affinity {
         let load = |shard: ShardId| loads.get(shard.index()).copied().unwrap_or_default();
         let (here, there, home) = (load(own), load(candidate), load(self.home));
         let target = if candidate == own && lead >= total / 4 {
-            // The owner of one hot partition must not also do the network's work for all of its clients.
+            // The owner of a hot partition must not also do the network I/O for all its clients.
             let is_heavy = here.is_hot && home.pressure() + PRESSURE_GAP <= here.pressure();
             if is_heavy || here.lacks_memory || self.has_lost_session { self.home } else { own }
         } else if lead >= total / 2 && self.is_welcome(&there, &here) {
@@ -140,7 +141,7 @@ mod tests {
         ShardLoad { cpu, is_hot, ..ShardLoad::default() }
     }
 
-    /// The shard of a connection after each of its moves in a minute, with a request each millisecond.
+    /// Simulates one request per millisecond for a minute, and returns the target of each move.
     fn moves(mut own: u16, owner_at: impl Fn(u64) -> u16, loads: &[ShardLoad]) -> Vec<u16> {
         let mut affinity = Affinity::new(ShardId::new(HOME), Instant::new(0));
         let moves = (0..60_000).filter_map(|millis| {

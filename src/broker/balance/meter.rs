@@ -6,9 +6,9 @@ use super::WHOLE;
 use crate::types::Instant;
 
 const NANOS_PER_SECOND: u128 = 1_000_000_000;
-/// A load is steady after this many measurements.
+/// Number of measurements after which a load counts as steady.
 const SAMPLES: usize = 3;
-/// A shard is hot after this many measurements in a row above one of the limits.
+/// Consecutive measurements above a limit that make a shard hot.
 const HOT_SAMPLES: usize = 2;
 const HOT_CPU: u32 = 780;
 /// A write-ahead log has one commit in flight. If it is never idle, each append waits for two commits.
@@ -23,32 +23,32 @@ pub struct ThreadTimes {
     pub runnable_nanos: u64,
 }
 
-/// Cumulative since the start of the shard.
+/// A shard's load counters, cumulative since startup.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LoadCounters {
     pub at: Instant,
     pub thread: ThreadTimes,
-    /// Appended and read.
+    /// Bytes appended plus bytes read.
     pub served_bytes: u64,
     /// The time with a commit in flight.
     pub commit_nanos: u64,
-    /// Waits of appends for memory or for files of the write-ahead log.
+    /// Number of times an append waited for memory or for a write-ahead log file.
     pub shortages: u64,
 }
 
-/// What a shard reports. The default is that of an idle shard.
+/// The load that a shard reports to the planner. The default value describes an idle shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ShardLoad {
-    /// The shares of the time in which its thread ran, and in which a commit was in flight.
+    /// Thousandths of the time in which the thread ran (`cpu`) and a commit was in flight (`log`).
     pub cpu: u32,
     pub log: u32,
-    /// The share of the time in which its thread waited for a processor.
+    /// Thousandths of the time in which the thread waited for a processor.
     pub runnable: u32,
     pub bytes_per_second: u64,
-    /// It has had busy partitions for long enough to be judged, and has not lacked room.
+    /// Set if all recent measurements had busy partitions and no shortages.
     pub is_steady: bool,
     pub is_hot: bool,
-    /// It is hot for lack of CPU or of room, and not only for its log.
+    /// Set if the shard is short of CPU or space, not merely limited by its write-ahead log.
     pub is_exhausted: bool,
     /// Set by the planner: the shard keeps a heavy load, since the machine has no processor to spare.
     pub is_gathering: bool,
@@ -56,12 +56,12 @@ pub struct ShardLoad {
     pub has_enough_partitions: bool,
     pub has_enough_connections: bool,
     pub has_enough_sessions: bool,
-    /// The memory of its connections runs short.
+    /// Set if the shard is short of memory for connections.
     pub lacks_memory: bool,
 }
 
 impl ShardLoad {
-    /// This shard's load with that of another one added.
+    /// Returns the sum of both loads.
     #[must_use]
     pub fn with(&self, other: &Self) -> Self {
         Self {
@@ -75,7 +75,7 @@ impl ShardLoad {
         }
     }
 
-    /// Both shares, and a lack of room, on the scale of the CPU.
+    /// Combines CPU use, log use and `is_hot` into one figure on the CPU scale.
     pub fn pressure(&self) -> u32 {
         self.cpu.max(self.log * HOT_CPU / HOT_LOG).max(HOT_CPU * u32::from(self.is_hot))
     }
@@ -94,7 +94,7 @@ struct Sample {
 #[derive(Debug, Default)]
 pub struct LoadMeter {
     last: LoadCounters,
-    /// The newest first.
+    /// Newest first.
     samples: VecDeque<Sample>,
 }
 
@@ -103,12 +103,12 @@ impl LoadMeter {
         self.last.at
     }
 
-    /// The shard has got or lost partitions, so earlier measurements say nothing about it.
+    /// Discards the measurements. Call when the shard gains or loses partitions.
     pub fn reset(&mut self) {
         self.samples.clear();
     }
 
-    /// A rising load counts at once, a falling one slowly.
+    /// Records a measurement. The result follows a rising load at once and a falling load slowly.
     pub fn measure(&mut self, counters: LoadCounters, busy_partitions: usize) -> ShardLoad {
         let last = std::mem::replace(&mut self.last, counters);
         let nanos = counters.at.since(last.at).as_nanos().max(1);
@@ -152,7 +152,7 @@ impl LoadMeter {
 mod tests {
     use super::*;
 
-    /// The load after measurements of CPU share, log share, shortages and busy partitions.
+    /// Returns the load after samples of (CPU share, log share, shortages, busy partitions).
     fn load(samples: &[(u64, u64, u64, usize)]) -> ShardLoad {
         let (mut meter, mut counters) = (LoadMeter::default(), LoadCounters::default());
         let loads = samples.iter().map(|(cpu, log, shortages, busy)| {

@@ -1,7 +1,9 @@
-//! Which shard has which partitions and connections. A light load is cheapest on one core: it needs no
-//! messages or wake-ups between cores, and all appends share their commits. A heavy load needs all cores.
+//! Assigns partitions and connections to shards. A light load is cheapest on one core: it needs no
+//! messages or wake-ups between cores, and all appends share their commits. A heavy load needs all
+//! cores.
 //!
-//! These machines only decide. `shard/balancing` measures, and carries the transfers out.
+//! These state machines only decide. `shard/balancing` measures the load and performs the
+//! transfers.
 
 mod affinity;
 mod meter;
@@ -18,16 +20,17 @@ pub use self::planner::{Planner, TransferOrder};
 /// Shares of a core's time or of its load are counted in thousandths.
 pub const WHOLE: u32 = 1000;
 
-/// The pace of balancing. The simulator makes everything smaller.
+/// Timing and limits of balancing. The simulator uses smaller values.
 #[derive(Clone, Copy, Debug)]
 pub struct BalanceConfig {
     /// The time between two measurements of a busy shard.
     pub interval: Duration,
     /// The longest pause after a decision that was undone or had no effect.
     pub pause_max: Duration,
-    /// Partitions in one transfer. The target's write-ahead log has to have room for a block of each.
+    /// Maximum partitions per transfer. The target's write-ahead log needs room for one block of
+    /// each.
     pub partitions_max: usize,
-    /// Questions to partitions that a connection has to cause before it is judged.
+    /// Minimum number of partition questions from a connection before it is considered for a move.
     pub votes_min: u16,
 }
 

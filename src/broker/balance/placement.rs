@@ -1,10 +1,10 @@
-//! The owner of each partition. Every shard has a copy of the table; a transfer changes all copies while the
-//! partitions that it concerns are paused.
+//! Maps each partition to its owning shard. Every shard has a copy of the table; a transfer updates
+//! all copies while the affected partitions are paused.
 
 use crate::types::{Map, ShardId, TopicPartition, Uuid};
 
-/// The shard that has a partition at its creation and after a start. Neighbours in a topic go to
-/// neighbouring shards.
+/// Returns the shard that owns a partition after its creation and after startup. Consecutive
+/// partitions of a topic go to consecutive shards.
 pub fn home(id: TopicPartition, shards: u16) -> ShardId {
     let (high, low) = id.topic.halves();
     let start = (high ^ low.rotate_left(32)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
@@ -43,7 +43,7 @@ impl Placement {
         }
     }
 
-    /// The shard that questions about a partition go to; `None` while they have to wait.
+    /// Returns the shard for questions about a partition, or `None` while the partition is paused.
     #[inline]
     pub fn route(&self, id: TopicPartition) -> Option<ShardId> {
         if self.routes.is_empty() {
@@ -63,12 +63,13 @@ impl Placement {
         self.routes.get(&id).copied().unwrap_or_else(at_home)
     }
 
-    /// The number of transfers that have ended; `None` during one. Copies of the same version are equal.
+    /// Number of finished transfers, or `None` during a transfer. Copies with the same version are
+    /// equal.
     pub fn version(&self) -> Option<u64> {
         self.paused.is_empty().then_some(self.version)
     }
 
-    /// How often a partition has changed its owner.
+    /// Total number of ownership changes.
     pub fn changes(&self) -> u64 {
         self.changes
     }
@@ -82,7 +83,7 @@ impl Placement {
     }
 
     /// # Panics
-    /// Unless the partition is paused.
+    /// Panics if the partition is not paused.
     pub fn set_owner(&mut self, id: TopicPartition, owner: ShardId) {
         let route = self.routes.get_mut(&id).filter(|it| it.is_paused).expect("it is paused");
         let before = std::mem::replace(&mut route.owner, owner);
@@ -109,7 +110,7 @@ impl Placement {
         }
     }
 
-    /// How many more partitions a shard has than those that are at home there.
+    /// Number of partitions that the shard owns minus the number whose home it is.
     pub fn surplus(&self, shard: ShardId) -> i64 {
         self.surpluses[shard.index()]
     }

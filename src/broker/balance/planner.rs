@@ -1,8 +1,9 @@
-//! Decides from the loads of all shards which one gives partitions to which. It spreads the load of a hot
-//! shard, and packs light loads together. The source chooses the partitions.
+//! Plans partition transfers from the loads of all shards: spreads the load of a hot shard and
+//! packs light loads together. The source shard chooses the partitions.
 //!
-//! Shards whose threads wait for processors gain nothing from being apart, so their loads are packed even if
-//! they are not light. That is a trial: it is undone if fewer bytes are served, and repeated now and then.
+//! Shards whose threads wait for processors gain nothing from running separately, so even their
+//! heavier loads are packed. Such packing is a trial: it is undone if throughput drops, and retried
+//! periodically.
 
 use core::cmp::Reverse;
 use core::time::Duration;
@@ -12,22 +13,25 @@ use std::sync::Arc;
 use super::{BalanceConfig, ShardLoad, WHOLE};
 use crate::types::{Instant, ShardId, TopicPartition};
 
-/// Loads are packed together up to these sums. The result is far smaller than the sum, and so is not hot.
+/// Limits on the sum of loads that are packed together. The packed load is far below the sum, so it
+/// is not hot.
 const PACKED_CPU_MAX: u32 = 700;
 const PACKED_LOG_MAX: u32 = WHOLE;
 const PACKED_PARTITIONS_MAX: usize = 1024;
-/// Loads are packed on trial if their threads together wait for processors this much, up to this much CPU.
+/// A trial requires at least this total wait for processors and at most `TRIAL_CPU_MAX` total CPU
+/// use, in thousandths of a core.
 const TRIAL_RUNNABLE_MIN: u32 = 250;
 const TRIAL_CPU_MAX: u32 = 1150;
-/// A trial fails below this part of the bytes, and ends after this many intervals.
+/// A trial fails below this percentage of the earlier throughput, and ends after `TRIAL_INTERVALS`.
 const TRIAL_BYTES_PERCENT: u64 = 85;
 const TRIAL_INTERVALS: u32 = 100;
-/// A hot shard gives only to shards whose pressure is lower by this much.
+/// Minimum pressure difference between a hot shard and a target of its load.
 pub(super) const PRESSURE_GAP: u32 = 250;
-/// A shard with this share of the CPU may need many others, so it gives to all that are far below it.
+/// At this CPU use a shard may need many targets, so it spreads to all shards with much lower
+/// pressure.
 const SATURATED_CPU: u32 = 950;
-/// In intervals: how long a report counts, how long a shard takes to measure its load after a transfer, and
-/// the first pause.
+/// Durations in intervals: the validity of a report, the settling time after a transfer, and the
+/// first pause.
 const REPORT_INTERVALS: u32 = 10;
 const SETTLING_INTERVALS: u32 = 2;
 const PAUSE_INTERVALS: u32 = 10;
@@ -36,19 +40,20 @@ const PAUSE_INTERVALS: u32 = 10;
 pub struct TransferOrder {
     pub source: ShardId,
     pub target: ShardId,
-    /// The part of the source's usage that is to go.
+    /// Share of the source's usage to move, in thousandths.
     pub share: u32,
 }
 
 impl TransferOrder {
-    /// Chooses among `busy` partitions with their usage, the busiest first. Those that fail `may_go` stay.
+    /// Chooses the partitions to move from `busy` (partition and usage), busiest first. Skips
+    /// partitions that fail `may_go`.
     pub fn choose(
         &self,
         mut busy: Vec<(TopicPartition, u64)>,
         mut may_go: impl FnMut(TopicPartition) -> bool,
     ) -> Vec<TopicPartition> {
         let total: u64 = busy.iter().map(|(_, usage)| usage).sum();
-        // A fifth more, or two equal partitions would stay together for a share just below a half.
+        // Allow 20 % extra, or two equal partitions would not be split for a share just below half.
         let mut left =
             (u128::from(total) * u128::from(self.share * 6 / 5) / u128::from(WHOLE)) as u64;
         let mut wanted = (u128::from(total) * u128::from(self.share) / u128::from(WHOLE)) as u64;
@@ -64,7 +69,7 @@ impl TransferOrder {
     }
 }
 
-/// Doubles with each use, and begins anew after a long time without one.
+/// Exponential back-off that resets after a long time without use.
 #[derive(Clone, Copy, Debug, Default)]
 struct Pause {
     until: Instant,
@@ -88,11 +93,11 @@ impl Pause {
 struct KnownShard {
     load: ShardLoad,
     reported_at: Instant,
-    /// Its load is not known before that, after a transfer.
+    /// After a transfer, the shard's load is unknown until this time.
     settles_at: Instant,
-    /// After a transfer from it that moved nothing.
+    /// Back-off as a source, after a transfer that moved nothing.
     pause: Pause,
-    /// After it has lacked room as a target.
+    /// Back-off as a target, after the shard refused a transfer for lack of room.
     refusal: Pause,
     trial: Option<Trial>,
 }
@@ -100,7 +105,7 @@ struct KnownShard {
 #[derive(Clone, Copy, Debug)]
 struct Trial {
     until: Instant,
-    /// Of all shards whose loads were packed.
+    /// Total throughput of the packed shards before the trial.
     bytes_per_second: u64,
 }
 
@@ -119,9 +124,9 @@ pub struct Planner {
     config: BalanceConfig,
     shards: Vec<KnownShard>,
     orders: VecDeque<TransferOrder>,
-    /// The loads that the orders were planned for are outdated by then.
+    /// Expiry of `orders`: after this time the loads they were planned for are outdated.
     orders_until: Instant,
-    /// After a spread, so that a load in bursts stays spread.
+    /// Suspends packing after a spread, so that a bursty load stays spread.
     packing: Pause,
 }
 
@@ -146,7 +151,7 @@ impl Planner {
         (known.load, known.reported_at) = (load, now);
     }
 
-    /// The loads of all shards. One that has stopped reporting is idle.
+    /// Returns the loads of all shards. A shard without a recent report counts as idle.
     pub fn loads(&self, now: Instant) -> Arc<[ShardLoad]> {
         let load = |it: &KnownShard| {
             let is_recent = now.since(it.reported_at) < self.config.interval * REPORT_INTERVALS;
@@ -157,7 +162,7 @@ impl Planner {
         self.shards.iter().map(load).collect()
     }
 
-    /// Puts a transfer before all that are planned.
+    /// Queues a transfer ahead of all planned transfers.
     pub fn insist(&mut self, order: TransferOrder) {
         self.orders.push_front(order);
         self.orders_until = Instant::new(u64::MAX);
@@ -180,7 +185,8 @@ impl Planner {
         self.orders.pop_front()
     }
 
-    /// The target of the transfer in progress lacks room. [`Planner::ended`] follows.
+    /// Records that the target of the current transfer lacks room. Call [`Planner::ended`]
+    /// afterwards.
     pub fn refused(&mut self, now: Instant, target: ShardId) {
         self.shards[target.index()].refusal.extend(now, &self.config);
         self.orders.retain(|it| it.target != target);
@@ -195,7 +201,7 @@ impl Planner {
             return;
         }
         let trial = self.shards[order.source.index()].trial.take();
-        // The end of a trial says nothing against the next one.
+        // A trial that merely expired does not delay the next trial.
         if order.share < WHOLE && trial.is_none_or(|it| now < it.until) {
             self.packing.extend(now, &self.config);
         }
@@ -283,8 +289,8 @@ impl Planner {
         self.orders.extend(shards[1..].iter().map(order));
     }
 
-    /// Each steady shard, from the busiest on, joins the first group whose sum still `fits`. The first shard
-    /// of a group is its target.
+    /// Groups the steady shards by first fit, busiest first. The first shard of each group is its
+    /// target.
     fn groups(
         &self,
         now: Instant,

@@ -11,7 +11,7 @@ fn hot(cpu: u32) -> ShardLoad {
     ShardLoad { is_hot: true, ..steady(cpu, 500) }
 }
 
-/// Reports the loads of the first shards, and carries out what is planned: source, target and share.
+/// Reports `loads`, runs the planned transfers, and returns them as (source, target, share).
 fn plan(
     planner: &mut Planner,
     nanos: u64,
