@@ -1,28 +1,30 @@
-//! Frames out of a stream of bytes: a length in four bytes, then as many bytes.
+//! Splits a byte stream into frames, each a four-byte length followed by the body.
 //!
-//! Most bytes are read into a buffer that all connections of a shard share, and their frames are
-//! handled there. A connection keeps only what it has of a frame that is not complete, and grows
-//! that with the bytes that arrive, never by the length that was announced.
+//! Most bytes are read into a buffer that all connections of a shard share, and frames are handled
+//! in place. A connection keeps only its incomplete frame, in a buffer that grows with the received
+//! bytes, never by the announced length.
 
 use core::ops::Range;
 
 use crate::types::ClientFault;
 
-/// The bytes of a frame's length.
+/// Size of a frame's length prefix.
 pub const LENGTH_BYTES: usize = 4;
-/// When less than this is missing of a frame, the rest is read together with what follows it.
+/// If fewer bytes of a frame are missing, the rest is read into the shared buffer together with the
+/// following frames.
 const SMALL_REST_BYTES: usize = 16 << 10;
-/// How much of a large frame is read at once: as much as has arrived already, within these.
+/// Bounds on one read of a large frame. Within them, the read size equals the bytes received so
+/// far.
 const READ_BYTES_MIN: usize = 64 << 10;
 const READ_BYTES_MAX: usize = 1 << 20;
-/// Memory that a connection keeps for its next frames.
+/// Largest buffer that a connection keeps for its next frames.
 const KEPT_BYTES_MAX: usize = 4 << 20;
 
-/// The smallest length that the first four bytes of another protocol look like: those of PROXY
-/// protocol version 2.
+/// Lengths above this may be the first four bytes of another protocol. PROXY protocol version 2 has
+/// the lowest such value.
 const FOREIGN_LENGTH_MIN: usize = u32::from_be_bytes(*b"\r\n\r\n") as usize - 1;
 
-/// Why a stream cannot be understood. The connection is closed.
+/// A framing error, which closes the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FrameError {
     /// The length is zero or negative.
@@ -31,37 +33,35 @@ pub enum FrameError {
     Foreign(ClientFault),
     /// The frame is longer than `socket.request.max.bytes`.
     TooLong {
-        /// Its length.
         bytes: usize,
     },
 }
 
-/// Where the bytes of a read stand.
+/// Location of the bytes after a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Received {
     /// In the shared buffer, up to this length.
     Shared(usize),
-    /// With the connection: see [`Inbox::take`].
+    /// In the connection's own buffer; see [`Inbox::take`].
     Own,
 }
 
 /// The receiving side of a connection.
 #[derive(Debug, Default)]
 pub struct Inbox {
-    /// Memory of the connection's own; the first `held` bytes wait to be handled.
+    /// The connection's own buffer. The first `held` bytes are not handled yet.
     storage: Vec<u8>,
     held: usize,
-    /// The read under way goes to the shared buffer, behind a copy of what is held.
+    /// Set if the current read goes into the shared buffer, after a copy of the held bytes.
     reads_shared: bool,
 }
 
 impl Inbox {
-    /// Memory held.
     pub fn capacity_bytes(&self) -> usize {
         self.storage.capacity()
     }
 
-    /// Bytes that wait to be handled.
+    /// Bytes received but not handled yet.
     pub fn held_bytes(&self) -> usize {
         self.held
     }
@@ -70,7 +70,7 @@ impl Inbox {
         &self.storage[..self.held]
     }
 
-    /// The bytes still missing of the frame that has begun, as far as is known.
+    /// Bytes missing from the current frame, or from its length prefix if that is incomplete.
     pub fn missing_bytes(&self) -> usize {
         match announced(&self.storage[..self.held]) {
             Some(length) => (LENGTH_BYTES + length.max(0) as usize).saturating_sub(self.held),
@@ -78,7 +78,7 @@ impl Inbox {
         }
     }
 
-    /// The space into which the next bytes are to be read.
+    /// Returns the buffer for the next read.
     pub fn space<'a>(&'a mut self, shared: &'a mut [u8]) -> &'a mut [u8] {
         let missing = self.missing_bytes();
         self.reads_shared = missing < SMALL_REST_BYTES && self.held <= shared.len() / 2;
@@ -86,8 +86,8 @@ impl Inbox {
             shared[..self.held].copy_from_slice(&self.storage[..self.held]);
             return &mut shared[self.held..];
         }
-        // At least doubling keeps copies few; the announced length is never allocated ahead of what
-        // has arrived.
+        // Grow with the received bytes, which keeps copies few. Never allocate the announced length
+        // up front.
         let more = missing.min(self.held.clamp(READ_BYTES_MIN, READ_BYTES_MAX));
         if self.storage.len() < self.held + more {
             self.storage.resize(self.held + more, 0);
@@ -95,13 +95,13 @@ impl Inbox {
         &mut self.storage[self.held..self.held + more]
     }
 
-    /// A short cut for [`Inbox::space`] while nothing is held: the space is the whole shared buffer.
+    /// Shortcut for [`Inbox::space`] on an empty inbox: the read uses the whole shared buffer.
     #[inline]
     pub fn read_shared(&mut self) {
         self.reads_shared = true;
     }
 
-    /// Takes note of `bytes` read into the space.
+    /// Records that `bytes` were read into the buffer from [`Inbox::space`].
     pub fn received(&mut self, bytes: usize) -> Received {
         if self.reads_shared {
             let filled = self.held + bytes;
@@ -112,10 +112,10 @@ impl Inbox {
         Received::Own
     }
 
-    /// Keeps bytes of the shared buffer that were not handled.
+    /// Saves unhandled bytes from the shared buffer.
     ///
     /// # Panics
-    /// When something is held already.
+    /// Panics if the inbox is not empty.
     pub fn keep(&mut self, bytes: &[u8]) {
         assert_eq!(self.held, 0);
         if self.storage.len() < bytes.len() {
@@ -125,25 +125,25 @@ impl Inbox {
         self.held = bytes.len();
     }
 
-    /// Takes out the memory, the held bytes in front, so that they can be handled while the
-    /// connection is changed; and their number.
+    /// Takes the buffer and the number of held bytes, so that the caller can handle them while it
+    /// mutates the connection.
     pub fn take(&mut self) -> (Vec<u8>, usize) {
         (std::mem::take(&mut self.storage), std::mem::take(&mut self.held))
     }
 
-    /// Puts back what [`Inbox::take`] took; of the `held` bytes the first `handled` are done with.
+    /// Restores the buffer from [`Inbox::take`] and drops the first `handled` of its `held` bytes.
     pub fn put_back(&mut self, mut storage: Vec<u8>, held: usize, handled: usize) {
         storage.copy_within(handled..held, 0);
         self.storage = storage;
         self.held = held - handled;
-        // A client that goes on with small requests is never at rest.
+        // Shrink here too: a client that keeps sending small requests never becomes idle.
         if handled > 0 && self.storage.capacity() > KEPT_BYTES_MAX {
             self.storage.truncate(self.held);
             self.storage.shrink_to_fit();
         }
     }
 
-    /// Gives memory back that a connection at rest does not need.
+    /// Frees the buffer of an idle connection.
     pub fn rest(&mut self) {
         if self.held == 0 {
             self.storage = Vec::new();
@@ -155,8 +155,8 @@ fn announced(bytes: &[u8]) -> Option<i32> {
     Some(i32::from_be_bytes(*bytes.first_chunk::<LENGTH_BYTES>()?))
 }
 
-/// The protocol that a stream begins with, if it is another one. A length that is possible for a
-/// request needs more evidence: Produce alone has requests this long, and its API key is zero.
+/// Detects a stream of another protocol. If the length is within the limit, the API key must also
+/// be nonzero, since only Produce (key 0) has requests this long.
 fn foreign(bytes: &[u8], is_too_long: bool) -> Option<ClientFault> {
     if !is_too_long && bytes.get(LENGTH_BYTES..LENGTH_BYTES + 2).is_none_or(|api| api == [0, 0]) {
         return None;
@@ -171,10 +171,10 @@ fn foreign(bytes: &[u8], is_too_long: bool) -> Option<ClientFault> {
     }
 }
 
-/// The next complete frame's body within `bytes`; `None` when it is not complete.
+/// Returns the range of the next frame's body in `bytes`, or `None` if the frame is incomplete.
 ///
 /// # Errors
-/// The length cannot be one.
+/// Fails if the length is invalid or the bytes belong to another protocol.
 pub fn next_frame(bytes: &[u8], bytes_max: usize) -> Result<Option<Range<usize>>, FrameError> {
     let Some(length) = announced(bytes) else { return Ok(None) };
     let frame = usize::try_from(length).ok().filter(|length| *length > 0);

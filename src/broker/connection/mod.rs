@@ -1,5 +1,5 @@
-//! One client connection, without its socket: bytes in become requests, responses become bytes and
-//! ranges out, in the order of the requests.
+//! A client connection without its socket. Splits incoming bytes into requests, and queues
+//! responses as bytes and ranges in request order.
 
 mod inbox;
 mod outbox;

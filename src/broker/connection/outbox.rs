@@ -1,4 +1,4 @@
-//! What a connection has to send, in order: bytes of its own, ranges of memory, ranges of files.
+//! A connection's send queue: owned bytes, memory ranges and file ranges, in order.
 
 use std::collections::VecDeque;
 
@@ -17,27 +17,25 @@ enum Segment {
     },
 }
 
-/// The next thing to send.
+/// A contiguous piece of unsent data.
 #[derive(Debug)]
 pub enum Piece<'a> {
     Bytes(&'a [u8]),
-    /// This part of this file.
     File {
         file: &'a FileHandle,
-        /// The first byte.
         position: u64,
         len: u64,
     },
 }
 
-/// Bytes that a connection was sent, by where they came from.
+/// Bytes sent to a connection, by source.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SentBytes {
     /// Headers and small responses.
     pub own: u64,
-    /// Straight from memory.
+    /// Sent directly from shared memory ranges.
     pub memory: u64,
-    /// Straight from files.
+    /// Sent directly from files.
     pub file: u64,
 }
 
@@ -45,37 +43,36 @@ pub struct SentBytes {
 #[derive(Debug, Default)]
 pub struct Outbox {
     own: Vec<u8>,
-    /// The first of `own` that is not sent.
+    /// Index of the first unsent byte in `own`.
     own_start: usize,
     segments: VecDeque<Segment>,
     bytes: u64,
     pinned_bytes: u64,
     sent: SentBytes,
-    /// Bytes that were ever sent.
+    /// Total bytes sent.
     sent_bytes: u64,
-    /// Behind which byte, counted as [`Outbox::sent_bytes`], each response ends.
+    /// End position of each response, on the scale of [`Outbox::sent_bytes`].
     marks: VecDeque<(u64, Mark)>,
 }
 
 impl Outbox {
-    /// Bytes that wait to be sent.
+    /// Number of unsent bytes.
     #[inline]
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Whether nothing waits.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.bytes == 0
     }
 
-    /// Memory that is kept for what waits, beside what other owners hold anyway.
+    /// Unsent bytes in memory ranges, which the outbox keeps alive.
     pub fn pinned_bytes(&self) -> u64 {
         self.pinned_bytes
     }
 
-    /// The memory of the outbox's own buffer.
+    /// Capacity of the outbox's own buffer.
     #[inline]
     pub fn capacity_bytes(&self) -> usize {
         self.own.capacity()
@@ -96,31 +93,29 @@ impl Outbox {
         }
     }
 
-    /// Appends a range of memory.
     pub fn push_memory(&mut self, range: MemoryRange) {
         self.bytes += range.len() as u64;
         self.pinned_bytes += range.len() as u64;
         self.segments.push_back(Segment::Memory(range));
     }
 
-    /// Appends a part of a file.
     pub fn push_file(&mut self, file: FileHandle, position: u64, len: u64) {
         self.bytes += len;
         self.segments.push_back(Segment::File { file, position, len });
     }
 
-    /// Notes that what was appended last is the end of a response.
+    /// Marks the current end of the queue as the end of a response.
     pub fn mark(&mut self, mark: Mark) {
         self.marks.push_back((self.sent_bytes + self.bytes, mark));
     }
 
-    /// The next response that has been sent to its end.
+    /// Pops the mark of the next fully sent response.
     pub fn take_sent_mark(&mut self) -> Option<Mark> {
         let sent = self.sent_bytes;
         self.marks.pop_front_if(|(end, _)| *end <= sent).map(|(_, mark)| mark)
     }
 
-    /// What waits, in order.
+    /// Iterates over the unsent data in order.
     pub fn pieces(&self) -> impl Iterator<Item = Piece<'_>> {
         let mut at = self.own_start;
         self.segments.iter().map(move |segment| match segment {
@@ -135,8 +130,8 @@ impl Outbox {
         })
     }
 
-    /// The first pieces as ranges that stay valid when the outbox changes. They end before a file, at either
-    /// limit, or when a block of own bytes has been copied for them.
+    /// Returns the first pieces as ranges that stay valid when the outbox changes. Stops at a file,
+    /// at either limit, or when the copied own bytes would exceed one block.
     pub fn shared_front(&self, pieces_max: usize, bytes_max: usize) -> Vec<MemoryRange> {
         let (mut ranges, mut bytes_left) = (Vec::new(), bytes_max);
         let (mut own, mut copies) =
@@ -160,10 +155,10 @@ impl Outbox {
         ranges
     }
 
-    /// Drops the first `bytes` of what waits: they are sent.
+    /// Drops the first `bytes` of the queue after they were sent.
     ///
     /// # Panics
-    /// When fewer wait.
+    /// Panics if fewer bytes are queued.
     pub fn sent(&mut self, mut bytes: u64) {
         self.bytes -= bytes;
         self.sent_bytes += bytes;
@@ -213,12 +208,12 @@ impl Outbox {
         }
     }
 
-    /// Takes the counts of what was sent since the last time.
+    /// Returns and resets the counts of sent bytes.
     pub fn take_sent(&mut self) -> SentBytes {
         std::mem::take(&mut self.sent)
     }
 
-    /// Gives memory back that a connection at rest does not need.
+    /// Frees the spare memory of an idle connection.
     pub fn rest(&mut self) {
         if self.own.is_empty() {
             self.own = Vec::new();

@@ -1,18 +1,17 @@
-//! The memory that requests of all connections of a shard may hold together. A connection without
-//! a permit is not read from: its bytes stay with the kernel, and its client feels it.
+//! Limits the total request memory of a shard's connections. A connection without a permit is not
+//! read from, so its bytes stay in the kernel and the client sees back-pressure.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::types::{ConnectionId, Instant};
 
-/// Frames up to this length need no permit: an answer of the broker to its operator must pass
-/// whatever others do.
+/// Frames up to this length need no permit, so that an operator's requests succeed under any load.
 const SMALL_FRAME_BYTES: usize = 16 << 10;
-/// What is missing of a frame that may use the last quarter of the memory: most producers' requests
-/// pass beside a few enormous ones.
+/// Frames with at most this many bytes missing may use the last quarter of the memory, so that a
+/// few huge requests do not block typical producers.
 const MEDIUM_MISSING_BYTES: usize = 256 << 10;
-/// A frame that others wait for must be complete after this long.
+/// Time limit for completing a frame while other connections wait for memory.
 const FRAME_MAX: Duration = Duration::from_secs(20);
 
 /// The permits of one shard.
@@ -20,17 +19,17 @@ const FRAME_MAX: Duration = Duration::from_secs(20);
 pub struct Permits {
     bytes_max: usize,
     bytes_used: usize,
-    /// Who waits, and for how many bytes: medium frames, and large ones.
+    /// Waiting connections and the bytes they need, in separate queues for medium and large frames.
     medium: VecDeque<(ConnectionId, usize)>,
     large: VecDeque<(ConnectionId, usize)>,
-    /// One connection may exceed the bound to complete its frame, else nobody might ever.
+    /// The one connection that may exceed the limit to complete its frame, which prevents a
+    /// deadlock.
     favoured: Option<ConnectionId>,
-    /// Connections that hold a part of a frame and are read from, and since when.
+    /// Connections that are reading an incomplete frame, with the start time.
     reading: BTreeMap<ConnectionId, Instant>,
 }
 
 impl Permits {
-    /// Permits for `bytes_max` bytes.
     pub fn new(bytes_max: usize) -> Self {
         Self {
             bytes_max,
@@ -42,7 +41,6 @@ impl Permits {
         }
     }
 
-    /// Bytes held.
     pub fn bytes_used(&self) -> usize {
         self.bytes_used
     }
@@ -51,13 +49,13 @@ impl Permits {
         self.bytes_used >= self.bytes_max / 2
     }
 
-    /// A connection's holding went from `before` to `after`.
+    /// Records that a connection's memory use changed from `before` to `after` bytes.
     pub fn changed(&mut self, before: usize, after: usize) {
         self.bytes_used = self.bytes_used + after - before;
     }
 
-    /// How many bytes may be read at once from a connection that holds nothing: what is left of
-    /// them when their requests are handled is held without a permit.
+    /// Maximum size of a read from a connection with an empty inbox. The limit is needed because
+    /// leftover bytes are held without a permit.
     pub fn read_bytes_max(&self) -> usize {
         if self.bytes_used < self.bytes_max { usize::MAX } else { 2 * SMALL_FRAME_BYTES }
     }
@@ -68,8 +66,8 @@ impl Permits {
         self.bytes_used + missing <= bound
     }
 
-    /// Whether a connection may go on reading a frame of which it holds `held` bytes and `missing`
-    /// are to come. If not, it is told by [`Permits::take_waiting`].
+    /// Returns whether a connection may continue a frame with `held` bytes received and `missing`
+    /// to come. If not, the connection is queued until [`Permits::take_waiting`] returns it.
     pub fn may_read(&mut self, connection: ConnectionId, held: usize, missing: usize) -> bool {
         let small = held + missing <= SMALL_FRAME_BYTES;
         if small || self.favoured == Some(connection) || self.fits(missing) {
@@ -82,13 +80,13 @@ impl Permits {
         let large = missing > MEDIUM_MISSING_BYTES;
         let queue = if large { &mut self.large } else { &mut self.medium };
         queue.push_back((connection, missing));
-        // The time in which nobody reads is not the client's.
+        // Time spent waiting for a permit does not count against the client.
         self.reading.remove(&connection);
         false
     }
 
-    /// Notes whether a connection holds a frame that is not complete. What a complete one waits for
-    /// is not the client's doing.
+    /// Records whether a connection holds an incomplete frame. Only that time counts against the
+    /// client.
     pub fn holds(&mut self, connection: ConnectionId, incomplete: bool, now: Instant) {
         if incomplete {
             self.reading.entry(connection).or_insert(now);
@@ -97,7 +95,7 @@ impl Permits {
         }
     }
 
-    /// A connection's frame has been handled.
+    /// Records that a connection's frame was handled.
     pub fn done(&mut self, connection: ConnectionId) {
         self.reading.remove(&connection);
         if self.favoured == Some(connection) {
@@ -105,7 +103,7 @@ impl Permits {
         }
     }
 
-    /// A connection that held `bytes` is gone.
+    /// Removes a closed connection and releases its `bytes`.
     pub fn gone(&mut self, connection: ConnectionId, bytes: usize) {
         self.changed(bytes, 0);
         self.done(connection);
@@ -114,7 +112,8 @@ impl Permits {
         }
     }
 
-    /// The next connection that may try again. It is favoured when there is no room for it.
+    /// Returns the next waiting connection that may retry. If its frame does not fit, it becomes
+    /// the favoured connection.
     pub fn take_waiting(&mut self) -> Option<ConnectionId> {
         for medium in [true, false] {
             let queue = if medium { &self.medium } else { &self.large };
@@ -132,8 +131,8 @@ impl Permits {
         None
     }
 
-    /// Connections that keep others waiting for longer than a client needs that means it: whoever
-    /// sends a frame drop by drop would hold the memory, or the favour, for ever.
+    /// Returns the connections that exceed `FRAME_MAX` while others wait. Otherwise a client that
+    /// trickles a frame could hold its memory or the favoured slot forever.
     pub fn overdue(&self, now: Instant) -> Vec<ConnectionId> {
         if self.medium.is_empty() && self.large.is_empty() {
             return Vec::new();

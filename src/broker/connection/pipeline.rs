@@ -1,4 +1,4 @@
-//! Responses leave in the order of their requests, whatever order they are ready in.
+//! Sends responses in request order, even if they become ready out of order.
 
 use std::collections::VecDeque;
 
@@ -8,40 +8,36 @@ use super::outbox::Outbox;
 use crate::io::{FileHandle, MemoryRange};
 use crate::metrics::Mark;
 
-/// A request's place in the order of its connection.
+/// A request's sequence number on its connection.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Turn(u64);
 
-/// A part of a response that lies elsewhere.
+/// A part of a response that is sent from shared memory or a file without copying.
 #[derive(Clone, Debug)]
 pub enum Inserted {
     Memory(MemoryRange),
-    /// A part of a file.
     File {
         file: FileHandle,
-        /// The first byte.
         position: u64,
         len: u64,
     },
 }
 
-/// The parts of a response that lie elsewhere, each with the number of bytes in front of it,
-/// ascending.
+/// The inserted parts of a response, each with its offset in the encoded bytes, in ascending order.
 pub type InsertedParts = SmallVec<[(usize, Inserted); 4]>;
 
-/// A response: bytes, and parts that go in between at certain places.
+/// An encoded response, and the parts to insert into it when it is sent.
 #[derive(Clone, Debug)]
 pub struct Response {
-    /// Whose it is.
+    /// Identifies the request.
     pub mark: Mark,
-    /// The bytes, the frame's length in front.
+    /// The encoded bytes, starting with the length prefix.
     pub bytes: Vec<u8>,
-    /// What goes in between.
     pub inserted: InsertedParts,
 }
 
 impl Response {
-    /// What it comes to, with its parts.
+    /// Total length, including the inserted parts.
     fn len(&self) -> u64 {
         let part = |(_, part): &(usize, Inserted)| match part {
             Inserted::Memory(range) => range.len() as u64,
@@ -55,7 +51,7 @@ impl Response {
     }
 }
 
-/// Puts a response that is next into the outbox, without keeping it in between.
+/// Writes a response directly to the outbox. The response must be next in order.
 pub fn write_out(mark: Mark, bytes: &[u8], inserted: InsertedParts, outbox: &mut Outbox) {
     let mut at = 0;
     for (place, part) in inserted {
@@ -78,41 +74,40 @@ enum Slot {
     Silent,
 }
 
-/// The requests of a connection that have not been answered.
+/// The requests of a connection whose responses are not in the outbox yet.
 #[derive(Debug, Default)]
 pub struct Pipeline {
     slots: VecDeque<Slot>,
     first: u64,
     bytes: u64,
-    /// The part of `bytes` that does not lie elsewhere.
+    /// `bytes` without the inserted parts.
     own_bytes: usize,
 }
 
 impl Pipeline {
-    /// The memory of responses that wait for those before them.
+    /// Memory held by responses that wait for earlier responses.
     #[inline]
     pub fn own_bytes(&self) -> usize {
         self.own_bytes
     }
 
-    /// Requests that have not been answered.
+    /// Number of outstanding requests.
     #[inline]
     pub fn len(&self) -> usize {
         self.slots.len()
     }
 
-    /// Bytes of responses that wait for those before them.
+    /// Total length of the responses that wait for earlier responses.
     #[inline]
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Whether all have been answered.
     pub fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }
 
-    /// The next request's place.
+    /// Reserves the slot for a new request.
     pub fn begin(&mut self) -> Turn {
         self.slots.push_back(Slot::Waiting);
         Turn(self.first + self.slots.len() as u64 - 1)
@@ -123,22 +118,23 @@ impl Pipeline {
         turn.0 == self.first
     }
 
-    /// Whether no request has begun after the one at `turn`.
+    /// Whether `turn` is the most recent request.
     pub fn is_last(&self, turn: Turn) -> bool {
         turn.0 + 1 == self.first + self.slots.len() as u64
     }
 
-    /// Notes that the next request has been answered straight into the outbox.
+    /// Records that the response for `turn` was written directly to the outbox.
     ///
     /// # Panics
-    /// When `turn` is not the next.
+    /// Panics if `turn` is not next in order.
     pub fn answered(&mut self, turn: Turn, outbox: &mut Outbox) {
         assert!(self.is_next(turn));
         self.advance();
         self.flush(outbox);
     }
 
-    /// Answers the request at `turn`, now or when its turn comes; `None` is no answer at all.
+    /// Sends the response for `turn` once all earlier responses are ready. `None` means that the
+    /// request gets no response.
     pub fn respond(&mut self, turn: Turn, response: Option<Response>, outbox: &mut Outbox) {
         let index = usize::try_from(turn.0 - self.first).expect("answered once");
         self.bytes += response.as_ref().map_or(0, Response::len);
