@@ -1,27 +1,28 @@
-//! Which requests of one connection have to wait for each other. Kafka handles the requests of a
-//! connection one at a time, so that each finds what the ones before it wrote. Here they overlap
-//! wherever a client cannot tell the difference.
+//! Decides which requests of a connection must wait for each other. Kafka handles a connection's
+//! requests one at a time, so each sees the writes of earlier ones. Here requests overlap wherever
+//! a client cannot tell the difference.
 
-/// What requests write for others to read.
+/// A kind of data that requests read and write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Subject {
-    /// The records of partitions, and where partitions begin and end.
+    /// The records of partitions, and their start and end offsets.
     Records,
     /// The members of groups and their committed offsets.
     Groups,
 }
 
-/// What an API does with the data that other requests of its connection use. Every request also reads
-/// the metadata of the cluster, such as topics and settings.
+/// How an API accesses data that other requests of its connection use. Every request also reads
+/// cluster metadata, such as topics and settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Access {
-    /// Nothing but the metadata. Also requests that wait for other clients: nobody waits for those.
+    /// Reads only metadata. Also used for requests that wait for other clients, so that they block
+    /// no later request.
     Neither,
     Reads(Subject),
-    /// Appends to what it writes, in the order of the requests, so that writes overlap.
+    /// Appends in request order, so writes may overlap.
     Writes(Subject),
-    /// Changes the metadata or a transaction, or deletes: it waits for all writes before it, and every
-    /// request after it waits for it.
+    /// Changes metadata or a transaction, or deletes data. Waits for all earlier writes and blocks
+    /// all later requests.
     Changes,
 }
 
@@ -43,26 +44,26 @@ impl PendingWrites {
         }
     }
 
-    /// Counts a request that is not done yet, if it writes.
+    /// Counts a pending request if it writes.
     pub fn begin(&mut self, access: Access) {
         if let Some(count) = self.count(access) {
             *count += 1;
         }
     }
 
-    /// Counts appends to partitions that are not durable yet, and that no request waits for.
+    /// Counts appends that are not durable yet and have no waiting request.
     pub fn begin_appends(&mut self, appends: usize) {
         self.records += appends;
     }
 
-    /// A request is done, or an append that no request waits for.
+    /// Records the end of a request, or of an append counted by `begin_appends`.
     pub fn end(&mut self, access: Access) {
         if let Some(count) = self.count(access) {
             *count = count.checked_sub(1).expect("what ends has begun");
         }
     }
 
-    /// Whether a request has to wait for any of them.
+    /// Whether a request with `access` must wait for a pending write.
     pub fn hold_back(&self, access: Access) -> bool {
         let Self { records, groups, changes } = *self;
         let awaited = match access {
@@ -94,7 +95,7 @@ mod tests {
         Access::Changes,
     ];
 
-    /// Which requests wait behind one that is not done.
+    /// Returns which kinds of request must wait while `first` is pending.
     fn held_back(first: Access) -> [bool; ALL.len()] {
         let mut pending = PendingWrites::default();
         pending.begin(first);

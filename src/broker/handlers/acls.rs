@@ -1,4 +1,5 @@
-//! DescribeAcls, CreateAcls, DeleteAcls: there is no authorizer, and Kafka without one refuses them.
+//! DescribeAcls, CreateAcls and DeleteAcls. There is no authorizer, so these requests are rejected,
+//! as in Kafka without one.
 
 use super::context::{Context, Frame, Handled};
 use crate::protocol::messages::create_acls::{
@@ -13,7 +14,6 @@ use crate::protocol::{Array, ErrorCode, Message as _};
 const DISABLED: i16 = ErrorCode::SecurityDisabled.code();
 const REASON: Option<&str> = Some("No Authorizer is there: everyone may do everything");
 
-/// Handles a DescribeAcls request.
 pub(super) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if DescribeAclsRequest::decode(frame.body, frame.version).is_err() {
         return Handled::Close("a DescribeAcls request that cannot be decoded");
@@ -23,7 +23,6 @@ pub(super) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     ctx.respond(frame, &response)
 }
 
-/// Handles a CreateAcls request.
 pub(super) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = CreateAclsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a CreateAcls request that cannot be decoded");
@@ -34,7 +33,6 @@ pub(super) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     ctx.respond(frame, &CreateAclsResponse { results, ..Default::default() })
 }
 
-/// Handles a DeleteAcls request.
 pub(super) fn delete(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DeleteAclsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DeleteAcls request that cannot be decoded");

@@ -18,7 +18,7 @@ use crate::protocol::messages::add_offsets_to_txn::{
 };
 use crate::protocol::{ApiKey, Message as _};
 
-/// A request before it goes to the coordinator.
+/// A request that has not been sent to the coordinator yet.
 #[derive(Debug)]
 struct AddOffsetsToTxn {
     caller: Caller,
@@ -30,7 +30,6 @@ struct AddOffsetsToTxn {
 #[derive(Debug)]
 struct OffsetsAdded;
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = AddOffsetsToTxnRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an AddOffsetsToTxn request that cannot be decoded");
@@ -49,7 +48,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 }
 
 impl AddOffsetsToTxn {
-    /// Returns what the request waits for next; none if the response is written.
+    /// Asks the coordinator. Returns the next wait, or `None` if the response is written.
     fn ask(&self, ctx: &mut Context<'_>) -> NextWait {
         let Some(partition) = ctx.partition_of_group(&self.group) else {
             let refused = TransactionResponse::Refused(TransactionError::Unavailable);

@@ -1,5 +1,6 @@
-//! AddPartitionsToTxn: from clients for one transaction, from brokers (version 4 on) for many, and also
-//! only to verify. One unknown partition fails the others of its transaction, as in Kafka.
+//! AddPartitionsToTxn. Clients send one transaction; brokers (version 4 and later) send many and
+//! may ask only to verify. An unknown partition fails all partitions of its transaction, as in
+//! Kafka.
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use crate::types::{ClientFault, TopicPartition};
 /// The first version that brokers send.
 const BATCHED_FROM: i16 = 4;
 
-/// A topic's partitions, each with the number of the question that decides it, or with its refusal.
+/// A topic and its partitions, each with the index of its coordinator question or an error code.
 type AddedTopic = (String, Vec<(i32, Result<usize, ErrorCode>)>);
 
 #[derive(Debug)]
@@ -28,7 +29,6 @@ struct AddPartitionsToTxn {
     transactions: Vec<(Arc<str>, Vec<AddedTopic>)>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = AddPartitionsToTxnRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an AddPartitionsToTxn request that cannot be decoded");

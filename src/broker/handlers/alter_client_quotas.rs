@@ -10,14 +10,13 @@ use crate::protocol::messages::alter_client_quotas::{
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::types::CollectTree as _;
 
-/// A request under way.
+/// A pending request.
 #[derive(Debug)]
 struct AlterClientQuotas {
     version: i16,
     entities: Vec<QuotaEntity>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = AlterClientQuotasRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an AlterClientQuotas request that cannot be decoded");

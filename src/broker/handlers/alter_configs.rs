@@ -1,8 +1,8 @@
-//! AlterConfigs and IncrementalAlterConfigs: the settings of topics, brokers, groups and subscriptions
-//! to clients' metrics (KIP-339).
+//! AlterConfigs and IncrementalAlterConfigs (KIP-339): change the settings of topics, brokers,
+//! groups and client metrics subscriptions.
 //!
-//! Behaviour: AlterConfigs replaces everything that a resource has of its own; both answer each
-//! resource by itself, once every shard lives by the new settings.
+//! AlterConfigs replaces all of a resource's overrides. Both APIs return one result per resource,
+//! after every shard has applied the new settings.
 
 use super::context::{Context, Frame, Handled};
 use super::error::alter_settings_error_code;
@@ -15,16 +15,16 @@ use crate::protocol::messages::incremental_alter_configs::{
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
 
-/// A request of either API under way.
+/// A pending request of either API.
 #[derive(Debug)]
 struct AlterConfigs {
     version: i16,
     incremental: bool,
-    /// Types and names, in the order of the request.
+    /// Resource types and names, in request order.
     resources: Vec<(i8, String)>,
 }
 
-/// Handles a request that replaces settings.
+/// Handles AlterConfigs.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = AlterConfigsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an AlterConfigs request that cannot be decoded");
@@ -45,7 +45,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     begin(ctx, frame, false, alterations.collect(), request.validate_only)
 }
 
-/// Handles a request that changes settings one by one.
+/// Handles IncrementalAlterConfigs.
 pub(super) fn handle_incremental(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = IncrementalAlterConfigsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an IncrementalAlterConfigs request that cannot be decoded");
@@ -66,7 +66,7 @@ pub(super) fn handle_incremental(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Ha
     begin(ctx, frame, true, alterations.collect(), request.validate_only)
 }
 
-/// Kafka's numbers (`AlterConfigOp.OpType`).
+/// Decodes Kafka's `AlterConfigOp.OpType`.
 fn operation(number: i8) -> Option<Operation> {
     match number {
         0 => Some(Operation::Set),

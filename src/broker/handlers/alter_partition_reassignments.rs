@@ -10,7 +10,7 @@ use crate::protocol::messages::alter_partition_reassignments::{
 use crate::protocol::{Array, Message as _};
 use crate::types::{NodeId, TopicPartition};
 
-/// Handles a request to a standalone broker, where partitions can only stay.
+/// Handles the request on a standalone broker, where only the current assignment is valid.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let image = ctx.image;
     serve(ctx, frame, |id, target, may_change_factor| {

@@ -1,7 +1,8 @@
-//! AlterReplicaLogDirs: moves replicas between directories (KIP-113).
+//! AlterReplicaLogDirs: moves replicas between log directories (KIP-113).
 //!
-//! Behaviour: answered when the move is decided, not when it is done: DescribeLogDirs tells how far it is.
-//! Another directory later takes its place, the current one ends it.
+//! The response is sent when the move is accepted; DescribeLogDirs reports its progress. A later
+//! request with another directory changes the target, and one with the current directory cancels
+//! the move.
 
 use std::collections::BTreeMap;
 
@@ -15,15 +16,14 @@ use crate::protocol::messages::alter_replica_log_dirs::{
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
 
-/// A request under way.
+/// A pending request.
 #[derive(Debug)]
 struct AlterReplicaLogDirs {
     version: i16,
-    /// What was asked, in the order of the command.
+    /// The requested topics and partitions, in the order of the command.
     topics: Vec<(String, Vec<i32>)>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = AlterReplicaLogDirsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an AlterReplicaLogDirs request that cannot be decoded");

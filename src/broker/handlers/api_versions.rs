@@ -1,11 +1,14 @@
-//! ApiVersions: what this broker serves. The first request of every connection.
+//! ApiVersions: lists the APIs that this broker serves. It is the first request of every
+//! connection.
 //!
-//! Behaviour: a version that is not known is answered in version 0 with UNSUPPORTED_VERSION and the
-//! ranges (KIP-511). Produce is advertised from version 0 although 0 to 2 are refused, because
-//! librdkafka looks for them before it compresses (KAFKA-18659). Before version 4, supported features
-//! whose lowest level is 0 are left out: Java's clients 3.3 to 3.7 refuse the whole response
-//! otherwise, and cannot connect (KAFKA-17492). A node that has named this broker at a listener for
-//! clients is told the inter-broker listener, as a supported feature.
+//! - An unknown version gets a version 0 response with UNSUPPORTED_VERSION and the supported ranges
+//!   (KIP-511).
+//! - Produce is advertised from version 0 although 0 to 2 are rejected, because librdkafka checks
+//!   for them before it compresses (KAFKA-18659).
+//! - Before version 4, supported features with minimum level 0 are omitted. Java clients 3.3 to 3.7
+//!   would reject the response and fail to connect (KAFKA-17492).
+//! - A node that addresses this broker on a client listener gets the name of the inter-broker
+//!   listener, encoded as a supported feature.
 
 use core::ops::RangeInclusive;
 
@@ -21,7 +24,7 @@ use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
 /// The first version whose clients all accept a feature with 0 as its lowest level.
 const LEVEL_0_VERSION: i16 = 4;
 
-/// Each connection keeps its client's software: of longer names and versions it keeps the beginning.
+/// Each connection stores its client's software name and version, truncated to this length.
 const SOFTWARE_BYTES_MAX: usize = 100;
 
 /// Handles a request on a broker's listener.

@@ -1,5 +1,5 @@
-//! ConsumerGroupDescribe: groups of the consumer protocol with their members, what they have and what
-//! they are to have.
+//! ConsumerGroupDescribe: describes consumer-protocol groups and their members' current and target
+//! assignments.
 
 use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, Respond, in_order};
@@ -17,7 +17,7 @@ use crate::protocol::{Array, Message as _};
 
 type Described = (String, Result<DescribedConsumerGroup, Refused>);
 
-/// The types of members.
+/// Values of `member_type`.
 const CLASSIC: i8 = 0;
 const CONSUMER: i8 = 1;
 
@@ -27,7 +27,6 @@ struct ConsumerGroupDescribe {
     operations: i32,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ConsumerGroupDescribeRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a ConsumerGroupDescribe request that cannot be decoded");
@@ -60,7 +59,7 @@ impl Respond for ConsumerGroupDescribe {
     }
 }
 
-/// The lists of a member, which its part of the response borrows.
+/// Owns the lists that a member's part of the response borrows.
 struct Lists<'a> {
     member: &'a DescribedConsumer,
     topics: Vec<&'a str>,

@@ -1,5 +1,5 @@
-//! ConsumerGroupHeartbeat: a member joins a group of the consumer protocol, stays in it, learns what it
-//! is to consume, and leaves it (KIP-848).
+//! ConsumerGroupHeartbeat: lets a member join a consumer-protocol group, stay in it, receive its
+//! assignment and leave (KIP-848).
 
 use core::time::Duration;
 
@@ -16,13 +16,12 @@ use crate::protocol::messages::consumer_group_heartbeat::{
 use crate::protocol::{Array, Message as _};
 use crate::types::{PartitionIndex, TopicPartition, Uuid};
 
-/// The first version whose clients make their member ids.
+/// The first version in which clients generate their own member ids.
 const OWN_MEMBER_ID_FROM: i16 = 1;
 
 #[derive(Debug)]
 struct ConsumerGroupHeartbeat;
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ConsumerGroupHeartbeatRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a ConsumerGroupHeartbeat request that cannot be decoded");
@@ -60,13 +59,12 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 }
 
 impl Context<'_> {
-    /// Whether groups of the consumer protocol are wanted: by the broker's settings and by the
-    /// cluster's features.
+    /// Whether both the broker's settings and the cluster's features enable the consumer protocol.
     pub(super) fn serves_consumer_groups(&self) -> bool {
         self.settings.consumer_groups.served && self.has_feature(GROUP_VERSION)
     }
 
-    /// Whether the cluster has a feature at any level.
+    /// Whether a feature is enabled (level above 0).
     pub(super) fn has_feature(&self, name: &str) -> bool {
         self.image.features.get(name).is_some_and(|level| *level > 0)
     }

@@ -1,4 +1,4 @@
-//! What a handler sees of its shard, and where it puts what it wants.
+//! The interface between a handler and its shard: the state it reads and the outputs it writes.
 
 use core::net::SocketAddr;
 use std::collections::VecDeque;
@@ -26,40 +26,40 @@ use crate::types::{
     Address, ClientFault, ConnectionId, Instant, NodeId, Now, Offset, ShardId, TopicPartition,
 };
 
-/// What a client says that it runs (KIP-511).
+/// The software name and version that a client reports (KIP-511).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Software {
     pub name: Box<str>,
     pub version: Box<str>,
 }
 
-/// The front of a shared frame that each client gets for itself: the length, the header and the throttle
-/// time of a Metadata response.
+/// Size of the per-client head of a shared frame: the length, header and throttle time of a
+/// Metadata response.
 const OWN_HEAD_BYTES: usize = 16;
 
-/// Who this broker is.
+/// This broker's node id, endpoints and rack.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Identity {
     pub node: NodeId,
-    /// Where the clients of each listener reach it.
+    /// The advertised endpoint of each listener.
     pub endpoints: Vec<Endpoint>,
     pub rack: Option<String>,
-    /// Where other nodes reach its controller.
+    /// The endpoints at which other nodes reach this node's controller.
     pub controller_endpoints: Vec<Endpoint>,
-    /// Where the process reaches its own controller listener.
+    /// The address at which this process reaches its own controller listener.
     pub own_controller: Option<Address>,
 }
 
-/// What the first shard has reported of the cluster, beside the image.
+/// Cluster state that the first shard reports in addition to the image.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterView {
     /// False for a standalone broker.
     pub is_member: bool,
     /// The active controller.
     pub controller: Option<(NodeId, Address)>,
-    /// The controller may have fenced this broker after that; none for a standalone broker.
+    /// After this time the controller may have fenced this broker. `None` for a standalone broker.
     pub session_until: Option<Instant>,
-    /// All shards have applied the metadata log up to here.
+    /// All shards have applied the metadata log up to this offset.
     pub applied: Offset,
 }
 
@@ -72,76 +72,74 @@ impl ClusterView {
 
 /// A handler's view of its shard.
 pub struct Context<'a> {
-    /// The clocks.
     pub now: Now,
     pub shard: ShardId,
     pub placement: &'a Placement,
-    /// This broker.
     pub identity: &'a Identity,
-    /// The broker's settings.
     pub settings: &'a BrokerSettings,
-    /// The cluster.
+    /// The current cluster metadata.
     pub image: &'a Arc<Image>,
     pub cluster: &'a ClusterView,
     /// The topics with their settings resolved.
     pub topics: &'a Topics,
     /// The partitions of this shard.
     pub store: &'a mut Store,
-    /// What goes elsewhere.
+    /// Queues of messages for other shards, workers and the controller.
     pub outbound: &'a mut Outbound,
-    /// Batches that wait for others of their connection.
+    /// Batches that wait for earlier batches of their connection.
     pub append_order: &'a mut AppendOrder,
     /// The fetch sessions of this shard.
     pub sessions: &'a mut FetchSessions,
     pub leading: &'a mut Leading,
-    /// The subscriptions to clients' metrics.
+    /// Client metrics subscriptions.
     pub subscriptions: &'a mut Subscriptions,
-    /// Metrics that clients have pushed, for the shard to hand on.
+    /// Metrics pushed by clients, which the shard forwards.
     pub pushed_metrics: &'a mut Vec<PushedMetrics>,
-    /// Producer ids at hand.
+    /// Allocated producer ids that are not in use yet.
     pub producer_ids: &'a mut ProducerIds,
-    /// Where the response is written.
+    /// The buffer for the response.
     pub responder: &'a mut Responder,
     pub shared_responses: &'a mut SharedResponses,
-    /// For ids.
+    /// Generates random ids.
     pub prng: &'a mut Prng,
-    /// The most bytes that a fetch may bring for its client's quota's sake.
+    /// Fetch size limit that follows from the client's quota.
     pub fetch_bytes_max: u64,
-    /// How many partitions its client may create and delete.
+    /// Number of partitions that the client's quota lets it create or delete.
     pub allowance: Allowance,
-    /// What it did of that, for the shard to count.
+    /// Output: the partitions that the request created or deleted.
     pub mutations: &'a mut Mutations,
-    /// What its client says that it runs, for the shard to remember.
+    /// Output: the client's software, which the shard stores in the session.
     pub introduced: Option<Box<Software>>,
-    /// Its appends that are not durable yet and that it does not wait for, for the shard to count.
+    /// Output: the number of appends that are not durable yet and that the request does not wait
+    /// for.
     pub silent_appends: usize,
-    /// The shards that own its partitions.
+    /// Output: votes for the shards that own the request's partitions.
     pub votes: ShardVotes,
-    /// The fetch session that it uses, for the shard to remember.
+    /// Output: the id of the fetch session that the request used.
     pub fetch_session: Option<i32>,
     /// The id that the request gets if it has to wait.
     pub operation: OperationId,
 }
 
-/// What a request changed of the partitions that its client may create and delete (KIP-599).
+/// A request's use of the partition mutation quota (KIP-599).
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Mutations {
-    /// How many it created or deleted.
+    /// Number of partitions created or deleted.
     pub partitions: usize,
-    /// The client waits if its quota is used up: it was refused something for that, or is of a
-    /// version that does not know of it.
+    /// Whether to throttle the client if its quota is exhausted. Set if the quota rejected part of
+    /// the request, or if the request's version predates the quota.
     pub waits: bool,
 }
 
-/// What a handler made of a request.
+/// The outcome of handling a request.
 #[derive(Debug)]
 pub enum Handled {
     Responded,
-    /// There is no response.
+    /// The request gets no response.
     Silent,
-    /// The response follows when others have answered.
+    /// The request is pending; its response follows later.
     Pending(Kind),
-    /// Nothing was done for lack of room: the request has to come again.
+    /// The request had no effect for lack of room and must be handled again later.
     NoRoom,
     /// The request is malformed: disconnect the client.
     Close(&'static str),
@@ -153,24 +151,22 @@ pub enum Handled {
 #[derive(Clone, Copy, Debug)]
 pub struct Frame<'a> {
     pub api: ApiKey,
-    /// Given back with the response.
+    /// Echoed in the response.
     pub correlation_id: i32,
     /// The version of request and response.
     pub version: i16,
-    /// What the client calls itself.
     pub client_id: Option<&'a str>,
     pub connection: ConnectionId,
-    /// Where the client is.
+    /// The client's address.
     pub peer: SocketAddr,
-    /// The name of the listener that it came through: it is told the addresses of that one.
+    /// Name of the listener that received the request. Responses contain that listener's addresses.
     pub listener: &'a Arc<str>,
-    /// What it runs, where it has said so over this connection.
+    /// The client's software, if it was reported on this connection.
     pub software: Option<&'a Software>,
-    /// The request.
     pub body: &'a [u8],
 }
 
-/// Where responses are written: bytes, and the parts that go in between.
+/// Buffer for one response: the encoded bytes and the parts to insert into them.
 #[derive(Debug, Default)]
 pub struct Responder {
     writer: Writer,
@@ -199,7 +195,7 @@ impl Responder {
         SharedFrame { head: self.writer.clone(), rest }
     }
 
-    /// Answers with a shared response, over what was there before.
+    /// Replaces the buffer's contents with a shared response.
     pub(super) fn repeat(&mut self, correlation_id: i32, frame: &SharedFrame) {
         self.writer.clone_from(&frame.head);
         self.writer.set_correlation_id(correlation_id);
@@ -207,7 +203,8 @@ impl Responder {
         self.parts.push_back(Part::Memory(frame.rest.clone()));
     }
 
-    /// Writes a response as a frame, over what was there before. `parts` fill its cuts, in order.
+    /// Replaces the buffer's contents with an encoded response frame. `parts` fill its cuts, in
+    /// order.
     pub fn respond<'a, M: Response<'a>>(
         &mut self,
         correlation_id: i32,
@@ -218,18 +215,18 @@ impl Responder {
         self.writer.clear();
         self.parts.clear();
         self.parts.extend(parts);
-        // What is answered comes from names and numbers that were checked when they came in.
+        // Encoding cannot fail: all names and numbers were validated on arrival.
         write_response(&mut self.writer, correlation_id, version, response)
             .expect("a response that fits its frame");
     }
 
-    /// The bytes of the frame, without those of the parts.
+    /// The encoded bytes, without the inserted parts.
     #[inline]
     pub fn bytes(&self) -> &[u8] {
         self.writer.bytes()
     }
 
-    /// The bytes of the frame, with those of the parts.
+    /// Length of the frame, including the inserted parts.
     pub fn len(&self) -> usize {
         self.writer.len()
     }
@@ -238,7 +235,7 @@ impl Responder {
         self.writer.is_empty()
     }
 
-    /// Says in the response how long the client is to wait, where its version can say so.
+    /// Sets the response's throttle time, if its version has the field.
     pub fn set_throttle_time(&mut self, time: core::time::Duration) {
         self.writer.set_throttle_time_ms(i32::try_from(time.as_millis()).unwrap_or(i32::MAX));
     }
@@ -247,10 +244,10 @@ impl Responder {
         self.writer.error_codes()
     }
 
-    /// Each part with the number of bytes in front of it.
+    /// Takes the parts, each with its offset in the encoded bytes.
     ///
     /// # Panics
-    /// When the parts are not as long as the response says.
+    /// Panics if the parts' lengths do not match the response's cuts.
     pub fn take_parts(&mut self) -> InsertedParts {
         let mut inserted = InsertedParts::with_capacity(self.parts.len());
         for cut in self.writer.cuts() {
@@ -292,13 +289,13 @@ impl Context<'_> {
         }
     }
 
-    /// The address of an answer to item `item` of the request at hand.
+    /// Returns the reply address for `item` of the current request.
     pub fn reply(&self, item: usize) -> Reply {
         let item = u32::try_from(item).expect("fewer items than bytes in a frame");
         Reply::to_request(self.shard, self.operation, item)
     }
 
-    /// The address of an answer that no request waits for.
+    /// Returns the reply address for an append that no request waits for.
     pub(super) fn silent_reply(&self, connection: ConnectionId) -> Reply {
         Reply {
             acks: Acks::Leader,
@@ -306,14 +303,14 @@ impl Context<'_> {
         }
     }
 
-    /// Asks the shard that owns a partition. This shard answers itself at once, if it can; any
-    /// other answer comes to the operation.
+    /// Asks the shard that owns a partition. Returns the answer if this shard can give it at once;
+    /// otherwise the answer is delivered to the operation later.
     pub fn ask(&mut self, id: TopicPartition, ask: Ask, item: usize) -> Option<Answer> {
         let reply = self.reply(item);
         self.ask_for(id, ask, reply)
     }
 
-    /// The same for an answer that goes to `reply`.
+    /// Like [`Context::ask`], but a later answer goes to `reply`.
     pub fn ask_for(&mut self, id: TopicPartition, ask: Ask, reply: Reply) -> Option<Answer> {
         let route = self.route(id);
         if route == Some(self.shard) {
@@ -323,8 +320,8 @@ impl Context<'_> {
         None
     }
 
-    /// The shard to ask about a partition, which counts towards the connection's place; `None` during a
-    /// transfer.
+    /// Returns the partition's owner, or `None` during a transfer. Counts a vote for the
+    /// connection's affinity.
     #[inline]
     pub(super) fn route(&mut self, id: TopicPartition) -> Option<ShardId> {
         self.placement.route(id).inspect(|owner| self.votes.count(*owner))
@@ -336,29 +333,31 @@ impl Context<'_> {
         replica_id >= 0 && self.cluster.is_member
     }
 
-    /// Whether a request poses as a follower's on a listener for clients.
+    /// Whether a request claims to be from a follower but arrived on a client listener.
     pub(super) fn is_misplaced_replica(&self, replica_id: i32, frame: &Frame<'_>) -> bool {
         replica_id >= 0 && self.is_on_client_listener(frame)
     }
 
-    /// Whether a request to a node of a cluster came to a listener that brokers do not use.
+    /// Whether this node is in a cluster and the request arrived on a listener that brokers must
+    /// not use.
     pub(super) fn is_on_client_listener(&self, frame: &Frame<'_>) -> bool {
         calls::broker::refuses_brokers(self.settings, self.image, frame.listener)
     }
 
-    /// What a client's quota allows a request whose answer can say that it does not, as those from
-    /// `version` on can; others are done, and their clients wait afterwards.
+    /// Returns the client's mutation allowance if the request is at least `version`, the first that
+    /// can report a quota error. Older requests are not limited; their clients are throttled
+    /// afterwards.
     pub fn allowance_from(&self, version: i16, frame: &Frame<'_>) -> Allowance {
         if frame.version >= version { self.allowance } else { Allowance::UNLIMITED }
     }
 
-    /// Asks the controller; the answer comes to the operation.
+    /// Sends a command to the controller. The answer is delivered to the operation.
     pub fn command(&mut self, command: Command) {
         let reply = self.reply(0);
         self.outbound.commands.push((reply, command));
     }
 
-    /// Writes the response to the request at hand.
+    /// Writes the response to the current request.
     pub fn respond<'r, M: Response<'r>>(&mut self, frame: &Frame<'_>, response: &M) -> Handled {
         self.responder.respond(frame.correlation_id, frame.version, response, []);
         Handled::Responded

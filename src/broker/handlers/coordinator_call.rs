@@ -1,5 +1,5 @@
-//! Requests to coordinators: every part goes to the shard that owns its partition, and the response is
-//! written when all have answered.
+//! Requests to coordinators. Each part goes to the shard that owns its partition, and the response
+//! is written after all parts are answered.
 
 use core::fmt::Debug;
 use std::collections::BTreeMap;
@@ -13,19 +13,19 @@ use crate::partitions::{Answer, CoordinatorRequest};
 use crate::store::AppendAnswer;
 use crate::types::TopicPartition;
 
-/// How an API makes its response from answers of type `A`.
+/// Builds an API's response from coordinator answers of type `A`.
 pub(super) trait Respond<A = Response>: Debug + Send {
     /// Writes the response. The answers are in the order of the questions.
     fn respond(&self, ctx: &mut Context<'_>, answers: Vec<A>, to: Caller);
 
-    /// Writes the response, or returns what the request waits for next.
+    /// Writes the response, or returns the request's next wait.
     fn go_on(&self, ctx: &mut Context<'_>, answers: Vec<A>, to: Caller) -> NextWait {
         self.respond(ctx, answers, to);
         None
     }
 }
 
-/// An API, by the type of its answers.
+/// The response builder of a call, by answer type.
 #[derive(Debug)]
 pub(super) enum CallingApi {
     Groups(Box<dyn Respond>),
@@ -53,19 +53,20 @@ impl Caller {
 struct CoordinatorCall {
     caller: Caller,
     answers: Vec<Option<Answer>>,
-    /// Questions without an answer.
+    /// Number of unanswered questions.
     waiting: usize,
     api: CallingApi,
 }
 
-/// Parts of a request for one partition; for none while there is no topic.
+/// The parts of a request that belong to one partition. The partition is `None` if the topic does
+/// not exist.
 pub(super) type Share<T> = (Option<TopicPartition>, Vec<T>);
 
-/// The parts of one request that may each become a question.
+/// Maximum number of coordinator questions that one request may cause.
 pub(super) const QUESTIONS_MAX: usize = 100_000;
 
 impl Context<'_> {
-    /// Asks all questions. Returns what the request waits for; none if the response is written.
+    /// Sends all questions. Returns the pending call, or `None` if the response is already written.
     pub(super) fn call_coordinators(
         &mut self,
         caller: Caller,
@@ -85,7 +86,7 @@ impl Context<'_> {
         if call.waiting > 0 { Some(Box::new(call)) } else { call.respond(self) }
     }
 
-    /// Asks the groups of each partition.
+    /// Sends each question to the group coordinator of its partition.
     pub(super) fn ask_groups(
         &mut self,
         frame: &Frame<'_>,
@@ -114,8 +115,8 @@ impl Context<'_> {
         self.call_coordinators(caller, questions, CallingApi::Transactions(Box::new(api)))
     }
 
-    /// Sorts parts of a request by the partitions of their groups. Also answers the place in the
-    /// request of each part, for [`in_order`].
+    /// Splits the parts of a request by their group's coordinator partition. Also returns each
+    /// part's index in the request, for [`in_order`].
     pub(super) fn shares<T>(
         &self,
         parts: impl Iterator<Item = T>,
@@ -135,7 +136,7 @@ impl Context<'_> {
     }
 }
 
-/// Answers to the parts that [`Context::shares`] has sorted, in the order of the request.
+/// Restores request order for the answers to parts that [`Context::shares`] has split.
 pub(super) fn in_order<T>(places: &[usize], answers: impl Iterator<Item = T>) -> Vec<T> {
     let mut placed: Vec<(usize, T)> = places.iter().copied().zip(answers).collect();
     placed.sort_by_key(|(place, _)| *place);
@@ -182,7 +183,7 @@ impl Pending for CoordinatorCall {
         self.respond(ctx).into()
     }
 
-    /// About the memory that it takes.
+    /// Approximate memory use.
     fn memory_bytes(&self) -> Option<usize> {
         Some(self.caller.request_bytes + size_of_val(&*self.answers))
     }

@@ -1,5 +1,5 @@
-//! The internal topics that hold the state of coordinators, one partition for each. They are created
-//! on first use.
+//! The internal topics that store coordinator state, one partition per coordinator. They are
+//! created on first use.
 
 use super::context::Context;
 use crate::config::BrokerSettings;
@@ -10,9 +10,9 @@ use crate::record::coordinator_partition;
 use crate::trace::{Event, TransactionEvent};
 use crate::types::{PartitionIndex, TopicPartition};
 
-/// Replicas where the setting does not say: as many as there are brokers, up to this.
+/// The default replication factor is the number of brokers, capped at this value.
 const REPLICAS_MAX: usize = 3;
-/// The same for `transaction.state.log.min.isr`, as there are replicas.
+/// The default `transaction.state.log.min.isr` is the replication factor, capped at this value.
 const IN_SYNC_REPLICAS_MAX: i16 = 2;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,7 +29,7 @@ impl CoordinatorKind {
         }
     }
 
-    /// The partition that holds a group or a transactional id; none while there is no topic.
+    /// Returns the partition of a group or transactional id, or `None` if the topic does not exist.
     pub fn partition_of(self, topics: &Topics, key: &str) -> Option<TopicPartition> {
         let topic = &topics.by_name(self.topic_name())?.topic;
         let partition = coordinator_partition(key, topic.partitions.len() as i32);
@@ -59,7 +59,7 @@ impl CoordinatorKind {
                 (states.partitions, states.replication_factor, states.segment_bytes_max)
             }
         };
-        // Our controller chooses the factor itself, and raises it as brokers join.
+        // A Millstream controller chooses the factor itself, and raises it as brokers join.
         let grows = replicas.is_none() && image.has_millstream_controller();
         let replicas = replicas.unwrap_or(image.brokers.len().min(REPLICAS_MAX) as i16);
         let setting = |name: &str, value: &str| (name.to_owned(), Some(value.to_owned()));
@@ -93,7 +93,8 @@ impl Context<'_> {
         CoordinatorKind::Groups.partition_of(self.topics, group)
     }
 
-    /// Asks the controller for the topic; give the answer to [`Context::coordinator_topic_created`].
+    /// Asks the controller to create the topic. Pass the answer to
+    /// [`Context::coordinator_topic_created`].
     pub(super) fn create_coordinator_topic(&mut self, kind: CoordinatorKind) {
         let topics = vec![kind.new_topic(self.settings, self.image)];
         let allowance = Allowance::UNLIMITED;
@@ -110,7 +111,7 @@ impl Context<'_> {
             unreachable!("a creation was answered by {answer:?}")
         };
         match results.into_iter().next().expect("one topic was asked for") {
-            // Another client asked for it at the same time.
+            // `Exists` means that a concurrent request created the topic.
             Ok(_) | Err(CreateTopicError::Exists(_)) => Ok(()),
             Err(error) => {
                 let problem = error.to_string();

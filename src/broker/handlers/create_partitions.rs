@@ -1,6 +1,6 @@
-//! CreatePartitions: adds partitions to topics, and answers when every shard knows them.
+//! CreatePartitions: adds partitions to topics, and responds once every shard knows them.
 //!
-//! Other than by Kafka, a topic that is named twice is answered each time.
+//! Unlike in Kafka, a topic that is named twice gets two results.
 
 use super::context::{Context, Frame, Handled, Mutations};
 use super::error::create_partitions_error_code;
@@ -12,10 +12,10 @@ use crate::protocol::messages::create_partitions::{
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::types::NodeId;
 
-/// The first version that knows of THROTTLING_QUOTA_EXCEEDED.
+/// The first version that supports THROTTLING_QUOTA_EXCEEDED.
 const THROTTLED_FROM: i16 = 3;
 
-/// A request under way.
+/// A pending request.
 #[derive(Debug)]
 struct CreatePartitions {
     version: i16,
@@ -23,7 +23,6 @@ struct CreatePartitions {
     names: Vec<String>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = CreatePartitionsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a CreatePartitions request that cannot be decoded");

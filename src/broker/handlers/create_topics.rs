@@ -1,4 +1,4 @@
-//! CreateTopics: asks the controller, and answers when every shard knows the topics.
+//! CreateTopics: asks the controller, and responds once every shard knows the topics.
 
 use super::context::{Context, Frame, Handled, Mutations};
 use super::error::create_topic_error_code;
@@ -11,10 +11,10 @@ use crate::protocol::messages::create_topics::{
 use crate::protocol::{Array, Message as _};
 use crate::types::NodeId;
 
-/// The first version that knows of THROTTLING_QUOTA_EXCEEDED.
+/// The first version that supports THROTTLING_QUOTA_EXCEEDED.
 const THROTTLED_FROM: i16 = 6;
 
-/// A request under way.
+/// A pending request.
 #[derive(Debug)]
 struct CreateTopics {
     version: i16,
@@ -22,7 +22,6 @@ struct CreateTopics {
     names: Vec<String>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = CreateTopicsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a CreateTopics request that cannot be decoded");

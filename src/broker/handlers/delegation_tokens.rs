@@ -1,5 +1,5 @@
-//! CreateDelegationToken, DescribeDelegationToken, RenewDelegationToken, ExpireDelegationToken: Kafka
-//! refuses them over connections without authentication, which all are here.
+//! CreateDelegationToken, DescribeDelegationToken, RenewDelegationToken and ExpireDelegationToken.
+//! Kafka rejects them on unauthenticated connections, and no connection here is authenticated.
 
 use super::context::{Context, Frame, Handled};
 use crate::protocol::messages::create_delegation_token::{
@@ -18,7 +18,6 @@ use crate::protocol::{ErrorCode, Message as _};
 
 const REFUSED: i16 = ErrorCode::DelegationTokenRequestNotAllowed.code();
 
-/// Handles a CreateDelegationToken request.
 pub(super) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if CreateDelegationTokenRequest::decode(frame.body, frame.version).is_err() {
         return Handled::Close("a CreateDelegationToken request that cannot be decoded");
@@ -37,7 +36,6 @@ pub(super) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     ctx.respond(frame, &response)
 }
 
-/// Handles a DescribeDelegationToken request.
 pub(super) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if DescribeDelegationTokenRequest::decode(frame.body, frame.version).is_err() {
         return Handled::Close("a DescribeDelegationToken request that cannot be decoded");
@@ -46,7 +44,6 @@ pub(super) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     ctx.respond(frame, &response)
 }
 
-/// Handles a RenewDelegationToken request.
 pub(super) fn renew(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if RenewDelegationTokenRequest::decode(frame.body, frame.version).is_err() {
         return Handled::Close("a RenewDelegationToken request that cannot be decoded");
@@ -59,7 +56,6 @@ pub(super) fn renew(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     ctx.respond(frame, &response)
 }
 
-/// Handles an ExpireDelegationToken request.
 pub(super) fn expire(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if ExpireDelegationTokenRequest::decode(frame.body, frame.version).is_err() {
         return Handled::Close("an ExpireDelegationToken request that cannot be decoded");

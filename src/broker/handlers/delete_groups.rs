@@ -1,4 +1,4 @@
-//! DeleteGroups: forgets groups without members, and their offsets.
+//! DeleteGroups: deletes empty groups and their offsets.
 
 use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, Respond, in_order};
@@ -14,7 +14,6 @@ struct DeleteGroups {
     places: Vec<usize>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DeleteGroupsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DeleteGroups request that cannot be decoded");

@@ -1,9 +1,9 @@
-//! DeleteRecords: moves the log start offset of partitions forward.
+//! DeleteRecords: advances the log start offset of partitions.
 //!
-//! Behaviour: answered when the new log start is durable on all replicas whose brokers run, which the
-//! timeout bounds in a cluster; an offset below
-//! the log start changes nothing; a topic that is compacted and not deleted from is refused with
-//! POLICY_VIOLATION, an internal one with INVALID_TOPIC_EXCEPTION, as in Kafka.
+//! The response is sent once the new log start is durable on all live replicas; in a cluster the
+//! request's timeout bounds that wait. An offset below the log start changes nothing. As in Kafka,
+//! a compact-only topic is rejected with POLICY_VIOLATION and an internal topic with
+//! INVALID_TOPIC_EXCEPTION.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -19,32 +19,31 @@ use crate::protocol::messages::delete_records::{
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::types::{Instant, Offset, TopicPartition};
 
-/// Stands for the high watermark.
+/// The requested offset that means "up to the high watermark".
 const HIGH_WATERMARK: i64 = -1;
-/// The log start of a partition of which nothing was deleted.
+/// The low watermark reported for a partition with an error.
 const NO_LOW_WATERMARK: i64 = -1;
 
-/// A request under way.
+/// A pending request.
 #[derive(Debug)]
 struct DeleteRecords {
     version: i16,
-    /// Names, and where their items begin.
+    /// Topic names, each with the index of its first item.
     topics: Vec<(String, usize)>,
     items: Vec<Item>,
     waiting: usize,
-    /// When the wait for followers ends; none for a standalone broker.
+    /// Deadline of the wait for followers. `None` for a standalone broker.
     until: Option<Instant>,
 }
 
 #[derive(Debug)]
 struct Item {
     partition: i32,
-    /// Set until the leader has deleted; then its followers are waited for.
+    /// Set until the leader has deleted the records; the item then waits for the followers.
     at_leader: Option<TopicPartition>,
     result: Option<Result<Offset, ErrorCode>>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DeleteRecordsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DeleteRecords request that cannot be decoded");
@@ -104,7 +103,7 @@ fn result(answer: Answer) -> Result<Offset, ErrorCode> {
 }
 
 impl DeleteRecords {
-    /// Takes an answer; `true` when it was the last.
+    /// Records an answer. Returns `true` if it was the last.
     fn take(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> bool {
         let (result, index) = (result(answer), item as usize);
         if let (Ok(offset), Some(until), Some(id)) =
@@ -118,7 +117,6 @@ impl DeleteRecords {
         self.waiting == 0
     }
 
-    /// Writes the response.
     fn respond(&self, responder: &mut Responder, correlation_id: i32) {
         let partitions: Vec<DeleteRecordsPartitionResult> =
             self.items.iter().map(partition_result).collect();

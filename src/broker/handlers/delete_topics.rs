@@ -1,4 +1,4 @@
-//! DeleteTopics: asks the controller, and answers when every shard has let go of the topics.
+//! DeleteTopics: asks the controller, and responds once every shard has dropped the topics.
 
 use super::context::{Context, Frame, Handled, Mutations};
 use super::error::delete_topic_error_code;
@@ -10,17 +10,16 @@ use crate::protocol::messages::delete_topics::{
 use crate::protocol::{Array, Message as _};
 use crate::types::Uuid;
 
-/// The first version that knows of THROTTLING_QUOTA_EXCEEDED.
+/// The first version that supports THROTTLING_QUOTA_EXCEEDED.
 const THROTTLED_FROM: i16 = 5;
 
-/// A request under way.
+/// A pending request.
 #[derive(Debug)]
 struct DeleteTopics {
     version: i16,
     topics: Vec<TopicReference>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DeleteTopicsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DeleteTopics request that cannot be decoded");

@@ -1,6 +1,6 @@
 //! DescribeClientQuotas: the quotas of the entities that match a filter (KIP-546).
 //!
-//! Behaviour: every component of the filter has to match; strictly, an entity has no other parts.
+//! Every component of the filter must match. With `strict`, the entity must have no other parts.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::protocol::messages::describe_client_quotas::{
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
 
-/// What a component asks of an entity's part of its type.
+/// How a filter component matches the entity's name of the same type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Match<'a> {
     Name(&'a str),
@@ -23,7 +23,6 @@ enum Match<'a> {
 
 type Filter<'a> = BTreeMap<&'a str, Match<'a>>;
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeClientQuotasRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeClientQuotas request that cannot be decoded");

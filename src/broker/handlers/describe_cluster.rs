@@ -9,7 +9,6 @@ use crate::protocol::{Array, ErrorCode, Message as _};
 
 const BROKERS: i8 = 1;
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeClusterRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeCluster request that cannot be decoded");

@@ -1,9 +1,9 @@
-//! DescribeConfigs: the settings of topics and brokers, and where each value comes from.
+//! DescribeConfigs: the settings of topics and brokers, and the source of each value.
 //!
-//! Behaviour: as Kafka, each resource is answered by itself; keys that name no setting are passed
-//! over, no key at all means all; a sensitive value is null. Loggers have no levels to describe:
-//! `RUST_LOG` is read once at start. Other than by Kafka, a resource named twice is answered once,
-//! as its first naming asks, and the answer is bounded.
+//! As in Kafka, each resource gets its own result, unknown keys are ignored, an empty key list
+//! means all keys, and sensitive values are null. Loggers have no levels to describe, since
+//! `RUST_LOG` is read once at startup. Unlike in Kafka, the response size is bounded, and only the
+//! first occurrence of a repeated resource is described.
 
 mod id_shortage;
 
@@ -24,15 +24,15 @@ use crate::protocol::messages::describe_configs::{
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::types::{CollectTree as _, NodeId};
 
-/// An answer stops growing here; a name of a few bytes asks for kilobytes.
+/// Limits the response size, since a resource name of a few bytes yields kilobytes.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
-/// What a resource counts for at least: looking it up has its price although little is told.
+/// Minimum size charged per resource, because a lookup takes time even if its result is small.
 const RESOURCE_BYTES_MIN: usize = 2 << 10;
 
-/// The settings of one resource, or why there are none.
+/// The settings of one resource, or an error.
 type Rows = Result<Vec<Described>, (ErrorCode, String)>;
 
-/// What the answer depends on.
+/// The state from which the response is built.
 struct Known<'a> {
     settings: &'a BrokerSettings,
     topics: &'a Topics,
@@ -40,7 +40,6 @@ struct Known<'a> {
     node: NodeId,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     match DescribeConfigsRequest::decode(frame.body, frame.version) {
         Ok(request) if id_shortage::is_asked(ctx, &request) => id_shortage::handle(ctx, frame),
@@ -48,7 +47,8 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     }
 }
 
-/// A controller without the broker role has dynamic settings in the cluster image only.
+/// Handles the request on the controller listener. Dynamic settings come from the cluster image,
+/// the only place where a controller without the broker role has them.
 pub(super) fn handle_on_controller(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let dynamic = |name: &str| ctx.image.settings(resource_type::BROKER, name).cloned();
     let [for_all, own] =
@@ -68,7 +68,7 @@ fn serve(ctx: &mut Context<'_>, frame: &Frame<'_>, settings: &BrokerSettings) ->
 }
 
 impl Known<'_> {
-    /// Builds the response around rows that live as long as `send` takes.
+    /// Builds the response and passes it to `send`, since it borrows local data.
     fn answer(
         &self,
         request: &DescribeConfigsRequest<'_>,
@@ -159,7 +159,7 @@ impl Known<'_> {
         Ok(self.topics.describe(self.settings, &topic.settings, wanted))
     }
 
-    /// Brokers are asked for their own settings only.
+    /// Checks that `name` is this broker's id: a broker describes only its own settings.
     fn check_node(&self, name: &str) -> Result<(), (ErrorCode, String)> {
         match name.parse::<i32>() {
             Ok(node) if node == self.node.get() => Ok(()),
@@ -169,7 +169,7 @@ impl Known<'_> {
     }
 }
 
-/// About what a row is in the answer.
+/// Approximate encoded size of a row.
 fn row_bytes(row: &Described, request: &DescribeConfigsRequest<'_>) -> usize {
     const NUMBERS: usize = 16;
     let text = |name: &str, value: &Option<String>| {
@@ -226,7 +226,7 @@ fn synonym(synonym: &Synonym) -> DescribeConfigsSynonym<'_> {
     }
 }
 
-/// A setting as CreateTopics answers it.
+/// Converts a setting for a CreateTopics response.
 pub(super) fn creatable(row: &Described) -> CreatableTopicConfigs<'_> {
     CreatableTopicConfigs {
         name: &row.name,
@@ -237,7 +237,7 @@ pub(super) fn creatable(row: &Described) -> CreatableTopicConfigs<'_> {
     }
 }
 
-/// Kafka's numbers for where values come from; 6 are loggers.
+/// Returns Kafka's code for a config source. Code 6 is for loggers.
 fn source_number(source: Source) -> i8 {
     match source {
         Source::Topic => 1,
@@ -250,7 +250,7 @@ fn source_number(source: Source) -> i8 {
     }
 }
 
-/// Kafka's numbers for types of values; 0 is unknown.
+/// Returns Kafka's code for a config type. Code 0 means unknown.
 fn kind_number(kind: Kind) -> i8 {
     match kind {
         Kind::Boolean => 1,
@@ -302,7 +302,7 @@ mod tests {
         Image::new(Uuid::from_halves(3, 4)).apply(&entry).unwrap()
     }
 
-    /// Asks for one resource, and gives the answer as it arrives in a version.
+    /// Describes one resource, and passes the result to `check` as a client of `version` sees it.
     fn asked(
         version: i16,
         kind: i8,
@@ -382,7 +382,7 @@ mod tests {
             asked(4, 2, "orders", keys, |result| {
                 let names: Vec<_> = result.configs.iter().map(|row| row.name).collect();
                 assert!(names.is_sorted());
-                // Kafka 4.3 has 33; ours is one more.
+                // Kafka 4.3 has 33 topic settings; Millstream adds one.
                 assert_eq!(names.len(), 34);
                 assert!(names.contains(&"ack.durability"));
                 let row = result.configs.iter().find(|row| row.name == "retention.ms").unwrap();

@@ -11,11 +11,11 @@ use crate::protocol::messages::describe_groups::{
 };
 use crate::protocol::{Array, Message as _};
 
-/// The first version in which a group that does not exist is an error (KIP-1043).
+/// The first version in which an unknown group is an error (KIP-1043).
 const NOT_FOUND_FROM: i16 = 6;
-/// The bits of every operation on a group: read, delete, describe, and its settings.
+/// Bit set of all group operations: read, delete, describe, and describing and altering configs.
 pub(super) const GROUP_OPERATIONS: i32 = AclResource::Group.operations();
-/// Not asked for.
+/// The value of `authorized_operations` if the client did not request them.
 pub(super) const NO_OPERATIONS: i32 = i32::MIN;
 
 #[derive(Debug)]
@@ -24,7 +24,6 @@ struct DescribeGroups {
     operations: i32,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeGroupsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeGroups request that cannot be decoded");

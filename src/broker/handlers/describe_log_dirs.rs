@@ -1,7 +1,7 @@
 //! DescribeLogDirs: the sizes of partitions on disk, and the space of the device.
 //!
-//! Behaviour: every directory is told of, whatever is asked for; partitions that do not exist are left
-//! out; null topics are all. A directory that refuses appends as full has 0 usable bytes.
+//! The response always lists every directory. Unknown partitions are omitted, and a null topic list
+//! means all topics. A directory that rejects appends because it is full reports 0 usable bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,11 +16,11 @@ use crate::protocol::messages::describe_log_dirs::{
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::types::{CollectTree as _, Uuid};
 
-/// A request under way.
+/// A pending request.
 #[derive(Debug)]
 struct DescribeLogDirs {
     version: i16,
-    /// Names, and where their items begin.
+    /// Topic names, each with the index of its first item.
     topics: Vec<(String, usize)>,
     items: Vec<Item>,
     waiting: usize,
@@ -30,13 +30,12 @@ struct DescribeLogDirs {
 struct Item {
     partition: i32,
     log_directory: Uuid,
-    /// The one that it is being moved to.
+    /// The target directory of a move in progress.
     next_log_directory: Option<Uuid>,
-    /// Once it is known; none for a partition that is gone.
+    /// `None` until the owner answers, or if the partition is gone.
     size: Option<PartitionSize>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeLogDirsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeLogDirs request that cannot be decoded");
@@ -89,7 +88,6 @@ fn size(answer: Answer) -> Option<PartitionSize> {
 }
 
 impl DescribeLogDirs {
-    /// Writes the response.
     fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32) {
         let broker = ctx.image.brokers.get(&ctx.identity.node);
         let directories = broker.map_or(&[][..], |broker| &broker.log_directories);
@@ -131,7 +129,7 @@ impl DescribeLogDirs {
         ctx.responder.respond(correlation_id, self.version, &response, []);
     }
 
-    /// What lies in a directory, topic by topic.
+    /// Returns the partitions in a directory, grouped by topic.
     fn partitions_in(&self, log_directory: Uuid) -> Vec<(&str, Vec<DescribeLogDirsPartition>)> {
         let ends = self.topics.iter().skip(1).map(|(_, start)| *start).chain([self.items.len()]);
         let topics = self.topics.iter().zip(ends).map(|((name, start), end)| {
@@ -165,7 +163,7 @@ impl Pending for DescribeLogDirs {
     }
 }
 
-/// An offline directory is no longer a problem once it has left `log.dirs` and its replicas are elsewhere.
+/// Whether an offline directory can be omitted: it has left `log.dirs` and holds no replicas.
 fn is_retired(ctx: &Context<'_>, directory: &DirectoryState) -> bool {
     let path = directory.path.trim_end_matches('/');
     let mut states = ctx.image.topics().flat_map(|topic| &topic.partitions);
@@ -175,7 +173,7 @@ fn is_retired(ctx: &Context<'_>, directory: &DirectoryState) -> bool {
 }
 
 impl Item {
-    /// What of the partition lies in a directory: the partition, or a copy that is to take its place.
+    /// Describes the partition's replica or future replica in a directory, if it has one there.
     fn in_directory(&self, log_directory: Uuid) -> Option<DescribeLogDirsPartition> {
         let is_future_key = self.next_log_directory == Some(log_directory);
         let PartitionSize { bytes, copied_bytes, copy_lag } = self.size?;

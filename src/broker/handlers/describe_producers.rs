@@ -1,4 +1,4 @@
-//! DescribeProducers: the producers that a partition remembers (KIP-664).
+//! DescribeProducers: the active producers of partitions (KIP-664).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,23 +12,22 @@ use crate::protocol::messages::describe_producers::{
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
 
-/// An answer stops growing here: each partition may remember 65,536 producers.
+/// Limits the producers in one response, since each partition may have 65,536.
 const PRODUCERS_MAX: usize = 1 << 20;
 
 type Found = Result<Vec<ActiveProducer>, (ErrorCode, &'static str)>;
 
-/// A request under way.
+/// A pending request.
 #[derive(Debug)]
 struct DescribeProducers {
     version: i16,
-    /// Names, and where their items begin.
+    /// Topic names, each with the index of its first item.
     topics: Vec<(String, usize)>,
     items: Vec<(i32, Option<Found>)>,
     producers: usize,
     waiting: usize,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeProducersRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeProducers request that cannot be decoded");
@@ -78,7 +77,6 @@ impl DescribeProducers {
         Ok(found)
     }
 
-    /// Writes the response.
     fn respond(&self, responder: &mut Responder, correlation_id: i32) {
         let found = |item: &(i32, Option<Found>)| {
             let producers = item.1.as_ref().and_then(|found| found.as_ref().ok());
@@ -121,7 +119,7 @@ impl Pending for DescribeProducers {
         Step::Responded
     }
 
-    /// About the memory that it takes, before its answers.
+    /// Approximate memory use, excluding the answers.
     fn memory_bytes(&self) -> Option<usize> {
         Some(size_of_val(&*self.items) + size_of_val(&*self.topics))
     }

@@ -1,5 +1,6 @@
 //! DescribeQuorum: the voters of the metadata log and their end offsets (KIP-595, KIP-836). A
-//! standalone broker is its only voter; a cluster's broker comes here only if it cannot forward.
+//! standalone broker is the only voter. A broker in a cluster runs this handler only if it cannot
+//! forward the request.
 
 use super::context::{Context, Frame, Handled};
 use crate::calls::controller::NO_CONTROLLER;
@@ -11,10 +12,10 @@ use crate::protocol::messages::describe_quorum::{
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::types::Uuid;
 
-/// What tools expect the listener of a controller to be called; it is that for clients.
+/// The listener name that tools expect of a controller. The client listener is reported under this
+/// name.
 const LISTENER: &str = "CONTROLLER";
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeQuorumRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeQuorum request that cannot be decoded");

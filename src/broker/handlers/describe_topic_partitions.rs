@@ -1,7 +1,7 @@
 //! DescribeTopicPartitions: topics and their partitions, page by page (KIP-966).
 //!
-//! Behaviour: topics come sorted by name; the cursor names the first partition of the next page; one
-//! whose topic is not asked for, or gone, begins with the first topic behind it.
+//! Topics are sorted by name, and the cursor names the first partition of the next page. If the
+//! cursor's topic is deleted or not requested, the page starts at the next topic.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::protocol::messages::describe_topic_partitions::{
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::types::CollectTree as _;
 
-/// A topic on a page: its name, itself if it exists, and the range of its partitions.
+/// A topic on a page: its name, its metadata if it exists, and the range of its partitions.
 struct Shown<'a> {
     name: &'a str,
     topic: Option<&'a Arc<Topic>>,
@@ -32,7 +32,6 @@ impl Shown<'_> {
     }
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeTopicPartitionsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeTopicPartitions request that cannot be decoded");

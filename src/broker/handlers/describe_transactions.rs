@@ -20,7 +20,6 @@ struct DescribeTransactions {
     ids: Vec<Arc<str>>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeTransactionsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeTransactions request that cannot be decoded");

@@ -1,4 +1,5 @@
-//! DescribeUserScramCredentials: nobody has credentials yet, so whoever is asked for is not found.
+//! DescribeUserScramCredentials: SCRAM credentials are not supported, so no requested user is
+//! found.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,6 @@ use crate::protocol::messages::describe_user_scram_credentials::{
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeUserScramCredentialsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeUserScramCredentials request that cannot be decoded");

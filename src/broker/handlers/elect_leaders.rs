@@ -1,7 +1,7 @@
-//! ElectLeaders: the preferred replica takes over, or any replica of a partition without a leader
-//! (KIP-183, KIP-460).
+//! ElectLeaders: elects the preferred replica, or any replica for a leaderless partition (KIP-183,
+//! KIP-460).
 //!
-//! Behaviour: asked for all partitions, the response leaves out those that need no election.
+//! If the request covers all partitions, the response omits partitions that need no election.
 
 use super::context::{Context, Frame, Handled};
 use super::control::{code_and_message, error_code};

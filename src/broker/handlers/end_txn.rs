@@ -1,5 +1,5 @@
-//! EndTxn: commits or aborts a transaction. The response leaves when the outcome is committed in
-//! `__transaction_state`; the markers follow.
+//! EndTxn: commits or aborts a transaction. The response is sent once the outcome is committed in
+//! `__transaction_state`; the markers are written afterwards.
 
 use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, Respond, only};
@@ -17,7 +17,6 @@ const RAISES_EPOCH_FROM: i16 = 5;
 #[derive(Debug)]
 struct EndTxn;
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = EndTxnRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an EndTxn request that cannot be decoded");

@@ -1,4 +1,4 @@
-//! The one place where what went wrong becomes one of Kafka's error codes.
+//! Maps internal errors to Kafka error codes.
 
 use std::borrow::Cow;
 
@@ -16,7 +16,7 @@ use crate::store::AppendError;
 
 type Message = Cow<'static, str>;
 
-/// The code and the text for a batch that breaks the rules.
+/// Returns the error code and message for an invalid batch.
 pub(super) fn invalid_batch_code(invalid: Invalid) -> (ErrorCode, Message) {
     let (code, text) = match invalid {
         Invalid::Incomplete => (ErrorCode::InvalidRecord, "there is no complete record batch"),
@@ -85,7 +85,7 @@ pub(super) fn invalid_batch_code(invalid: Invalid) -> (ErrorCode, Message) {
     (code, Cow::Borrowed(text))
 }
 
-/// The code and the text for a batch that could not be appended.
+/// Returns the error code and message for a failed append.
 pub(super) fn append_error_code(error: AppendError) -> (ErrorCode, Message) {
     match error {
         AppendError::NotHere => (
@@ -141,7 +141,6 @@ pub(super) fn append_error_code(error: AppendError) -> (ErrorCode, Message) {
     }
 }
 
-/// The code for a question that a partition could not answer.
 pub(super) fn ask_error_code(error: AskError) -> ErrorCode {
     match error {
         AskError::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,
@@ -153,7 +152,6 @@ pub(super) fn ask_error_code(error: AskError) -> ErrorCode {
     }
 }
 
-/// The code for a fetch session that cannot go on.
 pub(super) fn session_error_code(error: SessionError) -> ErrorCode {
     match error {
         SessionError::NotFound => ErrorCode::FetchSessionIdNotFound,
@@ -162,7 +160,6 @@ pub(super) fn session_error_code(error: SessionError) -> ErrorCode {
     }
 }
 
-/// The code for what a group refuses.
 pub(super) fn group_error_code(error: GroupError) -> ErrorCode {
     match error {
         GroupError::CoordinatorLoadInProgress => ErrorCode::CoordinatorLoadInProgress,
@@ -196,14 +193,16 @@ pub(super) fn group_error_code(error: GroupError) -> ErrorCode {
     }
 }
 
-/// The code for a refusal by a transaction coordinator. Old versions get codes that their clients know.
+/// Returns the error code for a transaction coordinator's error. Old versions get codes that their
+/// clients know.
 pub(super) fn transaction_error_code(
     error: TransactionError,
     api: ApiKey,
     version: i16,
 ) -> ErrorCode {
-    // The first versions with PRODUCER_FENCED and with TRANSACTION_ABORTABLE. Writes never get the
-    // former: their producer may have timed out only, and asks the coordinator next (KIP-588).
+    // The first versions with PRODUCER_FENCED and TRANSACTION_ABORTABLE. Writes never get
+    // PRODUCER_FENCED: the transaction may only have timed out, so the producer asks the
+    // coordinator next (KIP-588).
     let (fenced_from, abortable_from) = match api {
         ApiKey::Produce => (i16::MAX, 11),
         ApiKey::TxnOffsetCommit => (i16::MAX, 4),
@@ -236,7 +235,7 @@ pub(super) fn transaction_error_code(
     }
 }
 
-/// The text for it. Only Produce has a field for one.
+/// Returns the error message; only Produce responses carry one.
 pub(super) fn transaction_error_text(error: TransactionError) -> &'static str {
     match error {
         TransactionError::Loading
@@ -261,7 +260,6 @@ pub(super) fn transaction_error_text(error: TransactionError) -> &'static str {
     }
 }
 
-/// The code for a topic that was not created.
 pub(super) fn create_topic_error_code(error: &CreateTopicError) -> ErrorCode {
     match error {
         CreateTopicError::Exists(_) => ErrorCode::TopicAlreadyExists,
@@ -287,7 +285,6 @@ pub(super) fn create_topic_error_code(error: &CreateTopicError) -> ErrorCode {
     }
 }
 
-/// The code for a partition that is not moved.
 pub(super) fn move_partition_error_code(error: MovePartitionError) -> ErrorCode {
     match error {
         MovePartitionError::UnknownDirectory => ErrorCode::LogDirNotFound,
@@ -298,7 +295,6 @@ pub(super) fn move_partition_error_code(error: MovePartitionError) -> ErrorCode 
     }
 }
 
-/// The code for a topic that was not deleted.
 pub(super) fn delete_topic_error_code(error: DeleteTopicError) -> ErrorCode {
     match error {
         DeleteTopicError::UnknownName => ErrorCode::UnknownTopicOrPartition,
@@ -309,7 +305,6 @@ pub(super) fn delete_topic_error_code(error: DeleteTopicError) -> ErrorCode {
     }
 }
 
-/// The code for a topic that got no partitions.
 pub(super) fn create_partitions_error_code(error: &CreatePartitionsError) -> ErrorCode {
     match error {
         CreatePartitionsError::Duplicate => ErrorCode::InvalidRequest,
@@ -337,7 +332,6 @@ pub(super) fn alter_settings_error_code(error: &AlterSettingsError) -> ErrorCode
     }
 }
 
-/// The code for a feature that stays where it is.
 pub(super) fn feature_update_error_code(error: &FeatureUpdateError) -> ErrorCode {
     match error {
         FeatureUpdateError::Duplicate(_) => ErrorCode::InvalidRequest,

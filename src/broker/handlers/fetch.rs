@@ -1,11 +1,15 @@
-//! Fetch: reads record batches of many partitions, waits for more when there is little, and answers
-//! with ranges of memory and files, never with copies.
+//! Fetch: reads record batches from many partitions, and waits if there is too little data. The
+//! response refers to memory and file ranges and never copies records.
 //!
-//! Behaviour: the first batch is returned whole even above the limits; an offset between high
-//! watermark and log end gets nothing and waits; below the log start or above the log end it gets
-//! OFFSET_OUT_OF_RANGE. A client that names the epoch of its last record is told where its log parts
-//! from this one, consumers too. Any error, or enough bytes, ends the wait. A follower serves only
-//! consumers that name their rack. Followers' own requests go to `follower_fetch.rs`.
+//! - The first batch is returned whole, even if it exceeds the limits.
+//! - An offset between the high watermark and the log end returns nothing and waits. An offset
+//!   outside the log gets OFFSET_OUT_OF_RANGE.
+//! - Any client that sends its last fetched epoch, including a consumer, learns where its log
+//!   diverges.
+//! - An error or enough bytes end the wait.
+//! - A follower serves only consumers that name their rack.
+//!
+//! Requests from followers are handled in `follower_fetch.rs`.
 
 use std::sync::Arc;
 
@@ -31,7 +35,7 @@ use crate::types::{
 
 /// The first version whose requests and responses name topics by id.
 pub(super) const TOPIC_IDS_FROM: i16 = 13;
-/// The first version whose clients know zstd (KIP-110).
+/// The first version that supports zstd (KIP-110).
 const ZSTD_FROM: i16 = 10;
 /// The first version whose responses have the endpoints of leaders (KIP-951).
 const HINTS_FROM: i16 = 16;
@@ -40,15 +44,15 @@ pub(super) const READ_COMMITTED: i8 = 1;
 /// The replica id of tools that compare replicas.
 const DEBUGGING_REPLICA: i32 = -2;
 
-/// Where a consumer of a cluster is.
+/// The listener and rack of a consumer. Used only in a cluster.
 #[derive(Debug)]
 struct ConsumerPlace {
     listener: Arc<str>,
-    /// Set if it may read from a follower.
+    /// Set if the consumer may read from a follower.
     rack: Option<Arc<str>>,
 }
 
-/// A fetch under way.
+/// A pending fetch.
 #[derive(Debug)]
 pub struct Fetch {
     version: i16,
@@ -56,22 +60,22 @@ pub struct Fetch {
     items: SmallVec<[Item; 1]>,
     bytes_min: u64,
     bytes_max: u64,
-    /// Nothing is waited for behind this.
+    /// Deadline of the wait for data. `None` if the fetch does not wait.
     until: Option<Instant>,
     read_committed: bool,
     phase: Phase,
-    /// When it last began to wait for more data.
+    /// Start of the current wait for data.
     watches_since: Instant,
-    /// How long it has waited for that before.
+    /// Total duration of the earlier waits for data.
     waited_nanos: u64,
     place: Option<Box<ConsumerPlace>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
-    /// This many items have not been answered.
+    /// Reads are in flight; holds the number of unanswered items.
     Reading(usize),
-    /// Every item is watched.
+    /// The fetch waits for new data in any of its partitions.
     Watching,
 }
 
@@ -79,11 +83,11 @@ enum Phase {
 struct Item {
     wanted: Wanted,
     id: Option<TopicPartition>,
-    /// What it brought; `None` while it is being read.
+    /// `None` while the read is in flight.
     result: Option<Result<ReadResult, Unread>>,
 }
 
-/// Why a partition brings no records.
+/// The reason that a partition returns no records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Unread {
     /// The client should read from a follower in its rack.
@@ -92,7 +96,8 @@ pub(super) enum Unread {
         follower: NodeId,
     },
     Refused(ErrorCode),
-    /// The client has records that the log does not have. It is told where the logs part, and no error.
+    /// The client has records that this log lacks. The response carries the point of divergence and
+    /// no error.
     Diverging {
         bounds: Bounds,
         epoch: LeaderEpoch,
@@ -115,7 +120,8 @@ impl Item {
         }
     }
 
-    /// What counts against the limit of a response: the records, and two numbers for each aborted transaction.
+    /// Size that counts against the response limit: the records plus 16 bytes per aborted
+    /// transaction.
     fn response_bytes(&self) -> u64 {
         self.bytes() + 16 * self.aborted().len() as u64
     }
@@ -124,8 +130,8 @@ impl Item {
         matches!(self.result, Some(Err(_)))
     }
 
-    /// Whether it is of an older segment: a read ends with that, and more is there already. Kafka waits
-    /// for nothing then, either (`DelayedFetch`, case D).
+    /// Whether the fetch offset is in an older segment. A read stops at the segment's end although
+    /// more data exists, so the fetch must not wait. Kafka does the same (`DelayedFetch`, case D).
     fn is_behind(&self) -> bool {
         let wanted = self.wanted.offset;
         self.result
@@ -134,16 +140,14 @@ impl Item {
     }
 }
 
-/// Whether the fetch can be answered.
+/// Whether the response can be written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Progress {
-    /// It can.
     Done,
-    /// It waits for answers, or for more data.
+    /// The fetch waits for answers or for more data.
     Waiting,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = FetchRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a Fetch request that cannot be decoded");
@@ -192,7 +196,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         version: frame.version,
         mode,
         items: wanted.into_iter().map(|wanted| item(ctx, wanted, frame.version)).collect(),
-        // Who waits for more than may come waits in vain.
+        // Cap at `bytes_max`: a larger minimum could never be reached.
         bytes_min: u64::try_from(request.min_bytes).unwrap_or(0).min(bytes_max.max(1)),
         bytes_max,
         until: (wait > 0).then(|| now.after(core::time::Duration::from_millis(wait))),
@@ -233,7 +237,8 @@ fn wanted(request: &FetchRequest<'_>, uses_ids: bool, topics: &Topics) -> SmallV
     all
 }
 
-/// Each partition once, where it was first, as it was last: so Kafka reads a request.
+/// Removes duplicate partitions as Kafka does: each keeps its first position and its last
+/// parameters.
 fn once(mut all: SmallVec<[Wanted; 1]>) -> SmallVec<[Wanted; 1]> {
     if all.len() < 2 {
         return all;
@@ -261,7 +266,7 @@ fn forgotten(request: &FetchRequest<'_>, uses_ids: bool, topics: &Topics) -> Vec
     all
 }
 
-/// An item, refused at once when its partition does not exist.
+/// Creates the item for a partition, with an error already set if it cannot be fetched.
 fn item(ctx: &Context<'_>, wanted: Wanted, version: i16) -> Item {
     let (entry, unknown) = match &wanted.topic {
         TopicKey::Name(name) => (ctx.topics.by_name(name), ErrorCode::UnknownTopicOrPartition),
@@ -276,7 +281,7 @@ fn item(ctx: &Context<'_>, wanted: Wanted, version: i16) -> Item {
         let error = Unread::Refused(ErrorCode::UnknownTopicOrPartition);
         return Item { wanted, id: None, result: Some(Err(error)) };
     }
-    // As in Kafka, by the topic's setting and not by what the batches are.
+    // As in Kafka, this checks the topic's setting, not the batches' actual codec.
     let codec = entry.compression().map(Compression::codec);
     if version < ZSTD_FROM && codec == Some(Codec::Zstd) {
         let error = Unread::Refused(ErrorCode::UnsupportedCompressionType);
@@ -288,12 +293,12 @@ fn item(ctx: &Context<'_>, wanted: Wanted, version: i16) -> Item {
 }
 
 impl Fetch {
-    /// The partitions that it reads.
+    /// Number of partitions in the fetch.
     pub(super) fn partitions(&self) -> usize {
         self.items.len()
     }
 
-    /// How long it has waited for more data.
+    /// Total time spent waiting for data.
     pub(super) fn waited_nanos(&self) -> u64 {
         self.waited_nanos
     }
@@ -302,7 +307,6 @@ impl Fetch {
         size_of_val(&*self.items)
     }
 
-    /// When the wait ends.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.until
     }
@@ -338,7 +342,7 @@ impl Fetch {
         self.progress(ctx)
     }
 
-    /// Takes the answer for an item.
+    /// Records the answer for an item.
     pub(super) fn answered(
         &mut self,
         ctx: &mut Context<'_>,
@@ -355,7 +359,7 @@ impl Fetch {
         self.progress(ctx)
     }
 
-    /// A partition has more to show, or the wait is over.
+    /// Reads again after a partition received data or the deadline passed.
     pub(super) fn look_again(&mut self, ctx: &mut Context<'_>) -> Progress {
         if self.phase != Phase::Watching {
             return Progress::Waiting;
@@ -365,7 +369,7 @@ impl Fetch {
         self.read(ctx)
     }
 
-    /// Stops watching: the connection is gone or data has come.
+    /// Cancels the watches, because data has arrived or the connection is closed.
     pub(super) fn unwatch(&mut self, ctx: &mut Context<'_>) {
         if self.phase == Phase::Watching {
             for index in 0..self.items.len() {
@@ -386,7 +390,7 @@ impl Fetch {
         if over || ready || bytes >= self.bytes_min || self.items.is_empty() {
             return Progress::Done;
         }
-        // When the missing bytes have come, one of n partitions has brought at least an n-th.
+        // Once all missing bytes have arrived, one of the n partitions has at least 1/n of them.
         let missing = self.bytes_min - bytes;
         let share = missing.div_ceil(self.items.len() as u64);
         self.phase = Phase::Watching;
@@ -394,7 +398,7 @@ impl Fetch {
         for index in 0..self.items.len() {
             let item = &mut self.items[index];
             let (Some(id), Some(Ok(read))) = (item.id, &mut item.result) else { continue };
-            // What is at hand is read again with what is to come.
+            // Drop the data read so far; it is read again after the wait.
             read.parts.clear();
             let (fetch, offset) = (ctx.operation, read.bounds.last_stable);
             let ask = match self.read_committed && offset < read.bounds.high_watermark {
@@ -406,7 +410,6 @@ impl Fetch {
         Progress::Waiting
     }
 
-    /// Writes the response.
     pub(super) fn respond(&mut self, ctx: &mut Context<'_>, correlation_id: i32) {
         self.trim();
         let session_id = match self.mode {
@@ -417,7 +420,7 @@ impl Fetch {
             self.items.retain(|item| {
                 let (topic, partition) = (&item.wanted.topic, item.wanted.partition);
                 let Some(Ok(read)) = &item.result else {
-                    // That it is gone will be news.
+                    // Reset the cached offsets, so that recovery from the error counts as a change.
                     session.is_news(topic, partition, -1, -1);
                     return true;
                 };
@@ -433,7 +436,7 @@ impl Fetch {
         self.write(ctx, correlation_id, session_id);
     }
 
-    /// Keeps to `bytes_max`: several shards may together have brought more.
+    /// Enforces `bytes_max`, which the reads of several shards together may exceed.
     fn trim(&mut self) {
         let mut left = self.bytes_max;
         let mut first = true;
@@ -441,7 +444,7 @@ impl Fetch {
             let bytes = item.response_bytes();
             let Some(Ok(read)) = &mut item.result else { continue };
             if bytes > left && !first {
-                // Cut to what is left, it might not hold a whole batch; it is fetched again.
+                // A truncated read might hold no whole batch, so drop it; the client refetches.
                 read.parts.clear();
                 continue;
             }

@@ -1,5 +1,5 @@
-//! FindCoordinator: which broker coordinates a group or a transactional id. The first request of each
-//! kind creates its internal topic.
+//! FindCoordinator: finds the broker that coordinates a group or a transactional id. The first
+//! request of each kind creates its internal topic.
 
 use std::sync::Arc;
 
@@ -24,17 +24,16 @@ const NOT_ADVERTISED: &str = "advertised.listeners does not name this listener";
 const NO_LEADER: &str = "the partition of the coordinator has no leader";
 const OFFLINE: &str = "the log directory of the coordinator is missing or has failed";
 
-/// A request that waits for the topic.
+/// A request that waits for the creation of the internal topic.
 #[derive(Debug)]
 struct FindCoordinator {
     kind: CoordinatorKind,
     version: i16,
-    /// The listener whose addresses the client is told.
+    /// The listener whose addresses go into the response.
     listener: Arc<str>,
     keys: Vec<String>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = FindCoordinatorRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a FindCoordinator request that cannot be decoded");
@@ -72,7 +71,7 @@ impl Pending for FindCoordinator {
     }
 }
 
-/// With an error in `result`, no key has a coordinator.
+/// Writes the response. If `result` is an error, every key gets that error.
 fn respond(
     ctx: &mut Context<'_>,
     correlation_id: i32,

@@ -23,14 +23,14 @@ use crate::types::{BrokerEpoch, ConnectionId, Instant, NodeId, PartitionIndex, T
 pub struct FollowerFetch {
     connection: ConnectionId,
     items: Vec<FollowerItem>,
-    /// The number of questions without an answer.
+    /// Number of unanswered questions.
     waiting: usize,
     bytes_min: u64,
     bytes_max: u64,
     until: Instant,
-    /// Something other than records ends the wait.
+    /// Set if the response is due at once, regardless of `bytes_min`.
     is_urgent: bool,
-    /// It was woken while it waited for answers.
+    /// Set if the fetch was woken while reads were in flight.
     is_woken: bool,
 }
 
@@ -39,7 +39,8 @@ struct FollowerItem {
     id: TopicPartition,
     result: Result<Bounds, Unread>,
     parts: Parts,
-    /// The owner wakes the session at the next change; until then there is nothing to read or to count.
+    /// Set if the owner will wake the session at the next change; until then the partition need not
+    /// be read.
     is_idle: bool,
 }
 
@@ -129,7 +130,7 @@ impl FollowerFetch {
         }
         let session = ctx.leading.sessions.of(self.connection);
         if self.until <= ctx.now.instant {
-            // Their high watermarks may have moved.
+            // Reread the non-idle partitions: their high watermarks may have moved.
             self.items.iter().filter(|it| !it.is_idle).for_each(|it| session.set_due(it.id));
         }
         let mut bytes_left = self.bytes_max;
@@ -139,7 +140,8 @@ impl FollowerFetch {
         self.is_ready(ctx)
     }
 
-    /// Asks a partition's owner. Returns the bytes that it has brought or is expected to bring.
+    /// Reads a partition from its owner. Returns the bytes read, or an estimate if the read is
+    /// pending.
     fn read(&mut self, ctx: &mut Context<'_>, id: TopicPartition, has_room: bool) -> u64 {
         let session = ctx.leading.sessions.of(self.connection);
         let partition = session.partitions.get_mut(&id).expect("it is due");
@@ -184,7 +186,7 @@ impl FollowerFetch {
                 item.is_idle = is_idle;
                 Ok(bounds)
             }
-            // The leadership has ended while the disk was read.
+            // The leader epoch changed during the disk read.
             Answer::Read(Ok(read))
                 if (0..read.bounds.leader_epoch.get()).contains(&position.leader_epoch.get()) =>
             {
@@ -205,12 +207,12 @@ impl FollowerFetch {
                 bounds.log_start != log_start
                     || (has_moved && ctx.settings.replication.is_rack_aware)
             }
-            // Without a session every response would be the first.
+            // A first report is urgent only in a session; without one, every report is a first.
             (Ok(_), None) => session.id != 0,
         };
     }
 
-    /// Takes an owner's answer. Returns whether the response can be written.
+    /// Records an owner's answer. Returns whether the response can be written.
     pub(super) fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> bool {
         self.take(ctx, item as usize, answer);
         self.waiting -= 1;

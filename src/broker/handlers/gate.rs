@@ -1,5 +1,5 @@
-//! The gate that every request passes, also one that comes inside an Envelope. The table is private to
-//! this module's parent, so the shard gets a request's route from [`Gate::admit`] or not at all.
+//! The gate that every request passes, including requests inside an Envelope. The API table is
+//! private to the parent module, so [`Gate::admit`] is the shard's only way to get a route.
 
 use core::net::SocketAddr;
 use std::sync::Arc;
@@ -17,28 +17,27 @@ use crate::types::{ClientFault, ConnectionId};
 /// The reason to disconnect a client, and its text for the log.
 pub type Refusal = (ClientFault, &'static str);
 
-/// Only records are large. A request of anything else that is longer would be about more topics,
-/// partitions or settings than a core can look at without keeping others waiting; Kafka has the one
-/// limit for all, `socket.request.max.bytes`.
+/// Size limit for requests other than Produce, since only records are large. A longer request would
+/// name so many topics, partitions or settings that it would stall the core. Kafka has a single
+/// limit, `socket.request.max.bytes`.
 const BODY_BYTES_MAX: usize = 8 << 20;
 
-/// What a request's header says.
+/// The decoded header of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Asked<'a> {
     pub api: ApiKey,
     /// The version of request and response.
     pub version: i16,
-    /// Given back with the response.
+    /// Echoed in the response.
     pub correlation_id: i32,
-    /// What the client calls itself.
     pub client_id: Option<&'a str>,
 }
 
 impl<'a> Asked<'a> {
-    /// The header of a frame, and the request behind it.
+    /// Splits a frame into its header and body.
     ///
     /// # Errors
-    /// Why the client is to be disconnected.
+    /// Returns the reason to disconnect the client.
     pub fn split(frame: &'a [u8]) -> Result<(Self, &'a [u8]), Refusal> {
         let Ok((header, body)) = RequestHeader::split_frame(frame) else {
             return Err((ClientFault::Malformed, "a request without a header"));
@@ -56,32 +55,32 @@ impl<'a> Asked<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Party {
     Client,
-    /// It has sent a broker's request on the inter-broker listener.
+    /// The peer has sent an inter-broker request on the inter-broker listener.
     Broker,
     /// A node or a tool on the controller listener.
     ControllerClient,
 }
 
-/// The facts about the other end of a connection. They stay with it when it changes shards.
+/// Information about a connection's peer. It moves with the connection between shards.
 #[derive(Debug)]
 pub struct Session {
     /// The client's address and port.
     pub peer: SocketAddr,
-    /// The name of the listener that it came through.
+    /// Name of the listener that accepted the connection.
     pub listener: Arc<str>,
     pub party: Party,
-    /// What its client calls itself.
+    /// The client id.
     pub client: Arc<str>,
-    /// What its client runs, once it has said so.
+    /// The client's software, once reported.
     pub software: Option<Box<Software>>,
-    /// It has sent a request of a producer or a consumer; kept in a cluster only.
+    /// Set after a producer or consumer request. Tracked only in a cluster.
     pub has_carried_data: bool,
-    /// It has sent a Fetch, which shows whether it is a follower.
+    /// Set after the first Fetch, which shows whether the peer is a follower.
     has_fetched: bool,
 }
 
 impl Session {
-    /// The session of a new connection. `client` stands for its client id until a request names one.
+    /// Creates the session of a new connection. `client` is the client id until a request sets one.
     pub fn new(peer: SocketAddr, listener: Arc<str>, party: Party, client: Arc<str>) -> Self {
         Self {
             peer,
@@ -94,7 +93,7 @@ impl Session {
         }
     }
 
-    /// Remembers what the client calls itself.
+    /// Records the client id.
     #[inline]
     pub fn know_client(&mut self, client_id: Option<&str>) {
         let client = quota::distinct(client_id.unwrap_or_default());
@@ -103,7 +102,7 @@ impl Session {
         }
     }
 
-    /// A request of this session, as its handler takes it.
+    /// Builds the frame that a handler receives for a request of this session.
     #[inline]
     pub fn frame<'a>(
         &'a self,
@@ -127,7 +126,7 @@ impl Session {
     }
 }
 
-/// The state of a shard by which it admits requests.
+/// The shard state needed to admit requests.
 #[derive(Clone, Copy, Debug)]
 pub struct Gate<'a> {
     pub settings: &'a BrokerSettings,
@@ -137,11 +136,11 @@ pub struct Gate<'a> {
 }
 
 impl Gate<'_> {
-    /// Decides whether a request is served, and by which route. `is_enveloped` says that a broker has
-    /// forwarded it. A request that has to come again passes the gate again.
+    /// Decides whether a request is served, and returns its route. `is_enveloped` is set if a
+    /// broker forwarded the request. A deferred request passes the gate again when it is retried.
     ///
     /// # Errors
-    /// The session's listener does not serve the request.
+    /// Fails if the session's listener does not serve the request.
     #[inline]
     pub fn admit(
         self,
@@ -169,7 +168,7 @@ impl Gate<'_> {
         }
     }
 
-    /// Notes what a request shows of its sender, and refuses a broker at a listener for clients.
+    /// Classifies the sender by its request, and rejects a broker on a client listener.
     #[inline(never)]
     fn check_party(
         self,
@@ -178,7 +177,7 @@ impl Gate<'_> {
         body: &[u8],
     ) -> Result<(), Refusal> {
         session.has_carried_data |= table::is_of_data_path(asked.api);
-        // A follower shows by its first Fetch. Later ones matter only to quotas.
+        // The first Fetch identifies a follower. Later ones matter only for quotas.
         let looks = asked.api != ApiKey::Fetch
             || !std::mem::replace(&mut session.has_fetched, true)
             || self.has_quotas;
@@ -195,7 +194,7 @@ impl Gate<'_> {
         Ok(())
     }
 
-    /// Whether a connection is a broker's, as this request or an earlier one shows.
+    /// Returns whether this request or an earlier one identifies the peer as a broker.
     pub fn recognize_broker(self, session: &mut Session, asked: &Asked<'_>, body: &[u8]) -> bool {
         if self.settings.cluster.is_some()
             && session.party == Party::Client

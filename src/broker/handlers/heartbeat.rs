@@ -1,4 +1,4 @@
-//! Heartbeat: keeps a member in its group, and tells it of a rebalance.
+//! Heartbeat: keeps a member in its group, and notifies it of a rebalance.
 
 use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, Respond, only};
@@ -10,7 +10,6 @@ use crate::protocol::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 #[derive(Debug)]
 struct Heartbeat;
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = HeartbeatRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a Heartbeat request that cannot be decoded");

@@ -14,15 +14,14 @@ use crate::protocol::messages::init_producer_id::{InitProducerIdRequest, InitPro
 use crate::protocol::{ApiKey, ErrorCode, Message as _};
 use crate::types::{Instant, ProducerId};
 
-/// A request under way.
+/// A pending request.
 #[derive(Debug)]
 struct InitProducerId {
     version: i16,
-    /// When it stops waiting for the controller of a cluster.
+    /// Deadline of the wait for the controller. Set only in a cluster.
     deadline: Option<Instant>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = InitProducerIdRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an InitProducerId request that cannot be decoded");
@@ -62,7 +61,7 @@ fn granted(id: ProducerId) -> InitProducerIdResponse {
 }
 
 impl Pending for InitProducerId {
-    /// The controller has handed out a block.
+    /// Responds after the controller has allocated a block of ids.
     fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
         let Answer::ProducerIds(first) = answer else {
             unreachable!("producer ids were answered by {answer:?}")

@@ -1,5 +1,5 @@
-//! JoinGroup: a member joins its group or the next generation of it. The answer comes when all
-//! have joined or the rebalance timed out.
+//! JoinGroup: a member joins its group or the group's next generation. The response is sent when
+//! all members have joined or the rebalance times out.
 
 use core::time::Duration;
 
@@ -12,17 +12,16 @@ use crate::protocol::messages::join_group::{
 };
 use crate::protocol::{Array, Message as _};
 
-/// The first version whose clients take a member id before they join (KIP-394).
+/// The first version in which clients obtain a member id before they join (KIP-394).
 const MEMBER_ID_FROM: i16 = 4;
-/// The first version in which a response may be without a protocol.
+/// The first version in which the response's protocol name may be null.
 const NO_PROTOCOL_FROM: i16 = 7;
-/// The first version whose leaders may be told to keep the assignment (KIP-814).
+/// The first version in which the leader can be told to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
 #[derive(Debug)]
 struct JoinGroup;
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = JoinGroupRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a JoinGroup request that cannot be decoded");

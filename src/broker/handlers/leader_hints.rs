@@ -1,4 +1,5 @@
-//! A refusal names the partition's leader, which saves the client a Metadata request (KIP-951).
+//! Adds the partition's current leader to an error response, which saves the client a Metadata
+//! request (KIP-951).
 
 use std::collections::BTreeMap;
 
@@ -23,7 +24,7 @@ impl<'a> LeaderHints<'a> {
         Self { image: ctx.image, own: ctx.identity.node, listener, nodes: BTreeMap::new() }
     }
 
-    /// The id and the epoch of the leader to which a client with this error should go.
+    /// Returns the leader id and epoch to report with this error, if any.
     pub(super) fn leader(&mut self, id: TopicPartition, error_code: i16) -> Option<(i32, i32)> {
         let is_fenced = error_code == ErrorCode::FencedLeaderEpoch.code();
         if !is_fenced && error_code != ErrorCode::NotLeaderOrFollower.code() {

@@ -1,4 +1,4 @@
-//! LeaveGroup: members leave their group, or are sent away.
+//! LeaveGroup: members leave their group or are removed from it.
 
 use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, Respond, only};
@@ -15,7 +15,6 @@ const BATCHED_FROM: i16 = 3;
 #[derive(Debug)]
 struct LeaveGroup;
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = LeaveGroupRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a LeaveGroup request that cannot be decoded");

@@ -1,7 +1,7 @@
-//! ListConfigResources: which resources there are that have settings (KIP-1142).
+//! ListConfigResources: lists the resources that have settings (KIP-1142).
 //!
-//! Behaviour: version 0 knows subscriptions to clients' metrics only; groups and subscriptions are
-//! listed when they have settings of their own; no type at all means every type.
+//! Version 0 lists only client metrics subscriptions. Groups and subscriptions are listed if they
+//! have overrides. An empty type list means all types.
 
 use super::context::{Context, Frame, Handled};
 use crate::metadata::{Image, resource_type};
@@ -18,7 +18,6 @@ const TYPES: [i8; 5] = [
     resource_type::GROUP,
 ];
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ListConfigResourcesRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a ListConfigResources request that cannot be decoded");

@@ -1,4 +1,4 @@
-//! ListGroups: every partition of `__consumer_offsets` is asked for its groups.
+//! ListGroups: collects the groups of every `__consumer_offsets` partition that this broker leads.
 
 use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, Respond};
@@ -13,7 +13,6 @@ use crate::protocol::{Array, Message as _};
 #[derive(Debug)]
 struct ListGroups;
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ListGroupsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a ListGroups request that cannot be decoded");
@@ -35,7 +34,7 @@ impl Respond for ListGroups {
             let Response::List(result) = answer else { unreachable!("a list was asked for") };
             match result {
                 Ok(listed) => groups.extend(listed),
-                // What is known is told nevertheless, as by Kafka.
+                // As in Kafka, the groups of the other partitions are still listed.
                 Err(error) => error_code = group_error_code(error).code(),
             }
         }

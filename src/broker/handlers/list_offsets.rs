@@ -1,9 +1,9 @@
 //! ListOffsets: the offset for a timestamp, or one of the special offsets.
 //!
-//! Behaviour: latest is the high watermark, or the last stable offset with `read_committed`;
-//! a timestamp after every record below that gives offset -1 and timestamp -1; nothing is ever
-//! tiered here, so the latest tiered offset is -1 and the earliest local one is the log start.
-//! For a follower, latest is the log end offset.
+//! The latest offset is the high watermark, the last stable offset with `read_committed`, or the
+//! log end offset for a follower. A timestamp later than all visible records gives offset -1 and
+//! timestamp -1. There is no tiered storage, so the latest tiered offset is -1 and the earliest
+//! local offset is the log start.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 /// The first version whose clients know OFFSET_NOT_AVAILABLE (KIP-207).
 const NOT_AVAILABLE_FROM: i16 = 5;
 
-/// Special timestamps and the first version that knows them.
+/// The special timestamps, each with the first version that supports it.
 const SPECIAL: [(i64, i16); 6] = [
     (LATEST, 1),
     (EARLIEST, 1),
@@ -39,13 +39,13 @@ const SPECIAL: [(i64, i16); 6] = [
     (EARLIEST_PENDING_UPLOAD, 11),
 ];
 
-/// A request under way.
+/// A pending request.
 #[derive(Debug)]
 struct ListOffsets {
     version: i16,
     read_committed: bool,
     is_replica: bool,
-    /// Names, and where their items begin.
+    /// Topic names, each with the index of its first item.
     topics: Vec<(String, usize)>,
     items: Vec<Item>,
     waiting: usize,
@@ -69,7 +69,6 @@ struct Found {
 
 const NONE: Found = Found { offset: -1, timestamp: -1, leader_epoch: -1 };
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ListOffsetsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a ListOffsets request that cannot be decoded");
@@ -161,7 +160,6 @@ impl ListOffsets {
         self.items[item].take(ctx.ask(id, ask, item)?, self.read_committed)
     }
 
-    /// Writes the response.
     fn respond(&self, responder: &mut Responder, correlation_id: i32) {
         let partitions: Vec<ListOffsetsPartitionResponse> =
             self.items.iter().map(|item| partition_response(item, self.version)).collect();
@@ -204,7 +202,8 @@ impl Pending for ListOffsets {
 }
 
 impl Item {
-    /// The result that an answer brings; `None` for the bounds that precede a search.
+    /// Converts an answer into the item's result. Returns `None` for the bounds that precede a
+    /// search.
     fn take(&mut self, answer: Answer, read_committed: bool) -> Option<Result<Found, ErrorCode>> {
         let is_stable = |found: &FoundRecord| self.last_stable.is_none_or(|end| found.offset < end);
         let result = match answer {
@@ -223,7 +222,7 @@ impl Item {
 
 fn special(timestamp: i64, bounds: &Bounds, read_committed: bool) -> Found {
     let (offset, epoch): (Offset, Option<LeaderEpoch>) = match timestamp {
-        // Who knows the leader's epoch can tell a truncated log from a short one.
+        // The leader epoch lets the client detect a truncation later.
         LATEST if read_committed => (bounds.last_stable, Some(bounds.leader_epoch)),
         LATEST => (bounds.high_watermark, Some(bounds.leader_epoch)),
         _ => (bounds.log_start, bounds.epochs.0),

@@ -1,4 +1,4 @@
-//! ListPartitionReassignments: which partitions are moving between brokers (KIP-455).
+//! ListPartitionReassignments: lists the partitions that are moving between brokers (KIP-455).
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,6 @@ use crate::protocol::messages::list_partition_reassignments::{
 use crate::protocol::{Array, Message as _};
 use crate::types::TopicPartition;
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ListPartitionReassignmentsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a ListPartitionReassignments request that cannot be decoded");

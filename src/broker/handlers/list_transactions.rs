@@ -19,7 +19,8 @@ use crate::protocol::messages::list_transactions::{
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
 use crate::types::{CollectTree as _, ProducerId, Timestamp};
 
-/// The ids of a response take at most one part in this many of `memory.bytes`: each connection may hold one.
+/// The ids in one response may use 1/64 of `memory.bytes`, since every connection may hold such a
+/// response.
 const LISTING_SHARE: usize = 64;
 
 #[derive(Debug)]
@@ -27,7 +28,6 @@ struct ListTransactions {
     unknown_states: BTreeSet<String>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ListTransactionsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a ListTransactions request that cannot be decoded");

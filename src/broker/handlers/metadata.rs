@@ -1,9 +1,9 @@
-//! Metadata: brokers, topics, leaders; creates topics that are asked for and missing.
+//! Metadata: reports brokers, topics and leaders, and auto-creates missing topics.
 //!
-//! Behaviour: null topics are all, an empty list none (in version 0 all); topics are created once
-//! however many clients ask, and the answer then has the leader, unless the controller of a cluster is
-//! away; authorized operations that were not asked for are -2^31. A topic asked for twice is answered
-//! once, as by Kafka.
+//! A null topic list means all topics; an empty list means none, except in version 0. A topic is
+//! created once even if many clients request it, and the response then names its leaders, unless
+//! the cluster's controller is unavailable. Authorized operations are -2^31 if not requested. As in
+//! Kafka, a topic that is named twice is reported once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,30 +24,31 @@ use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::trace::Event;
 use crate::types::Uuid;
 
-/// The bits of every operation on a cluster, and on a topic: nobody is refused anything yet.
+/// Bit sets of all cluster operations and all topic operations. Without an authorizer, all are
+/// allowed.
 const CLUSTER_OPERATIONS: i32 = AclResource::Cluster.operations();
 pub(super) const TOPIC_OPERATIONS: i32 = AclResource::Topic.operations();
-/// Topics of one request that are reported when they cannot be created.
+/// Maximum number of failed topic creations logged per request.
 const REPORTED_MAX: usize = 100;
 /// The first version whose clients know LISTENER_NOT_FOUND.
 const LISTENER_NOT_FOUND_FROM: i16 = 6;
-/// Not asked for.
+/// The value of authorized operations if the client did not request them.
 const NO_OPERATIONS: i32 = i32::MIN;
 
-/// Everything that may be done to the cluster, if that was asked for.
+/// Returns the authorized cluster operations for a response.
 pub(super) fn cluster_operations(asked: bool) -> i32 {
     if asked { CLUSTER_OPERATIONS } else { NO_OPERATIONS }
 }
 
-/// The broker that clients are to send their changes to. Every broker forwards them; this one also
-/// shows them at once.
+/// Returns the broker to which clients should send changes. Any broker forwards them; this broker
+/// is preferred because its own responses then reflect them at once.
 pub(super) fn controller_id(ctx: &Context<'_>) -> i32 {
     let mut nodes = std::iter::once(&ctx.identity.node).chain(ctx.image.brokers.keys());
     nodes.find(|node| ctx.image.is_active(**node)).unwrap_or(&ctx.identity.node).get()
 }
 
-/// The brokers that clients of a listener are told of: the unfenced ones, or all if there is none.
-/// A client forgets the brokers that are not named, and cannot recover from an empty list by itself.
+/// Returns the brokers to report on a listener: the unfenced ones, or all if every broker is
+/// fenced. A client forgets unlisted brokers and cannot recover from an empty list.
 pub(super) fn named_brokers<'a>(
     image: &'a Image,
     listener: &'a str,
@@ -66,14 +67,14 @@ struct Metadata {
     missing: Vec<String>,
 }
 
-/// Everything that a response depends on, beside the image.
+/// All inputs of a response other than the image.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct MetadataQuery {
     version: i16,
-    /// The listener whose addresses the client is told.
+    /// The listener whose addresses go into the response.
     listener: Arc<str>,
     operations: (bool, bool),
-    /// None for all topics.
+    /// `None` means all topics.
     wanted: Option<Vec<Wanted>>,
     /// Topics that could not be created.
     refused: BTreeMap<String, ErrorCode>,
@@ -85,7 +86,6 @@ enum Wanted {
     Id(Uuid),
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = MetadataRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a Metadata request that cannot be decoded");
@@ -126,7 +126,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 }
 
 impl Pending for Metadata {
-    /// The controller has created what could be.
+    /// Records the topics that the controller could not create.
     fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, _: i32) -> Step {
         let Answer::Created(results) = answer else {
             unreachable!("a creation was answered by {answer:?}")
@@ -134,7 +134,7 @@ impl Pending for Metadata {
         for (topic, result) in std::mem::take(&mut self.missing).into_iter().zip(results) {
             let Err(error) = result else { continue };
             let (code, remedy) = match error {
-                // Another client asked for it at the same time.
+                // A concurrent request created the topic.
                 CreateTopicError::Exists(_) => continue,
                 CreateTopicError::Collides { .. } => (ErrorCode::InvalidTopicException, ""),
                 CreateTopicError::ReplicationFactor { .. } => {
@@ -328,7 +328,7 @@ mod tests {
         let metadata = MetadataQuery { version: 9, listener, wanted, operations, refused };
         let start = std::time::Instant::now();
         assert_eq!(metadata.missing(&Image::new(Uuid::ZERO)).len(), 200_000);
-        // Comparing each with all others takes twenty billion steps.
+        // A quadratic algorithm would take twenty billion steps.
         assert!(start.elapsed().as_secs() < 2, "{:?}", start.elapsed());
     }
 }

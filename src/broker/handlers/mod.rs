@@ -1,5 +1,6 @@
-//! One file per API: what a request means, which partitions or who else has to be asked, and what
-//! the response is. Only here do domain errors become Kafka codes.
+//! The request handlers, one file per API. Each decodes its request, asks partitions, coordinators
+//! or the controller, and writes the response. Only this module maps internal errors to Kafka error
+//! codes.
 
 mod access;
 mod acls;

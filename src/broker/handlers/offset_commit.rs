@@ -1,5 +1,5 @@
-//! OffsetCommit: stores how far a group has consumed. Topics are looked up here; what exists goes
-//! to the group.
+//! OffsetCommit: stores a group's consumed offsets. The handler resolves the topics and passes only
+//! existing partitions to the coordinator.
 
 use core::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::types::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 /// The first version that names topics by id.
 const TOPIC_IDS_FROM: i16 = 10;
 
-/// The first version whose clients know of members' epochs, and of groups that do not exist.
+/// The first version that supports member epochs and GROUP_ID_NOT_FOUND.
 const EPOCHS_FROM: i16 = 9;
 
 /// The topics of a commit, for its response.
@@ -32,11 +32,10 @@ pub(super) struct CommitOutline {
 pub(super) struct OutlinedTopic {
     pub(super) name: String,
     id: Uuid,
-    /// Each partition, and why it is refused if the group is not asked about it.
+    /// Each partition's index, with an error code if it is rejected without asking the coordinator.
     partitions: Vec<(i32, Option<ErrorCode>)>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = OffsetCommitRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an OffsetCommit request that cannot be decoded");
@@ -67,7 +66,8 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 }
 
 impl CommitOutline {
-    /// Notes a topic, which is named by `id` if there is one. Returns its partitions that exist.
+    /// Adds a topic to the outline, looked up by `id` if given and otherwise by name. Returns its
+    /// existing partitions.
     pub(super) fn look_up(
         &mut self,
         ctx: &Context<'_>,
@@ -94,8 +94,8 @@ impl CommitOutline {
         Some(CommitTopic { name: entry.topic.name.to_string(), id, partitions: known })
     }
 
-    /// The result of each partition of each topic, made from its index and error code. `codes` has those
-    /// of the partitions that exist.
+    /// Builds each partition's result from its index and error code, grouped by topic. `codes`
+    /// covers only the existing partitions.
     pub(super) fn results<T>(
         &self,
         mut codes: impl Iterator<Item = ErrorCode>,
@@ -112,7 +112,7 @@ impl CommitOutline {
     }
 }
 
-/// The code of each partition in a group's response to a commit.
+/// Returns the per-partition error codes of the coordinator's commit response.
 pub(super) fn commit_codes(
     response: Response,
     code: impl Fn(GroupError) -> ErrorCode,

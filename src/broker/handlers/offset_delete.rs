@@ -1,4 +1,4 @@
-//! OffsetDelete: forgets offsets of topics that a group does not consume any more (KIP-496).
+//! OffsetDelete: deletes a group's offsets for topics that it no longer consumes (KIP-496).
 
 use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, Respond, only};
@@ -11,7 +11,7 @@ use crate::protocol::messages::offset_delete::{
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::types::PartitionIndex;
 
-/// The request's topics, for the answer.
+/// The request's topics, kept for the response.
 #[derive(Debug)]
 struct OffsetDelete {
     topics: Vec<Topic>,
@@ -20,11 +20,10 @@ struct OffsetDelete {
 #[derive(Debug)]
 struct Topic {
     name: String,
-    /// Each partition, and why it is refused if the group is not asked about it.
+    /// Each partition's index, with an error code if it is rejected without asking the coordinator.
     partitions: Vec<(i32, Option<ErrorCode>)>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = OffsetDeleteRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an OffsetDelete request that cannot be decoded");

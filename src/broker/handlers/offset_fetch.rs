@@ -1,4 +1,4 @@
-//! OffsetFetch: reads how far groups have consumed.
+//! OffsetFetch: reads the committed offsets of groups.
 
 use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, Respond, in_order};
@@ -24,15 +24,15 @@ const TOPIC_IDS_FROM: i16 = 10;
 
 #[derive(Debug)]
 struct OffsetFetch {
-    /// The place of each group in the request.
+    /// The index of each group in the request.
     places: Vec<usize>,
-    /// For each group in the order of the request, the partitions of topics whose id is unknown.
+    /// The topics with unknown ids for each group, in request order.
     unknown: Vec<Vec<FetchTopic>>,
-    /// The topics of a request before [`GROUP_ERROR_FROM`], which get the group's error.
+    /// The requested topics, kept only before [`GROUP_ERROR_FROM`], where each partition reports
+    /// the group's error.
     topics: Vec<FetchTopic>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = OffsetFetchRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an OffsetFetch request that cannot be decoded");
@@ -68,7 +68,7 @@ fn only_group(request: &OffsetFetchRequest<'_>) -> FetchGroup {
     FetchGroup { group: request.group_id.to_owned(), member_id: None, member_epoch: -1, topics }
 }
 
-/// A group of the request, and apart from it the topics that do not exist.
+/// Resolves a group's topics. Returns the group and, separately, its topics with unknown ids.
 fn look_up(
     ctx: &Context<'_>,
     version: i16,
@@ -117,7 +117,7 @@ impl Respond for OffsetFetch {
                 for topic in topics.iter_mut().filter(|topic| topic.id == Uuid::ZERO) {
                     topic.id = ctx.topics.by_name(&topic.name).map_or(Uuid::ZERO, |e| e.topic.id);
                 }
-                // A topic that is gone has no id by which to speak of it.
+                // A deleted topic has no id to report.
                 topics.retain(|topic| topic.id != Uuid::ZERO);
             }
         }

@@ -1,5 +1,5 @@
-//! OffsetForLeaderEpoch: where a leader epoch ended, by which consumers notice that a log was
-//! truncated under them (KIP-320).
+//! OffsetForLeaderEpoch: returns the end offset of a leader epoch, which lets consumers detect log
+//! truncation (KIP-320).
 
 use super::context::{Context, Frame, Handled, Responder};
 use super::error::ask_error_code;
@@ -12,11 +12,11 @@ use crate::protocol::messages::offset_for_leader_epoch::{
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::types::{LeaderEpoch, Offset, TopicPartition};
 
-/// A request under way.
+/// A pending request.
 #[derive(Debug)]
 struct OffsetForLeaderEpoch {
     version: i16,
-    /// Names, and where their items begin.
+    /// Topic names, each with the index of its first item.
     topics: Vec<(String, usize)>,
     items: Vec<Item>,
     waiting: usize,
@@ -30,7 +30,6 @@ struct Item {
     result: Option<Result<Found, ErrorCode>>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = OffsetForLeaderEpochRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an OffsetForLeaderEpoch request that cannot be decoded");
@@ -85,7 +84,6 @@ fn result(answer: Answer) -> Result<Found, ErrorCode> {
 }
 
 impl OffsetForLeaderEpoch {
-    /// Writes the response.
     fn respond(&self, responder: &mut Responder, correlation_id: i32) {
         let partitions: Vec<EpochEndOffset> = self.items.iter().map(epoch_end_offset).collect();
         let ends = self.topics.iter().skip(1).map(|(_, start)| *start);

@@ -1,5 +1,4 @@
-//! Requests that wait for others: for partitions of other shards, for a commit, for more data, for
-//! the controller.
+//! Pending requests, which wait for other shards, a commit, more data or the controller.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +17,7 @@ use crate::protocol::{ApiKey, ErrorCode};
 use crate::record::Invalid;
 use crate::types::{ConnectionId, Instant};
 
-/// What an operation is about. Only the data path has variants of its own.
+/// The API-specific state of an operation. Only the data path has dedicated variants.
 #[derive(Debug)]
 pub enum Kind {
     Produce(Produce),
@@ -28,7 +27,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The partitions that it is about, where they are many.
+    /// Number of partitions of a Produce or consumer Fetch; 0 for other requests.
     pub fn partitions(&self) -> usize {
         match self {
             Self::Produce(produce) => produce.partitions(),
@@ -37,19 +36,19 @@ impl Kind {
         }
     }
 
-    /// About the memory that the operation takes: that of its parts, of which a small request can
-    /// have many. None for what waits for the controller, which has a copy of all that was asked.
+    /// Approximate memory use of the operation's items, of which even a small request can have
+    /// many. `None` for a controller command, which holds a copy of the whole request.
     pub fn memory_bytes(&self) -> Option<usize> {
         match self {
             Self::Produce(produce) => Some(produce.memory_bytes()),
             Self::Fetch(fetch) => Some(fetch.memory_bytes()),
-            // Its session bounds it.
+            // The session's own limit bounds this memory.
             Self::FollowerFetch(_) => Some(0),
             Self::Other(pending) => pending.memory_bytes(),
         }
     }
 
-    /// When the operation has to look again by itself.
+    /// The time at which the operation must be woken.
     pub fn deadline(&self) -> Option<Instant> {
         match self {
             Self::Produce(produce) => produce.deadline(),
@@ -60,42 +59,40 @@ impl Kind {
     }
 }
 
-/// How a waiting request goes on.
+/// The state of a pending request after an input.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Settled {
     Waiting,
     Responded,
-    /// It is done, and there is no response.
+    /// The request is complete and gets no response.
     Silent,
-    /// It has failed with this error and gets no response: disconnect the client.
+    /// A request without a response failed with this error: disconnect the client.
     Unacknowledged(ErrorCode),
 }
 
-/// A request under way.
+/// A pending request.
 #[derive(Debug)]
 pub struct Operation {
-    /// Where it came from.
     pub connection: ConnectionId,
-    /// What was asked.
     pub api: ApiKey,
-    /// How far it has come, and when.
+    /// Timestamps of the stages that the request has passed.
     pub stamps: Stamps,
-    /// The bytes of the request.
+    /// Size of the request.
     pub bytes: usize,
-    /// Its place among the connection's requests.
+    /// The request's position in its connection's response order.
     pub turn: Turn,
-    /// Given back with the response.
+    /// Echoed in the response.
     pub correlation_id: i32,
     /// The version of request and response.
     pub version: i16,
     pub memory_bytes: usize,
-    /// When it must be answered at the latest.
+    /// The scheduled wake-up time, if any.
     pub deadline: Option<Instant>,
     pub kind: Kind,
 }
 
 impl Operation {
-    /// Where its time went, if its answer is ready now.
+    /// Breaks down the request's latency, assuming that its response is ready at `now`.
     pub fn times(&self, now: Instant) -> Times {
         let wait = match &self.kind {
             Kind::Fetch(fetch) => fetch.waited_nanos(),
@@ -107,7 +104,7 @@ impl Operation {
         self.stamps.times(now, wait)
     }
 
-    /// Takes a partition's answer.
+    /// Handles a partition's answer.
     pub fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> Settled {
         let (correlation_id, version) = (self.correlation_id, self.version);
         if let Answer::Appended(Ok(appended)) = &answer {
@@ -137,7 +134,7 @@ impl Operation {
         Settled::Responded
     }
 
-    /// Takes the controller's answer. Metadata then responds in [`Operation::look_again`].
+    /// Handles the controller's answer. Metadata responds later, in [`Operation::look_again`].
     pub fn commanded(&mut self, ctx: &mut Context<'_>, answer: controller::Answer) -> Settled {
         let Kind::Other(pending) = &mut self.kind else {
             unreachable!("{:?} asks no controller", self.kind)
@@ -146,7 +143,7 @@ impl Operation {
         self.follow(step)
     }
 
-    /// A partition that the operation watches has more to show, or its time has come.
+    /// Resumes the operation after a watched partition received data or the deadline passed.
     pub fn look_again(&mut self, ctx: &mut Context<'_>) -> Settled {
         match &mut self.kind {
             Kind::Fetch(fetch) => match fetch.look_again(ctx) {
@@ -180,7 +177,7 @@ impl Operation {
         }
     }
 
-    /// A job has found a batch invalid.
+    /// Handles a batch that a job found invalid.
     pub fn refused(&mut self, ctx: &mut Context<'_>, item: u32, invalid: Invalid) -> Settled {
         self.stamps.prepared = ctx.now.instant;
         let Kind::Produce(produce) = &mut self.kind else {
@@ -192,7 +189,7 @@ impl Operation {
         settle_produce(produce, ctx, self.correlation_id, self.version)
     }
 
-    /// Nobody waits for the response any more.
+    /// Cleans up an operation whose response is no longer needed.
     pub fn abandon(&mut self, ctx: &mut Context<'_>) {
         match &mut self.kind {
             Kind::Fetch(fetch) => fetch.unwatch(ctx),
@@ -219,7 +216,7 @@ fn settle_produce(
 #[derive(Debug, Default)]
 pub struct Operations {
     slots: Slab<(u32, Operation)>,
-    /// Counts what was ever inserted, so that a slot's next operation has another id.
+    /// Counts insertions, so that a reused slot gets a different id.
     generation: u32,
     deadlines: BTreeSet<(Instant, OperationId)>,
 }
@@ -257,7 +254,6 @@ impl Operations {
         Some(operation)
     }
 
-    /// An operation, to be changed in place.
     pub fn get_mut(&mut self, id: OperationId) -> Option<&mut Operation> {
         let slot = self.slot(id)?;
         Some(&mut self.slots[slot].1)
@@ -279,7 +275,7 @@ impl Operations {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
-    /// An operation whose time has come.
+    /// Pops an operation whose deadline has passed.
     pub fn due(&mut self, now: Instant) -> Option<OperationId> {
         let (deadline, id) = self.deadlines.first().copied()?;
         if deadline > now {
@@ -295,7 +291,6 @@ impl Operations {
         self.slots.len()
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }

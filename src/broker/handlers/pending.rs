@@ -1,5 +1,5 @@
-//! The interface of a request that waits. Produce and Fetch do without it, which spares them an
-//! allocation and dynamic calls.
+//! The interface of pending requests. Produce and Fetch bypass it to avoid an allocation and
+//! dynamic dispatch.
 
 use core::fmt::Debug;
 
@@ -9,10 +9,10 @@ use crate::controller;
 use crate::partitions::Answer;
 use crate::types::Instant;
 
-/// A request that waits for partitions, coordinators or the controller. An API implements the methods
-/// for the answers that it has asked for. `correlation_id` belongs in the response.
+/// A request that waits for partitions, coordinators or the controller. An API implements only the
+/// methods for the answers that it expects. `correlation_id` goes into the response.
 pub trait Pending: Debug + Send {
-    /// Takes the answer of a partition or a coordinator to question `item`.
+    /// Handles a partition's or coordinator's answer to question `item`.
     fn answered(
         &mut self,
         _ctx: &mut Context<'_>,
@@ -23,7 +23,7 @@ pub trait Pending: Debug + Send {
         unreachable!("{self:?} asks no partition")
     }
 
-    /// Takes the controller's answer to [`Context::command`].
+    /// Handles the controller's answer to [`Context::command`].
     fn commanded(
         &mut self,
         _ctx: &mut Context<'_>,
@@ -43,8 +43,8 @@ pub trait Pending: Debug + Send {
         Step::Waiting
     }
 
-    /// The approximate memory of the request's parts. With `None` the shard estimates it from the size
-    /// of the request, which suits a command: the controller holds a copy of all that was asked.
+    /// Approximate memory use of the request's items. With `None` the shard estimates it from the
+    /// request size, which suits a command, since the controller holds a copy of the whole request.
     fn memory_bytes(&self) -> Option<usize> {
         None
     }
@@ -56,7 +56,7 @@ pub enum Step {
     Waiting,
     /// The responder holds the response.
     Responded,
-    /// The request goes on as another wait, under the same operation id.
+    /// The request continues with another wait, under the same operation id.
     Next(Box<dyn Pending>),
 }
 

@@ -32,8 +32,9 @@ pub enum AclResource {
 
 /// An operation on the resources that a request names.
 ///
-/// An API's row has the permission of its usual request. Kafka demands more or other ones for some
-/// contents, such as a follower's Fetch or the topics of an OffsetCommit; only a handler sees those.
+/// An API's row holds the permission for its usual request. Kafka requires further or different
+/// permissions for some contents, such as a follower's Fetch or the topics of an OffsetCommit; only
+/// the handler sees these contents.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Permission {
     pub operation: AclOperation,
@@ -41,8 +42,8 @@ pub struct Permission {
 }
 
 impl AclResource {
-    /// The operations that exist for this type, with one bit for each code, as responses report
-    /// authorized operations (KIP-430).
+    /// Returns this type's operations as a bit set indexed by code, the format of authorized
+    /// operations in responses (KIP-430).
     pub const fn operations(self) -> i32 {
         use AclOperation::*;
         let mut operations: &[AclOperation] = match self {

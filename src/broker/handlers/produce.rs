@@ -1,11 +1,12 @@
-//! Produce: appends record batches. Each partition's batch is validated here, on the connection's
-//! core, and appended by the shard that owns the partition.
+//! Produce: appends record batches. Each batch is validated on the connection's core and appended
+//! by the shard that owns its partition.
 //!
-//! Behaviour: exactly one batch per partition; acks 1 is answered when the batch is durable on the
-//! leader, acks -1 when it is on all in-sync replicas or the timeout has passed; acks 0 has no response,
-//! and an error closes the connection.
-//! The retry of a pending batch waits for the original. Topics are never created.
-//! The first batch of a transaction in a partition waits for its verification.
+//! - Each partition must have exactly one batch. Topics are never auto-created.
+//! - With acks=1 the response is sent when the batch is durable on the leader; with acks=-1, when
+//!   it is on all in-sync replicas or the timeout expires.
+//! - With acks=0 there is no response, and an error closes the connection.
+//! - The retry of a pending batch waits for the original.
+//! - A transaction's first batch in a partition waits for verification.
 
 use core::time::Duration;
 use std::borrow::Cow;
@@ -45,18 +46,19 @@ const ADDS_PARTITIONS_FROM: i16 = 12;
 const ZSTD_FROM: i16 = 7;
 /// The one client that may write to internal topics, as in Kafka.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
-/// Records named in an answer; a client needs no more to find its mistake.
+/// Maximum number of invalid records reported per batch, enough for a client to find its mistake.
 const FAULTS_MAX: usize = 100;
-/// Partitions in a request: more would be without records, or keep others waiting.
+/// Maximum topics plus partitions per request. A larger request would be mostly empty or would
+/// stall other clients.
 const PARTITIONS_MAX: usize = 100_000;
 
-/// A produce under way.
+/// A pending Produce request.
 #[derive(Debug)]
 pub struct Produce {
     acks: i16,
     topics: SmallVec<[Target; 1]>,
     items: SmallVec<[Item; 2]>,
-    /// Items without an outcome.
+    /// Number of items without an outcome.
     waiting: u32,
     in_cluster: Option<Box<ClusterProduce>>,
 }
@@ -64,7 +66,7 @@ pub struct Produce {
 #[derive(Debug)]
 struct ClusterProduce {
     listener: Arc<str>,
-    /// When the wait for followers ends.
+    /// Deadline of the wait for followers.
     until: Option<Instant>,
 }
 
@@ -77,7 +79,7 @@ impl ClusterProduce {
     }
 }
 
-/// A topic of the request, and where its items begin.
+/// A topic of the request, and the index of its first item.
 #[derive(Debug)]
 struct Target {
     topic: TopicRef,
@@ -112,7 +114,7 @@ struct Item {
     outcome: Option<Result<Appended, Box<Refusal>>>,
 }
 
-/// Why a batch was refused.
+/// The reason that a batch was rejected.
 #[derive(Debug)]
 struct Refusal {
     code: ErrorCode,
@@ -126,7 +128,6 @@ impl Refusal {
     }
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ProduceRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a Produce request that cannot be decoded");
@@ -135,7 +136,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if parts > PARTITIONS_MAX {
         return Handled::Refuse(ClientFault::TooLarge, "a Produce request of too many partitions");
     }
-    // With room for all of it, the request need not be split.
+    // Require room for the whole request, so that it never has to be split.
     if !(ctx.store.has_room(bytes) && ctx.outbound.may_lend(bytes)) {
         return Handled::NoRoom;
     }
@@ -169,7 +170,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     Handled::Responded
 }
 
-/// The number of topics and partitions, and the bytes of the records.
+/// Returns the number of topics plus partitions, and the total size of the records.
 fn size_of_request(request: &ProduceRequest<'_>) -> (usize, usize) {
     let (mut parts, mut bytes) = (0, 0);
     for data in request.topic_data {
@@ -180,7 +181,7 @@ fn size_of_request(request: &ProduceRequest<'_>) -> (usize, usize) {
     (parts, bytes)
 }
 
-/// Keeps a batch until it is verified, and until the batches before it are appended.
+/// Holds a batch until it is verified and all earlier batches are appended.
 #[cold]
 fn hold(
     ctx: &mut Context<'_>,
@@ -278,7 +279,7 @@ impl Produce {
         }
         let small = Rules { section_bytes_max: SMALL_BYTES, ..rules };
         let refused = |ctx: &mut Context<'_>, invalid| match invalid {
-            // Few bytes that are many without their compression.
+            // The batch is small but decompresses to too much for inline validation.
             Invalid::SectionTooLarge => by_job(ctx),
             _ => Some(Err(refusal(invalid, bytes, &small))),
         };
@@ -305,7 +306,8 @@ impl Produce {
         self.append(ctx, route, &validated, log_append_time, reply)
     }
 
-    /// The partition's owner has to learn of the refusal, since it judges the producer's next batch.
+    /// Rejects a batch for lack of in-sync replicas. The partition's owner is notified, since it
+    /// checks the producer's next batch.
     #[cold]
     fn refuse_unreplicated(
         &self,
@@ -320,7 +322,7 @@ impl Produce {
         Some(self.outcome(Err(AppendError::NotEnoughReplicas)))
     }
 
-    /// Appends here, or has the owner append.
+    /// Appends the batch on this shard, or sends it to the partition's owner.
     fn append(
         &self,
         ctx: &mut Context<'_>,
@@ -385,7 +387,7 @@ impl Produce {
         })
     }
 
-    /// Takes an answer; `true` when it was the last.
+    /// Records an answer. Returns `true` if it was the last.
     pub(super) fn answered(&mut self, item: u32, answer: Answer, version: i16) -> bool {
         let outcome = match answer {
             Answer::Appended(answer) => self.outcome(answer),
@@ -402,7 +404,7 @@ impl Produce {
         self.waiting == 0
     }
 
-    /// A job has found a batch invalid; `true` when that was the last item.
+    /// Records that a job found a batch invalid. Returns `true` if it was the last item.
     pub(super) fn refused(&mut self, item: u32, invalid: Invalid) -> bool {
         let (code, message) = invalid_batch_code(invalid);
         self.decide(item, Err(Refusal::new(code, message)))
@@ -412,7 +414,7 @@ impl Produce {
         self.in_cluster.as_ref()?.until
     }
 
-    /// Gives up on the batches without an outcome. They stay in their logs.
+    /// Fails the batches without an outcome with REQUEST_TIMED_OUT. They stay in their logs.
     pub(super) fn time_out(&mut self) {
         let why = "not all in-sync replicas have the batch yet";
         for item in &mut self.items {
@@ -420,7 +422,7 @@ impl Produce {
         }
     }
 
-    /// The partitions that it writes to.
+    /// Number of partitions in the request.
     pub(super) fn partitions(&self) -> usize {
         self.items.len()
     }
@@ -429,7 +431,7 @@ impl Produce {
         size_of_val(&*self.items) + size_of_val(&*self.topics)
     }
 
-    /// Whether there is no response.
+    /// Whether the request gets no response (acks=0).
     pub(super) fn is_silent(&self) -> bool {
         self.acks == 0
     }
@@ -439,7 +441,7 @@ impl Produce {
         self.first_error().is_some()
     }
 
-    /// Why the first batch that was refused was.
+    /// The error code of the first rejected batch.
     pub(super) fn first_error(&self) -> Option<ErrorCode> {
         self.items.iter().find_map(|item| Some(item.outcome.as_ref()?.as_ref().err()?.code))
     }
@@ -467,7 +469,6 @@ impl Produce {
             .collect()
     }
 
-    /// Writes the response.
     pub(super) fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32, version: i16) {
         let faults: Vec<Vec<BatchIndexAndErrorMessage<'_>>> =
             if self.has_failed() { self.items.iter().map(faults_of).collect() } else { Vec::new() };
@@ -552,7 +553,7 @@ fn partition_response<'a>(
     }
 }
 
-/// The answer to a batch that breaks the rules, with the records that do.
+/// Builds the error for an invalid batch, listing the offending records.
 fn refusal(invalid: Invalid, bytes: &[u8], rules: &Rules) -> Box<Refusal> {
     let (code, message) = invalid_batch_code(invalid);
     let records = match invalid {

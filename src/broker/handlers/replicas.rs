@@ -1,29 +1,29 @@
-//! The replicas of a partition as clients are told of them.
+//! A partition's replicas as reported to clients.
 
 use crate::metadata::{Image, PartitionState, Topic};
 use crate::protocol::ErrorCode;
 use crate::types::NodeId;
 
-/// Stands for no leader.
 const NO_LEADER: i32 = -1;
 
-/// Where the replicas of a partition are, by the numbers of their brokers.
+/// The replicas of a partition, as broker ids.
 #[derive(Debug)]
 pub(super) struct Replicas {
-    /// LEADER_NOT_AVAILABLE where there is none, LISTENER_NOT_FOUND where clients cannot reach it.
+    /// LEADER_NOT_AVAILABLE without a leader, LISTENER_NOT_FOUND if the leader lacks the client's
+    /// listener.
     pub(super) error: ErrorCode,
     pub(super) leader: i32,
     pub(super) all: Vec<i32>,
     pub(super) in_sync: Vec<i32>,
-    /// Those that are fenced, in an offline log directory, or without the client's listener.
+    /// Replicas that are fenced, in an offline log directory, or without the client's listener.
     pub(super) offline: Vec<i32>,
-    /// Those that may lead although they are not in sync (KIP-966).
+    /// Replicas that may become leader although they are not in sync (KIP-966).
     pub(super) eligible: Vec<i32>,
     pub(super) last_known_eligible: Vec<i32>,
 }
 
 impl Replicas {
-    /// Of each of these partitions.
+    /// Returns the replicas of each partition in `states`.
     pub(super) fn of<'a>(
         image: &Image,
         listener: &str,
@@ -32,7 +32,7 @@ impl Replicas {
         states.into_iter().map(|state| Self::of_one(image, listener, state)).collect()
     }
 
-    /// Of each partition of a topic; of none where there is no topic.
+    /// Returns the replicas of each partition of `topic`, or an empty list for `None`.
     pub(super) fn of_topic(image: &Image, listener: &str, topic: Option<&Topic>) -> Vec<Self> {
         Self::of(image, listener, topic.iter().flat_map(|topic| &topic.partitions))
     }
@@ -63,7 +63,7 @@ impl Replicas {
         if image.is_member || !image.is_offline(state) {
             return replicas;
         }
-        // A standalone broker holds no election: this is what a controller would have decided.
+        // A standalone broker holds no elections, so report the state that a controller would set.
         Self {
             error: ErrorCode::LeaderNotAvailable,
             leader: NO_LEADER,

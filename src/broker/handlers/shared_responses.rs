@@ -1,5 +1,5 @@
-//! Large Metadata responses, kept so that equal requests are answered with the same bytes. After a
-//! change of leaders, all clients ask for the same at once.
+//! Cache of large Metadata responses, so that equal requests share the same bytes. After a leader
+//! change, all clients send the same request at once.
 
 use std::sync::{Arc, Weak};
 
@@ -7,9 +7,9 @@ use super::context::{Responder, SharedFrame};
 use super::metadata::MetadataQuery;
 use crate::metadata::Image;
 
-/// A response above this size is shared if it can be, and waits for memory if it cannot.
+/// A response above this size is shared if possible, and otherwise waits for memory.
 pub const LARGE_RESPONSE_BYTES: usize = 16 << 10;
-/// Only the newest responses are searched, so that unequal requests stay cheap.
+/// Number of most recent responses to search, which keeps cache misses cheap.
 const SEARCHED_MAX: usize = 32;
 
 #[derive(Debug)]
@@ -20,10 +20,10 @@ struct SharedResponse {
     memory_bytes: usize,
 }
 
-/// A response stays here, and is counted, at least as long as a connection has a part of it to send.
+/// A response stays cached and counted at least until every connection has sent it.
 #[derive(Debug, Default)]
 pub struct SharedResponses {
-    /// The newest is last.
+    /// Oldest first.
     all: Vec<SharedResponse>,
     bytes: usize,
 }

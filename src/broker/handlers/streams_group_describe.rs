@@ -1,5 +1,5 @@
-//! StreamsGroupDescribe: streams groups with what their application consists of, their members, and the
-//! tasks that these have and are to have.
+//! StreamsGroupDescribe: describes streams groups with their topology, their members, and the
+//! members' current and target tasks.
 
 use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, Respond, in_order};
@@ -23,7 +23,6 @@ struct StreamsGroupDescribe {
     operations: i32,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = StreamsGroupDescribeRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a StreamsGroupDescribe request that cannot be decoded");
@@ -54,8 +53,8 @@ impl Respond for StreamsGroupDescribe {
     }
 }
 
-/// The settings of topics that an application needs for itself. Here and below, parts of the response
-/// borrow the lists.
+/// Returns the settings of each internal topic. The response borrows these lists and the ones
+/// below.
 fn settings(topics: &[InternalTopic]) -> Vec<Vec<KeyValue<'_>>> {
     let settings = topics
         .iter()
@@ -73,7 +72,7 @@ fn infos<'a>(topics: &'a [InternalTopic], settings: &'a [Vec<KeyValue<'a>>]) -> 
     infos.collect()
 }
 
-/// Of each subtopology the settings of its repartition topics and of its changelogs.
+/// For each subtopology, the settings of its repartition topics and of its changelog topics.
 type Settings<'a> = Vec<[Vec<Vec<KeyValue<'a>>>; 2]>;
 
 fn all_settings(topology: Option<&Topology>) -> Settings<'_> {

@@ -1,6 +1,5 @@
-//! StreamsGroupHeartbeat: a thread of a Kafka Streams application joins its group, says what the
-//! application consists of, learns which tasks it has, and leaves (KIP-1071). The topics that the
-//! application needs for itself are created before it is answered.
+//! StreamsGroupHeartbeat: lets a Kafka Streams thread join its group, report its topology, receive
+//! its tasks and leave (KIP-1071). Missing internal topics are created before the response is sent.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -26,7 +25,7 @@ use crate::protocol::{Array, Message as _};
 use crate::trace::Event;
 use crate::types::CollectTree as _;
 
-/// What went wrong with so many topics is said in the status.
+/// Maximum number of topic creation errors listed in the status.
 const ERRORS_SHOWN: usize = 3;
 
 #[derive(Debug)]
@@ -39,7 +38,6 @@ struct StreamsGroupHeartbeat {
     beat: Box<StreamsHeartbeat>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = StreamsGroupHeartbeatRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a StreamsGroupHeartbeat request that cannot be decoded");
@@ -86,7 +84,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 }
 
 impl Context<'_> {
-    /// Whether streams groups are wanted: by the broker's settings and by the cluster's features.
+    /// Whether both the broker's settings and the cluster's features enable streams groups.
     pub(super) fn serves_streams_groups(&self) -> bool {
         self.settings.streams_groups.served && self.has_feature(STREAMS_VERSION)
     }
@@ -100,7 +98,7 @@ fn tasks_of(tasks: Array<'_, TaskIds<'_>>) -> Vec<SubtopologyTasks> {
     tasks.collect()
 }
 
-/// The topology of a request, whose topics can exist.
+/// Converts a request's topology, and validates its topic names and subtopology ids.
 fn topology_of(topology: &wire::Topology<'_>) -> Result<Topology, Refused> {
     let invalid = |message| Err(Refused { error: GroupError::StreamsInvalidTopology, message });
     let mut subtopologies = BTreeMap::new();
@@ -197,14 +195,14 @@ fn new_topic(topic: &InternalTopic) -> NewTopic {
 }
 
 impl Pending for StreamsGroupHeartbeat {
-    /// The controller has created what it could. The member learns by its next heartbeat that the
-    /// topics are there, and now why they cannot be.
+    /// Responds after the topic creation. Failures are reported now; the member sees created topics
+    /// at its next heartbeat.
     fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, _: i32) -> Step {
         let Answer::Created(results) = answer else {
             unreachable!("a creation was answered by {answer:?}")
         };
         let failed = results.iter().zip(&self.beat.missing_topics).filter_map(|(result, topic)| {
-            // Another member's heartbeat may have come at the same time.
+            // `Exists` means that a concurrent heartbeat created the topic.
             let error = result.as_ref().err();
             let error = error.filter(|error| !matches!(error, CreateTopicError::Exists(_)))?;
             ctx.outbound.events.push(Event::TopicNotCreated {
@@ -241,7 +239,7 @@ fn refuse(ctx: &mut Context<'_>, refused: &Refused, to: Caller) {
     ctx.responder.respond(to.correlation_id, to.version, &response, []);
 }
 
-/// Kafka's number for what stands against an application's work.
+/// Returns Kafka's code for a streams status.
 fn status_code(status: StreamsStatus) -> i8 {
     match status {
         StreamsStatus::StaleTopology => 0,

@@ -1,4 +1,4 @@
-//! SyncGroup: the leader brings the assignment, everybody gets theirs.
+//! SyncGroup: the leader submits the group's assignment, and each member receives its share.
 
 use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, Respond, only};
@@ -10,7 +10,6 @@ use crate::protocol::messages::sync_group::{SyncGroupRequest, SyncGroupResponse}
 #[derive(Debug)]
 struct SyncGroup;
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = SyncGroupRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a SyncGroup request that cannot be decoded");

@@ -1,5 +1,5 @@
-//! One row for each API: the listeners that serve it, in which versions and by which route, what it
-//! reads and writes, and its permission. An API without a row is neither advertised nor admitted.
+//! The API table, one row per API: its listeners, versions, routes, data access and permission. An
+//! API without a row is neither advertised nor admitted.
 
 use core::ops::RangeInclusive;
 
@@ -44,7 +44,7 @@ pub enum ListenerKind {
     Controller,
 }
 
-/// The way from the gate to a request's response.
+/// How a request is served after it passes the gate.
 #[derive(Clone, Copy, Debug)]
 pub enum Route {
     /// The handler runs on the shard of the connection.
@@ -55,11 +55,11 @@ pub enum Route {
     Controller(ControllerHandler),
     /// The metadata quorum decodes the request and responds.
     Quorum,
-    /// The request carries a forwarded one, which passes the gate in its turn.
+    /// The request wraps a forwarded request, which also passes the gate.
     Envelope,
 }
 
-/// An API at one kind of listener.
+/// How one kind of listener serves an API.
 #[derive(Debug)]
 pub(super) struct Service {
     pub(super) versions: RangeInclusive<i16>,
@@ -71,7 +71,7 @@ pub(super) struct Service {
 struct Row {
     api: ApiKey,
     access: Access,
-    /// Each service takes the permission that is set when the service is added.
+    /// The permission given to services that are added to the row afterwards.
     permission: Option<Permission>,
     on_broker: Option<Service>,
     on_controller: Option<Service>,
@@ -81,7 +81,7 @@ const fn row(api: ApiKey, access: Access) -> Row {
     Row { api, access, permission: None, on_broker: None, on_controller: None }
 }
 
-/// The row of an API that only nodes send.
+/// Creates the row of an API that only nodes send.
 const fn of_nodes(api: ApiKey) -> Row {
     row(api, Neither).needs(ClusterAction, Cluster)
 }
@@ -111,14 +111,15 @@ impl Row {
         self.broker(versions, Route::Forwarded(handler))
     }
 
-    /// Controller listeners serve the same versions as broker listeners.
+    /// Also serves the API on controller listeners, in the same versions as on broker listeners.
     const fn and_controller(self, handler: ControllerHandler) -> Self {
         let versions = &self.on_broker.as_ref().expect("the broker's service comes first").versions;
         let versions = *versions.start()..=*versions.end();
         self.controller(versions, Route::Controller(handler))
     }
 
-    /// Controller listeners serve the versions that the quorum implements.
+    /// Routes the API on controller listeners to the quorum, in the versions that the quorum
+    /// implements.
     const fn quorum(self) -> Self {
         let mut index = 0;
         while Quorum::APIS[index].0.key() != self.api.key() {
@@ -337,7 +338,7 @@ static TABLE: &[Row] = &[
     of_nodes(ApiKey::Envelope).controller(0..=0, Route::Envelope),
 ];
 
-/// The rows by API key, since each request looks its row up several times.
+/// The rows indexed by API key, since each request looks up its row several times.
 static ROWS: [Option<&Row>; 128] = {
     let (mut rows, mut index) = ([None; 128], 0);
     while index < TABLE.len() {
@@ -359,8 +360,8 @@ pub(super) fn service(api: ApiKey, listener: ListenerKind) -> Option<&'static Se
     row_of(api)?.service(listener)
 }
 
-/// The APIs of a listener, with their versions. Standby controllers list the same as the active one: a
-/// Kafka broker that misses an API gives up for good.
+/// Returns a listener's APIs and versions. Standby controllers list the same APIs as the active
+/// controller, because a Kafka broker gives up permanently if an API is missing.
 pub fn served(listener: ListenerKind) -> impl Iterator<Item = (ApiKey, RangeInclusive<i16>)> {
     TABLE.iter().filter_map(move |row| Some((row.api, row.service(listener)?.versions.clone())))
 }
@@ -378,7 +379,7 @@ pub(super) fn broker_handler(api: ApiKey) -> Handler {
     }
 }
 
-/// Whether a broker of a cluster sends a client's request on to the active controller.
+/// Whether a broker in a cluster forwards this API to the active controller.
 pub fn is_forwarded(api: ApiKey) -> bool {
     service(api, ListenerKind::Broker).is_some_and(|it| matches!(it.route, Route::Forwarded(_)))
 }
@@ -389,13 +390,13 @@ pub fn permission(api: ApiKey, listener: ListenerKind) -> Option<Permission> {
     service(api, listener)?.permission
 }
 
-/// What an API does to other requests of its connection.
+/// Returns how an API is ordered against other requests of its connection.
 #[inline]
 pub fn access(api: ApiKey) -> Access {
     row_of(api).map_or(Neither, |row| row.access)
 }
 
-/// Whether producers and consumers send an API all the time, and administrative tools do not.
+/// Whether the API is routine for producers and consumers, and not used by admin tools.
 pub fn is_of_data_path(api: ApiKey) -> bool {
     matches!(
         api,

@@ -1,8 +1,8 @@
-//! GetTelemetrySubscriptions and PushTelemetry: metrics of clients (KIP-714). Clients are told what
-//! the subscriptions want of them; what they send is for those who watch the broker.
+//! GetTelemetrySubscriptions and PushTelemetry: client metrics (KIP-714). Clients learn which
+//! metrics the subscriptions request, and their pushes go to the broker's monitoring.
 //!
-//! Nothing is kept of single clients: which subscriptions are theirs follows from the settings, from
-//! the request, and from what the connection knows: the address, and what ApiVersions said.
+//! No per-client state is kept. A client's subscriptions follow from the settings, the request, the
+//! connection's address, and the software reported in ApiVersions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,14 +20,15 @@ use crate::types::Uuid;
 
 /// Clients without a subscription ask again after this time.
 const INTERVAL_MS: i32 = 300_000;
-/// What clients may compress with, the preferred one first.
+/// Accepted compression codecs, in order of preference.
 const CODECS: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];
-/// Kafka's word for the software of clients that do not name it.
+/// Kafka's placeholder for a client that does not report its software.
 const UNKNOWN: &str = "unknown";
-/// The prefix of every name.
+/// The metric prefix that matches all metrics.
 const ALL_METRICS: &str = "*";
 
-/// The subscriptions of an image, made once: making a pattern takes longer than a request may.
+/// The parsed subscriptions of an image. They are cached because compiling a pattern is too slow to
+/// repeat per request.
 #[derive(Debug, Default)]
 pub struct Subscriptions {
     at: LogIndex,
@@ -41,7 +42,7 @@ struct Subscription {
 }
 
 impl Subscriptions {
-    /// Takes over what an image says, which costs next to nothing where it says the same.
+    /// Updates the cache from `image`, reusing unchanged subscriptions.
     fn take(&mut self, image: &Image) {
         if self.at == image.at {
             return;
@@ -60,29 +61,27 @@ impl Subscriptions {
     }
 }
 
-/// What a client has sent of itself.
+/// The metrics of one PushTelemetry request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PushedMetrics {
-    /// What it calls itself.
     pub client_id: String,
-    /// Its id as long as it lives.
+    /// The client instance id, constant for the client's lifetime.
     pub instance: Uuid,
-    /// How the bytes are compressed.
+    /// The compression of `bytes`.
     pub codec: Codec,
-    /// It ends: no more follows.
+    /// Set if the client is terminating and pushes no further metrics.
     pub is_last: bool,
-    /// Metrics as OTLP has them (`MetricsData` of opentelemetry-proto), not looked at yet.
+    /// The unparsed metrics in OTLP format (`MetricsData` of opentelemetry-proto).
     pub bytes: Vec<u8>,
 }
 
-/// What is wanted of a client.
+/// The merged subscriptions that match a client.
 struct Subscribed {
     id: i32,
     interval_ms: i32,
     metrics: Vec<String>,
 }
 
-/// Handles a GetTelemetrySubscriptions request.
 pub(super) fn subscriptions(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = GetTelemetrySubscriptionsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a GetTelemetrySubscriptions request that cannot be decoded");
@@ -101,7 +100,7 @@ pub(super) fn subscriptions(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled
         accepted_compression_types: Array::new(&accepted),
         push_interval_ms: subscribed.interval_ms,
         telemetry_max_bytes: ctx.settings.network.telemetry_bytes_max,
-        // Whoever watches wants sums, and may come at any time.
+        // Monitoring needs cumulative values, since it may read at any time.
         delta_temporality: false,
         requested_metrics: Array::new(&metrics),
         ..Default::default()
@@ -109,7 +108,6 @@ pub(super) fn subscriptions(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled
     ctx.respond(frame, &response)
 }
 
-/// Handles a PushTelemetry request.
 pub(super) fn push(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = PushTelemetryRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a PushTelemetry request that cannot be decoded");
@@ -166,7 +164,7 @@ fn subscribed(ctx: &mut Context<'_>, frame: &Frame<'_>, instance: Uuid) -> Subsc
         told.push_str(&format!("{name}={given:?};"));
     }
     if subscribed.metrics.iter().any(|name| name == ALL_METRICS) {
-        // To clients every name begins with nothing.
+        // On the wire, the empty prefix matches all metrics.
         subscribed.metrics = vec![String::new()];
     }
     subscribed.metrics.sort();

@@ -35,7 +35,6 @@ struct UnverifiedCommit {
 #[derive(Debug)]
 struct VerifiedCommit(CommitOutline);
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = TxnOffsetCommitRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a TxnOffsetCommit request that cannot be decoded");

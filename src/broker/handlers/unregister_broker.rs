@@ -1,4 +1,4 @@
-//! UnregisterBroker: takes a broker that is gone out of the cluster.
+//! UnregisterBroker: removes a stopped broker from the cluster.
 
 use super::context::{Context, Frame, Handled};
 use super::control::code_and_message;

@@ -1,4 +1,4 @@
-//! UpdateFeatures: moves features of the cluster to other levels (KIP-584): all, or none.
+//! UpdateFeatures: changes the cluster's feature levels, all or none (KIP-584).
 
 use super::context::{Context, Frame, Handled};
 use super::error::feature_update_error_code;
@@ -13,14 +13,13 @@ const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
-/// A request under way.
+/// A pending request.
 #[derive(Debug)]
 struct UpdateFeatures {
     version: i16,
     names: Vec<String>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = UpdateFeaturesRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an UpdateFeatures request that cannot be decoded");
@@ -45,8 +44,8 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 }
 
 impl Pending for UpdateFeatures {
-    /// The controller has answered. The first error stands for all: there are results of single
-    /// features only where there is none, and before version 2.
+    /// Writes the response. The first error applies to the whole request; per-feature results
+    /// appear only on success and before version 2.
     fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, correlation_id: i32) -> Step {
         let Answer::FeaturesUpdated(results) = answer else {
             unreachable!("an update of features was answered by {answer:?}")

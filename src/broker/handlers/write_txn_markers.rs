@@ -1,5 +1,6 @@
-//! WriteTxnMarkers: appends the markers that end transactions. Other brokers' coordinators send it, and
-//! tools that abort a hanging transaction (KIP-664). In a cluster, commits need the inter-broker listener.
+//! WriteTxnMarkers: appends the markers that end transactions. It is sent by other brokers'
+//! coordinators and by tools that abort a hanging transaction (KIP-664). In a cluster, commit
+//! markers require the inter-broker listener.
 
 use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, CallingApi, QUESTIONS_MAX, Respond};
@@ -13,7 +14,7 @@ use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::store::{AppendAnswer, Marker};
 use crate::types::{ClientFault, ProducerEpoch, ProducerId};
 
-/// A topic's partitions, each with its refusal if no marker was sent to it.
+/// A topic's partitions, each with an error code if no marker was sent to it.
 type MarkedTopic = (String, Vec<(i32, Option<ErrorCode>)>);
 
 #[derive(Debug)]
@@ -22,7 +23,6 @@ struct WriteTxnMarkers {
     markers: Vec<(i64, Vec<MarkedTopic>)>,
 }
 
-/// Handles a request.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = WriteTxnMarkersRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a WriteTxnMarkers request that cannot be decoded");

@@ -1,4 +1,4 @@
-//! Kafka's codes for the refusals of the active controller.
+//! Maps the controller's errors to Kafka error codes.
 
 use crate::controller::ControlError;
 use crate::protocol::ErrorCode;

@@ -17,14 +17,15 @@ use super::{
 };
 use crate::controller::{ActiveController, ControlError};
 
-/// The controller, or [`ControlError::NotController`].
+/// The active controller, or [`ControlError::NotController`].
 pub type InOffice<'a> = Result<&'a mut ActiveController, ControlError>;
 
-/// Handles a request at once. `ctx.image` is the controller's head, or without a controller the
-/// committed cluster image. The response must be held until the controller's records are committed.
+/// Handles a request synchronously. `ctx.image` is the active controller's latest image, or the
+/// committed cluster image on a standby. The response must be held until the controller's records
+/// are committed.
 pub type ControllerHandler = fn(&mut Context<'_>, &Frame<'_>, InOffice<'_>) -> Handled;
 
-/// Answers an admitted request that could not be forwarded, as a standby controller would.
+/// Responds to an admitted request that could not be forwarded, as a standby controller would.
 pub fn without_controller(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     match table::service(frame.api, ListenerKind::Controller).map(|it| it.route) {
         Some(Route::Controller(handler)) => handler(ctx, frame, Err(ControlError::NotController)),
@@ -86,7 +87,7 @@ pub(super) fn list_reassignments(
     }
 }
 
-/// Lets the standalone broker's handler make the command and the response.
+/// Runs the standalone broker's handler, and executes its command on the active controller.
 pub(super) fn command(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,

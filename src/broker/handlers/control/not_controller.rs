@@ -1,7 +1,7 @@
-//! What a standby controller answers to requests of clients: NOT_CONTROLLER, wherever the response
-//! has a place for it. The client then looks for the active controller.
+//! Responses of a standby controller to clients: NOT_CONTROLLER in the response's error fields. The
+//! client then looks for the active controller.
 
-// `refused!` names all fields of some results.
+// `refused!` sets every field of some result types.
 #![allow(clippy::needless_update)]
 
 use crate::controller::{ControlError, NOT_CONTROLLER};
@@ -17,7 +17,7 @@ use crate::protocol::messages::{
 use crate::protocol::{ApiKey, Array, DecodeError, ErrorCode, Message as _};
 use crate::types::Uuid;
 
-/// A response or one of its results, with the error and the given fields.
+/// Builds a response or result with NOT_CONTROLLER and the given fields.
 macro_rules! refused {
     ($($path:ident)::+ $(, $field:ident: $value:expr)*) => {
         $($path)::+ {

@@ -1,4 +1,4 @@
-//! AlterPartition and AssignReplicasToDirs: what brokers report about their replicas.
+//! AlterPartition and AssignReplicasToDirs: brokers report changes of their replicas.
 
 use super::{InOffice, error_code};
 use crate::controller::{ActiveController, ControlError, InSyncProposal};
@@ -12,14 +12,14 @@ use crate::protocol::messages::assign_replicas_to_dirs::{
 use crate::protocol::{Array, Message as _};
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicPartition, Uuid};
 
-/// The controller, if the sender is registered with this epoch.
+/// Returns the controller if the sender is registered with this epoch.
 fn for_sender(controller: InOffice<'_>, broker: NodeId, epoch: i64) -> InOffice<'_> {
     let controller = controller?;
     controller.check_epoch(broker, BrokerEpoch::new(epoch))?;
     Ok(controller)
 }
 
-/// Splits the next `count` results off.
+/// Splits off the next `count` results.
 fn next_results<'a, T>(rest: &mut &'a [T], count: usize) -> Array<'a, T> {
     Array::new(rest.split_off(..count).expect("each item of the request has a result"))
 }
@@ -53,7 +53,8 @@ pub(in crate::handlers) fn alter(
     ctx.respond(frame, &AlterPartitionResponse { topics: Array::new(&topics), ..response })
 }
 
-/// The result, and the in-sync replicas that belong into it.
+/// Applies one partition's change. Returns its result and, separately, the result's in-sync
+/// replicas.
 fn alter_one(
     controller: &mut ActiveController,
     leader: NodeId,

@@ -1,5 +1,6 @@
-//! Two read-only settings through which `cluster status` learns that a broker lacks memory for
-//! transactional ids. They need all coordinators, so only a request for exactly these gets them.
+//! Two read-only settings that tell `cluster status` whether a broker lacks memory for
+//! transactional ids. Reading them queries all coordinators, so only a request for exactly these
+//! two keys returns them.
 
 use crate::config::{ID_SHORTAGE, Source};
 use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
