@@ -1,5 +1,6 @@
-//! Keeps the batches of a connection in the order of their requests while jobs prepare some of them, or
-//! their transactions are verified. Both end in any order; a batch is appended when all before it have been.
+//! Keeps a connection's batches in request order while some wait for a job or for transaction
+//! verification. Jobs and verifications finish in any order; a batch is appended only after all
+//! earlier batches.
 
 use std::collections::VecDeque;
 
@@ -9,22 +10,23 @@ use crate::planted::{Bug, planted};
 use crate::store::Reply;
 use crate::types::{ConnectionId, Map, TopicPartition};
 
-/// Where batches come from and go to. There is no order between connections, nor between partitions.
+/// The source and target of a batch. Order is kept only within one route.
 type Route = (ConnectionId, TopicPartition);
 
 #[derive(Debug)]
 struct Waiting {
     reply: Reply,
-    /// None while a job prepares it.
+    /// `None` while a job prepares the batch.
     batch: Option<Prepared>,
     /// Set until the batch is verified, or found not to be transactional.
     unverified: Option<TransactionalWrite>,
 }
 
-/// Batches that are not appended yet: the first of each route is with a job or being verified.
+/// Batches that are not appended yet. The first batch of each route waits for a job or a
+/// verification.
 ///
-/// They stay when their connection is closed, as their client may have left without waiting for answers.
-/// Every job and verification ends, so none stays for good.
+/// Batches stay after their connection closes, since the client may have left without waiting for
+/// responses. Every job and verification finishes, so no batch stays forever.
 #[derive(Debug, Default)]
 pub struct AppendOrder {
     routes: Map<Route, VecDeque<Waiting>>,
@@ -34,7 +36,7 @@ pub struct AppendOrder {
 }
 
 impl AppendOrder {
-    /// Whether a batch has to wait for others.
+    /// Whether a new batch on this route must wait for earlier batches.
     pub fn holds_back(&self, route: Route) -> bool {
         !self.routes.is_empty() && self.routes.contains_key(&route) && !planted(Bug::OvertakeJobs)
     }
@@ -44,7 +46,7 @@ impl AppendOrder {
         self.routes.keys().any(|(of, _)| *of == connection)
     }
 
-    /// Adds a batch: none while a job prepares it.
+    /// Queues a batch. `batch` is `None` while a job prepares it.
     pub(crate) fn wait(
         &mut self,
         route: Route,
@@ -69,11 +71,11 @@ impl AppendOrder {
         None
     }
 
-    /// A job has ended: with a batch to append, or with none if that was invalid. Returns the verification
-    /// that the batch still needs.
+    /// Stores a job's result: the prepared batch, or `None` if it was invalid. Returns the
+    /// verification that the batch still needs.
     ///
     /// # Panics
-    /// When no job was waited for.
+    /// Panics if no batch waits for this job.
     pub fn job_ended(
         &mut self,
         route: Route,
@@ -93,10 +95,11 @@ impl AppendOrder {
         self.last_verification
     }
 
-    /// Releases a batch, or drops it if it was refused. Returns which batch it is.
+    /// Marks a batch as verified, or drops it if it was rejected. Returns the batch's route and
+    /// reply.
     ///
     /// # Panics
-    /// When there is no such verification.
+    /// Panics if `key` is not a pending verification.
     pub fn verification_ended(&mut self, key: u64, is_granted: bool) -> (Route, Reply) {
         let (route, reply) = self.verifications.remove(&key).expect("each verification ends once");
         if let Some(waiting) = self.judge(route, reply, is_granted) {
@@ -159,7 +162,7 @@ mod tests {
         assert!(ready(&mut order, one).is_empty());
         order.job_ended(one, reply(1), Some(batch()));
         assert_eq!(ready(&mut order, one), [1, 2]);
-        // What is refused keeps nobody waiting.
+        // A rejected batch does not block later batches.
         order.job_ended(one, reply(3), None);
         assert_eq!(ready(&mut order, one), [4, 5]);
         assert!(!order.holds_back(one) && order.routes.is_empty());

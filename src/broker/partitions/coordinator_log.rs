@@ -5,8 +5,8 @@ use crate::coordinator::{APPEND_BYTES_MAX, CoordinatorRecord};
 use crate::record::{Batch, Batches, EndTransactionMarker};
 use crate::types::{Offset, ProducerId};
 
-/// Records are taken up to about this many bytes at a time: a batch may be many times what it is
-/// compressed.
+/// Approximate limit on the record bytes decoded per call, since a batch may expand to many times
+/// its compressed size.
 const RECORDS_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
@@ -19,22 +19,22 @@ pub enum LoadedEntry {
     },
 }
 
-/// Records read back.
+/// The entries decoded from a run of batches.
 #[derive(Debug, Default)]
 pub struct LoadedBatches {
     pub entries: Vec<LoadedEntry>,
-    /// Where to go on; none if there was no whole batch.
+    /// The next offset to read, or `None` if there was no complete batch.
     pub next: Option<Offset>,
-    /// Batches that could not be read.
+    /// Number of batches that could not be decoded.
     pub damaged: u32,
 }
 
-/// Whether the batches in `bytes` are read sooner than handed over.
+/// True if decoding `bytes` inline is cheaper than using a worker.
 pub(super) fn is_small(bytes: &[u8]) -> bool {
     bytes.len() <= SMALL_BYTES
 }
 
-/// The records of the first batches in `bytes`, of which the last may be cut off.
+/// Decodes the first batches in `bytes`. The last batch may be truncated.
 pub(super) fn load_batches(bytes: &[u8]) -> LoadedBatches {
     let mut read = LoadedBatches::default();
     let mut scratch = Vec::new();
@@ -54,7 +54,7 @@ pub(super) fn load_batches(bytes: &[u8]) -> LoadedBatches {
     read
 }
 
-/// Adds a batch's records; answers their bytes, `None` if the batch is damaged.
+/// Appends a batch's records to `out`. Returns their size, or `None` if the batch is damaged.
 fn records_of(
     batch: &Batch<'_>,
     scratch: &mut Vec<u8>,
@@ -74,7 +74,7 @@ fn records_of(
             out.extend(marker.map(|it| LoadedEntry::Marker { producer, committed: it.committed }));
             continue;
         }
-        // A record without a key says nothing about anyone.
+        // A record without a key carries no coordinator state.
         let Some(key) = record.key else { continue };
         bytes += key.len() + record.value.map_or(0, <[u8]>::len);
         let record =

@@ -1,8 +1,8 @@
-//! Fetch sessions (KIP-227): what a consumer fetches is remembered, so that its requests and the
-//! responses name only what is new.
+//! Fetch sessions (KIP-227): the broker caches a consumer's partitions, so that requests and
+//! responses contain only changes.
 //!
-//! A session belongs to the shard of its connection. A client that reconnects to another shard is told
-//! that the session is not known, and makes a new one.
+//! A session lives on the shard of its connection. A client that reconnects to another shard gets
+//! FETCH_SESSION_ID_NOT_FOUND and creates a new session.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -11,16 +11,16 @@ use std::sync::Arc;
 use crate::prng::Prng;
 use crate::types::{Instant, LeaderEpoch, Map, Offset, Uuid};
 
-/// A session not used for this long gives way to any other.
+/// A session unused for this long may be evicted by any new session.
 const IDLE: Duration = Duration::from_secs(120);
-/// What the sessions of a shard may remember together: a quarter of a million partitions. Kafka
-/// counts sessions only.
+/// Memory limit for all sessions of a shard: about 250,000 partitions. Kafka limits only the number
+/// of sessions.
 const REMEMBERED_BYTES_MAX: usize = 64 << 20;
-/// What a partition takes in a session, beside its topic's name.
+/// Memory per partition in a session, excluding the topic name.
 const PARTITION_BYTES: usize = 256;
-/// The epoch of a request that begins a session.
+/// The epoch of a request that creates a session.
 pub(super) const EPOCH_INITIAL: i32 = 0;
-/// The epoch of a request that has no session, and ends the one it names.
+/// The epoch of a sessionless request, which also closes the session that it names.
 pub(super) const EPOCH_FINAL: i32 = -1;
 
 /// A topic as the client names it.
@@ -30,13 +30,12 @@ pub enum TopicKey {
     Id(Uuid),
 }
 
-/// What is fetched of one partition.
+/// The fetch parameters of one partition.
 #[derive(Clone, Debug)]
 pub struct Wanted {
     pub topic: TopicKey,
     pub partition: i32,
     pub offset: Offset,
-    /// At most this many bytes.
     pub bytes_max: u64,
     /// The leader's epoch as the client knows it.
     pub current_leader_epoch: LeaderEpoch,
@@ -44,7 +43,7 @@ pub struct Wanted {
     pub last_fetched_epoch: LeaderEpoch,
 }
 
-/// What the client was told last.
+/// The offsets last reported to the client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Told {
     high_watermark: i64,
@@ -57,8 +56,8 @@ struct Entry {
     told: Option<Told>,
 }
 
-/// Memory for a partition. Names are counted with each, though partitions share them: one of a topic
-/// that does not exist can be long.
+/// Memory charged for a partition. The topic name counts for every partition although it is shared,
+/// because the name of an unknown topic can be long.
 fn remembered_bytes(topic: &TopicKey) -> usize {
     let name = match topic {
         TopicKey::Name(name) => name.len(),
@@ -67,12 +66,11 @@ fn remembered_bytes(topic: &TopicKey) -> usize {
     PARTITION_BYTES + name
 }
 
-/// A session.
 #[derive(Debug)]
 pub struct FetchSession {
     epoch: i32,
     uses_ids: bool,
-    /// By place in the order of the answer; places are given ascending and never again.
+    /// Keyed by position in the response. Positions ascend and are never reused.
     entries: BTreeMap<u64, Entry>,
     places: Map<(TopicKey, i32), u64>,
     next_place: u64,
@@ -111,13 +109,13 @@ impl FetchSession {
         }
     }
 
-    /// Everything that is fetched, in the order in which it is.
+    /// Iterates over the session's partitions in fetch order.
     pub fn wanted(&self) -> impl Iterator<Item = &Wanted> {
         self.entries.values().map(|entry| &entry.wanted)
     }
 
-    /// Whether a partition has to be in the response although it brings no records and no error,
-    /// because the client was told something else before.
+    /// Stores a partition's offsets and returns whether they changed since the last response. If
+    /// so, the response must include the partition even without records or an error.
     pub fn is_news(
         &mut self,
         topic: &TopicKey,
@@ -131,7 +129,7 @@ impl FetchSession {
         entry.told.replace(told) != Some(told)
     }
 
-    /// Puts a partition that brought records behind all others, so that all get their turn.
+    /// Moves a partition that returned records to the end, so that no partition starves.
     pub fn move_to_end(&mut self, topic: &TopicKey, partition: i32) {
         let key = (topic.clone(), partition);
         let Some(place) = self.places.get(&key) else { return };
@@ -143,7 +141,7 @@ impl FetchSession {
     }
 }
 
-/// What a request says about sessions.
+/// The session fields of a fetch request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SessionRequest {
     /// The session, 0 for none.
@@ -153,23 +151,23 @@ pub struct SessionRequest {
     pub uses_ids: bool,
 }
 
-/// Why a session cannot go on.
+/// The reason that a session cannot continue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SessionError {
-    /// It is not known here.
+    /// This shard has no such session.
     NotFound,
-    /// The request is not the next of the session.
+    /// The request's epoch is not the expected one.
     Epoch,
-    /// The request names topics in another way than the session.
+    /// The request uses topic ids and the session uses names, or vice versa.
     TopicIds,
 }
 
-/// How a request is to be answered.
+/// The kind of fetch response, with its session id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mode {
-    /// With every partition, and this session id.
+    /// The response contains every partition.
     Full(i32),
-    /// With what is new in this session.
+    /// The response contains only changed partitions.
     Incremental(i32),
 }
 
@@ -178,12 +176,11 @@ pub enum Mode {
 pub struct FetchSessions {
     sessions: Map<i32, FetchSession>,
     sessions_max: usize,
-    /// What all remember.
+    /// Total memory of all sessions.
     bytes: usize,
 }
 
 impl FetchSessions {
-    /// Room for `sessions_max` sessions.
     pub fn new(sessions_max: usize) -> Self {
         Self { sessions: Map::default(), sessions_max, bytes: 0 }
     }
@@ -192,7 +189,6 @@ impl FetchSessions {
         self.sessions.len()
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.sessions.is_empty()
     }
@@ -201,10 +197,10 @@ impl FetchSessions {
         self.sessions.get_mut(&id)
     }
 
-    /// Takes a request in; `wanted` and `forgotten` are what it names.
+    /// Applies a fetch request: creates, updates or closes its session.
     ///
     /// # Errors
-    /// The session it speaks of cannot go on.
+    /// Fails if the session is unknown, does not match the request, or exceeds the memory limit.
     pub fn request(
         &mut self,
         request: SessionRequest,
@@ -236,7 +232,7 @@ impl FetchSessions {
         forgotten.iter().for_each(|key| session.forget(key));
         self.bytes = self.bytes + session.bytes - before;
         if self.bytes > REMEMBERED_BYTES_MAX {
-            // The client begins another one, and is told then that it has to do without.
+            // The client then requests a new session, and gets none if memory is still short.
             self.remove(id);
             return Err(SessionError::NotFound);
         }
@@ -255,8 +251,8 @@ impl FetchSessions {
         self.sessions.len() >= self.sessions_max
     }
 
-    /// Takes the session of a connection from another shard. Returns `false` without room: the client then
-    /// begins a new one.
+    /// Adopts the session of a connection that moved from another shard. Returns `false` if there
+    /// is no room; the client then creates a new session.
     pub fn adopt(&mut self, id: i32, session: FetchSession) -> bool {
         let fits = !self.is_full()
             && self.bytes + session.bytes <= REMEMBERED_BYTES_MAX
@@ -268,7 +264,7 @@ impl FetchSessions {
         fits
     }
 
-    /// The id of a new session, or 0 when there is no room for one.
+    /// Creates a session and returns its id, or 0 if there is no room.
     fn begin(&mut self, uses_ids: bool, wanted: &[Wanted], now: Instant, prng: &mut Prng) -> i32 {
         if wanted.is_empty() {
             return 0;
@@ -288,9 +284,9 @@ impl FetchSessions {
         }
     }
 
-    /// A session that is idle gives way, else one that is smaller (as in Kafka: a session saves
-    /// more the larger it is). Too much memory is given back by idle ones only: no client may drive
-    /// out all others.
+    /// Evicts an idle session, or else a smaller one (as in Kafka, since larger sessions save
+    /// more). To free memory, only idle sessions are evicted, so that one client cannot evict all
+    /// others.
     fn make_room(&mut self, new: &FetchSession, now: Instant) -> bool {
         while self.bytes + new.bytes > REMEMBERED_BYTES_MAX {
             let idle = |session: &FetchSession| now.since(session.last_used) > IDLE;
@@ -425,7 +421,7 @@ mod tests {
             session.move_to_end(&topic, partition);
             session.forget(&(topic.clone(), partition));
         }
-        // In proportion to the session it would be a hundred million steps.
+        // Linear-time operations would take a hundred million steps in total.
         assert!(start.elapsed() < Duration::from_secs(1), "{:?}", start.elapsed());
         let left: Vec<i32> = session.wanted().map(|wanted| wanted.partition).collect();
         assert_eq!((left, session.bytes), (vec![9_999], PARTITION_BYTES + 1));
@@ -440,7 +436,7 @@ mod tests {
         assert_ne!(first, 0);
         (1..fit).for_each(|_| assert_ne!(world.begin(each), 0));
         assert_eq!(world.begin(each), 0, "there is no memory for another one");
-        // Nor for one that grows.
+        // An existing session cannot grow either.
         let more: Vec<Wanted> = (each..2 * each).map(|index| wanted(index, 0)).collect();
         assert_eq!(world.ask(request(first, 1), &more), Err(SessionError::NotFound));
         assert_ne!(world.begin(each), 0, "it has given way");

@@ -1,6 +1,6 @@
-//! The fetch sessions of followers, one for each connection. Unlike a consumer's session, which reads all
-//! its partitions for each request, it reads only those that are due: named by the request, woken by their
-//! owner, or not idle at the last response.
+//! Fetch sessions of followers, one per connection. A consumer's session reads all its partitions
+//! for each request. A follower's session reads only the due partitions: those named by the
+//! request, woken by their owner, or not idle at the last response.
 
 use super::OperationId;
 use super::fetch_session::{EPOCH_FINAL, EPOCH_INITIAL, SessionError};
@@ -9,9 +9,10 @@ use crate::protocol::messages::fetch::{FetchPartition, FetchRequest};
 use crate::replication::{FetchPosition, FollowerId};
 use crate::types::{ConnectionId, LeaderEpoch, Map, Offset, PartitionIndex, TopicPartition};
 
-/// The partitions of all sessions of a shard: about 64 MiB.
+/// Maximum partitions in all sessions of a shard, about 64 MiB.
 const PARTITIONS_MAX: usize = 1 << 19;
-/// A follower on a full disk asks for nothing, but may still take markers and the records of coordinators.
+/// Read limit for a follower with a full disk. It requests 0 bytes, but may still accept markers
+/// and coordinator records.
 const FULL_FOLLOWER_BYTES: u64 = 64 << 10;
 
 #[derive(Debug, Default)]
@@ -20,11 +21,12 @@ pub(crate) struct SessionPartition {
     pub(crate) bytes_max: u64,
     /// The log start offset and the high watermark of the last response.
     pub(crate) told: Option<(Offset, Offset)>,
-    /// Its item in the pending fetch.
+    /// Index of the partition's item in the pending fetch.
     pub(crate) item: Option<usize>,
     /// The size of a read that did not fit into a response.
     pub(crate) backlog_bytes: u64,
-    /// The last request that got records of it. Partitions that have waited longest come first.
+    /// Number of the last request that returned records of this partition. The least recently
+    /// served partition is read first.
     pub(crate) served: u64,
     is_due: bool,
 }
@@ -60,7 +62,8 @@ impl FollowerSession {
         due
     }
 
-    /// The expected bytes have not come, and must not keep other partitions out of the next response.
+    /// Clears the expected sizes after an empty response, so that they do not keep other partitions
+    /// out of the next one.
     pub(crate) fn forget_backlogs(&mut self) {
         for id in &self.due {
             self.partitions.entry(*id).and_modify(|partition| partition.backlog_bytes = 0);
@@ -77,7 +80,7 @@ impl FollowerSession {
         };
         let partition = self.partitions.entry(id).or_default();
         let before = std::mem::replace(&mut partition.position, position);
-        // A follower ignores the last response before either change.
+        // After either change the follower ignores the previous response.
         partition.told.take_if(|_| {
             before.leader_epoch != position.leader_epoch
                 || before.lacks_space != position.lacks_space
@@ -110,7 +113,8 @@ impl FollowerSession {
 pub struct FollowerSessions {
     sessions: Map<ConnectionId, FollowerSession>,
     last_id: i32,
-    /// Fetches that read their due partitions at the end of the turn, and so get all its appends at once.
+    /// Fetches that read their due partitions at the end of the turn, so that they get all of the
+    /// turn's appends at once.
     pub woken: Vec<OperationId>,
 }
 
@@ -127,12 +131,13 @@ impl FollowerSessions {
         self.sessions.remove(&connection);
     }
 
-    /// Takes out the session of a connection that goes to another shard.
+    /// Removes the session of a connection that moves to another shard.
     pub fn take(&mut self, connection: ConnectionId) -> Option<FollowerSession> {
         self.sessions.remove(&connection)
     }
 
-    /// The owners of its partitions would wake the old shard, so the next fetch asks them all again.
+    /// Adopts a session from another shard. All its partitions become due, since their owners would
+    /// wake the old shard.
     pub fn adopt(&mut self, connection: ConnectionId, mut session: FollowerSession) {
         let ids: Vec<TopicPartition> = session.partitions.keys().copied().collect();
         ids.into_iter().for_each(|id| session.set_due(id));
@@ -143,7 +148,8 @@ impl FollowerSessions {
         self.sessions.retain(|connection, _| is_open(*connection));
     }
 
-    /// Takes a request in, which becomes the `operation`.
+    /// Applies a fetch request to the connection's session, and records `operation` as its pending
+    /// fetch.
     pub(crate) fn request(
         &mut self,
         connection: ConnectionId,

@@ -1,4 +1,4 @@
-//! Questions that the host of coordinators answers on the shard that owns a partition.
+//! Questions for the coordinator host on the shard that owns a partition.
 
 use super::questions::Answer;
 use super::verification::VerificationRequest;
@@ -7,7 +7,7 @@ use crate::coordinator::transaction::{TransactionError, TransactionRequest, Tran
 use crate::store::{AppendError, Marker, Reply};
 use crate::types::TopicPartition;
 
-/// What the host of coordinators is asked about one partition of its shard.
+/// A request to the coordinator host about one partition of its shard.
 #[derive(Debug)]
 pub enum CoordinatorRequest {
     /// For a partition of `__consumer_offsets`; answered by [`Answer::Group`].
@@ -21,8 +21,8 @@ pub enum CoordinatorRequest {
 }
 
 impl CoordinatorRequest {
-    /// The answer where the partition is missing. Clients then look for the coordinator again, which
-    /// creates its topic.
+    /// Returns the answer for a missing partition. Clients then look up the coordinator again,
+    /// which creates the topic.
     pub fn without_partition(self) -> Answer {
         match self {
             Self::Groups(request) => {

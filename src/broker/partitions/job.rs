@@ -1,5 +1,5 @@
-//! Work that takes too long for a turn of the shard: pure functions with their inputs, run off its
-//! core.
+//! Jobs: work that is too slow for a shard's turn. Each is a pure function with its inputs, and
+//! runs on a worker thread.
 
 use super::coordinator_log::{self, LoadedBatches};
 use super::questions::{Ask, AskError, FoundRecord};
@@ -14,17 +14,16 @@ use crate::record::{
 use crate::store::{Destination, Reply};
 use crate::types::{ConnectionId, ShardId, Timestamp, TopicPartition};
 
-/// Records up to this size are decompressed in the turn.
+/// Records up to this size are decompressed inline.
 pub(crate) const SMALL_BYTES: usize = 64 << 10;
-/// What is brought into another codec is held whole without its compression, so it is refused above
-/// this, unless batches of twice that are allowed anyway. Kafka holds any amount.
+/// Limit on the uncompressed size of a batch that is recompressed, since it is held in memory
+/// whole. Twice the maximum batch size applies if that is larger. Kafka has no limit.
 const RECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 
-/// A piece of work.
 #[derive(Debug)]
 pub struct Job {
     pub id: TopicPartition,
-    /// Who wants the result.
+    /// The destination of the result.
     pub reply: Reply,
     work: Work,
 }
@@ -42,11 +41,11 @@ enum Work {
     Compact(Box<CompactionStep>),
 }
 
-/// A batch that was validated, and compressed as its topic wants it.
+/// A validated batch in its topic's compression.
 #[derive(Debug)]
 pub struct Prepared {
     pub header: BatchHeader,
-    /// Everything behind the header.
+    /// The batch without its header.
     pub body: MemoryRange,
 }
 
@@ -58,19 +57,18 @@ impl Prepared {
     }
 }
 
-/// What a job brought.
+/// The result of a job.
 #[derive(Debug)]
 pub enum JobResult {
-    /// The record that was looked for.
+    /// The result of a search by timestamp.
     Found(Result<Option<FoundRecord>, AskError>),
     LoadedBatches(LoadedBatches),
     /// A batch to be appended.
     Prepared {
-        /// Where the batch came from.
+        /// The connection that sent the batch.
         connection: ConnectionId,
-        /// The batch.
         prepared: Result<Prepared, Invalid>,
-        /// As [`Job::working_bytes_max`] said.
+        /// The job's [`Job::working_bytes_max`].
         working_bytes_max: usize,
     },
     /// A step of a compaction.
@@ -83,7 +81,7 @@ impl Job {
         Self { id, reply, work: Work::FindRecord(found) }
     }
 
-    /// Validates a batch and brings it into the topic's compression.
+    /// Validates a batch and converts it to the topic's compression.
     pub fn prepare(
         (connection, id): (ConnectionId, TopicPartition),
         reply: Reply,
@@ -94,18 +92,18 @@ impl Job {
         Self { id, reply, work: Work::Prepare { connection, bytes, rules, compression } }
     }
 
-    /// Reads a coordinator's records back from the batches in `bytes`.
+    /// Decodes a coordinator's records from the batches in `bytes`.
     pub fn load_batches(id: TopicPartition, reply: Reply, bytes: Vec<u8>) -> Self {
         Self { id, reply, work: Work::LoadedBatches(bytes) }
     }
 
-    /// A step of the compaction of a partition of `shard`, which nobody waits for.
+    /// Runs one compaction step for a partition of `shard`. No request waits for it.
     pub fn compact(id: TopicPartition, shard: ShardId, step: Box<CompactionStep>) -> Self {
         let reply = Reply::new(shard, Destination::Compaction, 0);
         Self { id, reply, work: Work::Compact(step) }
     }
 
-    /// Whether a client's batch is better prepared by a job: it is large, and has to be decompressed
+    /// Whether a client's batch should be prepared by a job: it is large and must be decompressed
     /// or compressed.
     pub fn is_needed_for(bytes: &[u8], rules: &Rules, compression: Option<Compression>) -> bool {
         if bytes.len() <= SMALL_BYTES / 8 {
@@ -117,8 +115,8 @@ impl Job {
         changes || (codec != Codec::None && rules.looks_into_compressed())
     }
 
-    /// The most memory that it takes beside what it was given: for the records without compression
-    /// and for the batch that it makes of them.
+    /// Maximum memory that the job needs in addition to its input: the decompressed records and the
+    /// output batch.
     pub fn working_bytes_max(&self) -> usize {
         let Work::Prepare { bytes, rules, compression: Some(_), .. } = &self.work else { return 0 };
         let codec = BatchHeader::decode(bytes).ok().map(|header| header.attributes.codec());
@@ -126,7 +124,7 @@ impl Job {
         rules.bytes_max + if plain { 0 } else { recompressed_bytes_max(rules) }
     }
 
-    /// Whether it is done sooner than handed over.
+    /// True if running the job inline is cheaper than using a worker.
     pub fn is_small(&self) -> bool {
         match &self.work {
             Work::FindRecord(found) => {
@@ -174,10 +172,10 @@ fn prepare(
     }
 }
 
-/// A validated batch in another codec.
+/// Converts a validated batch to another codec.
 ///
 /// # Errors
-/// The records cannot be decompressed, or are too large without compression or in the other codec.
+/// Fails if the records cannot be decompressed, or are too large uncompressed or in the new codec.
 pub(crate) fn recompressed(
     validated: &Validated<'_>,
     rules: &Rules,
@@ -203,7 +201,7 @@ pub(crate) fn recompressed(
     Ok(Prepared { header, body: MemoryRange::copy_of(&out[HEADER_BYTES..]) })
 }
 
-/// The most that a batch may have without its compression to be brought into another codec.
+/// Maximum uncompressed size of a batch that is recompressed.
 fn recompressed_bytes_max(rules: &Rules) -> usize {
     RECOMPRESSED_BYTES_MAX.max(rules.bytes_max.saturating_mul(2))
 }
@@ -228,8 +226,8 @@ fn find_record(found: &FoundBatch) -> Result<Option<FoundRecord>, AskError> {
                 return record(candidate.offset, candidate.timestamp);
             }
             Ok(_) => {}
-            // Earlier than need be, but no record that was asked for is left out; and no consumer
-            // can read this batch.
+            // Return the start of the batch, which skips no matching record. No consumer can read
+            // this batch anyway.
             Err(SkimError::Decompress(DecompressError::TooLarge)) => {
                 return record(header.base_offset.max(found.log_start), header.base_timestamp);
             }

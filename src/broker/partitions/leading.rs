@@ -25,7 +25,7 @@ const BROKER_EPOCHS_FROM: i16 = 10;
 pub struct FollowerWake {
     pub watcher: FollowerWatcher,
     pub id: TopicPartition,
-    /// A waiting fetch reads it now; otherwise the next one does.
+    /// If set, a waiting fetch reads the partition now; otherwise the next fetch does.
     pub is_urgent: bool,
 }
 
@@ -44,11 +44,11 @@ pub struct Leading {
     pub sessions: FollowerSessions,
     pub throttle: ReplicationThrottle,
     pub space: SpaceWatch,
-    /// For the shard to deliver.
+    /// Wake-ups for the shard to deliver.
     pub wakes: Vec<FollowerWake>,
     pub answers: Vec<(Reply, Answer)>,
     pub bytes_out: u64,
-    /// When lagging followers are looked for.
+    /// Time of the next check for lagging followers.
     pub next_check: Instant,
     deletions: BTreeMap<TopicPartition, Vec<PendingDeletion>>,
     /// Reads that count against the throttle, and whether their follower is in sync.
@@ -62,7 +62,7 @@ impl Leading {
         self.wakes.extend(leadership.take_watchers().map(wake));
     }
 
-    /// Whether the leadership of a partition, if there is one, waits for no controller and no deletion.
+    /// Whether the partition has no pending in-sync replica proposal and no pending deletion.
     pub fn is_settled(&self, id: TopicPartition) -> bool {
         let leadership = self.leaderships.by_partition.get(&id);
         leadership.is_none_or(|it| !it.has_proposal()) && !self.deletions.contains_key(&id)
@@ -87,15 +87,16 @@ impl Leading {
 }
 
 impl Partitions<'_> {
-    /// Gives an input to a partition's leadership and carries out what follows: the high watermark, a proposal,
-    /// answers to deletions. `None` if the partition is not led here.
+    /// Applies `input` to a partition's leadership, then updates the high watermark, answers
+    /// finished deletions and collects any proposal. Returns `None` if this shard does not lead the
+    /// partition.
     pub fn with_leadership<T>(
         &mut self,
         id: TopicPartition,
         input: impl FnOnce(&mut Leadership, &LeaderFacts<'_>) -> T,
     ) -> Option<T> {
         let Some(slot) = self.store.slot(id) else {
-            // Its log directory has failed.
+            // The partition's log directory has failed.
             self.leading.resign(id);
             return None;
         };
@@ -130,7 +131,7 @@ impl Partitions<'_> {
         self.with_leadership(id, |_, _| ());
     }
 
-    /// Counts a follower's position, and reads from there to the log end.
+    /// Records a follower's position, and reads from there up to the log end.
     pub(super) fn read_for_follower(
         &mut self,
         slot: u32,
@@ -202,13 +203,13 @@ impl Partitions<'_> {
         Ok(FollowerId { broker_epoch, ..*follower })
     }
 
-    /// Has the follower's session woken at the partition's next change.
+    /// Registers the follower's session to be woken at the partition's next change.
     fn watch_for_follower(&mut self, slot: u32, read: &FollowerRead, reply: Reply) -> Answer {
         let partition = self.store.partition_mut(slot);
         let (id, node, bounds) = (partition.id, read.follower.node, bounds(partition));
         let leadership = self.leading.leaderships.by_partition.get_mut(&id).expect("checked");
         let watcher = FollowerWatcher { shard: reply.shard, connection: read.connection };
-        // Two sessions of one follower must not wake each other without end.
+        // The wake is not urgent, or two sessions of one follower would wake each other forever.
         let displaced = leadership.watch(node, watcher);
         let wake = |watcher| FollowerWake { watcher, id, is_urgent: false };
         self.leading.wakes.extend(displaced.map(wake));

@@ -1,6 +1,6 @@
-//! The partition service: it answers questions about the partitions of its shard, and routes questions
-//! about all others to their owners. Requests, coordinators and replication use it alike. It knows no
-//! API and writes no response; an answer goes to the address in its [`Reply`].
+//! The partition service: answers questions about this shard's partitions, and routes all other
+//! questions to the owning shard. Handlers, coordinators and replication all use it. It knows no
+//! Kafka API and writes no responses; each answer goes to the address in its [`Reply`].
 
 mod append_order;
 mod coordinator_log;
@@ -39,7 +39,7 @@ pub use self::topics::{TopicEntry, Topics};
 pub(crate) use self::verification::may_need_verification;
 pub use self::verification::{TransactionalWrite, VerificationRequest, offsets_batch_options};
 
-/// Names an operation for good: an answer that comes late finds nothing.
+/// Identifies an operation. Ids are not reused, so a late answer finds no operation.
 pub type OperationId = u64;
 
 /// The parts of a shard that the service borrows for one input.

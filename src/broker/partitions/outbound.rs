@@ -11,9 +11,10 @@ use crate::store::Reply;
 use crate::trace::Event;
 use crate::types::{ShardId, TopicPartition};
 
-/// Bodies of batches for other shards are copied into buffers of at most this size, unless larger.
+/// Maximum size of the buffers that hold batch bodies for other shards. A larger body gets a buffer
+/// of its own size.
 const BODY_BUFFER_BYTES: usize = 1 << 20;
-/// Buffers kept for that, which together are at most a quarter of what may be lent.
+/// Number of body buffers kept for reuse. Together they use at most a quarter of the lending limit.
 const BODY_BUFFERS_MAX: usize = 16;
 
 /// A question on its way to another shard.
@@ -23,49 +24,49 @@ pub struct Question {
     pub to: ShardId,
     pub id: TopicPartition,
     pub ask: Ask,
-    /// Who wants the answer.
+    /// The destination of the answer.
     pub reply: Reply,
 }
 
-/// A question that waits until its partition has arrived at another shard.
+/// A question held back until its partition's transfer ends.
 #[derive(Debug)]
 pub enum HeldQuestion {
     Partition(TopicPartition, Ask, Reply),
     Host(CoordinatorQuestion),
 }
 
-/// What a turn wants from others, and the memory that others hold of this shard's until they have
-/// done it: batches for other shards and for jobs, and what jobs make of them.
+/// The outputs of a turn, and the accounting of memory that this shard lends out: batches for other
+/// shards and for jobs, and the jobs' results.
 #[derive(Debug)]
 pub struct Outbound {
     /// For other shards.
     pub questions: Vec<Question>,
     /// For the coordinators of this shard and of others.
     pub coordinator_questions: Vec<CoordinatorQuestion>,
-    /// For paused partitions, in the order of asking.
+    /// Questions for paused partitions, oldest first.
     pub held: VecDeque<HeldQuestion>,
-    /// The number of jobs that look for a record.
+    /// Number of pending jobs that search for a record.
     pub record_searches: usize,
     /// For the controller.
     pub commands: Vec<(Reply, Command)>,
-    /// For whoever computes off this core.
+    /// Jobs for the worker threads.
     pub jobs: Vec<Job>,
-    /// For the log.
+    /// Events to log.
     pub events: Vec<Event>,
     bodies: VecDeque<Buffer>,
-    /// Buffers that took their last bytes while others held some of them.
+    /// Buffers retired from `bodies` that may still be referenced elsewhere.
     lent: Vec<Buffer>,
-    /// What jobs have made.
+    /// Recompressed batches, counted until they are released.
     made: Vec<MemoryRange>,
-    /// The most that jobs under way may take beside what they were given.
+    /// Memory reserved for pending jobs, in addition to their inputs.
     working_bytes: usize,
     lent_bytes_max: usize,
-    /// A request of this size waits until that much may be lent.
+    /// Size of the smallest request that waits for memory.
     wanted: Option<usize>,
 }
 
 impl Outbound {
-    /// Nothing, with `lent_bytes_max` for what others may hold.
+    /// Creates empty queues that lend at most `lent_bytes_max` bytes.
     pub fn new(lent_bytes_max: usize) -> Self {
         Self {
             questions: Vec::new(),
@@ -99,22 +100,23 @@ impl Outbound {
         }
     }
 
-    /// Sends a request to the shard that owns a partition. The answer never comes at once.
+    /// Queues a request for the coordinator host that owns a partition. The answer is always
+    /// asynchronous.
     pub fn ask_host(&mut self, id: TopicPartition, request: CoordinatorRequest, reply: Reply) {
         self.coordinator_questions.push(CoordinatorQuestion { id, request, reply });
     }
 
-    /// Whether anything waits for the controller or for coordinators.
+    /// Whether any controller command or coordinator question is queued.
     pub fn is_asking(&self) -> bool {
         !self.commands.is_empty() || !self.coordinator_questions.is_empty()
     }
 
-    /// Whether anything is to leave the shard.
+    /// Whether any question, job or event is queued.
     pub fn has_effects(&self) -> bool {
         !self.questions.is_empty() || !self.jobs.is_empty() || !self.events.is_empty()
     }
 
-    /// Bytes that others hold, in whole buffers, or will hold when jobs are done.
+    /// Bytes lent out, counted in whole buffers, plus the memory reserved for pending jobs.
     pub fn lent_bytes(&mut self) -> usize {
         self.lent.retain(|buffer| !buffer.is_unshared());
         self.made.retain(|range| !range.is_unshared());
@@ -124,10 +126,11 @@ impl Outbound {
         buffers.chain(made).sum::<usize>() + self.working_bytes
     }
 
-    /// Whether `bytes` more may be lent. What is larger than all that may be, may alone.
+    /// Whether `bytes` more may be lent. A request above the limit is allowed if nothing else is
+    /// lent.
     ///
-    /// Memory that has come back is for the requests that wait for it. A request that does not fit yet holds
-    /// up no others: a stalled partition may keep its share for long.
+    /// Returned memory goes to waiting requests first. A request that does not fit yet blocks no
+    /// others, since a stalled partition may hold its memory for a long time.
     pub fn may_lend(&mut self, bytes: usize) -> bool {
         let lent = self.lent_bytes();
         let fits = |bytes| lent == 0 || lent + bytes <= self.lent_bytes_max;
@@ -138,25 +141,25 @@ impl Outbound {
         may
     }
 
-    /// Whether requests that were refused by [`Outbound::may_lend`] may come again.
+    /// Whether requests refused by [`Outbound::may_lend`] may be retried.
     pub fn may_lend_again(&mut self) -> bool {
         let Some(wanted) = self.wanted.take() else { return false };
         self.may_lend(wanted)
     }
 
-    /// Has a batch prepared off this core.
+    /// Queues a job that prepares a batch, and reserves its working memory.
     pub fn prepare(&mut self, job: Job) {
         self.working_bytes += job.working_bytes_max();
         self.jobs.push(job);
     }
 
-    /// A job that might take `working_bytes_max` is done, and has made this.
+    /// Releases a finished job's working memory, and counts its result `made` instead.
     pub fn prepared(&mut self, working_bytes_max: usize, made: Option<&MemoryRange>) {
         self.working_bytes -= working_bytes_max;
         self.made.extend(made.filter(|_| working_bytes_max > 0).cloned());
     }
 
-    /// Counts what was made of a batch until it is appended.
+    /// Counts a recompressed batch as lent until it is released.
     pub fn keep(&mut self, made: &MemoryRange) {
         self.made.push(made.clone());
     }
@@ -174,7 +177,7 @@ impl Outbound {
         buffer.range(start..start + bytes.len())
     }
 
-    /// The oldest buffer if nobody needs it any more, else a new one.
+    /// Reuses the oldest buffer if it is unreferenced and large enough, or else allocates one.
     fn next_buffer(&mut self, bytes: usize) -> Buffer {
         let oldest = self.bodies.pop_front_if(|buffer| buffer.is_unshared());
         if let Some(mut buffer) = oldest
@@ -209,7 +212,7 @@ mod tests {
         }
         assert_eq!(held.len(), 64);
         assert!(!outbound.may_lend_again());
-        // The first are no longer among the buffers that are used again.
+        // The first buffers have already left the reuse pool.
         held.pop_front();
         assert!(outbound.may_lend_again());
         assert!(!outbound.may_lend_again(), "nobody waits any more");

@@ -1,4 +1,5 @@
-//! What shards ask each other, and what they answer. A shard asks itself in the same words.
+//! The questions about partitions that shards exchange, and their answers. A shard uses the same
+//! types for its own partitions.
 
 use std::sync::Arc;
 
@@ -18,47 +19,47 @@ use crate::types::{
 pub enum Ask {
     /// Append a validated batch.
     Append {
-        /// Its header as validated.
+        /// The validated header.
         header: Box<BatchHeader>,
-        /// Everything behind the header.
+        /// The batch without its header.
         body: MemoryRange,
         /// Give all records this timestamp.
         log_append_time: Option<Timestamp>,
     },
-    /// Refuse a batch for which too few replicas are in sync, and expect its retry.
+    /// Reject a batch for lack of in-sync replicas, and expect its retry.
     RefuseUnreplicated(Box<BatchHeader>),
     /// Append a marker.
     EndTransaction(Marker),
     /// Read from an offset.
     Read {
         offset: Offset,
-        /// At most this many bytes.
         bytes_max: u64,
-        /// The first batch whole, however large.
+        /// Return the first batch whole, even if it exceeds `bytes_max`.
         first_whole: bool,
-        /// The epoch in which the client believes the leader leads; -1 if it does not know.
+        /// The leader epoch known to the client, or -1.
         current_leader_epoch: LeaderEpoch,
-        /// The epoch of the last record that the client has; -1 if it does not say.
+        /// The epoch of the client's last record, or -1.
         last_fetched_epoch: LeaderEpoch,
         /// Stop at the last stable offset, and list the aborted transactions.
         read_committed: bool,
     },
     /// An [`Ask::Read`] of a consumer that may read from a follower (KIP-392).
     ReadFromRack { rack: Arc<str>, read: Box<Self> },
-    /// Count a follower's position, and read from there.
+    /// Record a follower's position, and read from there.
     Replicate(Box<FollowerRead>),
-    /// Tell a fetch once the partition shows `bytes`, as [`ReadResult::visible_bytes`] counts.
+    /// Wake a fetch once [`ReadResult::visible_bytes`] reaches `bytes`.
     Watch { fetch: u64, bytes: u64 },
-    /// Tell a fetch once the last stable offset is above `offset`.
+    /// Wake a fetch once the last stable offset is above `offset`.
     WatchStable { fetch: u64, offset: Offset },
-    /// Forget a fetch that watches.
+    /// Cancel a fetch's watch.
     Unwatch { fetch: u64 },
-    /// One of the offsets that need no search.
+    /// Return the partition's [`Bounds`].
     Bounds {
         /// As for [`Ask::Read`].
         current_leader_epoch: LeaderEpoch,
     },
-    /// The bounds with the latest offset as their high watermark: for a follower, the log end offset.
+    /// Return the bounds with the latest offset as the high watermark. For a follower that is the
+    /// log end offset.
     Latest { current_leader_epoch: LeaderEpoch, is_replica: bool },
     /// Find a record by timestamp.
     Find {
@@ -66,57 +67,58 @@ pub enum Ask {
         /// As for [`Ask::Read`].
         current_leader_epoch: LeaderEpoch,
     },
-    /// The first record at or behind an offset, as its batch's header tells it.
+    /// Find the first batch at or after an offset, and describe its first record from the header.
     At { offset: Offset },
     /// Delete the records before an offset.
     DeleteRecords {
-        /// The new log start offset; none for the high watermark.
+        /// The new log start offset; `None` means the high watermark.
         offset: Option<Offset>,
     },
-    /// Answer when the followers have deleted the records before an offset, unless it takes too long.
+    /// Answer once the followers have deleted the records before `offset`. The wait is dropped
+    /// after `until`.
     AwaitDeletion { offset: Offset, until: Instant },
-    /// Where a leader epoch ended (KIP-101).
+    /// Return the end offset of a leader epoch (KIP-101).
     EpochEnd {
         epoch: LeaderEpoch,
         /// As for [`Ask::Read`].
         current_leader_epoch: LeaderEpoch,
     },
-    /// How many bytes it has on disk.
+    /// Return the partition's size on disk.
     Size,
-    /// The producers that it remembers.
+    /// List the partition's active producers.
     Producers,
 }
 
 #[derive(Debug)]
 pub struct FollowerRead {
     pub follower: FollowerId,
-    /// The connection of its session, on the shard that asks.
+    /// The connection of the follower's session, on the asking shard.
     pub connection: ConnectionId,
     pub position: FetchPosition,
     /// 0 reads nothing; otherwise the first batch is read whole.
     pub bytes_max: u64,
-    /// The fetch may go on waiting although it gets records.
+    /// Set if the fetch may keep waiting after it gets records.
     pub waits_for_more: bool,
 }
 
-/// Why a question cannot be answered.
+/// The reason that a question failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AskError {
-    /// The partition is not here, or is not led here.
+    /// This shard does not host or does not lead the partition.
     NotHere,
     /// A new leader's high watermark may be below one that a client has seen (KIP-207).
     OffsetNotAvailable,
     /// The consumer should read from this follower.
     Nearer { bounds: Bounds, follower: NodeId },
-    /// The client knows an older epoch of the leader.
+    /// The client's leader epoch is older than the partition's.
     FencedLeaderEpoch,
-    /// The client knows a newer epoch of the leader.
+    /// The client's leader epoch is newer than the partition's.
     UnknownLeaderEpoch,
     /// The offset is below the log start or above the log end.
     OffsetOutOfRange(Bounds),
-    /// The client has records that this log does not have: the logs part at the end of an epoch.
+    /// The client has records that this log lacks: the logs diverge at `end`, the end of `epoch`.
     Diverging { bounds: Bounds, epoch: LeaderEpoch, end: Offset },
-    /// The bytes cannot be read.
+    /// The partition's storage is unavailable or damaged.
     Storage,
 }
 
@@ -127,39 +129,37 @@ pub struct Bounds {
     pub high_watermark: Offset,
     pub last_stable: Offset,
     pub leader_epoch: LeaderEpoch,
-    /// The epoch of the first record, and of the last one that is visible.
+    /// The leader epochs of the first record and of the last visible record.
     pub epochs: (Option<LeaderEpoch>, Option<LeaderEpoch>),
 }
 
-/// A part of a partition.
+/// The result of reading a partition.
 #[derive(Debug)]
 pub struct ReadResult {
-    /// Where the partition begins and ends.
     pub bounds: Bounds,
-    /// The bytes.
     pub parts: Parts,
     pub aborted: Vec<AbortedTransaction>,
-    /// The bytes that the partition had shown when this was read, counted from the start of the
-    /// process.
+    /// Total bytes that had become visible in the partition at the time of the read, since startup.
     pub visible_bytes: u64,
-    /// The segment of the high watermark, or of the last stable offset if that is lower.
+    /// Base offset of the segment that holds the high watermark, or the last stable offset if that
+    /// is lower.
     pub newest_segment: Offset,
 }
 
-/// A record that was looked for.
+/// The record found by a search.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FoundRecord {
     pub offset: Offset,
     pub timestamp: Timestamp,
-    /// The epoch in which it was appended.
+    /// The leader epoch in which the record was appended.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// A producer that a partition remembers.
+/// A producer in a partition's producer state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ActiveProducer {
     pub id: ProducerId,
-    /// The newest epoch that wrote.
+    /// The producer's latest epoch in this partition.
     pub epoch: ProducerEpoch,
     /// The sequence of the last record; -1 when no batch is remembered.
     pub last_sequence: i32,
@@ -169,44 +169,43 @@ pub struct ActiveProducer {
     pub transaction_first_offset: Option<Offset>,
 }
 
-/// The bytes of a partition.
+/// The size of a partition on disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PartitionSize {
-    /// Of its segments.
+    /// Total size of the segments.
     pub bytes: u64,
-    /// Of its copy in the log directory that it is being moved to.
+    /// Size of the copy in the target directory of a move.
     pub copied_bytes: u64,
-    /// Offsets that the copy does not have.
+    /// Number of offsets that the copy still lacks.
     pub copy_lag: i64,
 }
 
-/// An answer.
 #[derive(Debug)]
 pub enum Answer {
-    /// To [`Ask::Append`] and [`Ask::EndTransaction`].
+    /// Answers [`Ask::Append`] and [`Ask::EndTransaction`].
     Appended(AppendAnswer),
-    /// To [`Ask::Read`].
+    /// Answers [`Ask::Read`].
     Read(Result<ReadResult, AskError>),
-    /// To an [`Ask::Replicate`] that brings no records. An idle partition need not be asked before it wakes
-    /// the session.
+    /// Answers an [`Ask::Replicate`] that returns no records. An idle partition need not be read
+    /// again until it wakes the session.
     Unread {
         bounds: Bounds,
         is_idle: bool,
     },
-    /// To [`Ask::Bounds`] and [`Ask::Latest`].
+    /// Answers [`Ask::Bounds`] and [`Ask::Latest`].
     Bounds(Result<Bounds, AskError>),
-    /// To [`Ask::Find`] and [`Ask::At`].
+    /// Answers [`Ask::Find`] and [`Ask::At`].
     Found(Result<Option<FoundRecord>, AskError>),
-    /// To [`Ask::DeleteRecords`]: the log start offset, which is durable.
+    /// Answers [`Ask::DeleteRecords`] with the durable log start offset.
     Deleted(Result<Offset, AskError>),
-    /// To [`Ask::EpochEnd`]: the epoch found and its end, if any.
+    /// Answers [`Ask::EpochEnd`] with the epoch found and its end offset, if any.
     EpochEnd(Result<Option<(LeaderEpoch, Offset)>, AskError>),
-    /// To a [`super::CoordinatorRequest::Groups`].
+    /// Answers [`super::CoordinatorRequest::Groups`].
     Group(Box<group::Response>),
     Transaction(Box<TransactionResponse>),
-    /// To [`Ask::Size`].
+    /// Answers [`Ask::Size`].
     Size(Result<PartitionSize, AskError>),
-    /// To [`Ask::Producers`], by id.
+    /// Answers [`Ask::Producers`], sorted by producer id.
     Producers(Result<Vec<ActiveProducer>, AskError>),
 }
 

@@ -17,7 +17,8 @@ use crate::trace::Event;
 use crate::types::{LeaderEpoch, Offset, TopicPartition};
 
 impl Partitions<'_> {
-    /// Answers now, or later through the events of the store or a job.
+    /// Returns the answer, or `None` if there is none yet. A pending answer arrives through a store
+    /// event or a job.
     pub fn serve(&mut self, id: TopicPartition, ask: Ask, reply: Reply) -> Option<Answer> {
         let Some(slot) = self.store.slot(id) else { return not_here(&ask, self.is_offline(id)) };
         match ask {
@@ -59,7 +60,7 @@ impl Partitions<'_> {
         }
     }
 
-    /// The questions that are not on the path of every record.
+    /// Serves the questions that are off the hot path.
     #[inline(never)]
     fn serve_rare(
         &mut self,
@@ -116,8 +117,9 @@ impl Partitions<'_> {
         }
     }
 
-    /// The leader may name a follower. A follower serves what it has while it is in sync, and leaves every
-    /// verdict on an offset to the leader.
+    /// Serves a consumer that names its rack. The leader may redirect it to a follower. A follower
+    /// serves reads only while in sync, and sends the consumer back to the leader if the offset is
+    /// invalid.
     fn read_from_rack(
         &mut self,
         slot: u32,
@@ -162,12 +164,12 @@ impl Partitions<'_> {
         self.read(slot, limits, (None, last_fetched_epoch), reply)
     }
 
-    /// Whether the log directory of a partition is offline.
     fn is_offline(&self, id: TopicPartition) -> bool {
         self.image.partition(id).is_some_and(|state| self.image.is_offline(state))
     }
 
-    /// With a `current` epoch, even an unknown one, only the leader answers.
+    /// Reads for a consumer. If `current` is `Some`, even with an unknown epoch, only the leader
+    /// serves the read.
     #[inline]
     fn read(
         &mut self,
@@ -178,7 +180,8 @@ impl Partitions<'_> {
     ) -> Option<Answer> {
         let partition = self.store.partition(slot);
         let end = if read_committed { partition.last_stable() } else { partition.high_watermark() };
-        // Newer records go to another leader: the consumer would wait here, or reset its position.
+        // Newer records go to another leader; here the consumer would wait in vain or reset its
+        // position.
         if offset >= end.offset && partition.replica.is_stranded() {
             return Some(Answer::Read(Err(AskError::NotHere)));
         }
@@ -191,7 +194,7 @@ impl Partitions<'_> {
         if offset < partition.log.start_offset() || offset > partition.end().offset {
             return Some(Answer::Read(Err(AskError::OffsetOutOfRange(bounds(partition)))));
         }
-        // Between the high watermark and the log end there is something, but not to be seen yet.
+        // Records between the high watermark and the log end exist but are not visible yet.
         if offset >= end.offset || (bytes_max == 0 && !first_whole) {
             return Some(Answer::Read(Ok(read_result(partition, Parts::new()))));
         }
@@ -250,7 +253,7 @@ impl Partitions<'_> {
         Some(Answer::Deleted(deleted))
     }
 
-    /// A read or search of this shard's store has ended.
+    /// Converts a finished read or search of this shard's store into an answer.
     pub fn read_ended(
         &mut self,
         id: TopicPartition,
@@ -301,7 +304,7 @@ impl Partitions<'_> {
         }
     }
 
-    /// The batch is found; which of its records it is may take a decompression.
+    /// Finds the matching record within a batch, in a job if the batch is large or compressed.
     fn find_record(
         &mut self,
         id: TopicPartition,
@@ -320,7 +323,8 @@ impl Partitions<'_> {
         }
     }
 
-    /// A job has found the record, or that the batch is damaged.
+    /// Converts the result of a record search into an answer, hiding records at or above the high
+    /// watermark.
     pub fn record_found(
         &mut self,
         id: TopicPartition,
@@ -377,7 +381,7 @@ fn check_leader(partition: &Partition, known: LeaderEpoch) -> Result<(), AskErro
     if partition.is_leader() { Ok(()) } else { Err(AskError::NotHere) }
 }
 
-/// KIP-320: a client that knows another epoch has to look for the leader again.
+/// Rejects a client with a different leader epoch, so that it looks up the leader again (KIP-320).
 #[inline]
 pub(super) fn check_epoch(partition: &Partition, known: LeaderEpoch) -> Result<(), AskError> {
     match known.get() {
@@ -388,7 +392,8 @@ pub(super) fn check_epoch(partition: &Partition, known: LeaderEpoch) -> Result<(
     }
 }
 
-/// KIP-595: a client whose last record this log does not have is told where the logs part.
+/// Checks the client's last fetched epoch, and reports where its log diverges from this one
+/// (KIP-595).
 #[inline]
 pub(super) fn check_last_fetched(
     partition: &Partition,
@@ -439,14 +444,16 @@ fn latest(partition: &Partition, is_replica: bool) -> Result<Bounds, AskError> {
     if is_early { Err(AskError::OffsetNotAvailable) } else { Ok(bounds) }
 }
 
-/// In a cluster a leader's epoch has begun at its election, even in a log without records.
+/// Returns the end of `epoch` in the log. In a cluster the current epoch starts at the election,
+/// even if the log has no records.
 fn epoch_end_in_log(partition: &Partition, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
     let (current, end) = (partition.leader_epoch, partition.end().offset);
     let is_earlier = partition.replica.role != ReplicaRole::Standalone && epoch < current;
     partition.epochs.end_of(epoch, current, end).or(is_earlier.then_some((epoch, end)))
 }
 
-/// A new leader's high watermark lags, and a consumer would take it for a truncation.
+/// Returns the end of `epoch` for clients. A cluster uses the log end, since a consumer would
+/// mistake a new leader's lagging high watermark for a truncation.
 fn epoch_end(partition: &Partition, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
     if partition.replica.role != ReplicaRole::Standalone {
         return epoch_end_in_log(partition, epoch).filter(|_| epoch.get() >= 0);

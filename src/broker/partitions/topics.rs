@@ -12,28 +12,27 @@ use crate::prng::Prng;
 use crate::record::{Codec, Compression, Rules, SECTION_BYTES_MAX, TimestampRule, Validation};
 use crate::types::{Map, PartitionIndex, Timestamp, TopicPartition, Uuid};
 
-/// Whether clients may not write to a topic of this name.
+/// Whether the topic is internal, so that clients may not write to it.
 pub(crate) fn is_internal(name: &str) -> bool {
     matches!(name, OFFSETS_TOPIC | TRANSACTIONS_TOPIC | "__share_group_state")
 }
 
-/// A topic.
 #[derive(Clone, Debug)]
 pub struct TopicEntry {
-    /// What the image says.
+    /// The topic's metadata from the image.
     pub topic: Arc<Topic>,
-    /// Its settings, resolved.
+    /// The effective settings.
     pub settings: Arc<TopicSettings>,
     is_standalone: bool,
 }
 
 impl TopicEntry {
-    /// Whether clients may not write to it.
+    /// Whether the topic is internal, so that clients may not write to it.
     pub fn is_internal(&self) -> bool {
         is_internal(&self.topic.name)
     }
 
-    /// What a client's batch has to keep to.
+    /// Returns the validation rules for a client's batch.
     pub fn rules(&self, broker: &BrokerSettings, now: Timestamp, zstd_allowed: bool) -> Rules {
         Rules {
             bytes_max: self.settings.message_bytes_max,
@@ -63,12 +62,12 @@ impl TopicEntry {
         in_sync < self.settings.in_sync_replicas_min as usize && self.is_standalone
     }
 
-    /// The time that all records get, in topics that want that.
+    /// Returns the timestamp for all records if the topic uses `LogAppendTime`.
     pub fn log_append_time(&self, now: Timestamp) -> Option<Timestamp> {
         (self.settings.timestamps == Timestamps::LogAppendTime).then_some(now)
     }
 
-    /// The codec that every batch is brought into, unless the producer's is kept.
+    /// Returns the topic's compression, or `None` if the producer's is kept.
     pub fn compression(&self) -> Option<Compression> {
         let with_level =
             |codec, level| Compression::with_level(codec, level).unwrap_or(Compression::new(codec));
@@ -83,12 +82,13 @@ impl TopicEntry {
         })
     }
 
-    /// What one of its partitions needs.
+    /// Returns the storage settings of one of the topic's partitions.
     pub fn partition_settings(&self, partition: PartitionIndex) -> PartitionSettings {
         let segments = &self.settings.segments;
-        // What brokers keep for themselves is never acknowledged before it is on disk.
+        // Internal topics ignore memory durability: their writes are acknowledged only once on
+        // disk.
         let cleanup = self.settings.cleanup;
-        // The active segment is not compacted, so it must not become older than records may wait.
+        // The active segment is not compacted, so it must roll within the maximum compaction lag.
         let age_max = match cleanup.compact {
             true => segments.age_max.min(cleanup.compaction_lag_max),
             false => segments.age_max,
@@ -107,7 +107,7 @@ impl TopicEntry {
         }
     }
 
-    /// The partition's share of the jitter, the same after every start.
+    /// Returns the partition's segment roll jitter, which is stable across restarts.
     fn jitter(&self, partition: PartitionIndex) -> Duration {
         let segments = &self.settings.segments;
         let max = segments.jitter_max.min(segments.age_max).as_millis();
@@ -120,7 +120,6 @@ impl TopicEntry {
     }
 }
 
-/// All topics.
 #[derive(Debug, Default)]
 pub struct Topics {
     by_id: Map<Uuid, TopicEntry>,
@@ -136,7 +135,7 @@ impl Topics {
         self.by_id.get(self.by_name.get(name)?)
     }
 
-    /// A partition that exists.
+    /// Resolves a topic name and partition index. Returns `None` if the partition does not exist.
     pub fn partition(&self, name: &str, partition: i32) -> Option<TopicPartition> {
         let topic = &self.by_name(name)?.topic;
         let index = usize::try_from(partition).ok()?;
@@ -144,7 +143,7 @@ impl Topics {
             .then(|| TopicPartition { topic: topic.id, partition: PartitionIndex::new(partition) })
     }
 
-    /// Takes over what an image says of some topics.
+    /// Updates the `changed` topics from `image`.
     pub fn update(&mut self, image: &Image, changed: &[Uuid], broker: &BrokerSettings) {
         for id in changed {
             let Some(topic) = image.topic(*id) else {
@@ -166,7 +165,7 @@ impl Topics {
         }
     }
 
-    /// A topic's settings as clients are told of them, sorted by name.
+    /// Returns a topic's settings as reported to clients, sorted by name.
     pub fn describe(
         &self,
         broker: &BrokerSettings,

@@ -1,4 +1,5 @@
-//! What a write in a transaction asks of its partition before the append (`shard/verification.rs`).
+//! Verification requests, which a transactional write sends to its partition before the append
+//! (`shard/verification.rs`).
 
 use std::sync::Arc;
 
@@ -30,7 +31,8 @@ impl VerificationRequest {
     }
 }
 
-/// Offsets in a transaction are written under the producer's id, without sequences.
+/// Returns the batch options for transactional offset commits: the producer's id and epoch, without
+/// sequence numbers.
 pub fn offsets_batch_options(producer: TransactionalProducer) -> BatchOptions {
     let producer = Producer { id: producer.id, epoch: producer.epoch, base_sequence: -1 };
     BatchOptions { producer, transactional: true, ..Default::default() }
