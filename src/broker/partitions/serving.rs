@@ -180,8 +180,7 @@ impl Partitions<'_> {
     ) -> Option<Answer> {
         let partition = self.store.partition(slot);
         let end = if read_committed { partition.last_stable() } else { partition.high_watermark() };
-        // Newer records go to another leader; here the consumer would wait in vain or reset its
-        // position.
+        // Newer records go to another leader; here the consumer would stall or reset its position.
         if offset >= end.offset && partition.replica.is_stranded() {
             return Some(Answer::Read(Err(AskError::NotHere)));
         }
