@@ -19,14 +19,14 @@ use crate::protocol::messages::write_txn_markers::{
 use crate::protocol::{ApiKey, Array, Call, CallResponse, ErrorCode, Message as _};
 use crate::store::Marker;
 
-/// What is to be done for a partition on another broker.
+/// An operation to run on a partition of another broker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum RemoteSubject {
     Marker(Marker),
     Verification { transactional_id: Arc<str>, producer: TransactionalProducer, verify_only: bool },
 }
 
-/// The name of a subject in a response. A request has each at most once.
+/// Identifies a subject in a response. A key occurs at most once per request.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum SubjectKey {
     Producer(i64),
@@ -138,7 +138,7 @@ pub(crate) fn verification_codes(response: CallResponse<'_>) -> SubjectCodes<'_>
     codes
 }
 
-/// The refusal that a coordinator's code stands for; no code means that it did not answer.
+/// Maps a coordinator's error code to a verification error. `code` is `None` if it did not respond.
 pub(crate) fn verification_error(code: Option<ErrorCode>) -> Option<TransactionError> {
     Some(match code {
         Some(ErrorCode::None) => return None,
@@ -154,12 +154,12 @@ pub(crate) fn verification_error(code: Option<ErrorCode>) -> Option<TransactionE
     })
 }
 
-/// Whether a node of a cluster refuses the requests of brokers at `listener`.
+/// Whether this cluster node rejects inter-broker requests on `listener`.
 ///
-/// Millstream brokers learn the inter-broker listener from ApiVersions. A Kafka broker calls the one of
-/// its own settings, which differs while that setting is changed node by node.
+/// Millstream brokers learn the inter-broker listener from ApiVersions. A Kafka broker uses the
+/// listener in its own configuration, which differs during a rolling change of that setting.
 pub(crate) fn refuses_brokers(settings: &BrokerSettings, image: &Image, listener: &str) -> bool {
-    // The journal does not store features, so a registration without any is of an unknown kind.
+    // The journal does not store features, so a broker without features may be of either kind.
     let is_kafka = |it: &Broker| {
         !it.is_fenced
             && !it.features.is_empty()

@@ -1,5 +1,5 @@
-//! A broker's requests to the active controller on behalf of its clients, and their responses. A reader
-//! returns `None` if the call is to be repeated.
+//! Requests that a broker sends to the active controller on behalf of its clients. The functions
+//! that decode the responses return `None` if the call must be retried.
 
 use core::net::IpAddr;
 use core::time::Duration;
@@ -26,8 +26,8 @@ pub(crate) const NO_CONTROLLER: &str =
 
 const CONTROLLER_IS_LATE: &str = "the controller has not answered yet: if this lasts, check that a majority of the voters is running";
 
-/// Responses leave a connection in order. A request therefore waits only this long for the controller
-/// where it may hold up requests that do not need one.
+/// Timeout for a controller call that may block unrelated requests. It is short because a
+/// connection sends its responses in order.
 pub(crate) const BRIEF_PATIENCE: Duration = Duration::from_millis(500);
 
 /// Wraps a client's request, with its header.
@@ -45,10 +45,11 @@ pub(crate) fn envelope(request_data: &[u8], client: IpAddr) -> Call {
     Call::new(0..=0, &EnvelopeRequest { request_data, request_principal, client_host_address })
 }
 
-/// The frame for the client.
+/// Extracts the response frame for the client.
 ///
 /// # Errors
-/// The controller has refused the envelope itself.
+///
+/// Fails if the controller rejected the envelope itself.
 pub(crate) fn open_envelope(response: CallResponse<'_>) -> Result<Vec<u8>, ErrorCode> {
     let response: EnvelopeResponse<'_> =
         response.decode().map_err(|_| ErrorCode::CorruptMessage)?;
@@ -58,7 +59,7 @@ pub(crate) fn open_envelope(response: CallResponse<'_>) -> Result<Vec<u8>, Error
     }
 }
 
-/// Defaults that this broker's settings name win over the controller's.
+/// Builds a CreateTopics call. Defaults set explicitly on this broker override the controller's.
 pub(crate) fn create_topics(topics: &[NewTopic], settings: &BrokerSettings) -> Call {
     let configs: Vec<Vec<_>> = topics
         .iter()

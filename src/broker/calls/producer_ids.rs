@@ -1,4 +1,4 @@
-//! Producer ids that this shard may hand out. In a cluster they are fetched ahead, so that producers
+//! Producer ids that this shard may assign. In a cluster they are prefetched, so that producers can
 //! start while there is no controller.
 
 use core::ops::Range;
@@ -8,20 +8,19 @@ use super::controller::BRIEF_PATIENCE;
 use crate::controller::PRODUCER_IDS_PER_BLOCK;
 use crate::types::{Instant, ProducerId};
 
-/// The next block is fetched once no more than this many ids are left.
+/// The next block is prefetched when the number of unused ids falls to this threshold.
 const RESERVE: i64 = PRODUCER_IDS_PER_BLOCK * 9 / 10;
 
 #[derive(Debug, Default)]
 pub struct ProducerIds {
-    /// None of them is empty.
+    /// Ranges of unused ids. No range is empty.
     blocks: VecDeque<Range<i64>>,
     left: i64,
-    /// Set while a block is being fetched ahead.
+    /// Set while a prefetch is in flight.
     ordered_at: Option<Instant>,
 }
 
 impl ProducerIds {
-    /// The next id.
     pub fn take(&mut self) -> Option<ProducerId> {
         let id = self.blocks.front_mut()?.next().expect("no block is empty");
         self.blocks.pop_front_if(|block| block.is_empty());

@@ -1,5 +1,6 @@
-//! The journal of the broker's image. Its entries go into the first shard's write-ahead log, are
-//! published to all shards once they are durable, and end up in snapshots. It decides nothing itself.
+//! The journal of the broker's image. Entries are written to the first shard's write-ahead log,
+//! published to all shards once durable, and eventually covered by a snapshot. The journal makes no
+//! decisions.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -21,22 +22,22 @@ pub const JOURNAL_DISK: u32 = 4;
 /// The directory of the snapshots, in the first log directory.
 pub(super) const METADATA: &str = "metadata";
 const SNAPSHOT_SUFFIX: &str = ".snapshot";
-/// Digits of the last entry's number in a snapshot's name.
+/// Width of the entry index in a snapshot's file name.
 const INDEX_DIGITS: usize = 20;
-/// Entries after which a snapshot is written.
+/// A snapshot is written when more than this number of entries are not covered by one.
 const ENTRIES_PER_SNAPSHOT: usize = 1000;
 
-/// An entry of the metadata log, and what follows from it.
+/// A journal entry that is not published yet, with the resulting image.
 #[derive(Debug)]
 struct Proposal {
     image: Arc<Image>,
     changed: Arc<[Uuid]>,
-    /// Names become free with it: what comes after has to wait until they are.
+    /// Set if the entry removes a topic. Later entries wait until all shards have freed its name.
     removes: bool,
     answer: Option<(Reply, Answer)>,
 }
 
-/// An image that shards were told of.
+/// An image that was sent to the shards and awaits their confirmations.
 #[derive(Debug)]
 struct Published {
     index: u64,
@@ -45,20 +46,20 @@ struct Published {
     answer: Option<(Reply, Answer)>,
 }
 
-/// How far a snapshot is.
+/// Snapshot state of the journal.
 #[derive(Debug, Default)]
 struct Snapshot {
-    /// The last entry in the snapshot being written.
+    /// Index of the last entry in the snapshot being written.
     writing: Option<u64>,
     wanted: bool,
-    /// Set if the start fails without this snapshot, which therefore cannot wait for space.
+    /// Set if startup depends on this snapshot: a full disk is then fatal.
     is_required: bool,
-    /// Entries that no durable snapshot has, with the generation of the write-ahead log they are in.
+    /// Index and write-ahead log generation of each entry that no durable snapshot covers.
     logged: VecDeque<(u64, u64)>,
     names: VecDeque<FileName>,
 }
 
-/// A disk request of the journal. Its token is its place in [`STEPS`].
+/// A disk request of the journal. The request token is the index in [`STEPS`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum DiskStep {
     WriteSnapshot,
@@ -99,7 +100,7 @@ pub enum JournalOutput {
     /// All shards have applied an entry, so its command can be answered.
     Applied(Option<(Reply, Answer)>),
     SnapshotDurable,
-    /// The last snapshot is durable or has found no space: the store can stop.
+    /// The final snapshot is durable, or was skipped because the disk is full. The store can stop.
     Closed,
     Failed(String),
 }
@@ -115,20 +116,20 @@ pub struct Journal {
     proposed: VecDeque<(Lsn, Proposal)>,
     /// The last entry that all shards have applied.
     applied_index: u64,
-    /// The image with everything that was proposed.
+    /// The image with all entries, durable or not.
     head: Arc<Image>,
-    /// The image with everything that was decided.
+    /// The image with all durable entries.
     decided: Arc<Image>,
     unpublished: VecDeque<Proposal>,
     published: VecDeque<Published>,
     snapshot: Snapshot,
-    /// Settings without effect that were told of.
+    /// Settings already logged as having no effect.
     told: BTreeSet<&'static str>,
     is_closing: bool,
     outputs: VecDeque<JournalOutput>,
 }
 
-/// The last entry in the snapshot of this name, if it is one.
+/// Parses the index of the last entry from a snapshot's file name.
 pub(super) fn snapshot_index(name: &str) -> Option<u64> {
     let digits = name.strip_suffix(SNAPSHOT_SUFFIX)?;
     let plain = digits.len() == INDEX_DIGITS && digits.bytes().all(|it| it.is_ascii_digit());
@@ -197,7 +198,8 @@ impl Journal {
         }
     }
 
-    /// Logs an entry; false if there is no room. The answer is given once all shards have applied it.
+    /// Logs an entry, or returns false if there is no room. `answer` is delivered once all shards
+    /// have applied the entry.
     pub fn write(
         &mut self,
         store: &mut Store,
@@ -224,8 +226,9 @@ impl Journal {
         true
     }
 
-    /// Marks the `forgotten` replicas as strays. False until their shards have sealed them.
-    /// With `is_done`, no file of an earlier run is left, so the marks of earlier terms are removed.
+    /// Marks the `forgotten` replicas as strays. Returns false until their shards have sealed them.
+    /// `is_done` means that no file of an earlier run is left, so the marks of earlier terms are
+    /// removed.
     pub fn mark_strays(
         &mut self,
         store: &mut Store,
@@ -233,7 +236,7 @@ impl Journal {
         is_done: bool,
     ) -> bool {
         let marks = stray_marks(&self.head, forgotten, self.term, is_done);
-        // Marks that are only obsolete can wait for room.
+        // Removing obsolete marks is not urgent and can wait for room.
         let is_written = marks.is_empty() || self.write(store, marks, None);
         forgotten.is_empty() || (is_written && self.applied_index == self.head.at.index)
     }
@@ -274,14 +277,14 @@ impl Journal {
         }
     }
 
-    /// Tells the store which of its files hold metadata that no snapshot has.
+    /// Tells the store the oldest write-ahead log generation with entries that no snapshot covers.
     fn keep_logged_entries(&self, store: &mut Store) {
         store.set_metadata_generation(
             self.snapshot.logged.front().map(|(_, generation)| *generation),
         );
     }
 
-    /// Takes the entries that the write-ahead log has made durable. [`Journal::publish`] hands them on.
+    /// Queues the entries that have become durable for [`Journal::publish`].
     pub fn take_committed(&mut self, store: &Store) {
         let (wal, early) = (store.wal(), planted(Bug::DecideBeforeCommit));
         let durable = if early { wal.last_lsn() } else { wal.durable_lsn() };
@@ -294,7 +297,7 @@ impl Journal {
         }
     }
 
-    /// Publishes the durable images. Call only while no partition is between two shards.
+    /// Publishes the durable images. Call only while no partition transfer is in progress.
     pub fn publish(&mut self) {
         while !self.published.iter().any(|published| published.removes)
             && let Some(Proposal { image, changed, removes, answer }) = self.unpublished.pop_front()
@@ -305,7 +308,7 @@ impl Journal {
         }
     }
 
-    /// One shard has applied the image whose last entry is `index`.
+    /// Records that one shard has applied the image whose last entry is `index`.
     pub fn image_applied(&mut self, index: u64) {
         let found = self.published.iter_mut().find(|published| published.index == index);
         found.expect("shards answer what they were told").missing -= 1;
@@ -315,13 +318,13 @@ impl Journal {
         }
     }
 
-    /// Writes the last snapshot. [`JournalOutput::Closed`] follows.
+    /// Writes the final snapshot. [`JournalOutput::Closed`] follows.
     pub fn close(&mut self) {
         self.is_closing = true;
         self.write_snapshot();
     }
 
-    /// Writes a snapshot of the durable image, after the one that is in flight.
+    /// Writes a snapshot of the durable image, or schedules one if another is in flight.
     pub fn write_snapshot(&mut self) {
         if self.snapshot.writing.is_some() {
             self.snapshot.wanted = true;
@@ -333,7 +336,7 @@ impl Journal {
         self.ask_disk(DiskStep::WriteSnapshot, DiskOp::WriteFile { path, bytes });
     }
 
-    /// There may be room for a snapshot now.
+    /// Retries a snapshot that failed on a full disk.
     pub fn retry_snapshot(&mut self) {
         if self.snapshot.writing.is_none() && std::mem::take(&mut self.snapshot.wanted) {
             self.write_snapshot();
@@ -367,7 +370,8 @@ impl Journal {
         }
     }
 
-    /// The device has no room for a snapshot: the write-ahead log keeps what it would hold.
+    /// Postpones a snapshot because the disk is full. The write-ahead log keeps its entries
+    /// meanwhile.
     fn snapshot_refused(&mut self) {
         (self.snapshot.writing, self.snapshot.wanted) = (None, true);
         if self.is_closing {
@@ -383,7 +387,7 @@ impl Journal {
         snapshot.logged.retain(|(logged, _)| *logged > index);
         snapshot.names.retain(|name| *name != path);
         snapshot.names.push_back(path);
-        // The one before stays, should this one rot.
+        // Keep the previous snapshot in case this one gets corrupted.
         let surplus = snapshot.names.len().saturating_sub(2);
         let obsolete: Vec<FileName> = snapshot.names.drain(..surplus).collect();
         for path in obsolete {
@@ -398,7 +402,7 @@ impl Journal {
         }
     }
 
-    /// The paths of a snapshot while it is written, and afterwards.
+    /// The temporary and the final path of a snapshot.
     fn snapshot_paths(&self, index: u64) -> (FileName, FileName) {
         let parent = self.root.join(METADATA);
         let name = format!("{index:0INDEX_DIGITS$}{SNAPSHOT_SUFFIX}");

@@ -24,7 +24,7 @@ use crate::store::Store;
 use crate::trace::Event;
 use crate::types::{Address, BrokerEpoch, CollectTree as _, Instant, Now, Offset, Uuid};
 
-/// The pause after a projection has found no room in the write-ahead log.
+/// Retry delay after a projection found no room in the write-ahead log.
 const ROOM_RETRY: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,19 +32,19 @@ enum MemberStage {
     Starting,
     Serving,
     HandingOver,
-    /// The quorum resigns; then all shards stop.
+    /// The node resigns from the quorum; then all shards stop.
     Leaving,
 }
 
-/// The parts of the first shard that the membership borrows for one input. An input may write to the
-/// journal, so the host carries out the journal's outputs too.
+/// The parts of the first shard that the membership borrows for one input. An input may write to
+/// the journal, so the host must also execute the journal's outputs.
 #[derive(Debug)]
 pub struct NodeParts<'a> {
     pub identity: &'a Identity,
     pub settings: &'a BrokerSettings,
     /// The image that the first shard has applied.
     pub image: &'a Image,
-    /// The view that the shards have been given last.
+    /// The view most recently sent to the shards.
     pub view: &'a ClusterView,
     pub topics: &'a Topics,
     pub store: &'a mut Store,
@@ -57,7 +57,7 @@ pub struct NodeParts<'a> {
 #[derive(Debug)]
 pub enum MemberOutput {
     Log(Event),
-    /// Give all shards this view.
+    /// Send this view to all shards.
     View(ClusterView),
     /// All shards may serve clients.
     Serve,
@@ -77,13 +77,14 @@ pub struct Membership {
     lifecycle: Lifecycle,
     stage: MemberStage,
     has_controller: bool,
-    /// Set once the cluster is known to continue the stored history. No call is made before.
+    /// Set once the cluster's metadata is known to continue the stored history. The controller is
+    /// not called before that.
     may_register: bool,
     was_registered: bool,
     has_met_acls: bool,
-    /// The cluster image that the journal has.
+    /// The cluster image last projected into the journal.
     projected: Option<Arc<Image>>,
-    /// The journal entry that the shards have yet to apply, and the metadata offset that it stands for.
+    /// The journal entry that the shards have yet to apply, and the corresponding metadata offset.
     publishing: Option<(u64, Offset)>,
     applied: Offset,
     retry_at: Option<Instant>,
@@ -98,11 +99,12 @@ impl Membership {
         deadlines.into_iter().flatten().min().filter(|_| self.stage != MemberStage::Leaving)
     }
 
-    /// All partitions are recovered: the node registers as `broker`, or as a controller alone. It may
-    /// continue the incarnation of its previous run, and then replaces `incarnation`.
+    /// Starts registering the node as `broker`, or only as a controller. Call once all partitions
+    /// are recovered. Overwrites `incarnation` if the node continues the incarnation of its
+    /// previous run.
     pub fn begin(node: &mut NodeParts<'_>, broker: Broker, incarnation: &mut Uuid) -> Self {
         let (id, epoch) = (broker.id, node.previous_epoch());
-        // No image of this run may say that a directory is offline which only was in the last one.
+        // Clear offline flags from the previous run, so that no image of this run carries them.
         node.journal.set_directories(id, &broker.log_directories);
         *incarnation = node.store_incarnation(&broker, epoch, *incarnation);
         let (incarnation, stored) = (*incarnation, node.journal.head().at.index);
@@ -161,8 +163,8 @@ impl Membership {
         }
     }
 
-    /// Leaves the quorum once the handover is done or overdue. Call after the outputs of
-    /// [`Membership::tick`] are carried out.
+    /// Leaves the quorum once the handover is done or overdue. Call after executing the outputs of
+    /// [`Membership::tick`].
     pub fn check_shutdown(&mut self, now: Now, node: &mut NodeParts<'_>) {
         let is_due = self.lifecycle.shutdown_deadline().is_some_and(|at| at <= now.instant);
         if is_due && self.stage != MemberStage::Leaving {
@@ -170,7 +172,8 @@ impl Membership {
         }
     }
 
-    /// A broker would serve topics that ACLs close, so it does not start, or hands over and ends.
+    /// ACLs are not enforced. If the cluster has any, a broker refuses to start, or hands over its
+    /// leaderships and stops, rather than serve protected topics.
     fn check_acls(&mut self, now: Now, node: &mut NodeParts<'_>) {
         // ACLs in an older part of the log may have been deleted since.
         let is_current = self.may_register || node.quorum.is_caught_up();
@@ -185,8 +188,9 @@ impl Membership {
         }
     }
 
-    /// The first projection sets aside the topics that the cluster lacks. The check comes before the
-    /// registration, which would make the next start pass it.
+    /// Halts if the cluster has lost history that this broker has, since the first projection would
+    /// set those topics aside. Must run before registering, which would make the check pass at the
+    /// next startup.
     fn check_history(&mut self, node: &NodeParts<'_>) {
         if self.may_register || !node.quorum.is_caught_up() {
             return;
@@ -215,7 +219,7 @@ impl Membership {
             self.was_registered = true;
             node.quorum.hold_joining(false);
         } else if self.was_registered && !node.is_broker() {
-            // A registration of a controller only describes it: the quorum knows voters by their directories.
+            // A controller's registration is informational: voters are known by directory id.
         } else if self.stage != MemberStage::Starting {
             return self.outputs.push_back(MemberOutput::Failed(format!(
                 "node {id} was unregistered, or another process has registered with its node.id: \
@@ -244,7 +248,8 @@ impl Membership {
         }
     }
 
-    /// Returns the address of the active controller, if one is known.
+    /// Publishes the cluster view if it has changed. Returns the active controller's address, if
+    /// known.
     fn publish_view(&mut self, now: Now, node: &NodeParts<'_>) -> Option<Address> {
         let identity = node.identity;
         let controller = node.quorum.leader().map(|(id, address)| {
@@ -288,7 +293,8 @@ impl Membership {
         }
     }
 
-    /// With eligible leader replicas, the cluster has one default that wins over every file.
+    /// With eligible leader replicas, the cluster-wide `min.insync.replicas` overrides each node's
+    /// file.
     fn warn_of_overridden_minimum(&mut self, settings: &BrokerSettings) {
         let none = BTreeMap::new();
         let Ok(of_file) = settings.altered(&none, &none) else { return };
@@ -322,7 +328,7 @@ impl Membership {
         }
     }
 
-    /// The disk of one shard has stalled, or responds again.
+    /// Records that a shard's disk has stalled or recovered.
     pub fn count_stalled_shard(&mut self, is_stalled: bool) {
         self.stalled_shards += if is_stalled { 1 } else { -1 };
     }
@@ -367,16 +373,18 @@ impl NodeParts<'_> {
         self.settings.cluster.as_ref().is_some_and(|it| it.is_broker)
     }
 
-    /// Whether the operator has recovered the quorum since this broker's stored registration,
-    /// and so has accepted that the cluster forgets changes. Broker epochs are offsets.
+    /// Whether the operator has recovered the quorum since this broker's stored registration, and
+    /// so accepted the loss of metadata. A broker epoch is an offset in the metadata log.
     fn is_quorum_recovered(&self) -> bool {
         let (own, applied) = (self.image.brokers.get(&self.identity.node), self.loader.applied());
         own.is_some_and(|own| has_recovery_between(Offset::new(own.epoch.get()), applied))
     }
 
-    /// A run that ends between its registration and its first projection leaves an outdated epoch in the
-    /// journal. It was never unfenced, so the next run continues its incarnation, and the controller
-    /// keeps trusting the disk. In the journal such a registration is the one without endpoints.
+    /// Stores this run's incarnation and returns it, or returns the previous run's.
+    ///
+    /// A run that ends between its registration and its first projection leaves an outdated epoch
+    /// in the journal, in a registration without endpoints. That run was never unfenced, so the
+    /// next run reuses its incarnation, and the controller keeps trusting the disk.
     fn store_incarnation(
         &mut self,
         broker: &Broker,
@@ -391,13 +399,14 @@ impl NodeParts<'_> {
         }
         let begun =
             Broker { incarnation, epoch, endpoints: Vec::new(), is_fenced: true, ..broker.clone() };
-        // Without room the node starts all the same.
+        // The node starts even if the journal has no room for this entry.
         self.journal.write(self.store, vec![MetadataRecord::Broker(begun)], None);
         incarnation
     }
 
-    /// Naming the previous epoch keeps a broker eligible to lead (KIP-966). That is true after a kill
-    /// too, if everything that it acknowledged was on disk and has been found again.
+    /// The previous broker epoch to register with, which keeps the broker eligible to lead
+    /// (KIP-966). It is also sent after a crash, if all acknowledged records were on disk and have
+    /// been recovered.
     fn previous_epoch(&self) -> BrokerEpoch {
         if self.boot.is_restored() && !planted(Bug::TrustRestoredDisk) {
             return RESTORED_EPOCH;
@@ -413,7 +422,8 @@ impl NodeParts<'_> {
             .map_or(BrokerEpoch::new(-1), |own| own.epoch)
     }
 
-    /// Writes the difference to the journal; false if there is no room for it.
+    /// Writes the difference between the cluster image and the journal's image to the journal.
+    /// Returns false if it must be retried.
     fn project(&mut self, cluster: &Image, previous: Option<&Image>) -> bool {
         let node = self.identity.node;
         let forgotten = forgotten_replicas(node, self.journal.head(), self.loader, previous);

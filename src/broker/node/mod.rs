@@ -1,5 +1,5 @@
-//! The duties that a broker has once, as state machines. The first shard hosts them: it gives them
-//! inputs, and carries out the outputs that each one queues, in their order.
+//! State machines for the duties that exist once per broker. The first shard hosts them: it feeds
+//! them inputs and executes their queued outputs in order.
 
 mod boot;
 mod journal;
@@ -26,7 +26,7 @@ pub(crate) fn directory_name(topic: &Topic, id: TopicPartition) -> String {
     format!("{}-{}", topic.name, id.partition)
 }
 
-/// The facts by which this node places new replicas in its log directories.
+/// The policy by which this node places new replicas in its log directories.
 pub(crate) fn policy<'a>(
     broker: NodeId,
     settings: &'a BrokerSettings,

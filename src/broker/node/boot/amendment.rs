@@ -1,8 +1,8 @@
-//! Partitions that the operator has given up: those of a replaced disk, and those with the file
-//! `set-aside`. They begin again as empty replicas of the next generation.
+//! Resets partitions that the operator has given up: those on a replaced disk and those with a
+//! `set-aside` file. They restart as empty replicas of the next generation.
 //!
-//! No write-ahead log is open yet, so the change becomes durable as a snapshot. The operator's files go
-//! only after that; a crash in between repeats the change.
+//! No write-ahead log is open yet, so a snapshot makes the change durable. The operator's marker
+//! files are removed only afterwards; after a crash in between, the change is repeated.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::store::Sources;
 use crate::trace::Event;
 use crate::types::{BrokerEpoch, LeaderEpoch, TopicPartition, Uuid};
 
-/// The record that makes a replica begin again in `log_directory`.
+/// Builds the record that resets a replica to empty in `log_directory`.
 fn begun_anew(image: &Image, id: TopicPartition, log_directory: Uuid) -> MetadataRecord {
     let before = image.partition(id).expect("the image named it");
     // A new epoch tells the clients of a standalone broker that their offsets are void.
@@ -32,14 +32,14 @@ fn begun_anew(image: &Image, id: TopicPartition, log_directory: Uuid) -> Metadat
 }
 
 impl Boot {
-    /// Goes on with the strays, once the image has what the operator gave up.
+    /// Resets the given-up partitions in the image, then continues with the strays.
     pub(super) fn amend_image(&mut self, prng: &mut Prng, image: Arc<Image>, sources: Sources) {
         let (mut records, mut epoch) = (Vec::new(), BrokerEpoch::new(-1));
         for (partition, _) in self.survey.findings.iter().filter(|it| it.1 == Finding::GivenUp) {
             let state = image.partition(partition.id).expect("the image named it");
             records.push(begun_anew(&image, partition.id, state.log_directory));
-            // The controller notices a new directory, but not an emptied replica. As the last in-sync one
-            // it would lead, and the others would delete their records.
+            // The controller notices a new directory, but not an emptied replica. As the last ISR
+            // member, the replica would lead, and the others would delete their records.
             if state.replicas.len() > 1 {
                 epoch = RESTORED_EPOCH;
             }

@@ -1,6 +1,8 @@
-//! The log directories beside the first, which has the write-ahead logs and the metadata. All are looked
-//! at before anything is written: if one belongs to a broker already, an empty first one is no new
-//! broker but a disk that is not mounted.
+//! Startup handling of the secondary log directories. The first log directory holds the write-ahead
+//! logs and the metadata.
+//!
+//! All directories are inspected before anything is written: if a secondary one already belongs to
+//! a broker, an empty first directory means an unmounted disk, not a new broker.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -19,15 +21,15 @@ use crate::store::{RESERVE_PREFIX, Sources};
 use crate::trace::Event;
 use crate::types::{CollectTree as _, NodeId, Uuid};
 
-/// Disk requests about them, apart from others of the start.
+/// Tags the disk requests for secondary log directories, to tell them from other startup requests.
 pub const DIRECTORIES_DISK: u32 = 2;
-/// The file whose lock says that a directory is in use, as in the first.
+/// Lock file that marks a log directory as in use.
 const LOCK: &str = ".lock";
-/// The operator creates it on a new disk that takes the place of a lost one. An empty directory alone may
-/// be the mount point of a disk that is not mounted.
+/// The operator creates this file on a new disk that replaces a lost one. An empty directory is not
+/// enough, since it may be the mount point of an unmounted disk.
 const REPLACED_MARKER: &str = "replaced";
 
-/// A log directory, and what it had in it when the broker started.
+/// A log directory and the names of its subdirectories at startup.
 #[derive(Clone, Debug)]
 pub struct FoundDirectory {
     pub directory: LogDirectory,
@@ -44,32 +46,32 @@ impl FoundDirectory {
     }
 }
 
-/// One of the others.
+/// A secondary log directory.
 #[derive(Debug)]
 struct Place {
     path: FileName,
-    /// What is in it, if it exists.
+    /// The directory's entries, if it exists.
     entries: Option<Vec<DirectoryEntry>>,
     properties: Option<MetaProperties>,
-    /// The broker makes it.
+    /// Set if this startup initializes the directory.
     is_new: bool,
     /// The id of the lost directory that had this path.
     replaces: Option<Uuid>,
-    /// Why it cannot be used.
+    /// The error that makes the directory unusable.
     problem: Option<DiskError>,
-    /// What is still to be done before it can be.
+    /// Disk operations left before the directory is usable.
     steps: VecDeque<DiskOp>,
     /// Held as long as the broker runs.
     lock: Option<FileHandle>,
 }
 
-/// The others.
+/// All secondary log directories.
 #[derive(Debug, Default)]
 pub(super) struct Others {
     places: Vec<Place>,
-    /// Those that the disk has yet to answer about.
+    /// Number of disk requests in flight.
     busy: usize,
-    /// What the start goes on with once they can be used.
+    /// State with which startup resumes once the directories are ready.
     rest: Option<(Arc<Image>, Sources)>,
 }
 
@@ -88,12 +90,12 @@ impl Others {
         Self { places: paths.map(place).collect(), ..Self::default() }
     }
 
-    /// One that belongs to a broker.
+    /// The path of any directory that has a `meta.properties`.
     pub(super) fn owned(&self) -> Option<&FileName> {
         self.places.iter().find(|place| place.properties.is_some()).map(|place| &place.path)
     }
 
-    /// The id, the path and the entries of each one that belongs to a broker.
+    /// The id, path and entries of each directory that has a `meta.properties`.
     pub(super) fn readable(&self) -> impl Iterator<Item = (Uuid, &FileName, &[DirectoryEntry])> {
         self.places.iter().filter_map(|place| {
             Some((place.properties?.directory_id, &place.path, place.entries.as_deref()?))
@@ -109,7 +111,8 @@ impl Others {
         self.places.iter().filter_map(replacement).collect()
     }
 
-    /// The steps that remove the operator's markers, so that none can count for a later loss.
+    /// Operations that remove the `replaced` markers, so that a stale marker cannot apply to a
+    /// later loss.
     pub(super) fn marker_removals(&self) -> Vec<DiskOp> {
         let marked =
             self.places.iter().filter(|it| it.has(REPLACED_MARKER) && it.problem.is_none());
@@ -120,8 +123,8 @@ impl Others {
         marked.flat_map(steps).collect()
     }
 
-    /// Whether the operator has put a new disk at the path of the `lost` directory. It has an id already,
-    /// but none of the `known` ones, if a start has ended half way.
+    /// Registers a new disk at the path of `lost` as its replacement, and returns whether there is
+    /// one. After an interrupted startup the disk may already have an id, but not a `known` one.
     fn replace(&mut self, lost: &DirectoryState, known: &[DirectoryState]) -> bool {
         let is_known = |it: MetaProperties| known.iter().any(|known| known.id == it.directory_id);
         let place = self.places.iter_mut().find(|place| {
@@ -134,7 +137,7 @@ impl Others {
         place.map(|place| place.replaces = Some(lost.id)).is_some()
     }
 
-    /// Checks that what was found belongs together, and to the broker.
+    /// Checks that all directories belong to this node and cluster, and have distinct ids.
     fn check(&self, first: MetaProperties, node: NodeId) -> Result<(), String> {
         let mut ids = BTreeSet::from([first.directory_id]);
         let found = self.places.iter().filter_map(|place| Some((&place.path, place.properties?)));
@@ -157,8 +160,8 @@ impl Others {
         Ok(())
     }
 
-    /// Takes out the place of a directory that should be there, if it is named at all; answers why it
-    /// is not the directory.
+    /// Removes the entry of a missing directory, if it is configured, and returns a message for the
+    /// operator.
     fn take_missing(&mut self, path: &str) -> String {
         let is_there = |place: &mut Place| place.properties.is_none() && &*place.path == path;
         let problem = match self.places.extract_if(.., is_there).next() {
@@ -183,7 +186,7 @@ impl Place {
         self.entries.iter().flatten().any(|entry| entry.name == name)
     }
 
-    /// Takes in what is there; answers what else to ask.
+    /// Records a result of the inspection and returns the next disk operation, if any.
     fn looked(&mut self, done: DiskDone) -> Result<Option<DiskOp>, String> {
         match done {
             DiskDone::Listed(entries) => {
@@ -202,16 +205,17 @@ impl Place {
         }
     }
 
-    /// Plans what is to be done so that the directory can be used, which may get these properties.
+    /// Plans the operations that make the directory usable. A new directory gets `properties`.
     ///
     /// # Errors
-    /// It has partitions of others.
+    ///
+    /// Fails if the directory has partitions but no `meta.properties`.
     fn prepare(&mut self, properties: MetaProperties) -> Result<(), String> {
         let (path, lock) = (self.path.clone(), DiskOp::Lock { path: self.path.join(LOCK) });
         self.is_new = self.properties.is_none();
         if !self.is_new {
             self.steps.push_back(lock);
-            // The start that made it may have been killed before its syncs, which precede any reserve.
+            // Reserve files follow the syncs: without one, the syncs may be missing.
             if !self.entries.iter().flatten().any(|entry| entry.name.starts_with(RESERVE_PREFIX)) {
                 self.sync_names();
             }
@@ -245,7 +249,7 @@ impl Place {
         self.steps.extend(paths.map(|path| DiskOp::SyncDirectory { path }));
     }
 
-    /// A step is done; answers the next.
+    /// Completes a step and returns the next one.
     fn prepared(&mut self, done: DiskDone) -> Option<DiskOp> {
         if let DiskDone::Opened { file, .. } = done {
             self.lock = Some(file);
@@ -253,7 +257,8 @@ impl Place {
         self.steps.pop_front()
     }
 
-    /// The disk has refused something. One that has partitions goes offline, and the broker on.
+    /// Handles a disk error. An existing directory goes offline; a new, replacing or locked one
+    /// fails startup.
     fn refused(&mut self, error: DiskError) -> Result<(), String> {
         if self.is_new || self.replaces.is_some() || error == DiskError::InUse {
             return Err(self.cannot_be_used(error));
@@ -274,7 +279,7 @@ impl Boot {
         self.ask_disk(DIRECTORIES_DISK, token, op);
     }
 
-    /// Looks at the directories beside the first, and then at that.
+    /// Inspects the secondary log directories, then the first one.
     pub fn begin(&mut self) {
         let paths: Vec<FileName> = self.others.places.iter().map(|it| it.path.clone()).collect();
         for (index, path) in paths.into_iter().enumerate() {
@@ -306,7 +311,8 @@ impl Boot {
     }
 
     /// # Errors
-    /// A log directory belongs to another broker, or is a copy.
+    ///
+    /// Fails if a log directory belongs to another broker or is a copy.
     pub(super) fn check_directories(&self) -> Result<(), String> {
         let (first, node) = (self.first_properties(), self.node);
         self.others.check(first, node)
@@ -317,8 +323,8 @@ impl Boot {
         MetaProperties { cluster_id: self.cluster_id, node, directory_id: self.directory_id }
     }
 
-    /// Decides, now that the metadata are known, which directories are the broker's, which are new, and
-    /// which are missing. What is missing is not made again: its partitions wait for it.
+    /// Classifies the directories as known, new or missing, using the restored metadata. A missing
+    /// directory is not recreated: its partitions stay offline until it returns.
     pub fn settle_directories(&mut self, prng: &mut Prng, image: Arc<Image>, sources: Sources) {
         let (first, node) = (self.first_properties(), self.node);
         let counts = image.partitions_by_directory();
@@ -329,7 +335,7 @@ impl Boot {
             let is_missing = !is_found && !planted(Bug::MakeMissingDirectory);
             let mut places = self.others.places.iter();
             let is_broken = places.any(|it| it.problem.is_some() && *it.path == *directory.path);
-            // One without partitions may be left out, or be made again.
+            // A directory without partitions may be dropped or recreated.
             let partitions = counts.get(&directory.id).copied().unwrap_or(0);
             if !is_missing || (partitions == 0 && !is_broken) {
                 continue;
@@ -344,7 +350,7 @@ impl Boot {
         for index in 0..self.others.places.len() {
             let directory_id = Uuid::from_random(|| prng.next_u64());
             let place = &mut self.others.places[index];
-            // Nobody knows what is in it.
+            // An unreadable directory without an id could contain anything.
             let unknown = place.problem.filter(|_| place.properties.is_none());
             let prepared = match unknown {
                 Some(error) => Err(place.cannot_be_used(error)),

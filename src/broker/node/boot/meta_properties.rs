@@ -1,30 +1,27 @@
-//! Kafka's `meta.properties`: whose a log directory is.
+//! Kafka's `meta.properties`, which identifies the cluster and node that own a log directory.
 
 use crate::io::FileName;
 use crate::types::{ClusterId, NodeId, Uuid};
 
-/// The file's name.
 pub(super) const META_PROPERTIES: &str = "meta.properties";
-/// A longer one is none.
+/// Size limit for the file; a larger file is invalid.
 pub(super) const META_BYTES_MAX: u64 = 64 << 10;
 
-/// Kafka's versions of the file that have what is needed here.
+/// Versions of Kafka's file format that contain the required fields.
 const VERSIONS: [&str; 2] = ["0", "1"];
 
-/// What it says.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct MetaProperties {
     pub(super) cluster_id: ClusterId,
-    /// The broker, if it is named.
+    /// The `node.id`, if the file has one.
     pub(super) node: Option<NodeId>,
     pub(super) directory_id: Uuid,
 }
 
 impl MetaProperties {
-    /// What a file says.
-    ///
     /// # Errors
-    /// What is wrong with it, to stand behind its name.
+    ///
+    /// Returns a description of the problem, worded to follow the file name.
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
         let text = String::from_utf8_lossy(bytes);
         let value = |name: &str| {
@@ -49,7 +46,6 @@ impl MetaProperties {
         })
     }
 
-    /// The file's content.
     pub(super) fn encode(&self) -> Vec<u8> {
         let Self { cluster_id, node, directory_id } = self;
         let node = node.map_or(String::new(), |node| format!("node.id={node}\n"));
@@ -57,10 +53,11 @@ impl MetaProperties {
             .into_bytes()
     }
 
-    /// Whether the directory at `path` is the broker's, whose id is `own`.
+    /// Checks that the directory at `path` belongs to node `own`.
     ///
     /// # Errors
-    /// Whose it is, and what to do.
+    ///
+    /// Returns a message that names the actual owner and the remedy.
     pub(super) fn check_node(&self, path: &FileName, own: NodeId) -> Result<(), String> {
         if self.node == Some(own) {
             return Ok(());

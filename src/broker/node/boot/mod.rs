@@ -1,5 +1,5 @@
-//! The first shard's look at the first log directory: whose it is, how the last life ended, and what is
-//! left of it.
+//! Broker startup on the first shard: checks the owner of the first log directory, determines how
+//! the previous run ended, and finds its snapshots and write-ahead logs.
 
 mod amendment;
 mod directories;
@@ -34,16 +34,16 @@ pub use self::directories::{DIRECTORIES_DISK, FoundDirectory};
 
 /// The part of [`Owner::Outside`] for the first log directory and the survey.
 pub const BOOT_DISK: u32 = 0;
-/// There after a clean stop only.
+/// This file exists only after a clean shutdown.
 const CLEAN_MARKER: &str = "clean-shutdown";
-/// The operator creates it in a directory that comes from a backup.
+/// The operator creates this file in a directory restored from a backup.
 const RESTORED_MARKER: &str = "restored";
 const WAL: &str = "wal";
-/// Kafka's `storage format` leaves it.
+/// File created by Kafka's `storage format`.
 const KAFKA_BOOTSTRAP: &str = "bootstrap.checkpoint";
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 31;
 
-/// What the first shard asked the disk for, outside of its store.
+/// Purpose of a disk request that the first shard issues outside its store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u32)]
 enum Asked {
@@ -60,16 +60,16 @@ enum Asked {
     ReadSnapshot,
     WriteMarker,
     SyncMarker,
-    /// An old write-ahead log gets a name that says that it goes.
+    /// Renames an old write-ahead log to mark it for deletion.
     RenameWal,
     SyncWals,
-    /// Whose a directory is that no topic of today has.
+    /// Reads the topic id of a directory that belongs to no current partition.
     ReadOwner,
     /// One of the changes that precede the recovery.
     SetAside,
-    /// Nobody waits for it.
+    /// Cleanup whose result is ignored.
     Tidy,
-    /// The directory of the write-ahead logs, where there is no `meta.properties`.
+    /// Lists the write-ahead log directory when `meta.properties` is missing.
     ListUnowned,
     RemoveRestored,
 }
@@ -102,21 +102,21 @@ pub enum BootOutput {
     /// The result goes to [`Boot::disk_answered`], or for [`DIRECTORIES_DISK`] to [`Boot::directory_answered`].
     Disk(DiskRequest),
     Log(Event),
-    /// A new node has to learn its cluster's id from the quorum, and give it to [`Boot::write_meta`].
+    /// Get the cluster id from the quorum and pass it to [`Boot::write_meta`]. Only for a new node.
     NeedsClusterId,
-    /// The shard is to read these write-ahead logs. Their content goes to [`Boot::replayed`].
+    /// Have the shard read these write-ahead logs, and pass their content to [`Boot::replayed`].
     Replay {
         shard: ShardId,
         directories: Vec<(u64, FileName)>,
     },
-    /// Nothing forbids the start. Start the quorum, then call [`Boot::settle_directories`].
+    /// All startup checks have passed. Start the quorum, then call [`Boot::settle_directories`].
     Surveyed {
         image: Arc<Image>,
         sources: Box<Sources>,
     },
-    /// The journal's answer is [`Boot::snapshot_durable`].
+    /// Start the journal, and call [`Boot::snapshot_durable`] once it has written a snapshot.
     BeginJournal(JournalStart),
-    /// The shard is to bring its partitions back, and confirm that by [`Boot::shard_recovered`].
+    /// Have the shard recover its partitions, then call [`Boot::shard_recovered`].
     Recover {
         shard: ShardId,
         image: Arc<Image>,
@@ -124,15 +124,15 @@ pub enum BootOutput {
         fences: Arc<[(u64, Lsn)]>,
         directories: Arc<[FoundDirectory]>,
     },
-    /// All shards have their partitions back.
+    /// All shards have recovered their partitions.
     Recovered,
-    /// The marker of a clean stop is durable.
+    /// The clean-shutdown marker is durable.
     Stopped,
     Failed(String),
 }
 
-/// Leads the broker from its log directories to recovered partitions, and keeps the facts that it has
-/// found. At the stop it leaves the marker for the next start.
+/// State machine for startup, from inspecting the log directories to recovered partitions. At
+/// shutdown it writes the clean-shutdown marker.
 #[derive(Debug)]
 pub struct Boot {
     /// The first log directory.
@@ -148,33 +148,34 @@ pub struct Boot {
     stops_missing: u16,
     entries: Vec<DirectoryEntry>,
     others: Others,
-    /// The log directories that can be used, the first one first.
+    /// The usable log directories, starting with `root`.
     directories: Vec<FoundDirectory>,
-    /// Those that cannot be, and have partitions.
+    /// Log directories that were missing or unusable at startup.
     offline: Vec<DirectoryState>,
-    /// Those that failed later.
+    /// Log directories that failed after startup.
     failed: BTreeSet<Uuid>,
     cluster_id: ClusterId,
     directory_id: Uuid,
-    /// The last life ended as it should.
+    /// Set if the previous run shut down cleanly.
     clean: bool,
-    /// It also had all its log directories, so no segment has a torn tail.
+    /// Set if the previous run shut down cleanly with all log directories online, so no segment has
+    /// a torn tail.
     is_closed: bool,
     /// Recovery may have missed acknowledged records.
     has_lost_records: bool,
-    /// The paths in `log.dirs` beside the first.
+    /// The paths in `log.dirs` other than the first.
     configured: Vec<FileName>,
     wals: Vec<(u64, FileName)>,
-    /// Write-ahead logs that are on their way out.
+    /// Write-ahead logs that are renamed for deletion.
     doomed: Vec<FileName>,
     renames_missing: u32,
     /// Newest last.
     snapshots: Vec<String>,
-    /// The newest one that is damaged.
+    /// The newest damaged snapshot.
     damaged: Option<DamagedSnapshot>,
     image: Option<Image>,
     survey: Survey,
-    /// What the start goes on with once the snapshot of an amended image is durable.
+    /// State with which startup resumes once the snapshot of an amended image is durable.
     amended: Option<(Arc<Image>, Sources)>,
     strays: Strays,
     /// The term of the journal entries of this run.
@@ -183,11 +184,11 @@ pub struct Boot {
     has_snapshot: bool,
 }
 
-/// A snapshot that had its name, so it was whole, and is not any more.
+/// A snapshot that was corrupted after it was completely written and renamed.
 #[derive(Debug)]
 struct DamagedSnapshot {
     path: FileName,
-    /// The last entry of the metadata log in it.
+    /// Index of the last metadata entry in the snapshot.
     index: u64,
 }
 
@@ -207,14 +208,14 @@ fn wal_id_named(name: &str) -> Option<u64> {
     u64::from_str_radix(name, 16).ok().filter(|_| name.len() == 16)
 }
 
-/// The topic and the partition whose directory has this name.
+/// Parses a partition directory name into topic and partition.
 fn partition_named(name: &str) -> Option<(&str, u32)> {
     let (topic, partition) = name.rsplit_once('-')?;
     Some((topic, partition.parse().ok()?))
 }
 
 impl Boot {
-    /// For a broker that has these log directories beside the first.
+    /// `root` is the first log directory, and `others` are the remaining ones.
     pub fn new(
         root: FileName,
         others: Vec<FileName>,
@@ -271,7 +272,7 @@ impl Boot {
         self.clean
     }
 
-    /// Whether the start has found all log directories and all acknowledged records.
+    /// Whether startup found all log directories and all acknowledged records.
     pub fn has_found_all(&self) -> bool {
         !self.has_lost_records && self.offline.is_empty()
     }
@@ -313,13 +314,13 @@ impl Boot {
         self.entries.iter().any(|entry| entry.name == name)
     }
 
-    /// A partition's directory where no broker of ours can have made one: the write-ahead log is
-    /// there before the first partition.
+    /// Finds a partition directory that Millstream cannot have created: Millstream creates the
+    /// write-ahead log directory before any partition.
     fn partition_of_others(&self, root: &FileName, is_formatted: bool) -> Option<FileName> {
         let is_partition = |entry: &&DirectoryEntry| {
             entry.kind == EntryKind::Directory && partition_named(&entry.name).is_some()
         };
-        // Beside an unformatted first directory, the others rather point to a disk that is not mounted.
+        // With an unformatted first directory, the others suggest an unmounted disk.
         let others = self.others.readable().filter(|_| is_formatted || self.has_kafka_run());
         let all = std::iter::once((self.directory_id, root, &self.entries[..])).chain(others);
         all.filter(|_| !self.has(WAL)).find_map(|(_, path, entries)| {
@@ -348,7 +349,7 @@ impl Boot {
         self.outputs.push_back(BootOutput::Failed(reason.to_string()));
     }
 
-    /// A shard has its partitions back.
+    /// Records that a shard has recovered its partitions.
     pub fn shard_recovered(&mut self, has_lost_records: bool) {
         self.has_lost_records |= has_lost_records;
         self.recoveries_missing -= 1;
@@ -361,7 +362,7 @@ impl Boot {
         self.failed.insert(id);
     }
 
-    /// A shard has stopped; the last of all leaves the marker of a clean stop.
+    /// Records that a shard has stopped. After the last shard, writes the clean-shutdown marker.
     pub fn shard_stopped(&mut self) {
         self.stops_missing -= 1;
         if self.stops_missing == 0 {
@@ -497,7 +498,8 @@ impl Boot {
         }
     }
 
-    /// A power cut during the first start can keep the empty directory and lose `meta.properties`.
+    /// A power loss during the first startup can keep the empty `wal` directory but lose
+    /// `meta.properties`.
     fn unowned_listed(&mut self, prng: &mut Prng, logs: &[DirectoryEntry]) {
         let root = self.root.clone();
         if !logs.is_empty() {
@@ -511,7 +513,7 @@ impl Boot {
         self.root_listed(prng, entries);
     }
 
-    /// Goes on with a new directory, whose cluster is known now.
+    /// Writes `meta.properties` into a new directory, once the cluster id is known.
     pub fn write_meta(&mut self, cluster_id: ClusterId) {
         let (root, node, directory_id) = (self.root.clone(), Some(self.node), self.directory_id);
         self.cluster_id = cluster_id;
@@ -540,7 +542,8 @@ impl Boot {
         self.ask_outside(Asked::MakeWal, DiskOp::CreateDirectory { path });
     }
 
-    /// The marker stays until the survey has passed: a refused start must not look like a crash to the next.
+    /// The marker stays until the survey has passed, so that a refused startup does not look like a
+    /// crash.
     fn read_marker(&mut self) {
         let root = self.root.clone();
         let clean = self.has(CLEAN_MARKER);
@@ -556,7 +559,7 @@ impl Boot {
         }
     }
 
-    /// The cluster knows by now that this node has lost records.
+    /// Call once the cluster knows that this node has lost records.
     pub fn remove_restored_marker(&mut self) {
         if self.is_restored() {
             let path = self.root.join(RESTORED_MARKER);
@@ -600,7 +603,7 @@ impl Boot {
         }
     }
 
-    /// The path of the newest snapshot that has not been tried, and the last entry in it.
+    /// The path and last entry index of the newest snapshot that has not been tried.
     fn newest_snapshot(&self) -> Option<(FileName, u64)> {
         let parent = self.root.join(METADATA);
         let name = self.snapshots.last()?;
@@ -633,7 +636,7 @@ impl Boot {
             }
             Err(SnapshotFault::Version(version)) => self.fail(format_args!("{path} {version}")),
             Err(SnapshotFault::Damaged) => {
-                // The write-ahead logs may have all that came since the one before it.
+                // The write-ahead logs may still have all entries since the previous snapshot.
                 self.damaged.get_or_insert(DamagedSnapshot { path, index });
                 self.snapshots.pop();
                 self.read_snapshot();
@@ -641,7 +644,7 @@ impl Boot {
         }
     }
 
-    /// Has the shards read the write-ahead logs, each some.
+    /// Distributes the write-ahead logs among the shards for replay.
     fn booted(&mut self) {
         let shards = usize::from(self.shards);
         let mut orders: Vec<Vec<(u64, FileName)>> = vec![Vec::new(); shards];
@@ -653,8 +656,8 @@ impl Boot {
         }
     }
 
-    /// Gives a write-ahead log that nothing needs a name under which no start looks for one: while
-    /// its files go one by one, it could not be read.
+    /// Renames an obsolete write-ahead log so that startup ignores it: a partly deleted log is
+    /// unreadable.
     fn doom_wal(&mut self, wal_id: u64) {
         let from = self.wal_directory(wal_id);
         let to = self

@@ -41,7 +41,7 @@ impl Boot {
             (Ok(image), Some(damaged))
                 if image.at.index >= damaged.index || planted(Bug::BelieveOldSnapshot) =>
             {
-                // Nothing is missing: the next snapshot takes its place.
+                // No entry is missing, and the next snapshot replaces the damaged one.
                 let problem = "damaged; the write-ahead logs have all that was in it".to_owned();
                 let event = Event::LogDamaged { directory: damaged.path.to_string(), problem };
                 self.log(event);
@@ -53,8 +53,8 @@ impl Boot {
         }
     }
 
-    /// Goes on with the directories, whose names may change, if the metadata know every topic that has
-    /// records.
+    /// Checks that the image knows every topic with logged records, then starts the survey of the
+    /// directories.
     fn accept_image(&mut self, image: Arc<Image>, sources: Sources) {
         let lost = sources
             .partitions
@@ -76,7 +76,7 @@ impl Boot {
         }
     }
 
-    /// The image of the last snapshot, with what the write-ahead logs have behind it.
+    /// Applies the newer entries of the write-ahead logs to the latest snapshot.
     fn restore_image(&mut self, entries: Vec<ReplayedEntry>) -> Result<Arc<Image>, String> {
         let cluster_id = self.cluster_id;
         let mut image = self.image.take().unwrap_or_else(|| Image::new(cluster_id));
@@ -126,13 +126,12 @@ impl Boot {
                 directories: Arc::clone(&directories),
             });
         }
-        // Earlier write-ahead logs may go only when a snapshot has what they hold of the metadata.
+        // Keep earlier write-ahead logs until a snapshot covers their metadata entries.
         self.begin_journal(Arc::clone(image));
     }
 
-    /// Forgets removed topics of which no write-ahead log has anything, now that all have been read and no
-    /// log directory has their partitions' names, if all are there: what comes later has nothing of them
-    /// either.
+    /// Forgets removed topics that no write-ahead log mentions. Their directories are already
+    /// renamed, unless a log directory is offline; in that case nothing is forgotten.
     fn forget_removed(&self, image: &Arc<Image>, sources: &Sources) -> Arc<Image> {
         let logged: BTreeSet<Uuid> = sources.partitions.keys().map(|id| id.topic).collect_tree();
         let has_all = self.offline.is_empty();
@@ -151,7 +150,7 @@ impl Boot {
         }
     }
 
-    /// A shard needs nothing of earlier lives any more.
+    /// Records that a shard no longer needs the write-ahead logs of previous runs.
     pub fn shard_drained(&mut self) {
         self.drains_missing -= 1;
         self.forget_earlier_lives();

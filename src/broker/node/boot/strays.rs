@@ -1,8 +1,9 @@
-//! The start's last step before the recovery: files that belong to no partition get out of the way.
+//! The last startup step before recovery: moves aside files that belong to no partition.
 //!
-//! The power may go between a topic's deletion and the renaming of its directories, or while a moving
-//! partition is in two log directories. Such leftovers are removed. All other directories that the metadata
-//! does not know, and the segments that the survey has found, are kept under names that end in `-stray`.
+//! Power may fail between a topic's deletion and the renaming of its directories, or while a moving
+//! partition is in two log directories. Such leftovers are removed. All other directories unknown
+//! to the metadata, and the stray segments found by the survey, are kept under names that end in
+//! `-stray`.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -19,12 +20,12 @@ use crate::store::{
 use crate::trace::Event;
 use crate::types::{PartitionIndex, TopicPartition, Uuid};
 
-/// A directory that has to leave its name.
+/// A directory that must be renamed.
 #[derive(Debug)]
 struct Unowned {
     parent: FileName,
     name: String,
-    /// Set if the broker's own earlier run may have left it there.
+    /// Set if a previous run of this broker may have left the directory behind.
     may_be_leftover: bool,
 }
 
@@ -34,20 +35,20 @@ enum StrayStep {
     Log(Event),
 }
 
-/// The start goes on when all steps are done.
+/// Remaining cleanup work. Startup resumes when all steps are done.
 #[derive(Debug, Default)]
 pub(super) struct Strays {
-    /// The last one is being looked at.
+    /// Processed from the end.
     unowned: Vec<Unowned>,
-    /// Taken one at a time.
+    /// Executed one at a time.
     steps: VecDeque<StrayStep>,
     /// Log directories in which names have changed.
     parents: BTreeSet<FileName>,
     /// The steps that come last.
     marker_removals: Vec<DiskOp>,
-    /// Renamed ones that are removed.
+    /// Renamed directories to remove.
     deleted: Vec<FileName>,
-    /// What the start goes on with.
+    /// State with which startup resumes.
     rest: Option<(Arc<Image>, Sources)>,
 }
 
@@ -103,7 +104,7 @@ impl Boot {
             }
         }
         if self.clean {
-            // It goes before anything is appended, so that it never stands beside newer data.
+            // Remove the marker before any append, so that it never coexists with newer data.
             let remove = DiskOp::Remove { path: root.join(CLEAN_MARKER) };
             strays.marker_removals.extend([remove, DiskOp::SyncDirectory { path: root }]);
         }
@@ -118,7 +119,7 @@ impl Boot {
                 }
             }
         }
-        // Their space may be needed for the steps that follow.
+        // Remove deleted directories first: the following steps may need their space.
         for path in std::mem::take(&mut strays.deleted) {
             self.ask_outside(Asked::Tidy, DiskOp::RemoveDirectory { path });
         }
@@ -146,7 +147,8 @@ impl Boot {
         }
     }
 
-    /// The files leave the partition's directory, which a move or a deletion would remove with them.
+    /// Moves stray segments out of the partition's directory, so that a move or deletion does not
+    /// remove them.
     fn plan_segments(&mut self, prng: &mut Prng, parent: &FileName, name: &str, files: &[String]) {
         let (from, to) = (parent.join(name), path_aside(prng, parent, name, STRAY_SUFFIX));
         let sync = |path: &FileName| StrayStep::Disk(DiskOp::SyncDirectory { path: path.clone() });
@@ -155,7 +157,7 @@ impl Boot {
         };
         let steps = &mut self.strays.steps;
         steps.extend([StrayStep::Disk(DiskOp::CreateDirectory { path: to.clone() }), sync(parent)]);
-        // Newest first: what an interrupted start leaves is then still a stray to the next one.
+        // Newest first, so that after a crash the rest are still detected as strays.
         steps.extend(files.iter().rev().map(rename));
         let event = Event::StraySegments { from: from.to_string(), to: to.to_string() };
         steps.extend([StrayStep::Log(event), sync(&to), sync(&from)]);
@@ -188,7 +190,7 @@ impl Boot {
         self.send_recovery(&image, sources);
     }
 
-    /// The content of the directory's `partition.metadata`, empty when there is none.
+    /// Renames an unowned directory. `bytes` is its `partition.metadata`, or empty if it has none.
     pub(super) fn owner_read(&mut self, prng: &mut Prng, bytes: &[u8]) {
         let node = self.node;
         let Self { strays, directories, .. } = self;

@@ -1,5 +1,5 @@
-//! The first shard surveys every partition before the start changes a file, so that a refusal leaves all
-//! log directories as they were.
+//! Inspects every partition directory before startup changes any file, so that a refused startup
+//! leaves all log directories untouched.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -14,7 +14,6 @@ use crate::types::{CollectTree as _, TopicPartition};
 
 const SURVEYS_AT_ONCE: usize = 64;
 
-/// A partition whose directory is surveyed.
 #[derive(Debug)]
 pub(super) struct Surveyed {
     pub(super) id: TopicPartition,
@@ -26,12 +25,12 @@ pub(super) struct Surveyed {
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     waiting: VecDeque<(Surveyed, LogSurvey)>,
-    /// By the token of their requests.
+    /// Surveys with a disk request in flight, by request token.
     running: BTreeMap<u32, (Surveyed, LogSurvey)>,
     started: u32,
     /// The partitions with files to set aside.
     pub(super) findings: Vec<(Surveyed, Finding)>,
-    /// What the start goes on with; `None` after a refusal.
+    /// State with which startup resumes; `None` after a refusal.
     rest: Option<(Arc<Image>, Sources)>,
 }
 
@@ -44,7 +43,7 @@ impl Boot {
         let is_local = |topic: &str, index| image.has_local_replica(topic, index);
         let mut found = BTreeMap::new();
         for (id, path, entries) in directories {
-            // Earlier releases note an offline directory only in the image.
+            // Earlier releases record an offline directory only in the image.
             let was_offline = own.iter().any(|it| it.id == id && !it.is_online);
             let last_use = LastUse {
                 is_closed: self.is_closed && !was_offline,
