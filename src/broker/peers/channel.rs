@@ -1,4 +1,4 @@
-//! One connection to another node: the handshake first, then the calls in their order.
+//! A connection to another node: a handshake, followed by calls in order.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -19,7 +19,8 @@ const IDLE_MAX: Duration = Duration::from_secs(300);
 const BUFFER_BYTES_MIN: usize = 4 << 10;
 /// A buffer is dropped when this many responses in a row have used less than a quarter of it.
 const SMALL_RESPONSES_MAX: u32 = 64;
-/// The first bytes of TLS and of HTTP read as longer frames.
+/// Upper bound of a response frame. The first bytes of a TLS or HTTP response decode as a larger
+/// length.
 const FRAME_BYTES_MAX: usize = 320 << 20;
 
 #[derive(Debug)]
@@ -32,13 +33,13 @@ struct PendingCall {
 
 #[derive(Debug)]
 enum ChannelStage {
-    /// Waits for an address, or for the driver.
+    /// Waiting for a name lookup, or for the driver to connect.
     Connecting,
     Greeting(Handshake),
     Ready(ServedVersions, PeerCheck),
 }
 
-/// The end of a handshake, or of the connection's use.
+/// The outcome of a handshake, or a protocol error.
 #[derive(Debug)]
 pub(super) enum ChannelNews {
     Ready(PeerCheck),
@@ -54,11 +55,11 @@ pub(super) struct Channel {
     pub(super) lane: Lane,
     pub(super) peer: Peer,
     pub(super) dialing: Dialing,
-    /// The connection is closed as soon as it has no call.
+    /// If set, the connection is closed as soon as it has no pending call.
     pub(super) is_retired: bool,
-    /// Takes no calls until it replaces the lane's connection.
+    /// A spare connection takes no calls until it replaces the lane's active connection.
     pub(super) is_spare: bool,
-    /// Set while a spare connection may exist for this one.
+    /// When a spare for this connection was last dialed. Set while that spare may exist.
     pub(super) spare_tried_at: Option<Instant>,
     link: Link,
     stage: ChannelStage,
@@ -66,7 +67,7 @@ pub(super) struct Channel {
     unsent: VecDeque<(PendingCall, Call)>,
     sent: VecDeque<PendingCall>,
     pub(super) outbox: Outbox,
-    /// Grows with the bytes that arrive, never by an announced length.
+    /// Grows as bytes arrive, never to a length announced by the peer.
     buffer: Vec<u8>,
     held_bytes: usize,
     small_responses: u32,
@@ -95,14 +96,14 @@ impl Channel {
         }
     }
 
-    /// Begins an attempt. No call has been sent, so all of them carry over.
+    /// Begins a connection attempt. No call has been sent, so all calls carry over.
     pub(super) fn reset(&mut self, connection: ConnectionId) {
         assert!(self.sent.is_empty(), "a call is sent at most once");
         (self.connection, self.stage) = (connection, ChannelStage::Connecting);
         (self.link, self.outbox, self.held_bytes) = (Link::new(-1), Outbox::default(), 0);
     }
 
-    /// None until the handshake has ended.
+    /// The result of the identity check; `None` until the handshake has finished.
     pub(super) fn check(&self) -> Option<PeerCheck> {
         match self.stage {
             ChannelStage::Ready(_, check) => Some(check),
@@ -179,7 +180,7 @@ impl Channel {
         &mut self.buffer[self.held_bytes..]
     }
 
-    /// Takes bytes that were read into the space.
+    /// Processes `bytes` bytes that were read into [`Self::space`].
     pub(super) fn received(
         &mut self,
         now: Instant,
@@ -288,7 +289,7 @@ impl Channel {
         })
     }
 
-    /// Fails the unsent calls whose deadline `is_meant` selects.
+    /// Fails each unsent call for whose deadline `is_meant` returns true.
     pub(super) fn drop_unsent(
         &mut self,
         is_meant: impl Fn(Instant) -> bool,

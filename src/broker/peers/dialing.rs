@@ -1,5 +1,5 @@
-//! How a channel gets its connection: the addresses of the peer's name are tried in turn, until the
-//! expected node answers. An attempt outlives the calls that have started it.
+//! Connection setup for a channel: tries the addresses of the peer's host name in turn until the
+//! expected node responds. An attempt outlives the calls that started it.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -11,22 +11,24 @@ use super::{FIRST_CONNECTION, Lane, NameLookup, PeerEffect, Peers};
 use crate::protocol::CallFailure;
 use crate::types::{Address, ConnectionId, Instant, NodeId};
 
-/// After this time an attempt ends with the next call that times out, or when it has no call.
+/// Setup time limit. Once it has passed, an attempt ends at the next call timeout, or at once if it
+/// has no calls.
 const SETUP_MAX: Duration = Duration::from_secs(5);
 /// The pause between two attempts to open a spare connection.
 const SPARE_PAUSE: Duration = Duration::from_millis(250);
-/// A connection without traffic for this long is not known to work. It is closed when its name moves.
+/// A connection idle for this long may be dead, so it is closed when its host name loses its
+/// address.
 const QUIET_MIN: Duration = Duration::from_secs(5);
 
 /// A channel's progress through the addresses of a name.
 #[derive(Debug)]
 pub(super) struct Dialing {
-    /// The address of the calls, unless the peer has named another of its listeners.
+    /// The address being dialed: the peer's, unless the peer has redirected to another listener.
     pub(super) via: Address,
-    /// None while the name is looked up.
+    /// The socket address being tried; `None` during the name lookup.
     pub(super) at: Option<SocketAddr>,
     untried: VecDeque<SocketAddr>,
-    /// The most telling failure so far.
+    /// The most informative failure so far.
     failure: CallFailure,
     pub(super) gives_up_at: Instant,
 }
@@ -37,8 +39,9 @@ impl Dialing {
         Self { via, at: None, untried, failure, gives_up_at: now.after(SETUP_MAX) }
     }
 
-    /// Callers take `Refused` as proof that the process is gone, so any address at which it could still
-    /// run outweighs it. An address without a route, such as IPv6 on a host without it, does not.
+    /// Keeps the most informative failure. Callers treat `Refused` as proof that the process is
+    /// gone, so a failure at an address where it may still run takes precedence. An unroutable
+    /// address, such as IPv6 on a host without IPv6, does not.
     fn note(&mut self, failure: CallFailure) {
         let weight = |failure| match failure {
             CallFailure::Unreachable => 0,
@@ -60,7 +63,8 @@ impl Peers {
         self.dial_next(now, channel)
     }
 
-    /// Each attempt has an id of its own, so that late news of an earlier one finds no channel.
+    /// Tries the next address. Each attempt gets a new connection id, so that late events of an
+    /// earlier attempt are ignored.
     fn dial_next(&mut self, now: Instant, mut channel: Channel) -> ConnectionId {
         let connection = ConnectionId::new(FIRST_CONNECTION + self.opened);
         self.opened += 1;
@@ -79,7 +83,8 @@ impl Peers {
         Some(channel)
     }
 
-    /// The connection of `channel` is gone. Its calls go to the next address, unless they were sent.
+    /// Handles a lost connection. Before the handshake has finished, the calls move to the next
+    /// address; afterwards they fail.
     pub(super) fn lost(&mut self, now: Instant, mut channel: Channel, failure: CallFailure) {
         let Some(at) = channel.dialing.at.filter(|_| channel.check().is_none()) else {
             return self.end(channel, failure);
@@ -111,7 +116,7 @@ impl Peers {
             (ChannelNews::Ready(check), _) => {
                 return self.names.promote(via, at, check == PeerCheck::Verified);
             }
-            // One hop only: a broker does not send its callers on from its own inter-broker listener.
+            // Follow one redirect only: a broker never redirects from its inter-broker listener.
             (ChannelNews::OtherListener(listener), Some(node)) if *via == channel.peer.address => {
                 self.names.promote(via, at, true);
                 return self.redirect(now, connection, listener_of(node, &listener));
@@ -140,7 +145,7 @@ impl Peers {
         }
     }
 
-    /// Takes the result of a lookup that any shard has asked for.
+    /// Applies the result of a name lookup requested by any shard.
     pub fn resolved(&mut self, now: Instant, lookup: &NameLookup) {
         let has_changed = self.names.resolved(now, lookup, &mut self.effects);
         let of_name = self.channels.iter().filter(|(_, it)| it.dialing.via.host == lookup.host);
@@ -165,13 +170,14 @@ impl Peers {
         }
     }
 
-    /// Looks a name up ahead of its use, if the last lookup is `age_max` old or of another `generation`.
+    /// Resolves a name ahead of use, if the last lookup is at least `age_max` old or of another
+    /// `generation`.
     pub fn watch(&mut self, now: Instant, host: &str, generation: i64, age_max: Duration) {
         self.names.refresh(now, host, (Some(generation), age_max), &mut self.effects);
     }
 
-    /// Ends the calls of a lane with [`CallFailure::Closed`], but only once the next call can be sent
-    /// without them: their connection stays until a spare one is ready. Repeat this until it returns true.
+    /// Fails the calls of a lane with [`CallFailure::Closed`], but only once a spare connection is
+    /// ready for the next call. Call repeatedly until it returns true.
     pub fn clear_lane(&mut self, now: Instant, lane: Lane) -> bool {
         let (in_use, spare) = (self.of_lane(lane, false), self.of_lane(lane, true));
         let Some(connection) = in_use else { return true };
@@ -196,7 +202,8 @@ impl Peers {
         false
     }
 
-    /// The connection in use that has calls, or the spare one.
+    /// The lane's spare connection if `is_spare`, otherwise its active connection with pending
+    /// calls.
     fn of_lane(&self, lane: Lane, is_spare: bool) -> Option<ConnectionId> {
         let mut all = self.channels.iter();
         all.find(|(_, it)| {

@@ -1,7 +1,9 @@
-//! The first requests of a connection: the peer's versions, and whether it is the expected node.
+//! The first requests on a connection: they get the peer's API versions and check that it is the
+//! expected node.
 //!
-//! ApiVersions 5 carries the expected cluster and node (KIP-1242). Kafka 4.3 lacks that version. It
-//! describes the settings of its own node id only, and names its cluster in DescribeCluster.
+//! ApiVersions v5 carries the expected cluster and node (KIP-1242). Kafka 4.3 lacks that version,
+//! so it is checked with DescribeConfigs, which succeeds only for its own node id, and
+//! DescribeCluster.
 
 use core::ops::RangeInclusive;
 
@@ -17,11 +19,11 @@ use crate::protocol::{ApiKey, Array, Call, ErrorCode, Message as _};
 
 /// The client software name of a node.
 pub const NODE_SOFTWARE: &str = "millstream";
-/// A broker that a node has reached at another listener than its inter-broker one lists a supported
-/// feature of this prefix and the name of that listener.
+/// Prefix of a pseudo-feature in ApiVersions, followed by the name of the inter-broker listener. A
+/// broker lists it when another node connects to a different listener.
 pub const LISTENER_HINT: &str = "millstream.inter.broker.listener.";
 
-/// Every Kafka with a KRaft controller serves it.
+/// The ApiVersions version that every KRaft release of Kafka supports.
 const PLAIN_VERSION: i16 = 3;
 const IDENTITY_VERSION: i16 = 5;
 const DESCRIBE_CONFIGS_VERSION: i16 = 4;
@@ -30,12 +32,13 @@ const BROKER_RESOURCE: i8 = 4;
 /// A peer's versions by API key.
 pub(super) type ServedVersions = Vec<(i16, RangeInclusive<i16>)>;
 
-/// What a handshake has found out about the peer's identity.
+/// The result of checking the peer's identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum PeerCheck {
     Unchecked,
     Verified,
-    /// Another node, on a lane whose requests name their addressee.
+    /// The peer is the wrong node, but the lane's requests name their recipient and are sent
+    /// anyway.
     Mismatched,
 }
 
@@ -44,7 +47,7 @@ pub(super) enum HandshakeStep {
     Ask(Call),
     Done(ServedVersions, PeerCheck),
     WrongNode,
-    /// The expected broker serves other brokers at the listener of this name.
+    /// The peer is the expected broker, but serves inter-broker traffic on the named listener.
     OtherListener(String),
 }
 
@@ -82,14 +85,15 @@ fn node_call(expected: PeerIdentity) -> Call {
 }
 
 impl Handshake {
-    /// Returns the first request too.
+    /// Returns the handshake and its first request.
     pub(super) fn begin(lane: Lane, expected: Option<PeerIdentity>) -> (Self, Call) {
         let call = versions_call(expected);
         let asked = (call.api(), call.newest().0);
         (Self { lane, expected, asked, served: Vec::new(), check: PeerCheck::Unchecked }, call)
     }
 
-    /// Takes the response to the request in flight; none if the peer does not speak the protocol.
+    /// Handles the response to the request in flight. Returns `None` if the peer does not speak the
+    /// protocol.
     pub(super) fn answered(&mut self, body: &[u8]) -> Option<HandshakeStep> {
         let step = match self.asked {
             (ApiKey::ApiVersions, version) => self.versions_answered(body, version)?,
@@ -113,7 +117,7 @@ impl Handshake {
     }
 
     fn versions_answered(&mut self, body: &[u8], version: i16) -> Option<HandshakeStep> {
-        // UNSUPPORTED_VERSION comes in version 0. Every version begins with the error code.
+        // UNSUPPORTED_VERSION is encoded as version 0. Every version begins with the error code.
         let error = ErrorCode::from_code(i16::from_be_bytes(*body.first_chunk()?))?;
         let names_peer = version == IDENTITY_VERSION;
         match error {
@@ -147,7 +151,8 @@ impl Handshake {
         })
     }
 
-    /// Any other error, such as a missing permission, leaves the peer unchecked.
+    /// INVALID_REQUEST means the wrong node. Other errors, such as a missing permission, leave the
+    /// peer unchecked.
     fn node_answered(&mut self, error_code: i16) -> HandshakeStep {
         if error_code == ErrorCode::InvalidRequest.code() {
             return HandshakeStep::WrongNode;

@@ -1,5 +1,5 @@
-//! Connections that a shard opens to other nodes. Performs no I/O. Each call is answered exactly once,
-//! by a response or by a failure; callers retry and back off by themselves.
+//! Connections that a shard opens to other nodes. Performs no I/O. Each call completes exactly
+//! once, with a response or a failure; retries and backoff are up to the caller.
 
 mod channel;
 mod dialing;
@@ -20,32 +20,33 @@ use crate::connection::Outbox;
 use crate::protocol::{Call, CallFailure, CallResponse, CallResult};
 use crate::types::{Address, ClusterId, ConnectionId, Instant, NodeId};
 
-/// Drivers number accepted connections below this.
+/// First id of outgoing connections. Drivers give accepted connections lower ids.
 const FIRST_CONNECTION: u64 = 1 << 48;
 
-/// The purpose of a connection. A peer answers a connection's requests in order, so calls that may wait
-/// there need a lane of their own.
+/// The purpose of a connection. A peer responds to a connection's requests in order, so calls that
+/// may block need their own lane.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Lane {
     Quorum(u8),
     /// Registration and heartbeats: the controller watches this connection.
     Heartbeat,
-    /// The controller's check whether a broker still runs.
+    /// The controller's check that a broker is still running.
     Probe(u64),
-    /// Forwarded requests, topics on demand and producer ids.
+    /// Forwarded requests, automatic topic creation and producer id allocation.
     Controller(u8),
-    /// Changes of in-sync replicas.
+    /// AlterPartition requests.
     InSync,
     Fetcher(NodeId),
-    /// Copies of damaged batches.
+    /// Fetches of intact copies of damaged batches.
     Repair,
     Markers(u8),
     Verification(u8),
 }
 
 impl Lane {
-    /// The quorum's requests name their cluster and voter, and the quorum acts on a refusal. So they
-    /// are sent to a wrong node too, but its connection is not kept.
+    /// Whether the lane's requests name their recipient. Quorum requests name the cluster and
+    /// voter, and the quorum acts on a rejection, so they are sent even to a wrong node; that
+    /// connection is then closed.
     fn names_addressee(self) -> bool {
         matches!(self, Self::Quorum(_))
     }
@@ -65,21 +66,21 @@ pub struct PeerIdentity {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Peer {
     pub address: Address,
-    /// The node that has to answer there, if the caller knows it.
+    /// The node expected at the address, if the caller knows it.
     pub identity: Option<PeerIdentity>,
 }
 
-/// What the host has to do.
+/// An action for the host to perform.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PeerEffect {
-    /// Answered by [`Peers::resolved`].
+    /// Resolve this host name and pass the result to [`Peers::resolved`].
     Resolve(String),
     Connect(ConnectionId, SocketAddr),
     Close(ConnectionId),
     Problem(String),
 }
 
-/// The end of a call.
+/// The outcome of a call.
 #[derive(Debug)]
 pub struct Completion {
     pub lane: Lane,
@@ -98,7 +99,8 @@ struct ReceivedFrame {
 
 impl Completion {
     /// # Errors
-    /// Why there is no response.
+    ///
+    /// Returns the failure if the call got no response.
     pub fn result(&self) -> CallResult<'_> {
         let frame = self.outcome.as_ref().map_err(|failure| *failure)?;
         Ok(CallResponse { version: frame.version, body: &frame.buffer[frame.body.clone()] })
@@ -112,7 +114,7 @@ pub struct Peers {
     names: NameCache,
     opened: u64,
     completions: VecDeque<Completion>,
-    /// When the host next names the hosts to [`Peers::watch`].
+    /// When the shard next calls [`Peers::watch`] for its host names.
     pub watch_at: Instant,
     pub effects: Vec<PeerEffect>,
     /// Connections with new bytes to send.
@@ -120,7 +122,8 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Sends a call, after connecting if necessary. The timeout of a sent call closes the connection.
+    /// Sends a call, connecting first if necessary. If a sent call times out, the connection is
+    /// closed.
     pub fn call(
         &mut self,
         now: Instant,
@@ -131,7 +134,7 @@ impl Peers {
         token: u64,
     ) {
         let mut found = self.find(lane, &to.address);
-        // Several nodes can stand behind one address.
+        // Several nodes can share one address.
         let is_other = |it: &mut ConnectionId| self.channels[it].peer.identity != to.identity;
         if let Some(other) = found.take_if(|it| !lane.names_addressee() && is_other(it)) {
             self.close(other, CallFailure::Closed);
@@ -197,7 +200,8 @@ impl Peers {
         }
     }
 
-    /// Closes the connection of a response, so that the next call may reach another node.
+    /// Closes the connection of a response once it is idle, so that the next call may reach another
+    /// node.
     pub fn retire(&mut self, completion: &Completion) {
         if let Ok(frame) = &completion.outcome
             && let Some(channel) = self.channels.get_mut(&frame.connection)
@@ -217,7 +221,7 @@ impl Peers {
         }
     }
 
-    /// The driver has lost a connection, or could not make it.
+    /// Handles a connection that the driver has lost or could not open.
     pub fn failed(&mut self, now: Instant, connection: ConnectionId, failure: CallFailure) {
         if let Some(channel) = self.channels.remove(&connection) {
             self.lost(now, channel, failure);
@@ -241,14 +245,14 @@ impl Peers {
         self.channels.iter().find(|(_, it)| is_meant(it)).map(|(connection, _)| *connection)
     }
 
-    /// Closes connections; their calls fail with [`CallFailure::Closed`].
+    /// Closes the matching connections; their calls fail with [`CallFailure::Closed`].
     pub fn hang_up(&mut self, is_meant: impl Fn(Lane, &Address) -> bool) {
         while let Some(connection) = self.first(|it| is_meant(it.lane, &it.peer.address)) {
             self.close(connection, CallFailure::Closed);
         }
     }
 
-    /// Fails overdue calls, and closes connections that are idle or have not answered.
+    /// Fails overdue calls, and closes idle or unresponsive connections.
     pub fn tick(&mut self, now: Instant) {
         while let Some(connection) = self.first(|channel| channel.deadline() <= now) {
             let channel = self.channels.get_mut(&connection).expect("found");

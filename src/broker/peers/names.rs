@@ -1,5 +1,5 @@
-//! The addresses of host names. Lookups run beside the calls: a connection uses the known addresses at
-//! once, and waits for the name server only if the name has never had an address.
+//! Cache of resolved host names. Lookups run in the background: a connection uses the cached
+//! addresses at once, and waits for the name server only if the name has never resolved.
 
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, VecDeque};
 use super::PeerEffect;
 use crate::types::{Address, Instant};
 
-/// A new connection has its name looked up again if the last lookup is older than this.
+/// A new connection triggers a fresh lookup if the last one is older than this.
 const LOOKUP_PAUSE: Duration = Duration::from_millis(250);
-/// Names of registered nodes are looked up much more often, so only unused ones are dropped.
+/// A name expires this long after its last lookup. Names of registered nodes are refreshed much
+/// more often, so only unused names expire.
 const UNUSED_MAX: Duration = Duration::from_secs(3600);
 const FORMER_ADDRESSES_MAX: usize = 3;
 
-/// The result of a lookup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NameLookup {
     pub host: String,
@@ -24,10 +24,10 @@ pub struct NameLookup {
 
 #[derive(Debug, Default)]
 struct KnownName {
-    /// From the last lookup that succeeded.
+    /// Addresses from the last successful lookup.
     found: Vec<SocketAddr>,
-    /// Addresses that the name has lost, kept until the expected node answers at another one: the new
-    /// record may be wrong.
+    /// Addresses that the name no longer resolves to. They are kept until the expected node
+    /// responds at another address, since the new DNS record may be wrong.
     former: Vec<SocketAddr>,
     /// By port: `found` and `former`, the most promising first.
     orders: BTreeMap<u16, Vec<SocketAddr>>,
@@ -70,8 +70,8 @@ impl NameCache {
         }
     }
 
-    /// The addresses to try, in order. If there are none, a lookup is pending. Only a connection that
-    /// checks its peer may use an address that the name has lost.
+    /// The addresses to try, in order; empty while a lookup is pending. Former addresses are
+    /// included only for a connection that checks its peer's identity.
     pub(super) fn candidates(
         &mut self,
         now: Instant,
@@ -96,8 +96,8 @@ impl NameCache {
         self.names.get(host).is_some_and(|name| !name.found.contains(&with_port(address, 0)))
     }
 
-    /// A connection to `address` has become ready: later ones try it first, unless neither the name nor
-    /// the peer vouches for it.
+    /// Moves `address` to the front after a successful connection, unless the peer is unverified
+    /// and the name no longer resolves to that address.
     pub(super) fn promote(&mut self, to: &Address, address: SocketAddr, is_verified: bool) {
         if !is_verified && self.has_lost(&to.host, address) {
             return self.demote(to, address);
@@ -114,7 +114,7 @@ impl NameCache {
         }
     }
 
-    /// An attempt at `address` has failed: later ones try it last.
+    /// Moves `address` to the back after a failed attempt.
     pub(super) fn demote(&mut self, to: &Address, address: SocketAddr) {
         let order = self.names.get_mut(&to.host).and_then(|name| name.orders.get_mut(&to.port));
         if let Some(order) = order {
@@ -122,7 +122,8 @@ impl NameCache {
         }
     }
 
-    /// Takes the result of a lookup that any shard has asked for. Returns whether the addresses changed.
+    /// Applies the result of a lookup requested by any shard. Returns whether the addresses
+    /// changed.
     pub(super) fn resolved(
         &mut self,
         now: Instant,
@@ -153,7 +154,8 @@ impl NameCache {
 }
 
 impl KnownName {
-    /// New addresses come first. A name server that only rotates its records changes nothing.
+    /// Stores a lookup result, with new addresses first. Returns false if the records were only
+    /// reordered.
     fn take_addresses(&mut self, found: &[SocketAddr]) -> bool {
         let new: Vec<_> = found.iter().copied().filter(|it| !self.found.contains(it)).collect();
         if new.is_empty() && found.len() == self.found.len() {
@@ -165,7 +167,7 @@ impl KnownName {
         }
         self.former.append(&mut self.found);
         self.former.retain(|it| !found.contains(it));
-        // The first is the one at which the node last answered, if there is such an address.
+        // Keep the front: the address at which the node last responded, if any, comes first.
         self.former.truncate(FORMER_ADDRESSES_MAX);
         self.found = found.to_vec();
         self.drop_unknown();

@@ -1,8 +1,9 @@
-//! The partitions that one shard follows at one leader: one call in flight, in an incremental fetch session.
-//! The work for a call grows with the partitions that have changed, not with those that are followed.
+//! Fetches the partitions that one shard follows from one leader, using an incremental fetch
+//! session with one call in flight. The cost of a call depends on the number of changed partitions,
+//! not followed ones.
 //!
-//! A fetch offset acknowledges the records before it. So a partition that got records is unsettled, and no
-//! fetch is sent until the host has reported its durable position.
+//! A fetch offset acknowledges the records before it. A partition that received records is
+//! therefore *unsettled*, and no fetch is sent until the host has reported its durable position.
 
 use core::ops::Range;
 use core::time::Duration;
@@ -16,11 +17,12 @@ use crate::planted::{Bug, planted};
 use crate::protocol::Call;
 use crate::types::{Instant, LeaderEpoch, Map, Offset, TopicPartition};
 
-/// A new partition waits this long for the response to a parked fetch; then the connection is replaced.
+/// How long a new partition waits for a parked fetch to return before the connection is replaced.
 const PATIENCE: Duration = Duration::from_millis(3);
-/// The same for a call that should not be parked.
+/// How long a call that the leader should not park may run before it can be interrupted.
 const PATIENCE_FOR_SHORT_CALLS: Duration = Duration::from_secs(2);
-/// Changes come in bursts. For this long after one, fetches wait only briefly, which saves the session.
+/// Changes come in bursts. For this long after a change, fetches use a short wait, so that the next
+/// change need not interrupt them and lose the session.
 const EAGER_FOR: Duration = Duration::from_millis(300);
 const EAGER_WAIT: Duration = Duration::from_millis(10);
 
@@ -30,11 +32,11 @@ pub struct FetcherContext<'a> {
     pub own: FollowerId,
     pub image: &'a Image,
     pub settings: &'a ReplicationSettings,
-    /// A further limit for a response.
+    /// Limit on the response size, in addition to the configured one.
     pub memory_bytes: usize,
 }
 
-/// An end of the leader's log, with its timestamp in ListOffsets.
+/// The start or end of the leader's log. The value is the ListOffsets timestamp.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OffsetLookup {
     LogStart = -2,
@@ -47,7 +49,7 @@ pub enum FetcherCall {
     ListOffsets,
 }
 
-/// What a followed partition does next.
+/// The next step of a followed partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FollowerStep {
     /// Waits for the host to report its position.
@@ -55,7 +57,7 @@ pub enum FollowerStep {
     Fetch(FetchPosition),
     LookUp(OffsetLookup),
     PauseUntil(Instant),
-    /// Waits for [`ReplicaFetcher::follow`]: after a truncation, or in a later epoch.
+    /// Idle until [`ReplicaFetcher::follow`] is called after a truncation or in a later epoch.
     Rest,
 }
 
@@ -63,7 +65,8 @@ pub enum FollowerStep {
 struct FollowedPartition {
     leader_epoch: LeaderEpoch,
     step: FollowerStep,
-    /// The leader knows of the step. Otherwise its response is about an earlier one (KAFKA-18991).
+    /// Set once the step was sent to the leader. Until then, responses refer to an earlier step
+    /// (KAFKA-18991).
     is_sent: bool,
     pause: RetryPause,
     /// From the leader's log start offset to its high watermark.
@@ -74,7 +77,7 @@ struct FollowedPartition {
 struct CallInFlight {
     kind: FetcherCall,
     token: u64,
-    /// From then on a new partition may end it.
+    /// The earliest time at which a new partition may interrupt the call.
     interruptible_from: Instant,
     interrupt_at: Option<Instant>,
     /// `interrupt_at` has passed, and the host waits for another connection.
@@ -89,7 +92,7 @@ pub struct ReplicaFetcher {
     lookups: BTreeMap<TopicPartition, OffsetLookup>,
     /// Partitions whose step the session may not reflect.
     changed: BTreeSet<TopicPartition>,
-    /// The session as the leader has it.
+    /// Mirror of the leader's fetch session.
     session: Map<TopicPartition, FetchPosition>,
     session_id: i32,
     session_epoch: i32,
@@ -105,7 +108,7 @@ impl ReplicaFetcher {
         self.partitions.is_empty()
     }
 
-    /// Begins to fetch a partition, or begins again from its log end.
+    /// Starts fetching a partition, or restarts from its log end offset.
     pub fn follow(&mut self, now: Instant, id: TopicPartition, leader_epoch: LeaderEpoch) {
         if self.partitions.get(&id).is_none_or(|it| it.leader_epoch != leader_epoch) {
             self.unfollow(id);
@@ -124,7 +127,7 @@ impl ReplicaFetcher {
         self.hurry(now);
     }
 
-    /// Has a parked fetch ended soon, since the leader has to learn of a change.
+    /// Schedules an interrupt of a parked fetch, so that the leader learns of a change soon.
     pub fn hurry(&mut self, now: Instant) {
         if let Some(call) = &mut self.in_flight {
             call.interrupt_at.get_or_insert(now.after(PATIENCE).max(call.interruptible_from));
@@ -154,7 +157,7 @@ impl ReplicaFetcher {
         self.changed.insert(id);
     }
 
-    /// Leaves a partition out for a while. Returns whether it has failed for long.
+    /// Pauses a partition after a failure. Returns whether the failures are persistent.
     pub fn back_off(&mut self, now: Instant, id: TopicPartition, pause_max: Duration) -> bool {
         let Some(FollowedPartition { pause, .. }) = self.partitions.get_mut(&id) else {
             return false;
@@ -164,7 +167,7 @@ impl ReplicaFetcher {
         is_lasting
     }
 
-    /// The host has applied a partition's part of a response.
+    /// Records that the host has applied a partition's part of a response.
     pub fn progressed(&mut self, id: TopicPartition) {
         if let Some(followed) = self.partitions.get_mut(&id) {
             followed.pause = RetryPause::default();
@@ -182,7 +185,7 @@ impl ReplicaFetcher {
         self.partitions.iter().map(|(id, it)| (*id, it.committed.end))
     }
 
-    /// A partition that the next call waits for, and the committed offsets that its leader has.
+    /// A partition whose position the next call needs, and the leader's committed offset range.
     pub fn next_unsettled(&mut self, now: Instant) -> Option<(TopicPartition, Range<Offset>)> {
         if self.in_flight.is_some() {
             return None;
@@ -193,7 +196,7 @@ impl ReplicaFetcher {
         self.unsettled.first().map(|id| (*id, self.partitions[id].committed.clone()))
     }
 
-    /// When there is something to do without a response or a commit.
+    /// When the next retry or interrupt is due.
     pub fn deadline(&self) -> Option<Instant> {
         if let Some(call) = &self.in_flight {
             return call.interrupt_at.filter(|_| !call.is_overdue);
@@ -207,15 +210,15 @@ impl ReplicaFetcher {
         self.in_flight.is_none() && self.unsettled.is_empty() && !is_idle
     }
 
-    /// Whether a new partition has waited for the call in flight. The host then opens another
-    /// connection, and calls [`Self::interrupt`] once that is ready.
+    /// Whether the call in flight is due to be interrupted. The host then opens another connection,
+    /// and calls [`Self::interrupt`] once that is ready.
     pub fn wants_interrupt(&mut self, now: Instant) -> bool {
         let Some(call) = &mut self.in_flight else { return false };
         call.is_overdue = call.interrupt_at.is_some_and(|at| at <= now);
         call.is_overdue
     }
 
-    /// Gives up the call in flight if a new partition has waited for it.
+    /// Abandons the call in flight if its interrupt is due.
     pub fn interrupt(&mut self, now: Instant) -> bool {
         let call = self.in_flight.take_if(|call| call.interrupt_at.is_some_and(|at| at <= now));
         call.map(|_| self.end_session()).is_some()
@@ -250,7 +253,7 @@ impl ReplicaFetcher {
         Some(call)
     }
 
-    /// A fetch returns in time for the next retry of a partition.
+    /// The fetch's maximum wait, shortened so that it returns before the next retry of a partition.
     fn wait(&self, context: &FetcherContext<'_>) -> Duration {
         let retry = self.paused.first().map(|(until, _)| until.since(context.now));
         let eager = (context.now < self.eager_until).then_some(EAGER_WAIT);
@@ -281,25 +284,26 @@ impl ReplicaFetcher {
         Some(changes)
     }
 
-    /// The next fetch names all partitions, and replaces the session at the leader.
+    /// Makes the next fetch a full one, which replaces the session at the leader.
     fn end_session(&mut self) {
         (self.session_epoch, self.version) = (0, None);
         self.changed.extend(self.session.drain().map(|(id, _)| id));
     }
 
-    /// Ends the call with this token, unless it was given up.
+    /// Completes the call with this token. Returns `None` if it was abandoned.
     pub fn answered(&mut self, token: u64) -> Option<FetcherCall> {
         self.in_flight.take_if(|call| call.token == token).map(|call| call.kind)
     }
 
-    /// The call has failed as a whole. Returns whether calls have failed for long.
+    /// Backs off after a whole call has failed. Returns whether the failures are persistent.
     pub fn failed(&mut self, now: Instant, pause_max: Duration) -> bool {
         self.end_session();
         self.retry_at = now.after(self.pause.next(pause_max));
         self.pause.is_lasting()
     }
 
-    /// A fetch was answered. A leader without room for a session gives the id 0.
+    /// Advances the session after a fetch response. Session id 0 means that the leader has no room
+    /// for a session.
     pub fn fetched(&mut self, version: i16, session_id: i32) {
         self.session_epoch = self.session_epoch.checked_add(1).unwrap_or(1);
         if session_id == 0 {
@@ -309,7 +313,7 @@ impl ReplicaFetcher {
         self.pause = RetryPause::default();
     }
 
-    /// Whether a partition's part of a fetch response is about its current position.
+    /// Whether a partition's part of a fetch response refers to its current position.
     pub fn expects_records(&self, id: TopicPartition) -> bool {
         self.partitions.get(&id).is_some_and(|it| match it.step {
             FollowerStep::Fetch(_) => it.is_sent,
@@ -318,7 +322,7 @@ impl ReplicaFetcher {
         })
     }
 
-    /// The lookups that a response to ListOffsets is about.
+    /// The lookups in the ListOffsets request in flight.
     pub fn sent_lookups(&self) -> Vec<(TopicPartition, OffsetLookup)> {
         let sent = self.lookups.iter().filter(|(id, _)| self.partitions[*id].is_sent);
         sent.map(|(id, lookup)| (*id, *lookup)).collect()

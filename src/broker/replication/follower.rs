@@ -1,4 +1,4 @@
-//! What a leader's response means for a follower's log.
+//! Decides how a follower's log changes in reaction to the leader's responses.
 
 use core::fmt;
 
@@ -9,22 +9,22 @@ use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, Batches, BatchesEnd};
 use crate::types::{LeaderEpoch, Offset};
 
-/// Checkpoints hold offsets below twice this.
+/// Largest offset accepted from a leader. Checkpoints can store offsets below twice this value.
 const OFFSET_MAX: Offset = Offset::new(1 << 61);
 
-/// What has to happen to a log before it can follow.
+/// A change that a log needs before it can follow its leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LogRepair {
     Truncate(Offset),
     BeginAnew(Offset),
 }
 
-/// Why the first batch of a response cannot be appended.
+/// The reason why the first batch of a response cannot be appended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UnfitBatch {
     /// The empty log has to begin at this offset instead.
     BeginsAt(Offset),
-    /// The leader has followed another one since it accepted the fetch (KAFKA-18723).
+    /// The leader became a follower after it accepted the fetch (KAFKA-18723).
     LaterEpoch,
     Overlaps,
     OldFormat,
@@ -48,18 +48,19 @@ pub struct FollowerLog<'a> {
     pub start: Offset,
     pub end: Offset,
     pub epochs: &'a LeaderEpochs,
-    /// Compaction may have removed records in favour of others below this offset.
+    /// Records below this offset may have superseded older records that compaction has removed.
     pub compacted_end: Offset,
     pub lacks_space: bool,
 }
 
 impl<'a> FollowerLog<'a> {
-    /// A replica is `dispensable` if it has not been in sync in this run, and no clean election can choose it.
+    /// A replica is dispensable if it has not been in sync in this run and no clean election can
+    /// choose it.
     pub fn of(partition: &'a Partition, is_dispensable: bool) -> Self {
         let (start, end) = (partition.log.start_offset(), partition.end().offset);
         // An interrupted compaction has not raised the first dirty offset.
         let sealed_end = partition.end().place.segment_base_offset;
-        // After a crash the high watermark may be lower than the one that compaction went by.
+        // After a crash, the high watermark may be lower than the one that compaction used.
         let committed_end = if is_dispensable { end } else { partition.high_watermark().offset };
         let compacted_end = match partition.settings.cleanup.compact {
             true => partition.first_dirty_offset.max(sealed_end.min(committed_end)),
@@ -70,8 +71,8 @@ impl<'a> FollowerLog<'a> {
         Self { leader_epoch, start, end, epochs, compacted_end, lacks_space }
     }
 
-    /// The leader's log may start within a batch. A new log then begins with that batch, but has to ask
-    /// for it by the leader's log start offset.
+    /// The position to fetch from. The leader's log may start within a batch: an empty log then
+    /// begins with that batch, but must request it at the leader's log start offset.
     pub fn position(&self, leader_start: Offset) -> FetchPosition {
         let last_epoch = self.epochs.latest();
         FetchPosition {
@@ -85,8 +86,8 @@ impl<'a> FollowerLog<'a> {
         }
     }
 
-    /// The leader's `epoch` ends at `end`. If this log lacks that epoch, the next fetch finds the next
-    /// divergence (KIP-279).
+    /// Handles a divergence: the leader's `epoch` ends at `end`. If this log lacks that epoch, the
+    /// next fetch finds the next divergence (KIP-279).
     pub fn diverged(&self, epoch: LeaderEpoch, end: Offset) -> Option<LogRepair> {
         let own = self.epochs.end_of(epoch, LeaderEpoch::new(i32::MAX), self.end);
         self.cut_at(own.map_or(self.end, |(_, own_end)| own_end).min(end))
@@ -99,13 +100,13 @@ impl<'a> FollowerLog<'a> {
             _ if offset < self.start || self.start == self.end => {
                 Some(LogRepair::BeginAnew(offset))
             }
-            // After an unclean election the older values of the lost records count again.
+            // Compaction may have removed values that the lost records superseded: refetch.
             _ if offset < self.compacted_end => Some(LogRepair::BeginAnew(self.start)),
             _ => (offset < self.end).then_some(LogRepair::Truncate(offset)),
         }
     }
 
-    /// The fetch offset was out of range, and the leader has reported one end of its log.
+    /// Handles the leader's log start or end offset, looked up after an out-of-range fetch.
     pub fn out_of_range(&self, lookup: OffsetLookup, offset: Offset) -> Option<LogRepair> {
         match lookup {
             OffsetLookup::LogStart => {
@@ -116,10 +117,11 @@ impl<'a> FollowerLog<'a> {
         }
     }
 
-    /// The whole, valid batches at the start of `records`.
+    /// The complete, valid batches at the start of `records`.
     ///
     /// # Errors
-    /// Not even the first one can be appended.
+    ///
+    /// Fails if the first batch cannot be appended.
     pub fn appendable<'r>(&self, records: &'r [u8]) -> Result<&'r [u8], UnfitBatch> {
         let (mut batches, mut end) = (Batches::new(records), self.end);
         loop {
@@ -141,8 +143,8 @@ impl<'a> FollowerLog<'a> {
         }
     }
 
-    /// Whether the leader has compacted the records that follow this log. Tombstones and transaction markers
-    /// for its records may be gone then.
+    /// Whether the leader has compacted the records after this log's end. If so, tombstones and
+    /// transaction markers for records in this log may be gone.
     pub fn is_overtaken_by_compaction(&self, batches: &[u8]) -> bool {
         let mut end = self.end;
         Batches::new(batches).any(|batch| {

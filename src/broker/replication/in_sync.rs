@@ -1,5 +1,6 @@
-//! The partitions that a shard leads, and their AlterPartition requests: one in flight, with all pending
-//! proposals, repeated until the controller or the image has decided each.
+//! The partitions that a shard leads, and their AlterPartition requests. One request is in flight
+//! at a time and carries all pending proposals. A proposal is resent until the controller or the
+//! image decides it.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -29,7 +30,7 @@ pub struct Leaderships {
 }
 
 impl Leaderships {
-    /// To be called after each input to a leadership: it may have made a proposal.
+    /// Queues the partition's unsent proposal, if any. Call after each input to a leadership.
     pub fn collect_proposal(&mut self, id: TopicPartition) {
         if self.stage(id).is_some_and(|stage| *stage == ProposalStage::Unsent) {
             self.unsent.insert(id);
@@ -45,7 +46,7 @@ impl Leaderships {
         self.stage(id).filter(|stage| **stage == from).map(|stage| *stage = to).is_some()
     }
 
-    /// As [`Leadership::update`].
+    /// Calls [`Leadership::update`] and counts ISR changes.
     pub fn update(&mut self, now: Instant, id: TopicPartition, state: &PartitionState) -> bool {
         let Some(leadership) = self.by_partition.get_mut(&id) else { return false };
         let before = leadership.in_sync_count();
@@ -72,7 +73,7 @@ impl Leaderships {
         (!proposals.is_empty()).then(|| requests::alter_partition(own, &proposals))
     }
 
-    /// Takes the end of the call. Returns the partitions whose in-sync replicas may have changed.
+    /// Handles the AlterPartition result. Returns the partitions whose ISR may have changed.
     pub fn answered(&mut self, now: Instant, result: CallResult<'_>) -> Vec<TopicPartition> {
         let response = result.ok().and_then(|it| it.decode::<AlterPartitionResponse<'_>>().ok());
         for topic in response.iter().filter(|it| it.error_code == 0).flat_map(|it| it.topics) {
@@ -101,7 +102,7 @@ impl Leaderships {
         let Some(leadership) = self.by_partition.get_mut(&id) else { return };
         let is_current = result.leader_epoch == leadership.epoch.get()
             && result.partition_epoch >= leadership.partition_epoch;
-        // The image may have ended the proposal that this result is for.
+        // A new image may already have ended the proposal that this result belongs to.
         let sent = leadership.proposal.as_mut().filter(|it| it.stage == ProposalStage::Sent);
         let Some(proposal) = sent else { return };
         let is_handover = proposal.is_handover;
@@ -134,12 +135,12 @@ impl Leaderships {
         }
     }
 
-    /// Whether the controller has refused a handover as invalid since the last call.
+    /// Whether the controller has rejected a handover as invalid since this was last called.
     pub fn take_handover_refusal(&mut self) -> bool {
         std::mem::take(&mut self.is_handover_refused)
     }
 
-    /// The leader's part of the figures.
+    /// The replication metrics of the led partitions.
     pub fn figures(&self, image: &Image) -> ReplicationFigures {
         let mut figures = self.counts;
         for (id, leadership) in &self.by_partition {

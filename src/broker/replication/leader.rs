@@ -1,5 +1,5 @@
-//! One partition in one leader epoch: the positions of its followers, its in-sync replicas, and how far the
-//! high watermark may go. The rules are those of Kafka's `Partition` and `Replica`.
+//! The leader's state for one partition in one leader epoch: follower positions, the ISR, and the
+//! limit of the high watermark. Follows the rules of Kafka's `Partition` and `Replica`.
 
 use core::time::Duration;
 
@@ -11,16 +11,17 @@ use crate::partition::LeaderTerms;
 use crate::planted::{Bug, planted};
 use crate::types::{BrokerEpoch, ConnectionId, Instant, LeaderEpoch, NodeId, Offset, ShardId};
 
-/// After a refusal the image needs a moment to show the controller's reason.
+/// Delay after a rejected proposal, so that the image can catch up with the controller's state.
 const REFUSAL_PAUSE: Duration = Duration::from_millis(100);
-/// A controller that does not know handovers is asked again after this time: it may have been upgraded.
+/// Delay before a handover is retried with a controller that does not support it; it may have been
+/// upgraded.
 const HANDOVER_PAUSE: Duration = Duration::from_secs(60);
-/// A follower without space that takes nothing for this long has refused the records.
+/// A follower with a full disk counts as stuck after making no progress for this long.
 const STUCK_AFTER: Duration = Duration::from_secs(1);
 const NO_LIMIT: Offset = Offset::new(i64::MAX);
 const UNKNOWN_BROKER_EPOCH: BrokerEpoch = BrokerEpoch::new(-1);
 
-/// What a decision depends on beside the followers.
+/// Inputs to the leader's decisions, other than the followers' state.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaderFacts<'a> {
     pub now: Instant,
@@ -42,7 +43,7 @@ pub struct LeaderPolicy {
     pub is_throttled: bool,
 }
 
-/// The connection of a follower's fetch session.
+/// The shard and connection of a follower's fetch session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FollowerWatcher {
     pub shard: ShardId,
@@ -52,18 +53,18 @@ pub struct FollowerWatcher {
 #[derive(Debug, Default)]
 struct FollowerProgress {
     id: FollowerId,
-    /// As the controller has committed it.
+    /// ISR membership as committed by the controller.
     is_in_sync: bool,
-    /// None before its first fetch in this epoch.
+    /// `None` until the follower's first fetch in this epoch.
     log_end: Option<Offset>,
     log_start: Offset,
-    /// The last instant at which it is known to have had all of the leader's log.
+    /// The last time at which the follower is known to have had the leader's entire log.
     caught_up_at: Option<Instant>,
-    /// The time of its last fetch, and the leader's log end offset then.
+    /// The time of the last fetch, and the leader's log end offset at that time.
     last_fetch: Option<(Instant, Offset)>,
     watcher: Option<FollowerWatcher>,
     lacks_space: bool,
-    /// Since when it has fetched the same records without space for them.
+    /// Since when the follower has refetched the same offset for lack of space.
     stuck_since: Option<Instant>,
 }
 
@@ -72,7 +73,8 @@ impl FollowerProgress {
         self.caught_up_at.is_some_and(|at| facts.now.since(at) <= facts.lag_max)
     }
 
-    /// KIP-841 and KIP-903: the position of another incarnation says nothing about this one's disk.
+    /// Whether the follower may join the ISR (KIP-841, KIP-903). The broker epoch must match: an
+    /// earlier incarnation's position says nothing about the current disk.
     fn is_eligible(&self, image: &Image) -> bool {
         image.brokers.get(&self.id.node).is_some_and(|broker| {
             !broker.is_fenced && !broker.is_shutting_down && broker.epoch == self.id.broker_epoch
@@ -91,7 +93,7 @@ pub(super) enum ProposalStage {
 /// A change of the in-sync replicas that the controller has not confirmed.
 #[derive(Debug)]
 pub(super) struct InSyncProposal {
-    /// With the leader, unless this is a handover.
+    /// Includes the leader, unless this is a handover.
     pub(super) members: Vec<FollowerId>,
     /// Asks the controller to elect one of the members.
     pub(super) is_handover: bool,
@@ -116,7 +118,8 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// Positions of an earlier epoch never count: another leader may have come in between unseen.
+    /// Follower positions from earlier epochs are not reused: there may have been another leader in
+    /// between.
     pub fn new(now: Instant, state: &PartitionState, log_end: Offset) -> Self {
         let mut leadership = Self {
             node: state.leader,
@@ -139,8 +142,8 @@ impl Leadership {
         leadership
     }
 
-    /// Takes the image's state in the same leader epoch. Returns whether the state was new; the response to
-    /// a proposal may have come first.
+    /// Applies the image's partition state within the same leader epoch. Returns whether the state
+    /// was new; the response to a proposal may have delivered it first.
     pub fn update(&mut self, now: Instant, state: &PartitionState) -> bool {
         if state.partition_epoch < self.partition_epoch {
             return false;
@@ -170,12 +173,12 @@ impl Leadership {
         }
     }
 
-    /// The controller has refused the proposal and changed nothing.
+    /// Drops a proposal that the controller has rejected.
     pub(super) fn withdraw(&mut self, now: Instant) {
         (self.proposal, self.proposes_from) = (None, now.after(REFUSAL_PAUSE));
     }
 
-    /// The controller knows no handovers, and has changed nothing.
+    /// Drops a handover proposal that the controller does not support.
     pub(super) fn withdraw_handover(&mut self, now: Instant) {
         (self.proposal, self.hands_over_from) = (None, now.after(HANDOVER_PAUSE));
     }
@@ -197,8 +200,9 @@ impl Leadership {
         self.followers.iter().any(|it| it.id.node == node && self.waits_for(facts, it))
     }
 
-    /// A pending change counts only if it adds a follower. A follower that is about to join counts too, or
-    /// it would never reach the high watermark.
+    /// Whether the high watermark waits for `follower`. A pending ISR expansion counts, but a
+    /// pending shrink does not. A follower about to join counts too, or it would never reach the
+    /// high watermark.
     fn waits_for(&self, facts: &LeaderFacts<'_>, follower: &FollowerProgress) -> bool {
         match (follower.is_in_sync, self.is_proposed(follower.id.node)) {
             (true, false) => self.proposal.is_none() || !planted(Bug::ShrinkBeforeController),
@@ -220,7 +224,7 @@ impl Leadership {
         1 + self.followers.iter().filter(|it| it.is_in_sync).count()
     }
 
-    /// `min.insync.replicas`, but no more than there are replicas.
+    /// `min.insync.replicas`, capped at the number of replicas.
     pub fn in_sync_min(&self) -> usize {
         self.policy.in_sync_min.min(1 + self.followers.len())
     }
@@ -236,9 +240,12 @@ impl Leadership {
         }
     }
 
-    /// A leader without a session serves on only while all in-sync followers fetch: one that stops may be
-    /// its successor. So may a proposed one, if only the controller's response was lost. `fetched_since` is
-    /// none while the session lasts. Returns whether this call stranded it.
+    /// Updates whether the leader is stranded, and returns true if it has just become so.
+    ///
+    /// Without a controller session, a leader keeps serving only while all ISR followers have
+    /// fetched since `fetched_since`: a follower that stops may be the new leader. Proposed members
+    /// count too, since the controller's response may have been lost. `fetched_since` is `None`
+    /// while the session is valid.
     pub fn check_contact(&mut self, fetched_since: Option<Instant>) -> bool {
         let terms = self.terms();
         self.is_stranded = fetched_since.is_some_and(|since| {
@@ -260,7 +267,7 @@ impl Leadership {
         awaited.map(|it| it.log_end.unwrap_or_default()).min().unwrap_or(NO_LIMIT)
     }
 
-    /// Counts a fetch whose position is part of the leader's log.
+    /// Records a follower's fetch. The position must lie within the leader's log.
     pub fn fetched(&mut self, facts: &LeaderFacts<'_>, id: FollowerId, position: &FetchPosition) {
         let Some(follower) = self.followers.iter_mut().find(|it| it.id.node == id.node) else {
             return;
@@ -270,7 +277,7 @@ impl Leadership {
             follower.last_fetch = None;
             follower.caught_up_at.take_if(|_| !follower.is_in_sync);
         } else if follower.is_in_sync && Some(offset) < follower.log_end {
-            // A late request of an earlier connection.
+            // A late request from an earlier connection.
             return;
         }
         let is_stuck =
@@ -285,11 +292,11 @@ impl Leadership {
         let has_committed = offset >= facts.high_watermark.max(self.epoch_start)
             || planted(Bug::JoinBelowHighWatermark);
         let may_join = !follower.is_in_sync && has_committed && follower.is_eligible(facts.image);
-        // A follower without space joins only where it holds nothing up that would move without it.
+        // A follower with a full disk joins only if that blocks no additional writes.
         let is_welcome = !position.lacks_space
             || offset >= facts.log_end
                 && (facts.lacks_space || self.in_sync_count() < self.in_sync_min());
-        // As the leader it would otherwise bring deleted records back.
+        // A follower with an older log start offset would bring deleted records back if elected.
         let has_deleted = position.log_start >= facts.log_start;
         if may_join && is_welcome && has_deleted && facts.now >= self.proposes_from {
             self.propose(facts.image, |it| it.is_in_sync || it.id == id);
@@ -297,8 +304,9 @@ impl Leadership {
         self.drop_full_followers(facts);
     }
 
-    /// Proposes to remove the followers without space, if enough replicas remain. A preferred replica that
-    /// refuses records goes in any case, or an election would give it the partition back.
+    /// Proposes to remove followers with full disks from the ISR, if enough replicas remain. A
+    /// stuck preferred replica is always removed, or a preferred election would make it the leader
+    /// again.
     fn drop_full_followers(&mut self, facts: &LeaderFacts<'_>) {
         let in_sync = || self.followers.iter().filter(|it| it.is_in_sync);
         let full = in_sync().filter(|it| it.lacks_space).count();
@@ -317,9 +325,9 @@ impl Leadership {
         }
     }
 
-    /// Proposes that the in-sync followers with space take the partition over, once they have reached
-    /// `awaited_end`. Fewer of them than `min.insync.replicas` help only producers that wait for the leader
-    /// alone. Returns whether this call made the proposal.
+    /// Proposes to hand leadership to the ISR followers that have space, once they have reached
+    /// `awaited_end`. Needs `min.insync.replicas` of them, or one if producers wait only for the
+    /// leader. Returns whether a proposal was made.
     pub fn hand_over(
         &mut self,
         facts: &LeaderFacts<'_>,
@@ -341,8 +349,8 @@ impl Leadership {
         is_due
     }
 
-    /// Proposes to remove the followers that lag. Fetches of an idle partition are not counted, so a
-    /// follower that has everything is caught up until the `next_check`.
+    /// Proposes to remove lagging followers from the ISR. Fetches of an idle partition are not
+    /// recorded, so a follower at the log end offset counts as caught up until `next_check`.
     pub fn check_lag(&mut self, facts: &LeaderFacts<'_>, next_check: Instant) {
         for follower in self.followers.iter_mut().filter(|it| it.is_in_sync) {
             if follower.log_end == Some(facts.log_end) {
@@ -376,8 +384,9 @@ impl Leadership {
         self.proposal = Some(InSyncProposal { members, is_handover: false, stage });
     }
 
-    /// Whether every follower that runs or may be elected has deleted the records before `offset`. Below the
-    /// minimum of in-sync replicas, others are eligible too (KIP-966).
+    /// Whether every follower that is unfenced or electable has deleted the records before
+    /// `offset`. While the ISR is below its minimum, replicas outside it are electable too
+    /// (KIP-966).
     pub fn have_deleted(&self, image: &Image, offset: Offset) -> bool {
         let runs = |node| image.brokers.get(&node).is_some_and(|broker| !broker.is_fenced);
         let may_lead =
@@ -386,7 +395,8 @@ impl Leadership {
         !behind.any(|it| runs(it.id.node) || may_lead(it.id.node))
     }
 
-    /// The in-sync follower in a consumer's rack that has `offset`, unless the leader is there (KIP-392).
+    /// An in-sync follower in the consumer's rack that has `offset`; `None` if the leader is in
+    /// that rack (KIP-392).
     pub fn follower_in_rack(&self, image: &Image, rack: &str, offset: Offset) -> Option<NodeId> {
         let is_near =
             |node| image.brokers.get(&node).and_then(|it| it.rack.as_deref()) == Some(rack);
@@ -395,7 +405,8 @@ impl Leadership {
         able.max_by_key(|it| it.log_end).map(|it| it.id.node).filter(|_| !is_near(self.node))
     }
 
-    /// Notes where a follower waits for the next change. Returns the other session that waited for it.
+    /// Registers the fetch session to wake at the next change. Returns the follower's previous
+    /// session, if different.
     pub fn watch(&mut self, node: NodeId, watcher: FollowerWatcher) -> Option<FollowerWatcher> {
         let follower = self.followers.iter_mut().find(|it| it.id.node == node)?;
         follower.watcher.replace(watcher).filter(|other| *other != watcher)

@@ -23,28 +23,29 @@ pub use self::requests::{copied_batches, fetch_copy};
 pub use self::space::SpaceWatch;
 pub use self::throttle::ReplicationThrottle;
 
-/// The process that sends a follower's requests.
+/// Identifies one incarnation of a follower.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct FollowerId {
     pub node: NodeId,
     pub broker_epoch: BrokerEpoch,
 }
 
-/// What a follower reports of one partition.
+/// A follower's position in one partition, as sent in a fetch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct FetchPosition {
-    /// The epoch of the leader that it follows.
+    /// The current leader epoch, as known to the follower.
     pub leader_epoch: LeaderEpoch,
-    /// Its log end offset.
+    /// The follower's log end offset.
     pub offset: Offset,
-    /// The epoch of its last batch; -1 without one.
+    /// The epoch of the follower's last batch, or -1 if there is none.
     pub last_epoch: LeaderEpoch,
     pub log_start: Offset,
-    /// Its log directory is full. A fetch says so by asking for 0 bytes of the partition.
+    /// The follower's log directory is full. A fetch signals this by requesting 0 bytes of the
+    /// partition.
     pub lacks_space: bool,
 }
 
-/// Replication on one shard. The counts of partitions are current; the others are cumulative.
+/// Replication metrics of one shard. Partition counts are gauges; the others are cumulative.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ReplicationFigures {
     pub leaders: u64,
@@ -58,7 +59,7 @@ pub struct ReplicationFigures {
     pub in_sync_failures: u64,
     pub bytes_in: u64,
     pub bytes_out: u64,
-    /// The most offsets by which a follower here is below its leader's high watermark.
+    /// The largest lag of a local follower behind its leader's high watermark, in offsets.
     pub follower_lag_max: u64,
     pub truncations: u64,
     pub scrubbed_bytes: u64,
@@ -66,7 +67,7 @@ pub struct ReplicationFigures {
     pub damaged_places: u64,
 }
 
-/// Pauses between retries. They begin at a millisecond, since most failures come from a node that gets the
+/// Exponential backoff. It starts at 1 ms, since most failures come from a node that receives the
 /// same metadata a moment later.
 #[derive(Clone, Copy, Debug, Default)]
 struct RetryPause {

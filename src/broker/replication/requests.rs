@@ -16,14 +16,15 @@ use crate::protocol::messages::list_offsets::{
 use crate::protocol::{Array, Call, CallResponse};
 use crate::types::{LeaderEpoch, Offset, TopicPartition, Uuid};
 
-/// The versions with topic ids, up to the first with the broker epoch. Later ones add nothing for a follower.
+/// From the first version with topic ids to the first with the broker epoch. Later versions add
+/// nothing for a follower.
 const FETCH_VERSIONS: RangeInclusive<i16> = 13..=15;
 
-/// The replica id for which followers answer too, in Kafka and here.
+/// Kafka's debugging replica id, whose fetches followers serve too.
 const DEBUGGING_REPLICA: i32 = -2;
 const COPY_BYTES_MAX: i32 = 1 << 20;
 
-/// The runs of partitions of one topic.
+/// Splits `items` into runs of the same topic.
 fn topics_of<T>(items: &[(TopicPartition, T)]) -> impl Iterator<Item = (Uuid, Range<usize>)> {
     items.chunk_by(|a, b| a.0.topic == b.0.topic).scan(0, |end, run| {
         *end += run.len();
@@ -45,7 +46,7 @@ pub(super) fn alter_partition(own: FollowerId, items: &[(TopicPartition, &Leader
         leader_epoch: leadership.epoch.get(),
         new_isr: Array::new(&members.0),
         new_isr_with_epochs: Array::new(&members.1),
-        // A leader has nothing to do after an unclean election, so it has always recovered (KIP-704).
+        // A leader needs no recovery after an unclean election: always RECOVERED (KIP-704).
         leader_recovery_state: 0,
         partition_epoch: leadership.partition_epoch,
     });
@@ -60,7 +61,7 @@ pub(super) fn alter_partition(own: FollowerId, items: &[(TopicPartition, &Leader
     )
 }
 
-/// What a fetch changes in its session.
+/// The changes that a fetch makes to its session.
 #[derive(Debug, Default)]
 pub(super) struct SessionChanges {
     pub(super) id: i32,
@@ -69,7 +70,8 @@ pub(super) struct SessionChanges {
     pub(super) forgotten: Vec<(TopicPartition, ())>,
 }
 
-/// `version` is that of the leader's last response, which saves encoding the others.
+/// Builds a fetch. If `version`, that of the leader's last response, is known, only that version is
+/// encoded.
 pub(super) fn fetch(
     context: &FetcherContext<'_>,
     version: Option<i16>,
@@ -83,7 +85,7 @@ pub(super) fn fetch(
         fetch_offset: position.offset.get(),
         last_fetched_epoch: position.last_epoch.get(),
         log_start_offset: position.log_start.get(),
-        // Leaders of Kafka and of older releases send one batch for 0 bytes as for 1.
+        // Kafka and older Millstream leaders treat 0 bytes like 1, and send one batch.
         partition_max_bytes: if position.lacks_space {
             0
         } else {

@@ -1,4 +1,4 @@
-//! The rules of replication, machine by machine.
+//! Unit tests of the replication state machines.
 
 mod follower;
 mod leader;

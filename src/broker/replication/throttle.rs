@@ -4,9 +4,11 @@ use core::time::Duration;
 
 use crate::types::Instant;
 
-/// Unused rate is saved for this long: a throttled replica is looked at only once per fetch.
+/// Unused rate accumulates for up to this long, since a throttled replica is considered only once
+/// per fetch.
 const CREDIT_SECONDS: f64 = 1.0;
-/// In-sync replicas cannot be slowed down, so their debt is bounded, as by Kafka's window.
+/// Caps the debt, in seconds of the rate, that in-sync replicas can cause: they are never
+/// throttled. Kafka's quota window has the same effect.
 const DEBT_SECONDS: f64 = 10.0;
 
 /// One shard's share of a rate.

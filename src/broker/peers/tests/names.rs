@@ -13,11 +13,11 @@ const FETCHER: Lane = Lane::Fetcher(NodeId::new(3));
 const CLUSTER: &str = "own";
 const BROKERS_PORT: u16 = 9094;
 
-/// What answers at `10.0.0.n`. A node answers a call with `n` as its error code.
+/// The host at `10.0.0.n`. A node responds to a call with `n` as the error code.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Host {
     Millstream(i32),
-    /// Node 3, which sends brokers on to `BROKERS_PORT`.
+    /// Node 3, which redirects brokers to `BROKERS_PORT`.
     Rolled,
     Kafka(i32, &'static str),
     Refusing,
@@ -33,7 +33,7 @@ struct Network {
     connects: Vec<SocketAddr>,
     lookups: usize,
     problems: Vec<String>,
-    /// Calls are read and not answered.
+    /// If set, calls are read but get no response.
     parks: bool,
 }
 
@@ -97,7 +97,7 @@ impl Network {
         self.results()
     }
 
-    /// No address stands for a lookup that fails.
+    /// An empty `hosts` simulates a failed lookup.
     fn resolve(&mut self, hosts: &[u8]) {
         let found: Vec<SocketAddr> = hosts.iter().map(|it| ([10, 0, 0, *it], 0).into()).collect();
         let result = if found.is_empty() { Err("no response".to_owned()) } else { Ok(found) };
@@ -227,7 +227,7 @@ fn no_call_reaches_another_node_or_cluster() {
         assert!(network.problems[0].contains("another node answers at 10.0.0.2:9092"));
         network.resolve(&[3]);
         assert_eq!(network.call(Lane::Heartbeat), [Ok(3)]);
-        // A wrong record costs neither the open connection nor new ones.
+        // A wrong DNS record breaks neither the open connection nor new ones.
         network.resolve(&[2]);
         assert_eq!(network.sockets.len(), 1);
         assert_eq!(network.call(FETCHER), [Ok(3)]);

@@ -1,4 +1,4 @@
-//! The fetcher's requests, and what responses mean for a log.
+//! Tests of the fetcher's requests and of the effect of responses on the log.
 
 use super::*;
 use crate::config::{BrokerSettings, Machine, Sources};
@@ -43,7 +43,7 @@ fn respond(fetcher: &mut ReplicaFetcher, session_id: i32) {
     fetcher.fetched(15, session_id);
 }
 
-/// 1,000 partitions in a fetch that is parked at the time 1,000.
+/// A fetcher whose fetch of 1,000 partitions is parked at 1,000 ms.
 fn parked() -> ReplicaFetcher {
     let mut fetcher = ReplicaFetcher::default();
     (0..1000).for_each(|index| fetcher.follow(at(0), partition(index), LeaderEpoch::new(0)));
