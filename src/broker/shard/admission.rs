@@ -1,5 +1,5 @@
-//! Limits on connections: where there are any, the first shard decides for all, and a connection is
-//! not read from until it has.
+//! Connection limits. If any are set, the first shard decides on each new connection, and the
+//! connection is not read from until then.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -12,10 +12,12 @@ use crate::quota::{ConnectionLimits, Verdict};
 use crate::trace::Event;
 use crate::types::{CollectTree as _, ConnectionId, Now, ShardId};
 
-/// As long as so many connections of a shard wait, it accepts no more: they wait with the kernel.
+/// A shard stops accepting while this number of its connections await admission. Further ones wait
+/// in the kernel's listen queue.
 const WAITING_MAX: usize = 16;
 
-/// What the settings limit. Names of hosts are not looked up, which a start says.
+/// The configured connection limits. Overrides for host names are ignored, which is logged at
+/// startup.
 pub(super) fn limits_of(settings: &NetworkSettings) -> ConnectionLimits {
     let overrides = settings.connections_per_ip_overrides.iter();
     ConnectionLimits {
@@ -29,13 +31,13 @@ pub(super) fn limits_of(settings: &NetworkSettings) -> ConnectionLimits {
 }
 
 impl Shard {
-    /// Whether connections may be accepted: no one that is here waits for others to end.
+    /// Whether the shard may accept connections: fewer than `WAITING_MAX` await admission.
     pub fn may_accept(&self) -> bool {
         self.connections.unadmitted < WAITING_MAX
     }
 
-    /// As in Kafka, limits spare an inter-broker listener if clients have another one: a crowd of them
-    /// must not keep followers out.
+    /// As in Kafka, the inter-broker listener is exempt from limits if clients have another
+    /// listener, so that clients cannot lock out followers.
     pub fn is_kept_for_brokers(&self, listener: &str) -> bool {
         let settings = &self.parts.settings;
         settings.cluster.as_ref().is_some_and(|it| it.inter_broker_listener == listener)
@@ -70,7 +72,7 @@ impl Shard {
         }
     }
 
-    /// A client has connected. Has it wait for the first shard, if connections are limited.
+    /// Pauses a new connection until the first shard admits it, if connections are limited.
     fn await_admission(&mut self, connection: ConnectionId, address: IpAddr) {
         if limits_of(&self.parts.settings.network).is_empty() {
             return;
@@ -82,7 +84,8 @@ impl Shard {
         self.send(ShardId::FIRST, Message::Connected { connection, address, is_served: false });
     }
 
-    /// Tells the first shard of a connection that is served already, if there are limits and it does not know.
+    /// Reports an already served connection to the first shard, if there are limits and it is not
+    /// counted yet.
     pub(super) fn count_served(&mut self, connection: ConnectionId) {
         let open = self.connections.get_mut(connection).expect("it is served");
         if !open.is_counted && !limits_of(&self.parts.settings.network).is_empty() {
@@ -92,7 +95,7 @@ impl Shard {
         }
     }
 
-    /// Limits have changed: what was not counted before is told.
+    /// Applies changed limits, and reports uncounted connections to the first shard.
     pub(super) fn limit_connections(&mut self) {
         let limits = limits_of(&self.parts.settings.network);
         if !limits.is_empty() {
@@ -104,7 +107,7 @@ impl Shard {
         self.admission.set_limits(limits);
     }
 
-    /// To the first shard: a connection of another one, or its own.
+    /// On the first shard: handles a connection reported by any shard.
     pub(super) fn connected(
         &mut self,
         now: Now,
@@ -126,14 +129,14 @@ impl Shard {
         }
     }
 
-    /// Decides about those who wait, as far as that is possible now.
+    /// Sends verdicts for all waiting connections that can be decided now.
     pub(super) fn admit_connections(&mut self, now: Now) {
         while let Some(((shard, connection), verdict)) = self.admission.decide(now.instant) {
             self.send(shard, Message::Admitted { connection, verdict });
         }
     }
 
-    /// The first shard has decided about a connection.
+    /// Applies the first shard's verdict on a connection.
     pub(super) fn admitted(&mut self, now: Now, connection: ConnectionId, verdict: Verdict) {
         let Some(open) = self.connections.get_mut(connection) else { return };
         let address = open.session.peer.ip();

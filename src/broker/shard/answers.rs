@@ -1,4 +1,4 @@
-//! Answers find the requests that wait for them, on this shard or on another.
+//! Routes answers to the requests that wait for them, on this shard or another.
 
 use super::balancing::BalanceMessage;
 use super::cluster::QUORUM_DISK;
@@ -16,8 +16,8 @@ use crate::store::{Destination, Owner, Reply, StoreEvent};
 use crate::types::{ConnectionId, Now, ShardId, TopicPartition};
 
 impl Shard {
-    /// Carries on until nothing follows from what has happened. It comes after every input, and mostly
-    /// there is nothing: so it asks before it moves lists about.
+    /// Processes store events and outbound work until none is left. Runs after every input and
+    /// usually finds nothing, so it checks for work before it swaps any lists.
     pub(super) fn settle(&mut self, now: Now) {
         while !self.parts.store.events().is_empty() || self.parts.outbound.is_asking() {
             let mut events = std::mem::take(&mut self.store_events);
@@ -114,7 +114,7 @@ impl Shard {
         }
     }
 
-    /// Hands an answer to the operation that it is for.
+    /// Routes an answer to the destination in `reply`.
     pub(super) fn deliver(&mut self, now: Now, reply: Reply, answer: Answer) {
         if reply.shard != self.parts.shard {
             self.send(reply.shard, Message::Answer { reply, answer });
@@ -123,7 +123,7 @@ impl Shard {
         match reply.to {
             Destination::Request => {
                 let id = reply.key;
-                // Whoever asked may be gone.
+                // The request may be gone.
                 let Some(operation) = self.operations.get_mut(id) else { return };
                 let settled =
                     operation.answered(&mut self.parts.context(now, id), reply.item, answer);
@@ -137,7 +137,7 @@ impl Shard {
         }
     }
 
-    /// Hands the controller's answer to the operation that it is for.
+    /// Routes the controller's answer to the destination in `reply`.
     pub(super) fn deliver_command(&mut self, now: Now, reply: Reply, answer: controller::Answer) {
         if reply.shard != self.parts.shard {
             self.send(reply.shard, Message::Commanded { reply, answer });
@@ -150,7 +150,7 @@ impl Shard {
         let Some(operation) = self.operations.get_mut(id) else { return };
         let settled = operation.commanded(&mut self.parts.context(now, id), answer);
         match operation.api {
-            // A crowd may have waited for one topic, and each response may be large.
+            // Many requests may wait for one topic, and each response may be large.
             ApiKey::Metadata => self.look_again(now, id),
             _ => self.settled(now, id, settled),
         }
@@ -183,7 +183,8 @@ impl Shard {
         }
     }
 
-    /// A job has prepared a batch, or found it invalid: appends what its connection's order allows.
+    /// Handles a batch that a job has prepared or rejected, then appends the connection's batches
+    /// that are next in order.
     fn prepared(
         &mut self,
         now: Now,
@@ -195,7 +196,7 @@ impl Shard {
         if let Some(request) = self.parts.append_order.job_ended(route, reply, prepared.ok()) {
             self.parts.partitions(now).verify_batch(route, reply, request);
         }
-        // The client may have left without waiting for an answer.
+        // The client may have disconnected without waiting for the response.
         if let Some(invalid) = invalid
             && let Some(operation) = self.operations.get_mut(reply.key)
         {
@@ -206,7 +207,7 @@ impl Shard {
         self.append_ready(now, route);
     }
 
-    /// The verification of a waiting batch has ended.
+    /// Handles the result of a waiting batch's transaction verification.
     #[cold]
     fn batch_verified(&mut self, now: Now, key: u64, answer: Answer) {
         let Answer::Transaction(response) = &answer else {

@@ -1,8 +1,10 @@
-//! Clients' work that did not fit into the input that caused it. Performs no I/O and reads no clock.
+//! Queues client work that did not fit into the input that caused it. Performs no I/O and reads no
+//! clock.
 //!
-//! The shard cannot tell how long a request takes, so it does one slice of work for each look of the
-//! driver at the clock, and queues the rest here. The driver works the queue off within the budget of a
-//! turn. APIs share that time equally: a crowd of one expensive API delays other APIs by one request.
+//! The shard cannot measure how long a request takes, so it does one slice of work each time the
+//! driver reads the clock, and queues the rest here. The driver drains the queue within the turn's
+//! time budget. APIs share that time equally: a burst of one expensive API delays other APIs by one
+//! request.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -10,7 +12,8 @@ use crate::partitions::OperationId;
 use crate::protocol::ApiKey;
 use crate::types::ConnectionId;
 
-/// The size of a slice for work whose cost follows from its size. One read fits into it.
+/// Byte budget of a slice, for work whose cost is proportional to its size. It covers one socket
+/// read.
 const SLICE_BYTES: usize = super::SHARED_BUFFER_BYTES;
 /// Reading a partition takes about as long as appending this many bytes.
 const PARTITION_BYTES: usize = 1 << 10;
@@ -29,7 +32,7 @@ struct Queue {
     charged: u64,
 }
 
-/// A queue for each API. The one that has been charged least is served next.
+/// One queue per API. The queue with the lowest charge is served next.
 #[derive(Debug, Default)]
 pub(super) struct FairQueues {
     /// By API key; no queue is empty.
@@ -42,13 +45,14 @@ impl FairQueues {
         self.queues.is_empty()
     }
 
-    /// A new queue starts level with the others, so an API saves nothing up while it is idle.
+    /// The queue of `api`. A new queue starts at the lowest current charge, so an idle API gains no
+    /// credit.
     pub(super) fn queue(&mut self, api: i16) -> &mut VecDeque<Work> {
         let charged = self.queues.values().map(|queue| queue.charged).min().unwrap_or(0);
         &mut self.queues.entry(api).or_insert(Queue { works: VecDeque::new(), charged }).works
     }
 
-    /// Takes the next work by `take`, and charges its queue one unit.
+    /// Removes the next work item with `take`, and charges its queue one unit.
     pub(super) fn pop(
         &mut self,
         take: fn(&mut VecDeque<Work>) -> Option<Work>,
@@ -71,15 +75,15 @@ impl FairQueues {
 
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    /// What is left of the slice for work whose cost follows from its size.
+    /// Remaining byte budget of the slice.
     bytes_left: usize,
     /// The slice still has room for one request of unknown cost.
     has_slot: bool,
-    /// The turn has used up its time for such requests.
+    /// Set once the turn has used up its time for requests of unknown cost.
     is_late: bool,
     /// Charged in nanoseconds.
     queues: FairQueues,
-    /// The operations in `queues`: every partition of a fetch may wake it.
+    /// The operations in `queues`, to avoid duplicates: each partition of a fetch may wake it.
     operations: BTreeSet<OperationId>,
     /// The API whose work was taken last in this turn.
     last_api: Option<i16>,
@@ -91,7 +95,7 @@ impl Backlog {
         self.queues.is_empty()
     }
 
-    /// Whether no work was taken in this turn although there is some.
+    /// Whether work is queued but none was taken in this turn.
     #[inline]
     pub(super) fn is_neglected(&self) -> bool {
         !self.is_empty() && self.last_api.is_none()
@@ -101,20 +105,20 @@ impl Backlog {
         self.is_late = true;
     }
 
-    /// Begins the slice of a read.
+    /// Begins a new slice for a socket read.
     #[inline]
     pub(super) fn begin_read(&mut self) {
         (self.bytes_left, self.has_slot) = (SLICE_BYTES, !self.is_late);
     }
 
-    /// Begins the slice that the next turn has until its first read.
+    /// Begins the slice that lasts until the next turn's first read.
     #[inline]
     pub(super) fn end_turn(&mut self) {
         (self.bytes_left, self.has_slot) = (SLICE_BYTES, true);
         (self.is_late, self.last_api) = (false, None);
     }
 
-    /// Whether the slice has room for a request, which then takes it.
+    /// Charges a request to the slice. Returns false if the slice has no room.
     #[inline]
     pub(super) fn admit_request(&mut self, api: ApiKey, bytes: usize) -> bool {
         match api {
@@ -123,7 +127,8 @@ impl Backlog {
         }
     }
 
-    /// The same for a woken request. Followers' fetches count no partitions, and never wait.
+    /// Like [`Self::admit_request`], for a woken request. Follower fetches pass 0 partitions and
+    /// never wait.
     #[inline]
     pub(super) fn admit_woken(&mut self, api: ApiKey, partitions: usize) -> bool {
         match api {
@@ -160,7 +165,7 @@ impl Backlog {
         Some(work)
     }
 
-    /// Charges the time that the last work took to its API.
+    /// Charges the duration of the last work item to its API.
     pub(super) fn took(&mut self, nanos: u64) {
         if let Some(api) = self.last_api {
             self.queues.charge(api, nanos);

@@ -1,5 +1,5 @@
-//! Runs the machines of `balance`. Each busy shard measures its load and reports it to the first shard, which
-//! plans and orders one transfer of partitions at a time.
+//! Drives the state machines of `balance`. Each busy shard reports its load to the first shard,
+//! which plans and orders one partition transfer at a time.
 
 mod connections;
 mod partitions;
@@ -16,20 +16,20 @@ use crate::balance::{
 use crate::store::TransferRoom;
 use crate::types::{Instant, Now, ShardId, TopicPartition};
 
-/// No load is packed onto a shard once it has this many beyond its own.
+/// Packing stops once a shard owns this number of partitions beyond those whose home it is.
 const SURPLUS_PARTITIONS_MAX: i64 = 1024;
-/// A shard with this many connections takes none from others.
+/// A shard with at least this number of connections accepts no transferred ones.
 const CONNECTIONS_MAX: usize = 2048;
 
-/// In the order in which a transfer uses them.
+/// Messages between shards for balancing, in the order in which a transfer uses them.
 #[derive(Debug)]
 pub enum BalanceMessage {
-    /// For the first shard, which answers with [`BalanceMessage::Loads`].
+    /// To the first shard, which replies with [`BalanceMessage::Loads`].
     Load(ShardLoad),
     Loads(Arc<[ShardLoad]>),
-    /// For the source.
+    /// To the source: start a transfer.
     Begin(TransferOrder),
-    /// For the first shard: no partition can go.
+    /// To the first shard: no partition can be transferred.
     Declined,
     /// From the source to all: hold back questions about these partitions.
     Pause {
@@ -37,43 +37,45 @@ pub enum BalanceMessage {
         target: ShardId,
         room: TransferRoom,
     },
-    /// It follows the sender's last question about them. Only the target may lack room.
+    /// To the source, after the sender's last question about the partitions. Only the target may
+    /// lack room.
     Paused {
         has_room: bool,
     },
-    /// For the first shard: the target lacks room.
+    /// To the first shard: the target lacks room.
     Refused,
-    /// For the target; possibly none.
+    /// To the target: the transferred partitions, possibly none.
     Partitions(Vec<TransferredReplica>),
-    /// From the target to all: it owns these, and the other paused partitions have stayed.
+    /// From the target to all: the target now owns these partitions. Other paused partitions have
+    /// not moved.
     Resume(Arc<[TopicPartition]>),
-    /// For the first shard.
+    /// To the first shard: the sender has resumed.
     Resumed {
         has_moved: bool,
     },
-    /// For the source: a checkpoint of the sender has the partition.
+    /// To the source: a checkpoint of the sender now covers the partition.
     Durable(TopicPartition),
 }
 
-/// The first shard's part.
+/// Balancing state that only the first shard has.
 #[derive(Debug)]
 struct Planning {
     planner: Planner,
     /// The transfer in progress, and the number of shards that have yet to resume.
     transfer: Option<(TransferOrder, u16)>,
-    /// The shards stop when that transfer has ended, and no other one begins.
+    /// If set, no new transfer begins, and the shards stop after the current one.
     is_stopping: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Balancing {
-    /// `None` if everything stays where it is.
+    /// `None` if balancing is disabled.
     config: Option<BalanceConfig>,
     meter: LoadMeter,
     measures_at: Instant,
-    /// The bytes that clients had sent at the last measurement.
+    /// Total bytes received at the last measurement.
     received_bytes: u64,
-    /// Of all shards, as of this one's last report.
+    /// The loads of all shards, as of this shard's last report.
     loads: Arc<[ShardLoad]>,
     planning: Option<Planning>,
     outgoing: Option<OutgoingTransfer>,
@@ -98,7 +100,8 @@ impl Balancing {
         self.config.is_some()
     }
 
-    /// Images wait meanwhile, so that source and target have the same one. Only the first shard knows.
+    /// Whether a transfer is in progress; known only on the first shard. New images wait meanwhile,
+    /// so that source and target have the same image.
     pub(super) fn is_transferring(&self) -> bool {
         self.planning.as_ref().is_some_and(|it| it.transfer.is_some())
     }
@@ -219,7 +222,7 @@ impl Shard {
         self.order_next_transfer(now);
     }
 
-    /// On the first shard: stops all shards, as soon as no partition is between two of them.
+    /// On the first shard: stops all shards as soon as no transfer is in progress.
     pub(super) fn stop_all(&mut self) {
         self.balancing.planning.iter_mut().for_each(|it| it.is_stopping = true);
         if !self.balancing.is_transferring() {
@@ -227,7 +230,7 @@ impl Shard {
         }
     }
 
-    /// On the first shard: has a transfer carried out that the loads do not call for.
+    /// On the first shard: forces a transfer regardless of load.
     #[cfg(feature = "simulation")]
     pub fn insist_on_transfer(&mut self, order: TransferOrder) {
         self.balancing.planning().planner.insist(order);

@@ -1,4 +1,4 @@
-//! The connections of a shard, and why one is not read from.
+//! The connections of a shard, and their back-pressure.
 
 use core::cmp::Reverse;
 use core::net::{IpAddr, SocketAddr};
@@ -16,24 +16,25 @@ use crate::partitions::OperationId;
 use crate::planted::{Bug, planted};
 use crate::types::{ConnectionId, Instant, Map};
 
-/// Requests of one connection that may wait for their answers at the same time.
+/// Limit on pending requests per connection.
 const PIPELINE_MAX: usize = 128;
-/// A connection is not read from while its waiting requests take more than this: a request of a few
-/// bytes can be about ten thousand partitions of a session.
+/// Reading pauses while a connection's waiting requests use more memory than this. A fetch of a few
+/// bytes can cover ten thousand partitions of a session.
 const WAITING_BYTES_MAX: usize = 1 << 20;
-/// A connection with more than this to send, now or when its turn comes, is not read from.
+/// Reading pauses while a connection has more unsent response bytes than this, in its outbox and
+/// pipeline together.
 const OUTBOX_BYTES_MAX: u64 = 256 << 10;
-/// A client that takes nothing for this long although something is to be sent is cut off: what it
-/// holds back is memory and deleted files.
+/// A client that reads none of its pending responses for this long is disconnected, since they pin
+/// memory and deleted files.
 const STALL_MAX: Duration = Duration::from_secs(120);
-/// A client that sends no more is waited for this long, when nothing moves that would let the rest of
-/// what it sent be read: whether it still listens cannot be known.
+/// A half-closed connection is closed after this long without traffic, since the broker cannot tell
+/// whether the client still reads.
 const LEFT_MAX: Duration = Duration::from_secs(30);
-/// How often idle and stalled connections are looked for.
+/// Interval between scans for idle and stalled connections.
 const SWEEP: Duration = Duration::from_secs(5);
-/// The same while requests wait for the memory of responses.
+/// The scan interval while requests wait for response memory.
 const SWEEP_SOON: Duration = Duration::from_millis(200);
-/// Unsent responses may take one part in this many of the connections' memory.
+/// Unsent responses may use 1/2 of the connections' memory.
 const UNSENT_SHARE: usize = 2;
 
 /// Reasons not to handle a connection's requests.
@@ -41,60 +42,61 @@ const UNSENT_SHARE: usize = 2;
 pub(super) struct Paused {
     /// A request found no room in the store.
     pub(super) room: bool,
-    /// There is no permit for the memory of its next request.
+    /// The next request has no memory permit.
     pub(super) permit: bool,
-    /// Its client has used more than its quota.
+    /// The client has exceeded its quota.
     pub(super) quota: bool,
-    /// The first shard has not decided about it.
+    /// The first shard has not admitted the connection yet.
     pub(super) admission: bool,
-    /// Its next request waits for writes of earlier ones.
+    /// The next request waits for the writes of earlier requests.
     pub(super) order: bool,
-    /// Its next request waits in the backlog, or for the memory of its response.
+    /// The next request waits in the backlog, or for response memory.
     pub(super) backlog: bool,
-    /// It goes to another shard when all responses are sent.
+    /// The connection moves to another shard once all responses are sent.
     pub(super) transfer: bool,
 }
 
-/// A connection.
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) session: Session,
     pub(super) inbox: Inbox,
     pub(super) outbox: Outbox,
     pub(super) pipeline: Pipeline,
-    /// It is not read from above this; lowered until its next send while memory is tight.
+    /// Reading pauses above this number of unsent bytes. Lowered until the next send while memory
+    /// is tight.
     pub(super) unsent_bytes_max: u64,
-    /// The memory of its responses, as it was last counted.
+    /// Response memory at the last recount.
     counted_bytes: usize,
-    /// It has a part of a shared response to send.
+    /// Set while part of a shared response is unsent.
     pub(super) holds_shared: bool,
     pub(super) waiting: SmallVec<[OperationId; 2]>,
-    /// Memory of those that wait.
+    /// Memory used by the waiting requests.
     pub(super) waiting_bytes: usize,
     pub(super) pending_writes: PendingWrites,
-    /// What the request does that waits for them.
+    /// The access of the request that waits for `pending_writes`.
     next: Access,
     pub(super) paused: Paused,
-    /// When its next request first found no room in the store.
+    /// When the next request first found no room in the store.
     pub(super) without_room_since: Option<Instant>,
-    /// The driver was told nothing more to read.
+    /// The driver has stopped reading and needs an `Effect::Resume`.
     pub(super) asleep: bool,
-    /// It is closed as soon as the outbox is sent; what else it sent is not looked at.
+    /// Close once all responses are sent, and ignore further requests.
     pub(super) closing: bool,
-    /// The client sends no more.
+    /// The client has closed its sending side.
     pub(super) ended: bool,
-    /// The outbox is among those to be sent.
+    /// The connection is queued for a flush.
     pub(super) flushing: bool,
-    /// Until when its client waits for its quota's sake.
+    /// End of the current quota throttle.
     pub(super) muted_until: Option<Instant>,
-    /// It is closed after that.
+    /// Close the connection when the throttle ends.
     pub(super) refused: bool,
-    /// The first shard knows of it.
+    /// The connection was reported to the first shard.
     pub(super) is_counted: bool,
-    /// It has said so. Before that, news of the close from another shard could overtake the first message.
+    /// The first shard has confirmed the report. Until then the connection must not move: a close
+    /// sent by another shard could overtake the report.
     pub(super) is_confirmed: bool,
     pub(super) affinity: Affinity,
-    /// When bytes last went either way.
+    /// When bytes were last sent or received.
     last_active: Instant,
 }
 
@@ -118,20 +120,19 @@ impl Connection {
         self.outbox.capacity_bytes() + self.pipeline.own_bytes()
     }
 
-    /// Whether [`Connections::recount`] is due. A buffer that is used again needs no counting.
+    /// Whether [`Connections::recount`] is needed. A reused buffer needs no recount.
     #[inline]
     pub(super) fn is_miscounted(&self) -> bool {
         self.holds_shared || self.counted_bytes != self.response_memory_bytes()
     }
 
-    /// Notes that bytes have been sent.
     #[inline]
     pub(super) fn sent(&mut self, bytes: u64, now: Instant) {
         self.outbox.sent(bytes);
         (self.last_active, self.unsent_bytes_max) = (now, OUTBOX_BYTES_MAX);
     }
 
-    /// Whether a request has to wait until earlier ones have written what it reads.
+    /// Whether a request must wait because earlier requests still write data that it reads.
     pub(super) fn must_wait(&mut self, access: Access) -> bool {
         self.paused.order =
             self.pending_writes.hold_back(access) && !planted(Bug::ReadBeforeWrites);
@@ -139,13 +140,13 @@ impl Connection {
         self.paused.order
     }
 
-    /// A request that writes is done, or an append that no request waits for.
+    /// Records the end of a writing request, or of an append that no request waits for.
     pub(super) fn written(&mut self, access: Access) {
         self.pending_writes.end(access);
         self.paused.order &= self.pending_writes.hold_back(self.next);
     }
 
-    /// Notes that bytes went either way.
+    /// Records activity on the connection.
     pub(super) fn touch(&mut self, now: Instant) {
         self.last_active = now;
     }
@@ -156,18 +157,19 @@ impl Connection {
 pub(super) struct Connections {
     connections: Slab<(ConnectionId, Connection)>,
     slots: Map<ConnectionId, usize>,
-    /// The slot that was used last. A request looks its connection up about twenty times.
+    /// Caches the most recently used slot, since a request looks up its connection about twenty
+    /// times.
     last_slot: usize,
     pub(super) permits: Permits,
-    /// Its bytes count in `permits` too.
+    /// Unsent responses. Their bytes also count in `permits`.
     pub(super) unsent: Unsent,
     /// Connections that wait for room in the store, in order.
     pub(super) without_room: Vec<ConnectionId>,
-    /// Those about which the first shard has not decided.
+    /// Number of connections that await admission by the first shard.
     pub(super) unadmitted: usize,
     next_sweep: Instant,
     idle_max: Option<Duration>,
-    /// What all clients call themselves before they have said anything.
+    /// The empty client id, shared by all sessions until their first request.
     nobody: Arc<str>,
 }
 
@@ -232,7 +234,7 @@ impl Connections {
         assert!(self.slots.insert(id, slot).is_none(), "ids are never used again");
     }
 
-    /// Notes that a client sends no more.
+    /// Records that a client has closed its sending side.
     pub(super) fn ended(&mut self, id: ConnectionId, now: Instant) {
         if let Some(connection) = self.get_mut(id) {
             connection.ended = true;
@@ -279,13 +281,13 @@ impl Connections {
         self.unsent.changed(before, after);
     }
 
-    /// Takes the size of all shared responses.
+    /// Updates the total size of the shared responses.
     pub(super) fn count_shared(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.unsent.shared_bytes, bytes);
         self.count_responses(before, bytes);
     }
 
-    /// Counts the responses of a connection anew, and frees an empty buffer if memory is scarce.
+    /// Recounts a connection's response memory, and frees an empty buffer if memory is scarce.
     pub(super) fn recount(&mut self, id: ConnectionId) {
         let has_plenty = self.unsent.has_plenty();
         let Some(open) = self.get_mut(id) else { return };
@@ -298,12 +300,12 @@ impl Connections {
         self.count_responses(before, after);
     }
 
-    /// Clients that have read nothing for too long while requests wait for the memory of their
-    /// responses, the largest holder first.
+    /// Clients that have not read for too long while other requests wait for response memory,
+    /// largest holder first.
     pub(super) fn hoarding(&self, now: Instant) -> Vec<ConnectionId> {
         let Some(stall_max) = self.unsent.stall_max() else { return Vec::new() };
         let holders = self.connections.iter().filter_map(|(_, (id, open))| {
-            // A response that waits behind a pending request has not been offered to the client.
+            // A response queued after a pending request has not been offered to the client yet.
             let is_stalled = open.session.party == Party::Client
                 && !open.outbox.is_empty()
                 && !open.flushing
@@ -322,7 +324,7 @@ impl Connections {
         self.connections.len()
     }
 
-    /// Those that the first shard does not know of, which it is told now, by id.
+    /// Marks all uncounted connections as counted and returns them, sorted by id.
     pub(super) fn take_uncounted(&mut self) -> Vec<(ConnectionId, IpAddr)> {
         let uncounted =
             self.connections.iter_mut().map(|(_, entry)| entry).filter(|(_, open)| {
@@ -351,7 +353,7 @@ impl Connections {
         self.next_sweep = self.next_sweep.min(now.after(SWEEP_SOON));
     }
 
-    /// Finds connections to be closed, and gives memory back that resting ones do not need.
+    /// Returns the connections to close, and frees the spare buffers of idle ones.
     pub(super) fn sweep(&mut self, now: Instant) -> Vec<ConnectionId> {
         self.next_sweep = now.after(if self.unsent.has_waiting() { SWEEP_SOON } else { SWEEP });
         let mut gone = self.permits.overdue(now);
@@ -375,7 +377,7 @@ impl Connections {
                 self.unsent.changed(before, after);
             }
         }
-        // By id, not by the order of the map.
+        // Sort by id, so that the result does not depend on the map's order.
         gone.sort_unstable();
         gone.dedup();
         gone

@@ -1,5 +1,5 @@
-//! Loading a coordinator: its partition is replayed a piece in a turn, so that a long log keeps no other
-//! request waiting.
+//! Loads a coordinator by replaying its partition, one piece per turn, so that a long log does not
+//! block other requests.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -16,32 +16,33 @@ use crate::store::Owner;
 use crate::trace::{Event, TransactionEvent};
 use crate::types::{LeaderEpoch, Now, Offset, ProducerId, TopicPartition};
 
-/// Bytes read at once, or one batch if that is larger.
+/// Size of one piece. A larger batch is read whole.
 const PIECE_BYTES: u64 = 1 << 20;
-/// Disk requests of the loading, apart from those of the start.
+/// Tags the disk requests of coordinator loading, to tell them from startup requests.
 const OUTSIDE: u32 = 1;
-/// How long after a failure a partition is read again.
+/// Retry delay after a failed read.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// How often a piece with a damaged batch is read again, while another replica may repair it.
+/// Number of retries of a piece with a damaged batch, which may meanwhile be repaired from another
+/// replica.
 const REPAIR_WAITS_MAX: u8 = 3;
-/// How often a load looks whether the high watermark has moved on.
+/// Interval at which a load polls for the high watermark to advance.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How far a partition has been read.
+/// Progress of loading one partition.
 #[derive(Debug)]
 pub(super) struct Loading {
     next: Offset,
-    /// The log end offset at the time of taking over. The previous leader may have acknowledged records
-    /// up to here, although the high watermark of this one is still below them.
+    /// The log end offset when this broker took over. The previous leader may have acknowledged
+    /// records up to here, even if the local high watermark is still lower.
     end: Offset,
-    /// What is to be read of the present piece.
+    /// Unread parts of the current piece.
     parts: VecDeque<Part>,
-    /// What has been read of it.
+    /// Bytes of the current piece read so far.
     bytes: Vec<u8>,
     repair_waits: u8,
-    /// Topics that were deleted meanwhile.
+    /// Topics deleted during the load.
     pub(super) deleted: Vec<String>,
-    /// Producers whose markers were appended meanwhile, and whether they committed.
+    /// Producers whose markers were appended during the load, and whether they committed.
     pub(super) ended: BTreeMap<ProducerId, bool>,
 }
 
@@ -84,7 +85,7 @@ impl Shard {
         self.coordinators.by_partition.get_mut(&id)?.loading.as_mut()
     }
 
-    /// A piece has been found.
+    /// Handles the store's answer to the read of a piece.
     pub(super) fn loading_piece_found(
         &mut self,
         now: Now,
@@ -103,7 +104,7 @@ impl Shard {
         self.read_parts(now, id);
     }
 
-    /// Puts the piece together, as far as the disk need not be asked.
+    /// Assembles the piece from its parts, pausing at each part that needs a disk read.
     fn read_parts(&mut self, now: Now, id: TopicPartition) {
         let Some(loading) = self.loading(id) else { return };
         while let Some(part) = loading.parts.pop_front() {
@@ -132,7 +133,7 @@ impl Shard {
         self.batches_loaded(now, reply.key, read);
     }
 
-    /// The disk has read a part of a piece.
+    /// Handles the disk read of one part of a piece.
     pub(super) fn loading_part_read(&mut self, now: Now, token: u32, result: DiskResult) {
         let asked = self.coordinators.reading.remove(&token);
         let (key, len) = asked.expect("the disk answers what was asked");
@@ -149,7 +150,7 @@ impl Shard {
         }
     }
 
-    /// The records of a piece are here.
+    /// Replays the decoded records of a piece.
     pub(super) fn batches_loaded(&mut self, now: Now, key: u64, read: LoadedBatches) {
         let Some(Wait::Load(id)) = self.coordinators.take_wait(key) else { return };
         if read.damaged > 0 {
@@ -198,8 +199,8 @@ impl Shard {
         self.effects.push(Effect::Log(Event::GroupRecordsIgnored { partition, problem }));
     }
 
-    /// The coordinator keeps loading and reads the piece again later: serving an older state would take
-    /// back offsets and outcomes.
+    /// Schedules a retry of the piece. The coordinator stays in the loading state, since serving
+    /// older state would undo committed offsets and transaction outcomes.
     fn loading_failed(&mut self, now: Now, id: TopicPartition, why: &dyn core::fmt::Debug) {
         let Some(loading) = self.loading(id) else { return };
         loading.parts.clear();

@@ -1,6 +1,7 @@
 //! The host of coordinators: one state machine for each partition of `__consumer_offsets` and
-//! `__transaction_state` that this shard owns. The host routes requests and responses, appends records,
-//! reports commits and runs timers. `groups.rs` and `transactions.rs` carry out the machines' effects.
+//! `__transaction_state` that this shard owns. The host routes requests and responses, appends
+//! records, reports commits and runs timers. `groups.rs` and `transactions.rs` execute the
+//! machines' effects.
 
 use core::any::Any;
 use core::time::Duration;
@@ -23,13 +24,14 @@ use crate::record::{BatchBuilder, BatchHeader, BatchOptions, HEADER_BYTES, NewRe
 use crate::store::{AppendAnswer, AppendError, Batch, Destination, Marker, Outcome, Reply, Store};
 use crate::types::{Instant, LeaderEpoch, Now, TopicPartition};
 
-/// Bytes of appends that may wait for room: more are refused, and clients try again.
+/// Limit on the bytes of appends that wait for room. Further appends are rejected, and clients
+/// retry.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
 
 /// An answer that the host waits for.
 #[derive(Debug)]
 pub(super) enum Wait {
-    /// A coordinator's append, and its bytes if it had to wait for room.
+    /// A coordinator's append, with its size in bytes if it had to wait for room.
     Append(TopicPartition, AppendId, usize),
     /// A piece of a partition that is being loaded.
     Load(TopicPartition),
@@ -46,11 +48,12 @@ pub(super) enum Wait {
 #[derive(Debug)]
 pub(super) struct Coordinator {
     pub(super) machine: Box<dyn Guest>,
-    /// Another broker may have led in between, however briefly, if the partition has a later one.
+    /// The leader epoch at takeover. A later epoch means that another broker may have led in
+    /// between.
     leader_epoch: Option<LeaderEpoch>,
-    /// How far the partition has been read; none once it has been.
+    /// Load progress; `None` once loaded.
     pub(super) loading: Option<Loading>,
-    /// When something is to be done, as [`Coordinators::due`] has it.
+    /// The machine's deadline as recorded in [`Coordinators::due`].
     due: Option<Instant>,
 }
 
@@ -58,21 +61,21 @@ pub(super) struct Coordinator {
 #[derive(Debug, Default)]
 pub(super) struct Coordinators {
     pub(super) by_partition: BTreeMap<TopicPartition, Coordinator>,
-    /// When something is to be done, for each partition where there is.
+    /// The deadlines of all coordinators that have one.
     due: BTreeSet<(Instant, TopicPartition)>,
     /// Partitions whose next piece is to be read in the next turn.
     pub(super) to_load: VecDeque<TopicPartition>,
     /// Partitions that could not be read, and when to try again.
     to_retry: BTreeSet<(Instant, TopicPartition)>,
-    /// The sender of each request that a machine has not answered yet.
+    /// The reply address of each request that a machine has not responded to yet.
     asked: BTreeMap<u64, Reply>,
     waits: BTreeMap<u64, Wait>,
     queued_bytes: usize,
-    /// For each token of a disk request, the key of the wait and the bytes wanted.
+    /// By disk request token: the key of the wait and the number of bytes requested.
     pub(super) reading: BTreeMap<u32, (u64, usize)>,
     /// Transactional ids that wait for a block of producer ids, with their coordinators.
     pub(super) lack_producer_ids: Vec<(TopicPartition, Arc<str>)>,
-    /// The last key of `asked` and `waits`.
+    /// The last key allocated for `asked` or `waits`.
     next: u64,
 }
 
@@ -82,7 +85,7 @@ impl Coordinators {
         self.next
     }
 
-    /// Notes what is asked of the store or the disk; answers its key.
+    /// Registers a wait and returns its key.
     pub(super) fn wait(&mut self, wait: Wait) -> u64 {
         let key = self.next();
         self.waits.insert(key, wait);
@@ -114,7 +117,7 @@ impl Coordinators {
         }
     }
 
-    /// Takes over when something is to be done for a partition.
+    /// Updates the partition's entry in `due` from its machine's deadline.
     pub(super) fn schedule(&mut self, id: TopicPartition) {
         let Some(coordinator) = self.by_partition.get_mut(&id) else { return };
         let next = coordinator.machine.deadline();
@@ -139,25 +142,25 @@ impl Coordinators {
         self.by_partition.get(&id).map(|coordinator| coordinator.machine.kind())
     }
 
-    /// Notes the sender of a request; the machine names it by the result.
+    /// Stores a request's reply address, and returns the id under which the machine responds.
     fn register(&mut self, reply: Reply) -> ReplyId {
         let key = self.next();
         self.asked.insert(key, reply);
         ReplyId(key)
     }
 
-    /// Continues to load a partition after a pause.
+    /// Schedules the load of a partition to continue after `pause`.
     pub(super) fn retry_later(&mut self, now: Instant, pause: Duration, id: TopicPartition) {
         self.to_retry.insert((now.after(pause), id));
     }
 
-    /// Partitions that could not be read are read again when some time has passed.
+    /// Queues the partitions whose retry is due for loading.
     pub(super) fn retry_due(&mut self, now: Instant) {
         let due = self.to_retry.extract_if(.., |(instant, _)| *instant <= now);
         self.to_load.extend(due.map(|(_, id)| id));
     }
 
-    /// When something is to be done.
+    /// When the next load step or coordinator timer is due.
     pub(super) fn deadline(&self) -> Option<Instant> {
         if !self.to_load.is_empty() {
             return Some(Instant::new(0));
@@ -191,7 +194,8 @@ impl Shard {
         self.parts.image.partition(id).map(|state| state.leader_epoch)
     }
 
-    /// Takes over one of a topic's `partitions`, which is loaded first.
+    /// Starts loading the coordinator of a led partition. `partitions` is the topic's partition
+    /// count.
     fn coordinate(&mut self, id: TopicPartition, kind: CoordinatorKind, partitions: usize) {
         let Some(slot) = self.led_slot(id) else { return };
         if self.stopping || self.coordinators.by_partition.contains_key(&id) {
@@ -215,7 +219,7 @@ impl Shard {
         self.coordinators.to_load.push_back(id);
     }
 
-    /// Gives all coordinators the new image, and groups their settings if those have changed.
+    /// Passes the new image to all coordinators, and changed settings to the group coordinators.
     pub(super) fn tell_coordinators(&mut self, topics_created: bool, configured: bool) {
         let settings = configured.then(|| self.settings_of_groups());
         let image = &self.parts.image;
@@ -229,7 +233,7 @@ impl Shard {
         }
     }
 
-    /// Gives an input to the guest of a partition, if it has one, and carries out the effects.
+    /// Passes an input to the partition's guest, if any, and executes the effects.
     pub(super) fn with_guest(
         &mut self,
         now: Now,
@@ -241,7 +245,7 @@ impl Shard {
         }
     }
 
-    /// Takes a request about a partition of this shard.
+    /// Handles a coordinator request for a partition of this shard.
     pub(super) fn host_asked(
         &mut self,
         now: Now,
@@ -270,7 +274,7 @@ impl Shard {
         self.deliver(now, reply.expect("each request is answered once"), answer);
     }
 
-    /// Takes an answer for [`Destination::Coordinators`].
+    /// Handles an answer for [`Destination::Coordinators`].
     pub(super) fn host_answered(&mut self, now: Now, key: u64, answer: Answer) {
         // The coordinator that waited may have been unloaded.
         let Some(wait) = self.coordinators.take_wait(key) else { return };
@@ -295,7 +299,7 @@ impl Shard {
         }
     }
 
-    /// Appends records as one batch; answers when that is decided at once.
+    /// Appends records as one batch. Returns the result if it is known immediately.
     pub(super) fn append_records(
         &mut self,
         now: Now,
@@ -341,12 +345,12 @@ impl Shard {
         }
     }
 
-    /// The reply by which an answer comes to the host.
+    /// Registers `wait` and returns the reply address that routes its answer to the host.
     pub(super) fn reply_to_host(&mut self, wait: Wait) -> Reply {
         Reply::new(self.parts.shard, Destination::Coordinators, self.coordinators.wait(wait))
     }
 
-    /// Does what is due.
+    /// Runs due load steps and coordinator timers.
     pub(super) fn tick_coordinators(&mut self, now: Now) {
         if self.coordinators.deadline().is_none_or(|due| due > now.instant) {
             return;
@@ -359,7 +363,7 @@ impl Shard {
         }
     }
 
-    /// A topic is deleted: its own coordinators end, and groups forget their offsets in it.
+    /// Handles a deleted topic: unloads its coordinators, and removes its offsets from all groups.
     pub(super) fn coordinators_without_topic(&mut self, now: Now, topic: &Topic) {
         let ids: Vec<TopicPartition> = self.coordinators.by_partition.keys().copied().collect();
         for id in ids {
@@ -373,7 +377,7 @@ impl Shard {
         }
     }
 
-    /// Ends the coordinators of partitions that this shard no longer leads in the same epoch.
+    /// Unloads the coordinators of partitions that this shard no longer leads in the same epoch.
     pub(super) fn uncoordinate_lost(&mut self, now: Now) {
         if planted(Bug::CoordinateAsFollower) {
             return;
@@ -388,7 +392,7 @@ impl Shard {
         }
     }
 
-    /// The shard stops: waiting clients are told to find another coordinator.
+    /// Unloads all coordinators at shutdown. Waiting clients are told to find another coordinator.
     pub(super) fn uncoordinate_all(&mut self, now: Now) {
         let ids: Vec<TopicPartition> = self.coordinators.by_partition.keys().copied().collect();
         for id in ids {
@@ -418,8 +422,8 @@ fn result_of(answer: AppendAnswer) -> Result<(), AppendFailure> {
     })
 }
 
-/// One batch of records, unless it is larger than `bytes_max` without compression: what is read
-/// back has to fit the memory.
+/// Builds one batch. Returns `None` if its uncompressed size exceeds `bytes_max`, since it must fit
+/// in memory when it is read back.
 fn batch_of(
     now: Now,
     records: &[CoordinatorRecord],

@@ -1,4 +1,4 @@
-//! The first shard as the host of [`Boot`] and [`Journal`]. A standalone broker decides the journal's
+//! Hosts [`Boot`] and [`Journal`] on the first shard. A standalone broker decides the journal's
 //! entries here; in a cluster they are projected from the metadata log (`node/member.rs`).
 
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub(super) struct Director {
     prng: Prng,
     /// Commands that found no room in the write-ahead log.
     waiting: Vec<(Option<Reply>, Command)>,
-    /// The broker has registered, and everybody knows.
+    /// Set once all shards have applied a standalone broker's registration.
     registered: bool,
 }
 
@@ -39,7 +39,7 @@ impl Shard {
         self.director.as_mut().expect("only the first shard directs")
     }
 
-    /// Hands a command to the controller, wherever it is.
+    /// Routes a command to the local or remote controller.
     pub(super) fn route_command(&mut self, now: Now, reply: Option<Reply>, command: Command) {
         let local = match self.parts.cluster.is_member {
             true => self.forward_command(now, reply, command),
@@ -54,7 +54,7 @@ impl Shard {
 
     fn propose(&mut self, now: Now, reply: Option<Reply>, command: &Command) {
         if self.director().journal.is_closing() {
-            // The last checkpoint may have been taken: what is logged behind it would be forgotten.
+            // The final checkpoint may already be taken, so a later entry would be lost.
             return;
         }
         let Decision { records, answer } = self.decide(command);
@@ -67,13 +67,14 @@ impl Shard {
         let answer = reply.map(|reply| (reply, answer));
         let director = self.director.as_mut().expect("only the first shard directs");
         if !director.journal.write(&mut self.parts.store, records, answer) {
-            // Decided anew when there is room: until then nothing of it counts.
+            // Discard the decision; the command is decided again when there is room.
             director.waiting.push((reply, command.clone()));
         }
         self.carry_out_journal(now);
     }
 
-    /// Gives an input to the journal, on the first shard only, and carries out its outputs.
+    /// Passes an input to the journal and executes its outputs. Does nothing except on the first
+    /// shard.
     pub(super) fn with_journal(&mut self, now: Now, input: impl FnOnce(&mut Journal, &mut Store)) {
         let Some(director) = &mut self.director else { return };
         input(&mut director.journal, &mut self.parts.store);
@@ -103,7 +104,7 @@ impl Shard {
         controller::decide(director.journal.head(), &policy, &mut director.prng, command)
     }
 
-    /// Takes up commands that found no room in the write-ahead log.
+    /// Retries commands that found no room in the write-ahead log.
     pub(super) fn propose_waiting(&mut self, now: Now) {
         let Some(director) = &mut self.director else { return };
         for (reply, command) in std::mem::take(&mut director.waiting) {
@@ -111,14 +112,15 @@ impl Shard {
         }
     }
 
-    /// Tells the shards what has been decided.
+    /// Publishes the journal entries that have become durable.
     pub(super) fn metadata_decided(&mut self, now: Now) {
         let Some(director) = &mut self.director else { return };
         director.journal.take_committed(&self.parts.store);
         self.publish(now);
     }
 
-    /// Images wait during a transfer, so that its source and its target have the same one.
+    /// Publishes durable images, except during a transfer: its source and target must have the same
+    /// image.
     pub(super) fn publish(&mut self, now: Now) {
         if !self.balancing.is_transferring() {
             self.director().journal.publish();
@@ -126,13 +128,14 @@ impl Shard {
         self.carry_out_journal(now);
     }
 
-    /// A shard lives by an image.
+    /// Records that a shard has applied an image.
     pub(super) fn image_applied(&mut self, now: Now, index: u64) {
         self.with_journal(now, |journal, _| journal.image_applied(index));
         self.publish(now);
     }
 
-    /// The first entry of a standalone broker is its registration, after which all shards serve.
+    /// Delivers an applied entry's answer. A standalone broker's first entry is its registration,
+    /// after which all shards start serving.
     fn entry_applied(&mut self, now: Now, answer: Option<(Reply, Answer)>) {
         if let Some((reply, answer)) = answer {
             self.deliver_command(now, reply, answer);
@@ -143,7 +146,8 @@ impl Shard {
         }
     }
 
-    /// Gives an input to the boot, on the first shard only, and carries out its outputs.
+    /// Passes an input to [`Boot`] and executes its outputs. Does nothing except on the first
+    /// shard.
     pub(super) fn with_boot(&mut self, now: Now, input: impl FnOnce(&mut Boot, &mut Prng)) {
         let Some(director) = &mut self.director else { return };
         input(&mut director.boot, &mut self.parts.prng);
@@ -197,17 +201,17 @@ impl Shard {
         self.propose(now, None, &Command::StartBroker { broker, unclean });
     }
 
-    /// A log directory has failed a shard: everybody is told.
+    /// Marks a failed log directory as offline in the image, which informs all shards.
     pub(super) fn set_directory_offline(&mut self, now: Now, log_directory: Uuid) {
         let director = self.director();
         director.boot.directory_failed(log_directory);
-        // Until then the broker says nothing of its directories.
+        // Before recovery has finished, the broker has not registered its directories.
         if director.boot.is_recovered() {
             self.propose(now, None, &Command::SetOffline { log_directory });
         }
     }
 
-    /// Finishes what has begun and ends.
+    /// Begins this shard's shutdown.
     pub(super) fn stop(&mut self, now: Now) {
         if self.stopping {
             return;
@@ -216,7 +220,7 @@ impl Shard {
         self.effects.push(Effect::Log(Event::Stopping));
         self.effects.push(Effect::StopListening);
         if !self.serving {
-            // Nothing was acknowledged yet: the next start begins where this one did.
+            // Nothing was acknowledged yet, so the next startup begins from the same state.
             return self.effects.push(Effect::Exit(Exit::Stopped));
         }
         self.uncoordinate_all(now);
@@ -226,7 +230,7 @@ impl Shard {
         self.with_journal(now, |journal, _| journal.close());
     }
 
-    /// This shard's store is on disk.
+    /// Handles the end of the store's shutdown: all its data is on disk.
     pub(super) fn store_stopped(&mut self, now: Now) {
         if self.parts.shard == ShardId::FIRST {
             return self.with_boot(now, |boot, _| boot.shard_stopped());

@@ -9,7 +9,7 @@ use crate::trace::Event;
 use crate::types::{Now, ShardId, Uuid};
 
 impl Shard {
-    /// A log directory has failed here: the first shard tells the others.
+    /// Handles a log directory failure on this shard. The first shard informs the others.
     pub(super) fn directory_failed(
         &mut self,
         now: Now,
@@ -25,7 +25,7 @@ impl Shard {
         self.send(ShardId::FIRST, Message::DirectoryFailed { id: *id });
     }
 
-    /// Serves nothing any more that is in directories which an image calls offline.
+    /// Stops serving the partitions in directories that `image` marks as offline.
     pub(super) fn leave_directories(&mut self, now: Now, image: &Image) {
         let broker = image.brokers.get(&self.parts.identity.node);
         let directories = broker.iter().flat_map(|broker| &broker.log_directories);

@@ -1,4 +1,4 @@
-//! What a shard wants of the world.
+//! Actions that a shard asks its driver to perform.
 
 use core::net::SocketAddr;
 
@@ -11,49 +11,50 @@ use crate::types::{ConnectionId, ShardId, Timestamp};
 use super::balancing::TransferredConnection;
 use super::message::Message;
 
-/// An effect. The driver carries effects out in order; sends it may carry out earlier.
+/// An action for the driver. The driver executes effects in order, but may execute sends earlier.
 #[derive(Debug)]
 pub enum Effect {
-    /// Open a connection. [`Effect::Close`] may come before the answer.
+    /// Open a connection. [`Effect::Close`] may follow before the attempt has completed.
     Connect { connection: ConnectionId, address: SocketAddr },
-    /// Look a host name up. Every shard gets the result, as [`Input::Resolved`](super::Input::Resolved).
+    /// Resolve a host name. Every shard gets the result, as
+    /// [`Input::Resolved`](super::Input::Resolved).
     Resolve(String),
-    /// Close a connection; nothing more is heard of it.
+    /// Close a connection. No further input for it follows.
     Close(ConnectionId),
     /// Read from a connection again.
     Resume(ConnectionId),
     /// Give a connection's socket to another shard, which gets [`Input::Adopted`](super::Input::Adopted).
     HandOver { connection: ConnectionId, to: ShardId, state: Box<TransferredConnection> },
-    /// Answer with [`Input::CpuTime`](super::Input::CpuTime).
+    /// Measure the thread's CPU time and reply with [`Input::CpuTime`](super::Input::CpuTime).
     MeasureCpu,
-    /// Ask the disk.
+    /// Submit a disk request.
     Disk(DiskRequest),
-    /// Tell another shard.
+    /// Send a message to another shard.
     Send { to: ShardId, message: Message },
-    /// Compute off this core; the result comes back as an input.
+    /// Run a job on a worker thread; the result returns as an input.
     Compute(Box<Job>),
-    /// Answer the oldest [`Input::LookUp`](super::Input::LookUp): none for records that are not
-    /// there or have no timestamp.
+    /// The result of the oldest [`Input::LookUp`](super::Input::LookUp). An entry is `None` if the
+    /// record is missing or has no timestamp.
     Timestamps(Vec<Option<Timestamp>>),
-    /// Show a client's metrics to those who watch the broker.
+    /// Publish the metrics that a client has pushed.
     ClientMetrics(Box<PushedMetrics>),
-    /// Write a line into the log.
+    /// Write a log line.
     Log(Event),
     /// Accept connections on the controller listeners from now on; only the first shard has them.
     ListenForNodes,
     /// Accept connections on the other listeners from now on.
     Listen,
-    /// Accept no connections any more.
+    /// Stop accepting connections.
     StopListening,
-    /// This shard is done; with a reason, the whole process is.
+    /// End this shard, or the whole process if it has failed.
     Exit(Exit),
 }
 
-/// Why a shard ends.
+/// The reason for a shard's exit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Exit {
-    /// It was asked to, and everything is on disk.
+    /// A requested shutdown has completed, and all data is on disk.
     Stopped,
-    /// It cannot go on. The process must end at once, without acknowledging anything more.
+    /// A fatal error. The process must exit at once, without acknowledging anything more.
     Failed(String),
 }

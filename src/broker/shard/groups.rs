@@ -91,12 +91,12 @@ impl Shard {
         Box::new(Groups::new(self.settings_of_groups(), image, self.parts.prng.fork()))
     }
 
-    /// What the broker says of groups, and what single groups say.
+    /// The broker's group settings, with the overrides of individual groups.
     pub(super) fn settings_of_groups(&self) -> Settings {
         let (broker, image) = (&self.parts.settings, &self.parts.image);
         let own = image.resources(resource_type::GROUP).map(|group| {
             let settings = image.settings(resource_type::GROUP, group).expect("it has some");
-            // They fitted the broker's when they were made; if not, the broker's count.
+            // The overrides were valid when set; if they no longer are, use the broker's defaults.
             let settings =
                 GroupSettings::resolve(settings, broker).unwrap_or(broker.group_defaults);
             (group.to_owned(), settings)
@@ -111,7 +111,7 @@ impl Shard {
         }
     }
 
-    /// Gives an input to the groups of a partition, if it has groups, and carries out the effects.
+    /// Passes an input to the partition's group coordinator, if any, and executes the effects.
     pub(super) fn with_groups(
         &mut self,
         now: Now,
@@ -156,8 +156,8 @@ impl Shard {
         self.coordinators.schedule(id);
     }
 
-    /// Appends a marker to any partition. If the partition has groups by the time of the commit, they
-    /// learn of it before the marker's sender does.
+    /// Appends a marker to any partition. If the partition has a group coordinator when the marker
+    /// commits, the coordinator is notified before the marker's sender.
     pub(super) fn append_marker(
         &mut self,
         now: Now,
@@ -172,7 +172,7 @@ impl Shard {
     pub(super) fn end_group_transaction(&mut self, now: Now, id: TopicPartition, marker: Marker) {
         let Marker { producer_id, committed, .. } = marker;
         match self.loading(id) {
-            // No offsets are appended during the load, so only a producer's first marker ends any.
+            // No offsets are appended during the load, so only a producer's first marker matters.
             Some(loading) => _ = loading.ended.entry(producer_id).or_insert(committed),
             None => self.with_groups(now, id, |it, _| it.end_transaction(producer_id, committed)),
         }

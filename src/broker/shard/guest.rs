@@ -14,22 +14,23 @@ use crate::protocol::DecodeError;
 use crate::types::{Instant, Now, TopicPartition};
 
 /// The state machine of one partition of an internal topic. The host loads it, appends its records,
-/// runs its timers and unloads it. Inputs of one kind only reach it through [`downcast`].
+/// runs its timers and unloads it. Inputs specific to one kind of guest reach it through
+/// [`downcast`].
 pub(super) trait Guest: Any + Debug + Send {
     fn kind(&self) -> CoordinatorKind;
 
     /// When [`Guest::tick`] is due.
     fn deadline(&self) -> Option<Instant>;
 
-    /// Takes the next record or marker of its partition during the load.
+    /// Applies the partition's next record or marker during the load.
     fn replay(&mut self, entry: &LoadedEntry) -> Result<(), DecodeError>;
 
-    /// The load is complete. `loading` has the events that arrived during it.
+    /// Completes the load. `loading` holds the events that arrived meanwhile.
     fn loaded(&mut self, now: Now, loading: &Loading, image: &Image) -> Box<dyn GuestEffects>;
 
     fn metadata_changed(&mut self, image: &Arc<Image>, topics_created: bool);
 
-    /// One of its appends is committed, or has failed.
+    /// Reports that one of the guest's appends has committed or failed.
     fn appended(
         &mut self,
         now: Now,
@@ -39,11 +40,12 @@ pub(super) trait Guest: Any + Debug + Send {
 
     fn tick(&mut self, now: Now) -> Box<dyn GuestEffects>;
 
-    /// The shard no longer leads the partition. The effects answer all waiting requests.
+    /// Called when the shard no longer leads the partition. The effects respond to all waiting
+    /// requests.
     fn unload(self: Box<Self>) -> Box<dyn GuestEffects>;
 }
 
-/// The effects of one input. Each kind of guest has its own.
+/// The effects of one input. Each kind of guest has its own effect type.
 pub(super) trait GuestEffects {
     fn carry_out(self: Box<Self>, shard: &mut Shard, now: Now, id: TopicPartition);
 }

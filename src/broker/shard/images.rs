@@ -1,4 +1,4 @@
-//! Living by the image: partitions come, change and go with it.
+//! Applies metadata images: creates, updates and removes this shard's partitions.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::trace::Event;
 use crate::types::{Now, PartitionIndex, ShardId, TopicPartition, Uuid};
 
 impl Shard {
-    /// Takes over an image; the first shard is told when everything of it is true here.
+    /// Applies an image, and confirms it to the first shard once it has taken full effect.
     pub(super) fn apply_image(&mut self, now: Now, image: Arc<Image>, changed: &[Uuid]) {
         self.leave_directories(now, &image);
         self.end_move(now, &image);
@@ -53,7 +53,7 @@ impl Shard {
         self.partitions_removed(now);
     }
 
-    /// Takes over the quotas of an image.
+    /// Applies the quotas of an image.
     pub(super) fn take_quotas(&mut self, image: &Image) {
         if image.quotas != self.parts.image.quotas {
             let of_all = image.quotas.iter().flat_map(|(entity, quotas)| {
@@ -63,7 +63,7 @@ impl Shard {
         }
     }
 
-    /// Takes over what an image alters of this broker's settings; answers whether it does.
+    /// Applies the image's dynamic broker settings. Returns whether they have changed.
     pub(super) fn alter_settings(&mut self, image: &Image) -> bool {
         let node = self.parts.identity.node.to_string();
         let of = |image: &Image, resource: &str| {
@@ -76,8 +76,8 @@ impl Shard {
         }
         let before = &self.parts.settings;
         let settings = before.altered(&for_all, &for_this).unwrap_or_else(|errors| {
-            // They fitted the file that the broker had when they were made: a changed file must not
-            // keep it from starting.
+            // The settings were valid with the configuration file of that time. A changed file must
+            // not prevent startup.
             let problem = errors.to_string();
             self.effects.push(Effect::Log(Event::AlterationsUnused { problem }));
             before.altered_fitting(&for_all, &for_this)
@@ -104,7 +104,8 @@ impl Shard {
         }
     }
 
-    /// Restored controllers may know a topic with fewer partitions.
+    /// Drops partitions beyond the topic's count, which can shrink when controllers are restored
+    /// from a backup.
     fn drop_partitions_beyond(&mut self, now: Now, topic: &Topic) {
         let Some(before) = self.parts.image.topic(topic.id) else { return };
         for id in partitions_of(before).skip(topic.partitions.len()) {
@@ -120,14 +121,14 @@ impl Shard {
         }
     }
 
-    /// Whether this run has marked the replica that the store has.
+    /// Whether this run has marked the stored replica as a stray.
     fn is_stray(&self, id: TopicPartition) -> bool {
         let (image, store) = (&self.parts.image, &self.parts.store);
         let mark = |slot| Some((image.at.term, store.partition(slot).generation));
         store.slot(id).is_some_and(|slot| image.stray_mark(id) == mark(slot))
     }
 
-    /// Seals the replicas that are marked since the image `before`.
+    /// Seals the replicas marked as strays since the image `before`.
     fn seal_strays(&mut self, now: Now, before: &Image) {
         let image = Arc::clone(&self.parts.image);
         for (id, mark) in image.stray_marks() {
@@ -145,7 +146,7 @@ impl Shard {
                 continue;
             }
             let (store, generation) = (&self.parts.store, state.replica_generation);
-            // One that went offline has left the store, but not its role.
+            // An offline replica has left the store, but still has its role.
             if store.slot(id).is_none_or(|slot| store.partition(slot).generation != generation) {
                 self.drop_replica(now, id);
             }
@@ -176,7 +177,8 @@ impl Shard {
         }
     }
 
-    /// Tells the first shard how far this one is, once names of deleted partitions are free.
+    /// Once deleted partitions have freed their names, adds deferred replicas and confirms the
+    /// applied images to the first shard.
     pub(super) fn partitions_removed(&mut self, now: Now) {
         if self.parts.store.is_removing() {
             return;

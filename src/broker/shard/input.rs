@@ -1,4 +1,4 @@
-//! Everything that can happen to a shard.
+//! The inputs of a shard.
 
 use core::net::SocketAddr;
 use std::sync::Arc;
@@ -15,25 +15,25 @@ use super::balancing::TransferredConnection;
 use super::message::Message;
 use super::replica_host::ReplicationInput;
 
-/// An input.
+/// An event that the driver passes to a shard.
 #[derive(Debug)]
 pub enum Input {
-    /// Begin.
+    /// Begin startup.
     Start,
     /// A client has connected.
     Opened {
         connection: ConnectionId,
         /// The client's address and port.
         peer: SocketAddr,
-        /// The name of the listener that it came through.
+        /// The name of the listener that accepted the connection.
         listener: Arc<str>,
     },
-    /// Another shard has handed a connection over. It has a new id here.
+    /// Another shard has handed over a connection, which has a new id here.
     Adopted {
         connection: ConnectionId,
         state: Box<TransferredConnection>,
     },
-    /// Of this shard's thread, since its start.
+    /// Cumulative CPU times of this shard's thread.
     CpuTime(ThreadTimes),
     /// [`Effect::Connect`](super::Effect::Connect) has succeeded.
     Connected(ConnectionId),
@@ -41,34 +41,32 @@ pub enum Input {
         connection: ConnectionId,
         failure: CallFailure,
     },
-    /// A lookup of any shard has ended.
+    /// A name lookup requested by any shard has finished.
     Resolved(Arc<NameLookup>),
     /// Bytes have been read into [`Shard::space`](super::Shard::space).
     Received {
-        /// From whom.
         connection: ConnectionId,
         bytes: usize,
     },
     /// Bytes of [`Shard::outbox`](super::Shard::outbox) have been sent.
     Sent {
-        /// To whom.
         connection: ConnectionId,
         bytes: u64,
     },
-    /// The client sends no more. What it sent before is still to be read, and answers may be heard.
+    /// The client has closed its sending side. Earlier bytes are still to be read, and the client
+    /// may still read responses.
     Ended(ConnectionId),
-    /// The client has gone, or the connection broke.
+    /// The client has disconnected, or the connection broke.
     Closed(ConnectionId),
-    /// The disk has answered.
+    /// A disk request has completed.
     Disk {
         /// The owner in the request.
         owner: u32,
         /// The token in the request.
         token: u32,
-        /// The answer.
         result: DiskResult,
     },
-    /// Another shard has something to tell.
+    /// A message from another shard.
     Message {
         from: ShardId,
         message: Message,
@@ -76,17 +74,16 @@ pub enum Input {
     /// A job is done.
     Computed {
         id: TopicPartition,
-        /// Who wanted it.
+        /// The destination of the result.
         reply: Reply,
-        /// What it brought.
         result: JobResult,
     },
-    /// Somebody wants to know when the first record at or behind each of these offsets was written.
+    /// Look up the timestamp of the first record at or after each of these offsets.
     LookUp(Vec<(TopicPartition, Offset)>),
     Replication(TopicPartition, ReplicationInput),
-    /// All inputs at hand have been given: what arrived together is committed together, and what
-    /// has become due is done. Comes at the latest at [`Shard::deadline`](super::Shard::deadline).
+    /// The driver has passed all available inputs. The shard commits their appends together and
+    /// runs due timers. Arrives no later than [`Shard::deadline`](super::Shard::deadline).
     TurnEnded,
-    /// Finish what has begun, put everything on disk, and end.
+    /// Shut down: finish pending work, write all data to disk, and exit.
     Stop,
 }

@@ -1,4 +1,4 @@
-//! What shards of one broker tell each other. Nothing else crosses cores.
+//! Messages between the shards of one broker. Nothing else crosses cores.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,122 +15,116 @@ use crate::store::{Reply, Sources};
 use crate::types::{ConnectionId, Lsn, TopicPartition, Uuid};
 use crate::wal::Replayed;
 
-/// A message.
 #[derive(Debug)]
 pub enum Message {
     /// A question about a partition of the receiver.
     Ask {
         id: TopicPartition,
-        /// The question.
         ask: Ask,
-        /// Who wants the answer.
+        /// The destination of the answer.
         reply: Reply,
     },
     /// A question for the receiver's host of coordinators.
     AskHost(CoordinatorQuestion),
     /// The answer to a question of the receiver.
     Answer {
-        /// Who asked.
         reply: Reply,
         answer: Answer,
     },
-    /// A partition that a fetch of the receiver watches has more to show.
+    /// A partition that one of the receiver's fetches waits on has new data.
     Readable {
         fetch: u64,
     },
-    /// A partition has changed that a follower's session at the receiver waits for.
+    /// A partition has changed for which a follower's session on the receiver is waiting.
     Followed(FollowerWake),
-    /// For the controller, which is with the first shard.
+    /// A command for the controller, which runs on the first shard.
     Command {
-        /// Who wants the answer, if anybody does.
+        /// The destination of the answer, if one is wanted.
         reply: Option<Reply>,
         command: controller::Command,
     },
-    /// The controller's answer, once every shard knows what was decided.
+    /// The controller's answer, sent once every shard has applied the decision.
     Commanded {
-        /// Who asked.
         reply: Reply,
         answer: controller::Answer,
     },
     Image {
         image: Arc<Image>,
-        /// The topics that are new, changed or gone.
+        /// The topics that were created, changed or deleted.
         changed: Arc<[Uuid]>,
     },
-    /// The sender lives by this image.
+    /// The sender has applied an image.
     ImageApplied {
-        /// Its last entry.
+        /// Index of the image's last entry.
         index: u64,
     },
-    /// Read these write-ahead logs of earlier lives.
+    /// Replay these write-ahead logs of previous runs.
     Replay {
-        /// Their ids and directories.
+        /// The id and directory of each log.
         directories: Vec<(u64, FileName)>,
     },
-    /// What they held.
+    /// The contents of the replayed logs.
     Replayed {
-        /// Each by its id.
+        /// Each log with its id.
         logs: Vec<(u64, Replayed)>,
     },
-    /// Bring back the partitions that the receiver owns.
+    /// Recover the partitions that the receiver owns.
     Recover {
         /// The image that the partitions belong to.
         image: Arc<Image>,
-        /// What earlier lives left of them.
+        /// The partitions' data from the write-ahead logs of previous runs.
         sources: Box<Sources>,
-        /// How far each earlier write-ahead log was believed.
+        /// The position up to which each earlier write-ahead log was trusted.
         fences: Arc<[(u64, Lsn)]>,
-        /// The log directories, the first one first.
+        /// The usable log directories, starting with the one that holds the write-ahead logs.
         directories: Arc<[FoundDirectory]>,
     },
-    /// The sender has its partitions back, and its write-ahead log is open.
+    /// The sender has recovered its partitions, and its write-ahead log is open.
     Recovered {
         has_lost_records: bool,
     },
     Cluster(Box<ClusterView>),
     Balance(Box<BalanceMessage>),
-    /// The sender's disk has stalled, or responds again.
+    /// The sender's disk has stalled (true) or recovered (false).
     DiskStalled(bool),
-    /// A log directory refuses the sender's appends for lack of space, or takes them again.
+    /// A log directory has started or stopped rejecting the sender's appends for lack of space.
     DirectoryFull {
         id: Uuid,
         is_full: bool,
     },
-    /// Finish and end. A node has left its cluster before.
+    /// Shut down. A cluster node has already left its cluster by now.
     Stop,
     /// Accept connections.
     Serve,
-    /// The sender needs nothing of earlier lives any more.
+    /// The sender no longer needs the write-ahead logs of previous runs.
     Drained,
-    /// A log directory has failed the sender.
+    /// A log directory has failed on the sender.
     DirectoryFailed {
-        /// The directory's id.
         id: Uuid,
     },
-    /// What clients with quotas have used at the sender since it last said so.
+    /// Quota usage on the sender since its last report.
     Used {
-        /// By whom.
         usage: Usage,
     },
-    /// A client has connected to the sender, where connections are limited.
+    /// A client has connected to the sender. Sent only if connections are limited.
     Connected {
         connection: ConnectionId,
         /// The client's address.
         address: IpAddr,
-        /// It is served already: it was there before the limits.
+        /// The connection predates the limits and is already being served.
         is_served: bool,
     },
-    /// What becomes of a connection of the receiver.
+    /// The first shard's verdict on a connection of the receiver.
     Admitted {
         connection: ConnectionId,
         verdict: Verdict,
     },
-    /// A connection has ended of which the receiver was told.
+    /// A connection that was reported to the receiver has closed.
     Disconnected {
         connection: ConnectionId,
         /// The client's address.
         address: IpAddr,
     },
-    /// The receiver is the last: everyone else has stopped.
+    /// To the first shard, which stops last: the sender has stopped.
     Stopped,
 }

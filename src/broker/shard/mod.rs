@@ -1,6 +1,6 @@
-//! One shard: a synchronous, deterministic state machine that owns a part of the partitions and of
-//! the connections. It is composed here out of parts that know nothing of each other; what happens
-//! goes in by [`Shard::handle`], what is wanted comes out as effects.
+//! A shard: a synchronous, deterministic state machine that owns some of the broker's partitions
+//! and connections. This module composes it from independent parts. Inputs enter through
+//! [`Shard::handle`], and requested actions leave as effects.
 
 mod admission;
 mod answers;
@@ -84,37 +84,34 @@ pub use self::report::{
     Report, Stage, UnstablePartition,
 };
 
-/// One part in so many of the memory for requests is for batches on their way to other cores.
+/// Batches in flight to other cores may use 1/4 of the request memory.
 const LENT_SHARE: usize = 4;
-/// Bytes read at once into the buffer that all connections share.
+/// Size of the read buffer that all connections share.
 const SHARED_BUFFER_BYTES: usize = 256 << 10;
 
-/// What a shard is made with.
 #[derive(Clone, Debug)]
 pub struct ShardConfig {
     pub shard: ShardId,
     pub shards: u16,
-    /// The broker's settings.
     pub settings: Arc<BrokerSettings>,
-    /// Who the broker is.
     pub identity: Identity,
-    /// The log directory that has the write-ahead logs and the metadata too. It exists.
+    /// The first log directory, which also holds the write-ahead logs and the metadata. Must exist.
     pub root: FileName,
-    /// The other log directories, as far as they exist.
+    /// The other log directories. They need not exist.
     pub log_directories: Vec<FileName>,
-    /// When the broker last ran, where that is known: see [`TrustedClock::new`].
+    /// When the broker last ran, if known; see [`TrustedClock::new`].
     pub last_run: Option<Timestamp>,
-    /// Randomness.
+    /// Seed of the shard's random generator.
     pub seed: u64,
-    /// Memory for incomplete requests, for unsent responses, and for batches on their way to other cores.
+    /// Memory for incomplete requests, unsent responses and batches in flight to other cores.
     pub request_memory_bytes: usize,
-    /// `None` keeps partitions and connections on the shards where they begin.
+    /// `None` disables balancing: partitions and connections stay on their initial shards.
     pub balance: Option<BalanceConfig>,
-    /// The store; its ids are filled in by the shard.
+    /// The shard overwrites `wal_id` and `shard` in this configuration.
     pub store: StoreConfig,
 }
 
-/// What handlers work on.
+/// The shard state that request handlers work on.
 #[derive(Debug)]
 struct Parts {
     shard: ShardId,
@@ -140,8 +137,8 @@ struct Parts {
 }
 
 impl Parts {
-    /// A broker's listener of `inter.broker.listener.name`, or else its first one. There it names the
-    /// listener at which it serves brokers.
+    /// The address of a broker's `inter.broker.listener.name` listener, or else of its first
+    /// listener, from which the handshake redirects to the right one.
     fn broker_address(&self, node: NodeId) -> Option<Address> {
         let listener = &self.settings.cluster.as_ref()?.inter_broker_listener;
         let broker = self.image.brokers.get(&node)?;
@@ -206,7 +203,7 @@ impl Parts {
     }
 }
 
-/// A shard.
+/// The state machine of one core. Performs no I/O.
 #[derive(Debug)]
 pub struct Shard {
     parts: Parts,
@@ -216,7 +213,7 @@ pub struct Shard {
     peers: Peers,
     errands: Errands,
     remote_transactions: RemoteTransactions,
-    /// Only with the first shard of a cluster's node.
+    /// Present only on the first shard of a cluster node.
     node: Option<Box<ClusterNode>>,
     operations: Operations,
     coordinators: Coordinators,
@@ -227,19 +224,19 @@ pub struct Shard {
     deferred_topics: BTreeSet<Uuid>,
     shared: Vec<u8>,
     start: Start,
-    /// Only with the first shard.
+    /// Present only on the first shard.
     director: Option<Director>,
     disk_requests: Vec<DiskRequest>,
-    /// Empty, kept for its memory.
+    /// Always empty; kept to reuse its allocation.
     store_events: Vec<StoreEvent>,
     effects: Vec<Effect>,
     flushes: Vec<ConnectionId>,
-    /// Images that this shard lives by and has not told the first shard of.
+    /// Indexes of applied images that are not yet confirmed to the first shard.
     unacknowledged: Vec<u64>,
     metrics: Metrics,
     timing: Timing,
     throttle: Throttle,
-    /// Of all shards' connections, with the first shard.
+    /// Admission control for the connections of all shards. Used only on the first shard.
     admission: Admission<(ShardId, ConnectionId)>,
     /// Log directories whose devices are known to be full.
     full_directories: BTreeSet<Uuid>,
@@ -252,7 +249,7 @@ pub struct Shard {
     stopping: bool,
 }
 
-/// The windows of quotas, and of quotas for changes of partitions.
+/// The sampling windows of ordinary quotas and of partition mutation quotas.
 fn windows_of(settings: &BrokerSettings) -> (Windows, Windows) {
     let quotas = settings.quotas;
     (
@@ -262,7 +259,7 @@ fn windows_of(settings: &BrokerSettings) -> (Windows, Windows) {
 }
 
 impl Shard {
-    /// A shard that has not begun.
+    /// Creates a shard, which is idle until [`Input::Start`].
     pub fn new(config: ShardConfig) -> Self {
         let mut prng = Prng::new(config.seed);
         let wal_id = prng.next_u64();
@@ -361,14 +358,14 @@ impl Shard {
             Input::TurnEnded => self.turn_ended(now),
             Input::Stop if self.parts.cluster.is_member => self.leave_cluster(now),
             Input::Stop if !self.balancing.is_on() => self.stop(now),
-            // Only the first shard knows when no partition is between two shards.
+            // Only the first shard knows when no transfer is in progress.
             Input::Stop if self.director.is_some() => self.stop_all(),
             Input::Stop => {}
         }
         self.settle(now);
     }
 
-    /// The machine was suspended for this time before what is handled next.
+    /// Reports that the machine was suspended for `time` before the next input.
     pub fn was_suspended(&mut self, time: Duration) {
         self.clock.was_suspended(time);
     }
@@ -438,7 +435,7 @@ impl Shard {
         }
     }
 
-    /// When [`Input::TurnEnded`] is due although nothing else happens.
+    /// When [`Input::TurnEnded`] is due even without other input.
     pub fn deadline(&self) -> Option<Instant> {
         if self.has_backlog() {
             return Some(Instant::new(0));
@@ -460,7 +457,7 @@ impl Shard {
         deadline.into_iter().chain(self.cluster_deadline()).min()
     }
 
-    /// Takes the connections that have something new to send.
+    /// Moves the connections with new bytes to send into `out`.
     pub fn take_flushes(&mut self, out: &mut Vec<ConnectionId>) {
         for connection in self.flushes.drain(..) {
             if let Some(open) = self.connections.get_mut(connection) {
@@ -472,13 +469,13 @@ impl Shard {
         }
     }
 
-    /// Takes everything else that is wanted.
+    /// Moves the pending effects into `out`.
     pub fn take_effects(&mut self, out: &mut Vec<Effect>) {
         out.append(&mut self.effects);
     }
 
-    /// The space into which bytes of a connection are to be read now; `None` when it is not to be
-    /// read from until [`Effect::Resume`].
+    /// The buffer for the connection's next read. `None` means: do not read until
+    /// [`Effect::Resume`].
     pub fn space(&mut self, connection: ConnectionId) -> Option<&mut [u8]> {
         let Some(open) = self.connections.get_mut(connection) else {
             return self.peers.space(connection);
@@ -505,7 +502,7 @@ impl Shard {
         let shared = &mut self.shared[..shared_bytes];
         let open = self.connections.get_mut(connection).expect("just there");
         let before = open.inbox.capacity_bytes();
-        // Counted before it is used: what is not there cannot be given away twice.
+        // Count the buffer before it is used, so that the same memory is not granted twice.
         open.inbox.space(shared);
         let after = open.inbox.capacity_bytes();
         self.connections.permits.changed(before, after);
@@ -513,7 +510,7 @@ impl Shard {
         Some(open.inbox.space(shared))
     }
 
-    /// What a connection has to send.
+    /// The bytes that a connection has to send.
     pub fn outbox(&self, connection: ConnectionId) -> Option<&Outbox> {
         self.connections
             .get(connection)
@@ -525,7 +522,7 @@ impl Shard {
         self.parts.shard
     }
 
-    /// Which shard has which partition, as far as this one knows.
+    /// This shard's view of which shard owns each partition.
     pub fn placement(&self) -> &Placement {
         &self.parts.placement
     }
@@ -539,24 +536,24 @@ impl Shard {
         self.connections.len()
     }
 
-    /// The store, for whoever measures or checks.
+    /// The store, for measurements and checks.
     pub fn store(&self) -> &Store {
         &self.parts.store
     }
 
-    /// The store, for a simulation that reads what is left.
+    /// The store, for a simulation that reads back the remaining data.
     #[cfg(feature = "simulation")]
     pub fn store_mut(&mut self) -> &mut Store {
         &mut self.parts.store
     }
 
-    /// Memory of this shard that others hold.
+    /// Bytes of this shard's memory that other cores and threads hold.
     #[cfg(feature = "simulation")]
     pub fn lent_bytes(&mut self) -> usize {
         self.parts.outbound.lent_bytes()
     }
 
-    /// The image by which this shard lives.
+    /// The image that this shard has applied last.
     pub fn image(&self) -> &Arc<Image> {
         &self.parts.image
     }

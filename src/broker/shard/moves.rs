@@ -1,5 +1,5 @@
-//! Moves of partitions between log directories, as the metadata want them: the store copies, the
-//! controller decides.
+//! Moves partitions between log directories as the metadata requests. The store copies the data,
+//! and the controller decides when a move is complete.
 
 use super::Shard;
 use super::images::partitions_of;
@@ -8,13 +8,13 @@ use crate::metadata::Image;
 use crate::types::{Now, TopicPartition, Uuid};
 
 impl Shard {
-    /// Has the store copy as fast as the settings say, of which this is one core.
+    /// Sets the store's copy rate to this core's share of the configured rate.
     pub(super) fn pace_moves(&mut self) {
         let bytes_per_second = self.parts.settings.storage.moved_bytes_per_second;
         self.parts.store.set_move_rate(bytes_per_second / u64::from(self.parts.shards));
     }
 
-    /// Goes on with what an earlier life did not bring to its end.
+    /// Resumes the moves that a previous run left unfinished.
     pub(super) fn want_moves(&mut self) {
         self.pace_moves();
         for topic in self.parts.image.topics() {
@@ -26,7 +26,7 @@ impl Shard {
         }
     }
 
-    /// All of a partition is in the log directory `target` too.
+    /// Asks the controller to complete a move, now that the partition is fully copied to `target`.
     pub(super) fn partition_copied(&mut self, now: Now, id: TopicPartition, target: Uuid) {
         let Some(state) = self.parts.image.partition(id) else { return };
         let move_epoch = state.move_epoch;
@@ -34,14 +34,14 @@ impl Shard {
         self.route_command(now, None, command);
     }
 
-    /// Ends a move that an image has decided.
+    /// Completes or cancels the pending move if `image` has decided it.
     pub(super) fn end_move(&mut self, now: Now, image: &Image) {
         let Some((id, target)) = self.parts.store.undecided_move() else { return };
-        // With its topic, the copy goes too.
+        // If the topic was deleted, the copy is removed with it.
         let Some(state) = image.partition(id) else { return };
         let is_moved = state.log_directory == target;
         let mut directories = image.brokers.values().flat_map(|it| &it.log_directories);
-        // Where the old directory has failed, the copy is all there is.
+        // If the old directory has failed, the copy is the only data left.
         let is_possible = state.next_log_directory == Some(target)
             && directories.any(|it| it.id == target && it.is_online);
         if is_moved || !is_possible {

@@ -1,5 +1,5 @@
-//! Clients that are disconnected because of what they sent: each is counted, and reported to the log
-//! with what its operator has to know to mend it.
+//! Disconnects clients for invalid requests. Each disconnect is counted, and logged with the
+//! information that the client's operator needs to fix it.
 
 use super::{Effect, Shard};
 use crate::connection::FrameError;
@@ -16,11 +16,12 @@ const PROXY: &str = "a load balancer sends a PROXY protocol header, which is not
                      that off there";
 const NOT_READING: &str = "it did not read its responses while other clients waited for that memory: \
                            check the client and its network, or raise memory.bytes";
-/// A client may choose an id of 32 KiB.
+/// Truncates the client id in log lines, since an id can be 32 KiB long.
 const CLIENT_CHARS_MAX: usize = 256;
 
 impl Shard {
-    /// Disconnects a client whose bytes are not a frame. `rest` is what follows the frame's length.
+    /// Disconnects a client that sent an invalid frame. `rest` is the bytes after the length
+    /// prefix.
     pub(super) fn refuse_frame(
         &mut self,
         now: Now,
@@ -75,7 +76,8 @@ impl Shard {
         self.refuse(now, connection, fault, problem, header.as_ref());
     }
 
-    /// Disconnects a client whose produce request failed although it wants no response.
+    /// Disconnects a client whose `acks=0` produce request failed, since there is no response to
+    /// carry the error.
     pub(super) fn refuse_unacknowledged(
         &mut self,
         now: Now,

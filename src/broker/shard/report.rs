@@ -1,4 +1,4 @@
-//! How a shard is doing, for those who watch it.
+//! Snapshots of a shard's state, for monitoring.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -17,33 +17,33 @@ use crate::types::{
     Address, NodeId, Now, Offset, PartitionIndex, ShardId, Timestamp, TopicPartition,
 };
 
-/// Committed offsets that a report has at most: groups behind them are told without theirs.
+/// Limit on committed offsets per report. Groups beyond the limit are reported without offsets.
 const OFFSETS_MAX: usize = 50_000;
-/// Beyond `transaction.max.timeout.ms` by this much, a transaction hangs (KIP-664).
+/// A transaction counts as hanging once it exceeds `transaction.max.timeout.ms` by this much
+/// (KIP-664).
 const LATE_AFTER: Duration = Duration::from_secs(300);
 
-/// How far a shard is between its start and its end.
+/// Lifecycle stage of a shard.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Stage {
-    /// It has been asked to stop.
+    /// Shutdown has begun.
     Stopping,
-    /// It accepts no connections yet.
+    /// Not accepting connections yet.
     Starting,
-    /// It accepts connections.
+    /// Accepting connections.
     Serving,
 }
 
-/// How a shard is doing.
+/// Snapshot of a shard's metrics and state.
 #[derive(Clone, Debug)]
 pub struct Report {
     pub shard: ShardId,
-    /// What it has counted.
     pub metrics: Metrics,
     /// The slowest requests of the last minutes.
     pub slow: Vec<SlowRequest>,
     /// Open connections.
     pub connections: usize,
-    /// Those that wait to be served, where connections are limited.
+    /// Connections that await admission under a connection limit.
     pub unadmitted: usize,
     /// Requests that wait for a commit, for data, for other shards or for the controller.
     pub waiting_requests: usize,
@@ -54,31 +54,29 @@ pub struct Report {
     pub memory: MemoryReport,
     /// Commits of the write-ahead log.
     pub wal_commits: u64,
-    /// Bytes that they took on the device.
+    /// Bytes that those commits wrote to the device.
     pub wal_written_bytes: u64,
-    /// Bytes that a start would have to replay now.
+    /// Bytes that a restart would have to replay now.
     pub wal_live_bytes: u64,
     /// Bytes that can be logged before a checkpoint has to free some.
     pub wal_free_bytes: u64,
     pub wal_file_bytes: u64,
-    /// How long commits took.
     pub wal_commit_time: Histogram,
-    /// How long checkpoints took.
     pub checkpoint_time: Histogram,
     /// Compaction and retention.
     pub cleanup: CleanupReport,
     /// The devices of the log directories.
     pub devices: Vec<DeviceReport>,
-    /// The reports of one version name each partition once; `None` during a transfer.
+    /// Reports with the same version list each partition exactly once. `None` during a transfer.
     pub placement_version: Option<u64>,
-    /// The partitions that it owns.
+    /// The partitions that the shard owns.
     pub partitions: Vec<PartitionReport>,
-    /// The groups that it coordinates.
+    /// The groups that the shard coordinates.
     pub groups: Vec<GroupReport>,
-    /// The transactional ids that it coordinates.
+    /// The transactional ids that the shard coordinates.
     pub transactions: TransactionCensus,
     pub unstable: Vec<UnstablePartition>,
-    /// The brokers of the cluster, and where clients of their first listener reach them.
+    /// The unfenced brokers, each with the advertised address of its first listener.
     pub brokers: Vec<(NodeId, String)>,
     pub node: NodeId,
     pub replication: ReplicationFigures,
@@ -93,17 +91,17 @@ pub struct ClusterReport {
     pub controller: Option<NodeId>,
     pub epoch: i32,
     pub voters: usize,
-    /// The end of the metadata that this node knows to be committed.
+    /// The metadata log's high watermark, as known to this node.
     pub high_watermark: Offset,
     pub brokers: usize,
     pub fenced_brokers: usize,
     pub offline_partitions: usize,
-    /// Partitions that another replica than the preferred one leads.
+    /// Partitions whose leader is not the preferred replica.
     pub displaced_leaders: usize,
     /// The inter-broker address of this node.
     pub own_address: Option<Address>,
-    /// Why stopping another node now could cost the cluster a copy that it needs; none if this node
-    /// is in sync.
+    /// The reason why this node is out of sync, which makes stopping another node unsafe. `None` if
+    /// it is in sync.
     pub out_of_sync: Option<String>,
 }
 
@@ -117,22 +115,22 @@ pub struct UnstablePartition {
     pub lag: i64,
     /// The time since the first report with this last stable offset.
     pub stalled: Duration,
-    /// The timeout should have ended the transaction long ago.
+    /// Set if the transaction is open well beyond the maximum timeout.
     pub is_late: bool,
 }
 
-/// What compaction and retention do.
+/// Status of compaction and retention.
 #[derive(Clone, Debug)]
 pub struct CleanupReport {
     /// The partition that is being compacted.
     pub compacting: Option<NamedPartition>,
-    /// Partitions that should be compacted and are not, by their ids.
+    /// Partitions whose compaction is skipped, with the reason, ordered by id.
     pub not_compacted: Vec<(NamedPartition, Skip)>,
-    /// How long compactions took that came to their end.
+    /// Durations of completed compactions.
     pub compaction_time: Histogram,
-    /// When the last of them ended.
+    /// When the last compaction completed.
     pub last_compaction: Option<Timestamp>,
-    /// When retention last began to look at all partitions.
+    /// When the last retention pass began.
     pub last_retention: Option<Timestamp>,
 }
 
@@ -141,28 +139,27 @@ pub struct CleanupReport {
 pub struct DeviceReport {
     /// The path of the log directory.
     pub log_directory: FileName,
-    /// What it has left, if it was looked at.
+    /// Free space on the device, if measured.
     pub free_bytes: Option<u64>,
-    /// Appends are refused because it is full.
+    /// Appends are rejected because the device is full.
     pub is_full: bool,
-    /// It is missing or has failed.
+    /// The directory is missing or has failed.
     pub is_offline: bool,
 }
 
 /// The memory of a shard, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemoryReport {
-    /// Requests that are not complete.
+    /// Incomplete requests and unsent responses.
     pub requests: usize,
-    /// What other cores and threads hold of this shard's.
+    /// Memory of this shard that other cores and threads hold.
     pub lent: usize,
-    /// Recent data.
+    /// Recent records in the partitions' tails.
     pub tails: usize,
-    /// The bound of that.
+    /// The limit for `tails`.
     pub tails_max: usize,
 }
 
-/// A partition.
 #[derive(Clone, Debug)]
 pub struct PartitionReport {
     pub topic: Arc<Topic>,
@@ -170,21 +167,20 @@ pub struct PartitionReport {
     pub is_leader: bool,
     /// The first offset that can be read.
     pub log_start_offset: Offset,
-    /// The end of what consumers see.
     pub high_watermark: Offset,
-    /// The bytes of its segments.
+    /// Total size of the segments.
     pub size_bytes: u64,
     pub segments: usize,
-    /// Bytes appended since the process started, while this node led.
+    /// Bytes appended since startup while this node was the leader.
     pub appended_bytes: u64,
-    /// What was removed since then.
+    /// Data removed since startup.
     pub removed: Removed,
-    /// The part of it that compaction has not seen; none where it is not compacted.
+    /// Fraction of the log that is not compacted yet; `None` if the partition does not use
+    /// compaction.
     pub dirty_ratio: Option<f64>,
 }
 
 impl Shard {
-    /// How far the shard is.
     pub fn stage(&self) -> Stage {
         match (self.stopping, self.serving) {
             (true, _) => Stage::Stopping,
@@ -193,7 +189,7 @@ impl Shard {
         }
     }
 
-    /// How the shard is doing. Takes time for each of its partitions and committed offsets.
+    /// Builds a report. The cost is linear in the number of partitions and committed offsets.
     pub fn report(&mut self, now: Now) -> Report {
         let lent = self.parts.outbound.lent_bytes();
         let unstable = self.unstable_partitions(now);
@@ -287,7 +283,8 @@ impl Shard {
         Some(report)
     }
 
-    /// The image says which replicas are in sync only while a controller keeps it current.
+    /// The reason why this node is out of sync, if any. The image's ISRs are reliable only while
+    /// there is a controller.
     fn out_of_sync(&self, now: Now) -> Option<String> {
         let (quorum, image) = (self.quorum()?, self.cluster_image()?);
         let (node, settings) = (self.parts.settings.node_id, self.parts.settings.cluster.as_ref()?);
@@ -324,8 +321,8 @@ impl Shard {
         census
     }
 
-    /// Compares with the previous report, so that appends need no clock and clients' timestamps do not
-    /// count.
+    /// Measures stalls by comparison with the previous report, so that appends need no clock and
+    /// client timestamps have no influence.
     fn unstable_partitions(&mut self, now: Now) -> Vec<UnstablePartition> {
         let before = std::mem::take(&mut self.unstable_since);
         let timeout_ms_max = self.parts.settings.transactions.timeout_ms_max.unsigned_abs();
@@ -350,7 +347,7 @@ impl Shard {
 
     fn cleanup_report(&self) -> CleanupReport {
         let (store, image) = (&self.parts.store, &self.parts.image);
-        // One that is being deleted has no name any more.
+        // A partition that is being deleted no longer has a name.
         let named = |id: TopicPartition| Some((Arc::clone(image.topic(id.topic)?), id.partition));
         let figures = store.figures();
         CleanupReport {
@@ -368,7 +365,7 @@ impl Shard {
     fn partition_reports(&mut self, now: Now) -> Vec<PartitionReport> {
         let (before, is_alone) =
             (std::mem::take(&mut self.led_bytes), self.parts.settings.cluster.is_none());
-        // The role at the time of a report counts for all bytes since the previous one.
+        // All bytes since the previous report are attributed to the current role.
         let mut appended_bytes = |partition: &Partition| {
             let (seen, led) = before.get(&partition.id).copied().unwrap_or_default();
             let all = partition.log.appended_bytes();
@@ -378,7 +375,7 @@ impl Shard {
         };
         let image = &self.parts.image;
         let known = self.parts.store.partitions().filter_map(|partition| {
-            // One that is being deleted has no name any more.
+            // A partition that is being deleted no longer has a name.
             let topic = Arc::clone(image.topic(partition.id.topic)?);
             Some(PartitionReport {
                 topic,
@@ -401,8 +398,9 @@ impl Shard {
     }
 }
 
-/// The replicas of a node that have to catch up. A copy for a move is not needed yet. A partition without
-/// a leader waits for another node, whose update or restart this node must not hold up.
+/// Counts a node's replicas that must catch up. Skips replicas being added by a reassignment, which
+/// are not needed yet, and leaderless partitions, which wait for another node whose restart must
+/// not be blocked.
 fn replicas_behind(image: &Image, node: NodeId) -> usize {
     let states = image.topics().flat_map(|topic| &topic.partitions);
     let led = states.filter(|it| it.leader.get() >= 0 && it.replicas.contains(&node));

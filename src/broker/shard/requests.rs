@@ -1,4 +1,5 @@
-//! Bytes of clients become requests, requests become responses.
+//! The request path: splits received bytes into requests, runs their handlers and queues the
+//! responses.
 
 use super::backlog::Work;
 use super::connections::Connection;
@@ -13,13 +14,13 @@ use crate::partitions::OperationId;
 use crate::protocol::{ApiKey, CallFailure};
 use crate::types::{ClientFault, ConnectionId, Now, ShardId};
 
-/// What became of a frame.
+/// The outcome of handling a frame.
 enum Flow {
-    /// It is done with: on to the next.
+    /// The frame is consumed; continue with the next.
     Next,
-    /// It has to come again.
+    /// The frame is not consumed and must be handled again later.
     Again,
-    /// The connection is gone.
+    /// The connection is closed or closing.
     Gone,
 }
 
@@ -32,12 +33,13 @@ pub(super) struct Deferred {
     memory_bytes: usize,
 }
 
-/// A command is so many times as large as its request: few bytes name a thing with many fields.
+/// Estimated memory of a command, as a multiple of its request's size: a few bytes can decode to a
+/// large struct.
 const COMMAND_TIMES: usize = 8;
 
 impl Shard {
     pub(super) fn received(&mut self, now: Now, connection: ConnectionId, bytes: usize) {
-        // A driver without a clock has not said how long it took.
+        // A driver without a clock does not report how long the previous read took.
         self.received_took(now, 0);
         let Some(open) = self.connections.get_mut(connection) else {
             return self.peer_received(now, connection, bytes);
@@ -68,13 +70,13 @@ impl Shard {
         }
     }
 
-    /// The memory of a frame that was handled is for others.
+    /// Releases the memory permit of a handled frame, and wakes connections that wait for one.
     fn frame_done(&mut self, now: Now, connection: ConnectionId) {
         self.connections.permits.done(connection);
         self.wake_permits(now);
     }
 
-    /// Handles the requests that a connection holds.
+    /// Handles the requests buffered in a connection's inbox.
     fn requests_held(&mut self, now: Now, connection: ConnectionId) {
         let Some(open) = self.connections.get_mut(connection) else { return };
         let (storage, held) = open.inbox.take();
@@ -93,8 +95,8 @@ impl Shard {
         }
     }
 
-    /// Handles every complete request in `bytes`, as far as the connection may; answers how many
-    /// bytes are done with.
+    /// Handles the complete requests in `bytes` until the connection pauses. Returns the number of
+    /// bytes consumed.
     fn requests(&mut self, now: Now, connection: ConnectionId, bytes: &[u8]) -> usize {
         let bytes_max = self.parts.settings.network.request_bytes_max;
         let mut handled = 0;
@@ -210,7 +212,7 @@ impl Shard {
         Flow::Again
     }
 
-    /// Carries out the gate's decision for a request that no local handler takes.
+    /// Executes the gate's decision for a request that has no local handler.
     #[inline(never)]
     fn divert(
         &mut self,
@@ -233,7 +235,7 @@ impl Shard {
         Flow::Gone
     }
 
-    /// Reserves the place of a response that comes by [`Shard::respond_deferred`].
+    /// Reserves the pipeline position of a response that [`Shard::respond_deferred`] sends later.
     pub(super) fn defer(
         &mut self,
         connection: ConnectionId,
@@ -253,7 +255,8 @@ impl Shard {
         })
     }
 
-    /// Whether a producer or a consumer uses a connection, as its past and its held requests show.
+    /// Whether a producer or consumer uses the connection, judging by its past and buffered
+    /// requests.
     pub(super) fn carries_data(&self, connection: ConnectionId) -> bool {
         let Some(open) = self.connections.get(connection) else { return false };
         let mut rest = open.inbox.held();
@@ -266,13 +269,14 @@ impl Shard {
         open.session.has_carried_data || apis.any(handlers::is_of_data_path)
     }
 
-    /// Must not be called while a request is being handled: it goes on with the connection's next one.
+    /// Sends a deferred response. Must not be called while handling a request, since it continues
+    /// with the connection's next one.
     pub(super) fn respond_deferred(&mut self, now: Now, deferred: Deferred, bytes: Vec<u8>) {
         let Deferred { connection, api, turn, memory_bytes } = deferred;
         let Some(open) = self.connections.get_mut(connection) else { return };
         open.waiting_bytes -= memory_bytes;
         open.written(handlers::access(api));
-        // The quorum's fetches are kept out of the figures of consumers.
+        // Keep the quorum's fetches out of the consumer metrics.
         let api =
             if open.session.party == Party::ControllerClient { ApiKey::Envelope } else { api };
         let mark = Mark { api: api.key(), ready: now.instant };
@@ -314,7 +318,7 @@ impl Shard {
         open.pending_writes.begin(handlers::access(api));
     }
 
-    /// Sends the responder's frame as the answer to the request at `turn`.
+    /// Sends the responder's frame as the response to the request at `turn`.
     fn respond(&mut self, now: Now, connection: ConnectionId, turn: Turn, api: ApiKey) {
         self.throttle_answer(now, connection, api);
         if self.parts.responder.bytes().len() > LARGE_RESPONSE_BYTES || api == ApiKey::Metadata {
@@ -346,7 +350,7 @@ impl Shard {
         }
     }
 
-    /// Carries on with what became of a waiting request.
+    /// Completes a waiting request according to `settled`, unless it is still waiting.
     pub(super) fn settled(&mut self, now: Now, id: OperationId, settled: Settled) {
         if settled == Settled::Waiting {
             return;
@@ -376,7 +380,7 @@ impl Shard {
         self.resume(now, connection);
     }
 
-    /// An append that no request waits for is durable, or will not be.
+    /// Records that an append without a waiting request has become durable or has failed.
     pub(super) fn silently_appended(&mut self, now: Now, connection: ConnectionId) {
         let Some(open) = self.connections.get_mut(connection) else { return };
         open.written(Access::Writes(Subject::Records));
@@ -399,7 +403,7 @@ impl Shard {
         self.resume(now, connection);
     }
 
-    /// Goes on with a connection that was not read from, if nothing stands against it any more.
+    /// Resumes a paused connection, unless another reason to pause remains.
     pub(super) fn resume(&mut self, now: Now, connection: ConnectionId) {
         let Some(open) = self.connections.get_mut(connection) else { return };
         if !open.is_open() || (!open.asleep && open.inbox.held_bytes() == 0) {
@@ -415,7 +419,7 @@ impl Shard {
         }
     }
 
-    /// The store has room again.
+    /// Resumes the connections that waited for room in the store.
     pub(super) fn wake_without_room(&mut self, now: Now) {
         for connection in std::mem::take(&mut self.connections.without_room) {
             if let Some(open) = self.connections.get_mut(connection) {
@@ -434,7 +438,7 @@ impl Shard {
         }
     }
 
-    /// Closes a connection whose client is none, but answers first what it asked before that.
+    /// Closes a connection after sending the responses to its earlier requests.
     pub(super) fn close_when_answered(&mut self, now: Now, connection: ConnectionId) {
         if let Some(open) = self.connections.get_mut(connection) {
             open.closing = true;

@@ -1,5 +1,5 @@
-//! A shard's part in the start of the broker: reads write-ahead logs of earlier lives, brings its
-//! partitions back, opens a write-ahead log of its own.
+//! A shard's part in broker startup: replays write-ahead logs of previous runs, recovers its
+//! partitions, and opens its own write-ahead log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::trace::Event;
 use crate::types::{Lsn, Now, ShardId, Uuid};
 use crate::wal::{Replay, Replayed};
 
-/// How far the start is.
+/// Startup progress of a shard.
 #[derive(Debug, Default)]
 pub(super) struct Start {
     replays: BTreeMap<u32, (u64, Replay)>,
@@ -24,7 +24,7 @@ pub(super) struct Start {
 }
 
 impl Shard {
-    /// Reads write-ahead logs of earlier lives.
+    /// Replays write-ahead logs of previous runs.
     pub(super) fn replay(&mut self, now: Now, directories: Vec<(u64, FileName)>) {
         for (key, (wal_id, directory)) in (0..).zip(directories) {
             let mut replay = Replay::new(directory);
@@ -57,7 +57,7 @@ impl Shard {
         }
     }
 
-    /// Brings back the partitions that this shard owns.
+    /// Recovers the partitions that this shard owns.
     pub(super) fn recover(
         &mut self,
         now: Now,
@@ -121,7 +121,7 @@ impl Shard {
         }
     }
 
-    /// Reports once the partitions are back and the write-ahead log is open.
+    /// Notifies the first shard once the partitions are recovered and the write-ahead log is open.
     pub(super) fn start_progressed(&mut self, _now: Now) {
         let done = self.start.recovery.as_ref().is_some_and(Recovery::is_done);
         if done && self.parts.store.is_open() && self.parts.store.is_kept() {
@@ -135,7 +135,7 @@ impl Shard {
         }
     }
 
-    /// Accepts connections.
+    /// Takes up the replicas' roles and starts accepting connections.
     pub(super) fn serve(&mut self, now: Now) {
         self.serving = true;
         if self.parts.cluster.is_member {

@@ -1,5 +1,5 @@
-//! Clients that use more than their quota are told so in their answers, and then not read from for
-//! as long as they were told (KIP-219).
+//! Quota enforcement. A client above its quota gets a throttle time in its response, and its
+//! connection is not read from for that long (KIP-219).
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -13,22 +13,22 @@ use crate::protocol::ApiKey;
 use crate::quota::{self, Kind, Limits, Quotas, Usage, Windows};
 use crate::types::{ConnectionId, Instant, Now, ShardId};
 
-/// Whom Kafka takes a client for that has not said who it is.
+/// Kafka's principal name for an unauthenticated client.
 const USER: &str = "ANONYMOUS";
-/// Bytes of a request that count as much as a request.
+/// For the request time quota, this number of request bytes weighs as much as one more request.
 const BYTES_PER_WEIGHT: usize = 16 << 10;
 
-/// What changes the number of partitions.
+/// APIs that change the number of partitions.
 const MUTATING: [ApiKey; 3] =
     [ApiKey::CreateTopics, ApiKey::DeleteTopics, ApiKey::CreatePartitions];
 
-/// What a shard knows of quotas.
+/// Quota state of a shard.
 #[derive(Debug)]
 pub(super) struct Throttle {
     pub(super) quotas: Quotas,
-    /// Connections that are not read from, and until when.
+    /// Throttled connections, by the end of their throttle.
     muted: BTreeSet<(Instant, ConnectionId)>,
-    /// Whose requests the turn at hand has handled, and how much work each was.
+    /// Client id and weight of each request handled in the current turn.
     work: Vec<(Arc<str>, u64)>,
 }
 
@@ -38,7 +38,7 @@ impl Throttle {
         Self { quotas, muted: BTreeSet::new(), work: Vec::new() }
     }
 
-    /// The bytes that a fetch may bring.
+    /// The most bytes that the client's quota allows in a fetch response.
     pub(super) fn fetch_bytes_max(&self, party: Party, asked: &Asked<'_>) -> u64 {
         if asked.api != ApiKey::Fetch || self.quotas.is_empty() || party != Party::Client {
             return u64::MAX;
@@ -47,7 +47,7 @@ impl Throttle {
         self.quotas.fetch_bytes_max(USER, client)
     }
 
-    /// The partitions that a request may create and delete.
+    /// The number of partitions that a request may create or delete.
     pub(super) fn allowance(&mut self, now: Now, asked: &Asked<'_>) -> Allowance {
         if !MUTATING.contains(&asked.api) || self.quotas.is_empty() {
             return Allowance::UNLIMITED;
@@ -63,25 +63,25 @@ impl Throttle {
 }
 
 impl Shard {
-    /// Takes over other quotas.
+    /// Replaces the quota limits.
     pub fn set_quotas(&mut self, limits: Limits) {
         self.throttle.quotas.set_limits(limits);
     }
 
-    /// A turn took so long: those whose requests it handled have used that time of the core, by the
-    /// number and the size of their requests. The core cannot look at a clock for each.
+    /// Charges a turn's duration to the clients whose requests it handled, weighted by request
+    /// count and size. Reading the clock for each request would be too expensive.
     pub fn turn_took(&mut self, now: Now, nanos: u64) {
         let Throttle { quotas, work, .. } = &mut self.throttle;
         let all: u64 = work.iter().map(|(_, weight)| weight).sum();
         for (client, weight) in work.drain(..) {
-            // Percent of a second, which as a rate is percent.
+            // Convert to percent of a second, so that the rate per second is a percentage.
             let percent = nanos as f64 / 1e7 * weight as f64 / all as f64;
             quotas.charge(Kind::RequestTime, USER, &client, percent, now.instant);
         }
     }
 
-    /// A connection is known to come from there. An address that opens too many is left alone for
-    /// a while, and then closed (KIP-612).
+    /// Applies the connection rate quota. A connection from an address above its quota is paused
+    /// for a while, then closed (KIP-612).
     pub(super) fn comes_from(&mut self, now: Now, connection: ConnectionId, address: IpAddr) {
         if self.throttle.quotas.is_empty() {
             return;
@@ -93,7 +93,7 @@ impl Shard {
         }
     }
 
-    /// Counts a request that is being handled.
+    /// Charges a request to its client's quotas.
     pub(super) fn charge_request(
         &mut self,
         now: Now,
@@ -115,7 +115,8 @@ impl Shard {
         }
     }
 
-    /// Counts what the active controller has changed for a client, and names the wait in the response.
+    /// Charges the active controller's partition mutations to the client, and sets the response's
+    /// throttle time.
     pub(super) fn throttle_mutations(&mut self, now: Now, asked: &Asked<'_>) {
         let mutations = std::mem::take(&mut self.parts.mutations);
         if !MUTATING.contains(&asked.api) || self.throttle.quotas.is_empty() {
@@ -129,7 +130,7 @@ impl Shard {
         }
     }
 
-    /// Says in the responder's answer how long the client is to wait, and makes it wait.
+    /// Sets the throttle time in the responder's response, and mutes the connection for that long.
     pub(super) fn throttle_answer(&mut self, now: Now, connection: ConnectionId, api: ApiKey) {
         if self.throttle.quotas.is_empty() {
             return;
@@ -143,7 +144,7 @@ impl Shard {
         }
     }
 
-    /// The same where there is no answer.
+    /// Like [`Self::throttle_answer`], for a request without a response.
     pub(super) fn throttle_silently(&mut self, now: Now, connection: ConnectionId, api: ApiKey) {
         if self.throttle.quotas.is_empty() {
             return;
@@ -154,7 +155,7 @@ impl Shard {
         }
     }
 
-    /// How long a client has to wait that is answered with so many bytes, in whole milliseconds.
+    /// The throttle time for a response of `bytes` bytes, in whole milliseconds.
     fn wait_for_quota(
         &mut self,
         now: Now,
@@ -179,7 +180,7 @@ impl Shard {
             _ => Duration::ZERO,
         };
         let wait = bandwidth.max(quotas.throttle(Kind::RequestTime, USER, client, now));
-        // Rounded up: who waits as told has waited long enough.
+        // Round up, so that a client that waits the reported time has waited long enough.
         Duration::from_millis(u64::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(0))
     }
 
@@ -196,15 +197,14 @@ impl Shard {
         self.throttle.muted.insert((until, connection));
     }
 
-    /// A connection is gone.
+    /// Removes a closed connection from the muted set.
     pub(super) fn forget_muted(&mut self, connection: ConnectionId, until: Option<Instant>) {
         if let Some(until) = until {
             self.throttle.muted.remove(&(until, connection));
         }
     }
 
-    /// Reads again from those who have waited long enough, and tells the other shards what was
-    /// used.
+    /// Unmutes connections whose throttle has ended, and reports quota usage to the other shards.
     pub(super) fn tick_quotas(&mut self, now: Now) {
         while let Some(&(until, connection)) = self.throttle.muted.first()
             && until <= now.instant

@@ -1,5 +1,5 @@
-//! When records were written, for those who watch the broker. A few are looked up in a turn, and one
-//! at a time where the disk has to be asked: consumers' reads do not wait for them.
+//! Looks up record timestamps for monitoring. Each turn does a few lookups, with at most one disk
+//! read in flight, so that they do not delay consumers.
 
 use std::collections::VecDeque;
 
@@ -10,23 +10,23 @@ use crate::types::{Instant, Now, Offset, Timestamp, TopicPartition};
 
 /// Records looked up in one turn.
 const LOOKS_PER_TURN: usize = 64;
-/// Lookups that may wait; who asks beyond that learns nothing.
+/// Limit on queued lookups. Further lookups get `None` for every record.
 const WAITING_MAX: usize = 4;
-/// The answer if only markers and aborted records follow an offset: the next record has no age yet.
+/// The result if only markers and aborted records follow an offset: the next record has no age yet.
 const NOT_WRITTEN_YET: Timestamp = Timestamp::new(i64::MAX);
 
 #[derive(Debug)]
 struct Lookup {
     records: Vec<(TopicPartition, Offset)>,
-    /// Of the first records.
+    /// Results so far, for a prefix of `records`.
     found: Vec<Option<Timestamp>>,
 }
 
-/// The lookups of a shard, answered in their order.
+/// The pending lookups of a shard, completed in order.
 #[derive(Debug, Default)]
 pub(super) struct Lookups {
     waiting: VecDeque<Lookup>,
-    /// The next record of the first is being read.
+    /// Set while a record of the first lookup is being read.
     reading: bool,
 }
 
@@ -38,7 +38,7 @@ impl Lookups {
 }
 
 impl Shard {
-    /// Takes a question, which [`Effect::Timestamps`] answers.
+    /// Queues a lookup. [`Effect::Timestamps`] carries the result.
     pub(super) fn look_up(&mut self, mut records: Vec<(TopicPartition, Offset)>) {
         let mut found = Vec::new();
         if self.lookups.waiting.len() >= WAITING_MAX {
@@ -48,7 +48,7 @@ impl Shard {
         self.lookups.waiting.push_back(Lookup { records, found });
     }
 
-    /// Goes on with what was asked.
+    /// Advances the pending lookups.
     pub(super) fn tick_lookups(&mut self, now: Now) {
         for _ in 0..LOOKS_PER_TURN {
             if self.lookups.reading {
@@ -68,7 +68,7 @@ impl Shard {
         }
     }
 
-    /// Takes the answer about the record that was read last.
+    /// Records the result of the read in flight.
     pub(super) fn looked_up(&mut self, answer: Answer) {
         let found = match answer {
             Answer::Found(Ok(Some(record))) => Some(record.timestamp),

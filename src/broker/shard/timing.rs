@@ -1,4 +1,4 @@
-//! How long requests took, and which were the slowest.
+//! Request latency metrics and the list of the slowest requests.
 
 use super::Shard;
 use crate::handlers::Operation;
@@ -6,27 +6,28 @@ use crate::metrics::{SlowRequest, SlowRequests, Stamps, Times};
 use crate::protocol::ApiKey;
 use crate::types::{ConnectionId, Now};
 
-/// A request that was answered while the bytes were handled that brought it.
+/// A request that completed while its input was being handled.
 #[derive(Clone, Copy, Debug)]
 struct AtOnce {
     api: ApiKey,
     connection: ConnectionId,
     bytes: usize,
-    /// Nanoseconds until there was room for it.
+    /// Nanoseconds spent waiting for room in the store.
     room: u64,
 }
 
-/// What a shard knows of the time that requests took.
+/// Request timing state of a shard.
 #[derive(Debug, Default)]
 pub(super) struct Timing {
-    /// Those of the last input: how long that took is not known yet.
+    /// Requests completed by the last input, whose duration is not known yet.
     at_once: Vec<AtOnce>,
     pub(super) slow: SlowRequests,
 }
 
 impl Shard {
-    /// The last [`Input::Received`](super::Input::Received) took so long, and so did the requests
-    /// that it answered: the core cannot look at a clock for each.
+    /// Reports the duration of the last [`Input::Received`](super::Input::Received). Each request
+    /// that it completed gets this duration, since reading the clock per request would be too
+    /// expensive.
     pub fn received_took(&mut self, now: Now, nanos: u64) {
         for at in 0..self.timing.at_once.len() {
             let AtOnce { api, connection, bytes, room } = self.timing.at_once[at];
@@ -40,12 +41,12 @@ impl Shard {
         self.timing.at_once.clear();
     }
 
-    /// Whether [`Shard::received_took`] is waited for.
+    /// Whether the driver should call [`Shard::received_took`].
     pub fn has_answered_at_once(&self) -> bool {
         !self.timing.at_once.is_empty()
     }
 
-    /// A request is done without having waited for anybody.
+    /// Records a request that completed without waiting.
     pub(super) fn answered_at_once(
         &mut self,
         now: Now,
@@ -59,7 +60,7 @@ impl Shard {
         self.timing.at_once.push(AtOnce { api, connection, bytes, room });
     }
 
-    /// A request is done that had to wait.
+    /// Records the latency of a request that had to wait.
     pub(super) fn answered(&mut self, now: Now, operation: &Operation) {
         let times = operation.times(now.instant);
         self.metrics.answered(operation.api.key(), &times);
@@ -80,7 +81,7 @@ impl Shard {
         if !self.timing.slow.is_slow(api.key(), times.own(), now.instant) {
             return;
         }
-        // Whoever has gone need not be told of.
+        // Skip requests whose connection has closed.
         let Some(open) = self.connections.get(connection) else { return };
         let slow = SlowRequest {
             api: api.key(),

@@ -22,9 +22,9 @@ use crate::store::{AppendAnswer, AppendError, Marker};
 use crate::trace::{Event, TransactionEvent};
 use crate::types::{Instant, Now, TopicPartition};
 
-/// All transactional ids together may take one part in this many of `memory.bytes`, in addition to it.
+/// All transactional ids together may use 1/4 of `memory.bytes`, on top of that budget.
 const MEMORY_SHARE: usize = 4;
-/// Characters of a transactional id in a log line.
+/// Truncates a transactional id in log lines.
 const LOGGED_ID_CHARS_MAX: usize = 200;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -97,14 +97,14 @@ impl GuestEffects for Vec<TransactionEffect> {
 }
 
 impl Shard {
-    /// A coordinator for one of `partitions`.
+    /// Creates the coordinator of one partition. `partitions` is the topic's partition count.
     pub(super) fn new_transactions(&self, partitions: usize) -> Box<Transactions> {
         let (settings, image) = (&self.parts.settings, Arc::clone(&self.parts.image));
         let memory_bytes_max = settings.storage.memory_bytes / MEMORY_SHARE / partitions;
         Box::new(Transactions::new(settings.transactions, image, memory_bytes_max))
     }
 
-    /// Gives an input to the transaction coordinator of a partition, if it has one, and carries out the
+    /// Passes an input to the partition's transaction coordinator, if any, and executes the
     /// effects.
     pub(super) fn with_transactions(
         &mut self,
@@ -180,8 +180,9 @@ impl Shard {
         self.coordinators.schedule(id);
     }
 
-    /// A marker of a fenced producer epoch can never be written, and the newer epoch's marker ends its
-    /// transaction. Every other refusal is retried for as long as this is the coordinator.
+    /// Handles a marker's outcome. A marker with a fenced producer epoch counts as done: it can
+    /// never be written, and the newer epoch's marker ends the transaction. Other failures are
+    /// retried while this shard is the coordinator.
     pub(super) fn marker_answered(
         &mut self,
         now: Now,
@@ -211,7 +212,7 @@ impl Shard {
         self.coordinators.lack_producer_ids.push((id, transactional_id));
     }
 
-    /// The controller has handed out a block of producer ids.
+    /// Handles a block of producer ids from the controller.
     pub(super) fn host_commanded(&mut self, now: Now, key: u64, answer: &controller::Answer) {
         let controller::Answer::ProducerIds(first) = answer else {
             unreachable!("producer ids were answered by {answer:?}")

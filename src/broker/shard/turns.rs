@@ -1,5 +1,5 @@
-//! Keeps crowds of clients within the time of a turn (`backlog.rs`) and within the memory for responses
-//! (`unsent.rs`). Requests of other nodes wait for neither.
+//! Applies the limits on the duration of a turn (`backlog.rs`) and on response memory (`unsent.rs`)
+//! to client requests. Requests from other nodes are exempt from both.
 
 use super::Shard;
 use super::backlog::Work;
@@ -9,11 +9,11 @@ use crate::protocol::ApiKey;
 use crate::store::StoreFigures;
 use crate::types::{ConnectionId, Now};
 
-/// While memory is tight, a client with more unsent bytes than this has to read them first.
+/// While memory is tight, reading pauses for a client with more unsent bytes than this.
 const UNSENT_BYTES_MAX: u64 = 1 << 10;
 
-/// APIs that change nothing and are answered from the image, so a response can be dropped and built
-/// again. Their size is found out by trying.
+/// Whether `api` only reads the image, so that its response can be dropped and rebuilt. The size of
+/// such a response is found by building it.
 fn is_repeatable(api: ApiKey) -> bool {
     matches!(
         api,
@@ -32,20 +32,21 @@ impl Shard {
         !self.backlog.is_empty()
     }
 
-    /// The turn has used up its time for requests that may be expensive: until it ends, those that
-    /// are read go to the backlog.
+    /// Reports that the turn has used up its time for potentially expensive requests. Further ones
+    /// go to the backlog until the turn ends.
     pub fn turn_is_late(&mut self) {
         self.backlog.set_late();
     }
 
-    /// Does one slice of the backlog. A driver that never calls this gets one slice in each turn.
+    /// Runs one slice of the backlog. If the driver never calls this, the shard runs one slice per
+    /// turn.
     pub fn work_off(&mut self, now: Now) {
         let now = self.trust_clock(now);
         self.work_off_slice(now);
         self.settle(now);
     }
 
-    /// The last [`Shard::work_off`] took this long.
+    /// Reports the duration of the last [`Shard::work_off`].
     pub fn work_took(&mut self, now: Now, nanos: u64) {
         self.backlog.took(nanos);
         self.received_took(now, nanos);
@@ -75,7 +76,8 @@ impl Shard {
         self.review_unsent();
     }
 
-    /// Decides about a request while the slice or the memory is used up; true if it has to come again.
+    /// Decides whether a request must wait because the slice or the response memory is used up.
+    /// Returns true if it must be handled again later.
     #[cold]
     pub(super) fn hold_back(
         &mut self,
@@ -119,8 +121,8 @@ impl Shard {
         true
     }
 
-    /// Drops the responder's response if it is large and can be built again when there is memory.
-    /// Call only while memory is tight.
+    /// Drops the responder's response if it is large and can be rebuilt later, and returns whether
+    /// it did. Call only while memory is tight.
     #[cold]
     pub(super) fn put_off(
         &mut self,
@@ -151,7 +153,7 @@ impl Shard {
         self.review_unsent();
     }
 
-    /// Notes what the responder's response says about the size of others, and whether it is shared.
+    /// Records that `api` has large responses, or for Metadata, whether the response is shared.
     #[cold]
     pub(super) fn note_large_response(&mut self, connection: ConnectionId, api: ApiKey) {
         if api == ApiKey::Metadata {
@@ -166,19 +168,19 @@ impl Shard {
         }
     }
 
-    /// Counts the responses of a connection anew.
+    /// Recounts the response memory of a connection.
     #[cold]
     pub(super) fn recount(&mut self, connection: ConnectionId) {
         self.connections.recount(connection);
         self.review_unsent();
     }
 
-    /// Frees shared responses if memory is short, and lets the next waiting request go on if it is not.
+    /// Frees shared responses if memory is full, and otherwise releases the next waiting request.
     pub(super) fn review_unsent(&mut self) {
         let (connections, shared) = (&mut self.connections, &mut self.parts.shared_responses);
         connections.count_shared(shared.bytes());
         if connections.unsent.is_full() {
-            // The newest one may be larger than the bound, and a crowd may still be asking for it.
+            // Keep the newest unless requests wait: though large, many clients may want it.
             shared.release(!connections.unsent.has_waiting());
             connections.count_shared(shared.bytes());
         }
@@ -187,7 +189,7 @@ impl Shard {
         }
     }
 
-    /// Closes connections that are idle or keep memory from others, and frees unused memory.
+    /// Closes connections that are idle or hoard memory, and frees unused memory.
     #[cold]
     pub(super) fn sweep(&mut self, now: Now) {
         for connection in self.connections.sweep(now.instant) {
@@ -207,7 +209,7 @@ impl Shard {
         }
     }
 
-    /// A waiting request has been woken: it goes on now, or from the backlog.
+    /// Runs a woken request now, or queues it in the backlog.
     pub(super) fn look_again(&mut self, now: Now, id: OperationId) {
         let Some(operation) = self.operations.get_mut(id) else { return };
         let (connection, api, work) = (operation.connection, operation.api, Work::Operation(id));

@@ -1,7 +1,8 @@
-//! The memory of responses that clients have not taken yet. Performs no I/O.
+//! Accounts for the memory of unsent responses. Performs no I/O.
 //!
-//! Above the bound, requests with large responses wait; small responses and other nodes pass. Records
-//! are not counted here: they are ranges of files, or of tails, which have their own bound.
+//! Above the limit, requests with large responses wait; small responses and requests from other
+//! nodes pass. Records are not counted here: they are ranges of files, or of tails, which have
+//! their own limit.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -9,10 +10,10 @@ use std::collections::VecDeque;
 use super::backlog::{FairQueues, Work};
 use crate::protocol::ApiKey;
 
-/// While requests wait for memory, a client that holds some and reads nothing for this long is
-/// disconnected.
+/// While requests wait for memory, a client that holds response memory and reads nothing for this
+/// long is disconnected.
 const STALL_MAX: Duration = Duration::from_secs(5);
-/// The same once that has happened: many more such clients may be waiting.
+/// The shorter limit after the first such disconnect, since many more stalled clients may follow.
 const STALL_AGAIN_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -24,11 +25,12 @@ pub(super) struct Unsent {
     /// Set while new requests have to be checked: memory is full, or requests wait for it.
     pub(super) is_tight: bool,
     waiting: FairQueues,
-    /// Work that has left `waiting` and has not run yet. One at a time, since its size is unknown.
+    /// Work that has left `waiting` but has not run yet. Only one item is granted at a time, since
+    /// its response size is unknown.
     granted: Option<Work>,
-    /// Grants since the first stalled client was disconnected, until no request waits any more.
+    /// Grants since the first stalled client was disconnected. Reset when no request waits.
     grants_since_stall: Option<u64>,
-    /// APIs that have had a large response lately, and cannot be tried out.
+    /// APIs that recently had a large response which cannot be dropped and rebuilt.
     pub(super) large_apis: Vec<ApiKey>,
 }
 
@@ -55,8 +57,8 @@ impl Unsent {
         self.bytes_used > self.bytes_max
     }
 
-    /// Whether a connection that has sent everything may keep its buffer. Idle buffers thus take
-    /// at most half of the bound.
+    /// Whether a connection with an empty outbox may keep its buffer. Idle buffers thus use at most
+    /// half of the limit.
     #[inline]
     pub(super) fn has_plenty(&self) -> bool {
         self.bytes_used <= self.bytes_max / 2
@@ -76,8 +78,8 @@ impl Unsent {
         if self.is_full() || self.granted.is_some() {
             return None;
         }
-        // Every other grant then goes to the newest request, so that a new client does not have to
-        // outlast a whole crowd that never reads.
+        // After a stall, every second grant goes to the newest request, so that a new client need
+        // not wait for all the clients that never read.
         let is_for_newest = self.grants_since_stall.is_some_and(|grants| grants % 2 == 0);
         let take = if is_for_newest { VecDeque::pop_back } else { VecDeque::pop_front };
         let (api, work) = self.waiting.pop(take)?;
@@ -87,20 +89,20 @@ impl Unsent {
         Some((api, work))
     }
 
-    /// Call before work of the backlog runs: granted work is not checked again.
+    /// Call before running backlog work, so that granted work skips the memory check.
     pub(super) fn begin(&mut self, work: Work) {
         if self.granted.take_if(|granted| *granted == work).is_some() {
             self.is_tight = false;
         }
     }
 
-    /// How long a client may hold memory without reading; none while no request waits.
+    /// How long a client may hold memory without reading; `None` while no request waits.
     pub(super) fn stall_max(&self) -> Option<Duration> {
         let max = if self.grants_since_stall.is_some() { STALL_AGAIN_MAX } else { STALL_MAX };
         self.has_waiting().then_some(max)
     }
 
-    /// A stalled client is about to be disconnected.
+    /// Records that a stalled client is being disconnected.
     pub(super) fn note_stall(&mut self) {
         self.grants_since_stall.get_or_insert(0);
     }

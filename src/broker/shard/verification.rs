@@ -29,7 +29,8 @@ pub(super) struct PendingVerification {
 }
 
 impl Shard {
-    /// Answers when the store can judge the batch, or with the coordinator's refusal.
+    /// Verifies a batch's transaction. Replies once the store can accept or reject the batch, or
+    /// with the coordinator's error.
     pub(super) fn verify(
         &mut self,
         now: Now,
@@ -40,7 +41,7 @@ impl Shard {
         let (producer, protocol) = (request.producer(), request.transaction.protocol);
         let granted = TransactionResponse::Granted(producer);
         let Some(slot) = self.led_slot(id) else {
-            // The producer's next batch must not be taken for its first.
+            // The producer's next batch must not be mistaken for its first.
             if let Some(slot) = self.parts.store.slot(id)
                 && request.header.base_sequence >= 0
             {
@@ -96,12 +97,12 @@ impl Shard {
             let is_v2 = request.transaction.protocol == TransactionProtocol::V2;
             if let TransactionResponse::Refused(error) = response {
                 producers.abandon_verification(guard);
-                // The producer's next batch must not be taken for its first.
+                // The producer's next batch must not be mistaken for its first.
                 if error.is_transient() && request.header.base_sequence >= 0 {
                     producers.refused(&request.header, now);
                 }
             } else {
-                // If a marker has voided the guard, the store refuses the batch.
+                // If a marker has invalidated the guard, the store rejects the batch.
                 producers.verified(guard, is_v2);
             }
         }

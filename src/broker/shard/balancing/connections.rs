@@ -1,5 +1,5 @@
-//! The transfer of a connection to another shard. No further request of it is handled until all responses are
-//! sent. Then it goes, with its socket, its unhandled bytes and its fetch session.
+//! Transfers a connection to another shard. The connection handles no further request until all
+//! responses are sent. It then moves with its socket, its unhandled bytes and its fetch session.
 
 use crate::balance::{Affinity, ShardVotes};
 use crate::handlers::{Party, Session};
@@ -8,10 +8,11 @@ use crate::shard::connections::Paused;
 use crate::shard::{Effect, Parts, SHARED_BUFFER_BYTES, Shard};
 use crate::types::{ConnectionId, Instant, Now, ShardId};
 
-/// Connections that all shards together send to the owners of their partitions in one interval. The owners
-/// report their loads only that often.
+/// Limit, across all shards, on connections moved to their partitions' owners per interval. The
+/// owners report their load only once per interval.
 const VISITORS_MAX: usize = 128;
-/// A connection whose responses take longer than this many intervals stays.
+/// A transfer is cancelled if the connection's responses are not sent within this number of
+/// intervals.
 const PATIENCE_INTERVALS: u32 = 10;
 
 #[derive(Clone, Copy, Debug)]
@@ -21,7 +22,7 @@ pub(super) struct LeavingConnection {
     gives_up_at: Instant,
 }
 
-/// A connection between two shards, without its socket.
+/// The state of a connection in transit between two shards, without its socket.
 #[derive(Debug)]
 pub struct TransferredConnection {
     session: Session,
@@ -33,7 +34,8 @@ pub struct TransferredConnection {
 }
 
 impl Shard {
-    /// Counts the shards that a request has asked, and lets its connection leave if it belongs elsewhere.
+    /// Counts the shards that a request used, and starts a transfer if another shard suits the
+    /// connection better.
     #[inline(never)]
     pub(in crate::shard) fn count_votes(
         &mut self,
@@ -69,7 +71,8 @@ impl Shard {
         })
     }
 
-    /// Runs at the end of a turn only, so that the driver has no input for a connection that is gone.
+    /// Hands over the connections that are ready. Runs only at the end of a turn, so that the
+    /// driver has no pending input for a moved connection.
     pub(super) fn hand_connections_over(&mut self, now: Now) {
         for leaving in std::mem::take(&mut self.balancing.leaving) {
             let (connection, may_leave) = (leaving.connection, self.may_leave(&leaving));
@@ -124,7 +127,7 @@ impl Shard {
         self.connections.permits.changed(0, bytes);
         self.connections.permits.holds(connection, bytes > 0 && is_incomplete, now.instant);
         if is_limited {
-            // Limits may have been set while no shard had the connection.
+            // Limits may have been set while the connection was in transit.
             self.count_served(connection);
         }
         if let Some(session) = state.follower_session {

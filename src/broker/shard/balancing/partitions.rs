@@ -1,8 +1,9 @@
-//! The transfer of partitions from one shard to another. Clients see no error, only a pause of about one commit.
+//! Transfers partitions between shards. Clients see no error, only a pause of about one commit.
 //!
-//! All shards first hold back their questions about the partitions. Queues between shards keep their order,
-//! so the source has seen every earlier question once all have confirmed the pause. It waits until the
-//! partitions are at rest and sends them. The target then lets all shards go on.
+//! All shards first hold back their questions about the partitions. Queues between shards are FIFO,
+//! so the source has seen every earlier question once all shards have confirmed the pause. The
+//! source waits until the partitions are idle and sends them. The target then tells all shards to
+//! resume.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -16,12 +17,13 @@ use crate::shard::{Message, Shard};
 use crate::store::{TransferRoom, TransferredPartition};
 use crate::types::{Instant, Now, Offset, ShardId, TopicPartition};
 
-/// One transfer takes at most this part of the tails' memory. The target sets twice as much aside, since
-/// the tails grow until the pause.
+/// One transfer moves at most 1/4 of the tail memory. The target reserves twice the transfer's
+/// size, since tails grow until the pause.
 const MEMORY_SHARE: usize = 4;
-/// The same for tails that are nearly empty.
+/// Upper bound of the extra room reserved for the growth of nearly empty tails.
 const GROWTH_BYTES_MAX: usize = 1 << 20;
-/// Partitions stay that are not at rest after a part of an interval and some commits, or after two intervals.
+/// A partition stays if it is not idle within a quarter of an interval plus four commits, or at
+/// most two intervals.
 const PATIENCE_SHARE: u32 = 4;
 const PATIENCE_COMMITS: u32 = 4;
 const PATIENCE_INTERVALS_MAX: u32 = 2;
@@ -35,16 +37,16 @@ pub struct TransferredReplica {
     unstable_since: Option<((TopicPartition, Offset), Instant)>,
 }
 
-/// The source's side.
+/// The source shard's state during a transfer.
 #[derive(Debug)]
 pub(super) struct OutgoingTransfer {
     target: ShardId,
     ids: Arc<[TopicPartition]>,
-    /// What the target has set aside; `None` if it has refused.
+    /// The room that the target has reserved; `None` if it has refused.
     room: Option<TransferRoom>,
     /// The number of shards that have not confirmed the pause.
     unpaused: u16,
-    /// Set when all have.
+    /// Set once all shards have confirmed the pause.
     gives_up_at: Option<Instant>,
 }
 
@@ -55,7 +57,7 @@ impl OutgoingTransfer {
 }
 
 impl Shard {
-    /// The slot of a partition that has no change of its in-sync replicas and no deletion pending.
+    /// The partition's slot, if it may be transferred and has no ISR change or deletion pending.
     fn transferable_slot(&self, id: TopicPartition) -> Option<u32> {
         let slot = self.parts.store.slot(id)?;
         (self.parts.store.may_transfer(slot) && self.parts.leading.is_settled(id)).then_some(slot)
@@ -128,19 +130,20 @@ impl Shard {
             Some(now.instant.after(patience.min(interval * PATIENCE_INTERVALS_MAX)));
         if transfer.room.is_some() {
             store.set_leaving(transfer.ids.iter().filter_map(|id| store.slot(*id)).collect());
-            // A follower's batches do not come as questions.
+            // The pause does not stop replicated batches, so stop fetching.
             transfer.ids.iter().for_each(|id| self.following.release(now.instant, *id));
         }
     }
 
-    /// The answers to verifications and searches need the partition here when they come.
+    /// Whether the partition is idle. Pending verifications and searches need it on this shard when
+    /// they complete.
     fn is_at_rest(&self, id: TopicPartition, slot: u32) -> bool {
         self.parts.store.is_at_rest(slot)
             && !self.coordinators.is_verifying(id)
             && self.parts.outbound.record_searches == 0
     }
 
-    /// Sends the partitions once all are at rest, or those that are when time is up.
+    /// Sends the partitions once all are idle. At the deadline, sends only the idle ones.
     pub(super) fn continue_transfer(&mut self, now: Now) {
         let Some(OutgoingTransfer { ids, gives_up_at: Some(end), .. }) = &self.balancing.outgoing
         else {
@@ -198,7 +201,7 @@ impl Shard {
         self.parts.store.take_over(source, partitions);
         for &id in &*ids {
             self.take_role(now, id);
-            // The source may have had news for them.
+            // The source may have had changes pending for the followers.
             self.parts.leading.wake_followers(id);
             self.balancing.meter.reset();
         }
@@ -208,7 +211,7 @@ impl Shard {
 
     pub(super) fn resume_partitions(&mut self, now: Now, owner: ShardId, moved: &[TopicPartition]) {
         moved.iter().for_each(|id| self.parts.placement.set_owner(*id, owner));
-        // An answer may let a connection go on. Its next questions join the queue, as the pause still lasts.
+        // An answer may resume a connection. The pause is still on, so its questions queue.
         loop {
             let held = &mut self.parts.outbound.held;
             let next = if planted(Bug::OvertakeHeldQuestions) {

@@ -1,4 +1,4 @@
-//! Calls to other nodes: between `peers`, the driver and the callers.
+//! Connects `peers` to the driver and dispatches the results of calls to other nodes.
 
 use core::time::Duration;
 
@@ -11,7 +11,8 @@ use crate::types::{Address, ConnectionId, NodeId, Now};
 const PARALLEL_LANES: u8 = 8;
 
 impl Shard {
-    /// The result comes by [`Shard::complete_calls`], never during this call.
+    /// Calls another node. [`Shard::complete_calls`] delivers the result, never before this
+    /// function returns.
     pub(in crate::shard) fn call(
         &mut self,
         now: Now,
@@ -25,7 +26,7 @@ impl Shard {
         self.call_peer(now, lane, peer, call, timeout, token);
     }
 
-    /// The same for a caller that knows the node.
+    /// Like [`Shard::call`], for a caller that knows the node's identity.
     pub(in crate::shard) fn call_peer(
         &mut self,
         now: Now,
@@ -56,7 +57,7 @@ impl Shard {
         self.take_peer_effects();
     }
 
-    /// One of the parallel lanes of a kind that has no call in flight.
+    /// A lane of the given kind that has no call in flight.
     pub(super) fn free_lane(&self, kind: fn(u8) -> Lane, to: &Address) -> Option<Lane> {
         (0..PARALLEL_LANES).map(kind).find(|lane| self.peers.pending(*lane, to) == 0)
     }

@@ -1,14 +1,15 @@
-//! What a shard needs of the active controller: its clients' changes (KIP-590), topics on demand and
-//! producer ids.
+//! A shard's calls to the active controller (*errands*): forwarded requests (KIP-590), automatic
+//! topic creation and producer id allocation.
 //!
-//! A change is answered once this broker has applied it, so that the client's next request finds it. The
-//! response names no offset: the quorum's high watermark, asked for after it, is at least as high.
+//! The client gets the response to a change once this broker has applied it, so that its next
+//! request sees the change. The controller's response has no offset, so the broker then fetches the
+//! quorum's high watermark and waits for that.
 //!
-//! Requests that need no controller must not wait for one behind others of their connection. A request
-//! that creates topics on demand is therefore answered early while the controller is away, and the
-//! creation goes on. A forwarded request fails early only if others do wait behind it. During an election
-//! they have to be a producer's or a consumer's: librdkafka's admin client sends Metadata behind its
-//! changes, and does not retry those.
+//! A request that waits for the controller must not block later requests on its connection. While
+//! the controller is unavailable, a request that auto-creates topics therefore gets an early
+//! response, and the creation continues. A forwarded request fails early only if other requests are
+//! queued after it. During an election, the connection must also be a producer's or a consumer's:
+//! librdkafka's admin client pipelines Metadata after its changes and does not retry the changes.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,28 +27,31 @@ use crate::shard::requests::Deferred;
 use crate::store::{Destination, Reply};
 use crate::types::{ConnectionId, Instant, NodeId, Now, Offset, ProducerId};
 
-/// Without a controller, a client gets an error after this time: longer than an election, and well
-/// below the request timeouts of clients.
+/// How long a client waits for a controller before it gets an error: longer than an election, and
+/// well below client request timeouts.
 const PATIENCE: Duration = Duration::from_secs(8);
-/// A controller that has taken a request may need this long, as for adding a voter.
+/// Timeout of a call that the controller has accepted. Some calls, such as adding a voter, are
+/// slow.
 const CALL_TIMEOUT: Duration = Duration::from_secs(40);
 const RETRY: Duration = Duration::from_millis(25);
-/// The same for an errand that no request waits for.
+/// Retry delay for an errand that no request waits for.
 const RETRY_UNAWAITED: Duration = Duration::from_millis(200);
-/// Topics that are still being created after their requests were answered. Clients ask again for more.
+/// Limit on topics still being created after their requests got a response. Clients retry for any
+/// beyond it.
 const UNAWAITED_TOPICS_MAX: usize = 1000;
-/// A change is answered after this time even if this broker has not applied it.
+/// The response to a change is sent after this time even if this broker has not applied the change.
 const APPLY_WAIT_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 enum ErrandKind {
     /// A client's request, with its header.
     Forward(Deferred, Vec<u8>),
-    /// Without a reply once the request has been answered early.
+    /// The reply is `None` once the request has received an early response.
     CreateTopics(Option<Reply>, Vec<NewTopic>),
-    /// Without a reply for a block that is fetched ahead.
+    /// The reply is `None` for a prefetched block.
     ProducerIds(Option<Reply>),
-    /// The controller has answered. The offset is the one to be applied first, once it is known.
+    /// The controller has responded. The offset, once known, must be applied before the result is
+    /// delivered.
     Answered(ErrandResult, Option<Offset>),
 }
 
@@ -63,28 +67,30 @@ enum ErrandResult {
 #[derive(Debug)]
 struct Errand {
     kind: ErrandKind,
-    /// When it is to be sent; none while a call is in flight, or none is needed.
+    /// When to send the call; `None` while a call is in flight or none is needed.
     send_at: Option<Instant>,
     expires: Instant,
-    /// When its [`BRIEF_PATIENCE`] ends; none after that.
+    /// When [`BRIEF_PATIENCE`] expires; `None` afterwards.
     overdue_at: Option<Instant>,
-    /// Its last call found no active controller.
+    /// Set if the last call found no active controller.
     has_failed: bool,
 }
 
-/// Errands are bounded by the requests that wait for them, and are dropped with those. The others are
-/// one block of producer ids and [`UNAWAITED_TOPICS_MAX`] topics.
+/// The pending errands. Each belongs to a waiting request and is dropped with it, except for one
+/// block of producer ids and up to [`UNAWAITED_TOPICS_MAX`] topics.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Errands {
     all: BTreeMap<u64, Errand>,
     next: u64,
-    /// All lanes are busy: the next response makes room.
+    /// Set while all lanes are busy; the next response frees one.
     is_blocked: bool,
-    /// When the controller last completed an errand. Until it stops doing so it is busy, not away.
+    /// When the controller last completed an errand. While it completes errands, it counts as busy
+    /// rather than unavailable.
     completed_at: Option<Instant>,
-    /// The controller that a request has given up on, and until when others do not wait for it.
+    /// The controller on which a request last gave up, and the time until which other requests do
+    /// not wait for it.
     away: Option<(Option<NodeId>, Instant)>,
-    /// Set while the quorum has no leader that this node knows.
+    /// Set while this node knows no quorum leader.
     leaderless_since: Option<Instant>,
     unawaited_topics: BTreeSet<String>,
 }
@@ -108,7 +114,7 @@ impl Errands {
         errand
     }
 
-    /// Whether an errand has waited as long as it may hold up other requests.
+    /// Whether an errand has exceeded the time for which it may block other requests.
     fn is_overdue(&mut self, key: u64, now: Instant, controller: Option<NodeId>) -> bool {
         let errand = self.all.get_mut(&key).expect("the caller has found it");
         if errand.overdue_at.is_some_and(|at| at <= now) {
@@ -119,7 +125,8 @@ impl Errands {
             || self.away.is_some_and(|(away, until)| away == controller && now < until)
     }
 
-    /// Goes on creating those topics of an answered request that no other such errand has.
+    /// Keeps creating the topics of a request that got an early response, skipping those that
+    /// another unawaited errand covers.
     fn keep_unawaited(&mut self, key: u64, errand: Errand) {
         let ErrandKind::CreateTopics(_, mut topics) = errand.kind else { return };
         let known = &mut self.unawaited_topics;
@@ -155,7 +162,8 @@ impl Shard {
         self.errands.push(now, ErrandKind::Forward(deferred, frame.to_vec()), PATIENCE);
     }
 
-    /// Takes a command that the active controller decides; gives back one about this node's directories.
+    /// Forwards a command to the active controller. Returns the command instead if it concerns this
+    /// node's log directories.
     pub(in crate::shard) fn forward_command(
         &mut self,
         now: Now,
@@ -212,14 +220,14 @@ impl Shard {
         }
     }
 
-    /// Whether the request of an errand is answered now for the sake of the requests behind it.
+    /// Whether to respond to the errand's request early, to unblock the requests queued after it.
     fn gives_up(&mut self, now: Now, key: u64) -> bool {
         let controller = self.parts.cluster.controller.as_ref().map(|(id, _)| *id);
         let is_overdue = self.errands.is_overdue(key, now.instant, controller);
         let errand = &self.errands.all[&key];
         let gives_up = match &errand.kind {
             ErrandKind::CreateTopics(Some(_), _) => is_overdue || controller.is_none(),
-            // The topics exist, and the client finds them by its next request.
+            // The topics exist, and the client's next request will find them.
             ErrandKind::Answered(ErrandResult::Command(..), None) => return is_overdue,
             ErrandKind::Forward(deferred, _) => {
                 let since = self.errands.leaderless_since;
@@ -336,7 +344,8 @@ impl Shard {
 }
 
 impl ErrandKind {
-    /// The result, and whether it may have changed the image; none if the call is to be repeated.
+    /// Decodes the result, and whether it may have changed the image. Returns `None` if the call
+    /// must be retried.
     fn result(&self, response: CallResponse<'_>) -> Option<(ErrandResult, bool)> {
         Some(match self {
             Self::Forward(deferred, _) => match calls::controller::open_envelope(response) {

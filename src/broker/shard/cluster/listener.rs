@@ -26,7 +26,7 @@ struct NodeRequest {
 pub(super) struct ControllerRequests {
     for_quorum: BTreeMap<u64, NodeRequest>,
     next: u64,
-    /// Responses, each with the offset that has to be committed first, in its order.
+    /// Held responses, each with the offset that must be committed first, in offset order.
     held: VecDeque<(Offset, NodeRequest, Vec<u8>)>,
 }
 
@@ -54,7 +54,7 @@ fn envelope_response(correlation_id: i32, content: Result<&[u8], ErrorCode>) -> 
 }
 
 impl Shard {
-    /// Serves the request inside an Envelope, or responds with the reason why it is not served.
+    /// Serves the request inside an Envelope, or responds with an error code.
     pub(in crate::shard) fn open_envelope(
         &mut self,
         now: Now,
@@ -169,7 +169,7 @@ impl Shard {
             NodeRequest { deferred: self.defer(connection, asked.api, frame.len()), envelope };
         let node = self.node();
         let depends_on_log = match asked.api {
-            // A voter needs it before it can fetch, and so before anything is committed.
+            // A voter needs this response before it can fetch, and so before anything is committed.
             ApiKey::ApiVersions => false,
             // Sessions must outlast a stall of the metadata log's disk.
             ApiKey::BrokerHeartbeat => node.quorum.log_end() > end_before,
@@ -207,7 +207,7 @@ impl Shard {
         self.respond_deferred(now, request.deferred, wrapped.unwrap_or(frame));
     }
 
-    /// No frame means that the request was malformed.
+    /// Sends the quorum's response. `frame` is `None` if the request was malformed.
     pub(super) fn quorum_responded(&mut self, now: Now, key: u64, frame: Option<Vec<u8>>) {
         let Some(request) = self.node().requests.for_quorum.remove(&key) else { return };
         match (frame, request.envelope) {
@@ -232,7 +232,8 @@ impl Shard {
         }
     }
 
-    /// Whether these decisions survive is up to the next leader. Their senders ask that one again.
+    /// Closes the connections whose decisions are uncommitted. The next leader determines whether
+    /// those decisions survive, and the senders retry there.
     pub(super) fn drop_uncommitted_responses(&mut self, now: Now) {
         self.release_responses(now);
         for (_, request, _) in std::mem::take(&mut self.node().requests.held) {

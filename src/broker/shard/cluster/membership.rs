@@ -1,4 +1,4 @@
-//! The first shard as the host of the node's [`Membership`].
+//! Hosts the node's [`Membership`] on the first shard.
 
 use crate::metadata::Broker;
 use crate::node::{MemberOutput, Membership, NodeParts};
@@ -7,7 +7,7 @@ use crate::shard::{Effect, Message, Shard};
 use crate::types::{Now, ShardId};
 
 impl Shard {
-    /// The place of the membership and the parts that it works on; `None` where no quorum runs.
+    /// Borrows the membership and the parts that it works on. `None` if this shard runs no quorum.
     fn node_parts(&mut self) -> Option<(&mut Option<Membership>, NodeParts<'_>)> {
         let (node, director) = (self.node.as_deref_mut()?, self.director.as_mut()?);
         let parts = NodeParts {
@@ -31,14 +31,14 @@ impl Shard {
             self.node_parts().expect("the quorum starts before the recovery");
         *membership = Some(Membership::begin(&mut parts, broker, &mut incarnation));
         let node = self.node();
-        // The controller fences any other incarnation of this node, so it is told only of a change.
+        // The controller fences any other incarnation of this node, so update it only on a change.
         if std::mem::replace(&mut node.incarnation, incarnation) != incarnation {
             node.active.iter_mut().for_each(|active| active.set_own_incarnation(incarnation));
         }
         self.carry_out_journal(now);
     }
 
-    /// Gives an input to the membership, if it has begun, and carries out its outputs.
+    /// Passes an input to the membership, if started, and executes its outputs.
     pub(in crate::shard) fn with_membership(
         &mut self,
         now: Now,
@@ -83,7 +83,7 @@ impl Shard {
         }
     }
 
-    /// The process is asked to stop. The other shards serve on until the first sends [`Message::Stop`].
+    /// Begins the shutdown. The other shards keep serving until the first sends [`Message::Stop`].
     pub(in crate::shard) fn leave_cluster(&mut self, now: Now) {
         if self.node.as_ref().is_some_and(|node| node.membership.is_some()) {
             self.with_membership(now, |it, parts| it.leave(now, parts));

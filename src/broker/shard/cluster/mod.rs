@@ -1,8 +1,8 @@
-//! A shard's part in a cluster. Every shard calls other nodes for its own clients and partitions; the
-//! first one also hosts the quorum, the controller and the node's membership.
+//! The cluster side of a shard. Every shard calls other nodes for its own clients and partitions;
+//! the first shard also hosts the quorum, the controller and the node's membership.
 //!
-//! Inputs only feed these machines. Their outputs are carried out at the end of the turn, so that one
-//! write and one round of calls serve everything that arrived together.
+//! Inputs only feed these state machines. Their outputs are executed at the end of the turn, so
+//! that one write and one round of calls serve all inputs of the turn.
 
 mod calls;
 mod forwarding;

@@ -1,7 +1,7 @@
-//! Which node an address stands for, and lookups ahead of the calls that need them.
+//! Maps addresses to nodes, and resolves host names before calls need them.
 //!
-//! The first shard keeps the names of all nodes fresh, and every shard gets the results. So a failover
-//! or a new partition needs no name server.
+//! The first shard refreshes the names of all nodes, and every shard gets the results, so a
+//! failover or a new partition does not depend on the name server.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -63,7 +63,7 @@ impl Shard {
         let (Some(node), Some(settings)) = (&self.node, &self.parts.settings.cluster) else {
             return;
         };
-        // By host: a number that changes when one of its nodes restarts, and whether a controller has it.
+        // Per host: a number that changes on a node's restart, and whether it has a controller.
         let mut hosts = BTreeMap::<&str, (i64, bool)>::new();
         let mut add = |host, generation: i64, is_controller: bool| {
             let entry = hosts.entry(host).or_default();
@@ -82,7 +82,7 @@ impl Shard {
             let endpoints = named.map_or(&broker.endpoints[..], core::slice::from_ref);
             endpoints.iter().for_each(|at| add(&at.host, broker.epoch.get(), false));
         }
-        // Without a leader, the records of a controller's name may be what is missing.
+        // Without a leader, always refresh controllers' names: their records may be stale.
         let is_seeking = node.quorum.leader().is_none();
         for (host, (generation, is_controller)) in hosts {
             let age_max =

@@ -1,4 +1,5 @@
-//! The first shard as the host of the metadata quorum and, while it leads that, of the controller.
+//! Hosts the metadata quorum on the first shard, and the controller while this node leads the
+//! quorum.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -23,7 +24,7 @@ use crate::types::{Address, CollectTree as _, Instant, NodeId, Now, Offset, Uuid
 
 /// The part of [`Owner::Outside`] for the metadata log.
 pub(in crate::shard) const QUORUM_DISK: u32 = 3;
-/// A broker that has bound its port and does not answer within this time is not serving.
+/// A broker that has bound its port but does not respond within this time is not serving.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
@@ -32,15 +33,15 @@ pub(in crate::shard) struct ClusterNode {
     pub(super) loader: Loader,
     /// The epoch of the last batch that the loader has applied.
     applied_epoch: i32,
-    /// Set if the operator has set `controller.quorum.auto.join.enable`, and not left its default.
+    /// Set if the operator has explicitly configured `controller.quorum.auto.join.enable`.
     joins_any_leader: bool,
     pub(super) active: Option<ActiveController>,
     reachability: Reachability,
-    /// The active controller's probes in flight whose address has answered before.
+    /// The active controller's probes in flight to addresses that have responded before.
     telling_probes: BTreeSet<u64>,
     pub(super) incarnation: Uuid,
     pub(super) requests: ControllerRequests,
-    /// Begins when the partitions are recovered.
+    /// `None` until the partitions are recovered.
     pub(super) membership: Option<Membership>,
 }
 
@@ -56,14 +57,16 @@ impl ClusterNode {
         deadlines.into_iter().flatten().min()
     }
 
-    /// The controller, ready for a decision. [`Shard::carry_out_decisions`] has to follow.
+    /// The active controller, prepared for a decision. Call [`Shard::carry_out_decisions`]
+    /// afterwards.
     pub(super) fn controller(&mut self) -> Option<&mut ActiveController> {
         let active = self.active.as_mut().filter(|_| self.quorum.is_leader())?;
         active.set_quorum(self.quorum.log_end(), &self.quorum.voter_ids());
         Some(active)
     }
 
-    /// Tells the quorum what the image, which ends at `end`, means for this node as a voter.
+    /// Tells the quorum whether this node is fit to be a voter, according to the image that ends at
+    /// `end`.
     fn report_fitness(&mut self, end: Offset) {
         let (image, supported) = (self.loader.image(), supported_features());
         let lacking = image.features.iter().find(|(name, level)| {
@@ -86,7 +89,8 @@ impl ClusterNode {
         self.report_fitness(end);
     }
 
-    /// A broker registers once in a run, so it restarts if a recovered quorum has forgotten that.
+    /// Loads a metadata snapshot. Fails if a recovered quorum has lost this broker's registration:
+    /// a broker registers once per run, so it must restart.
     fn load_snapshot(
         &mut self,
         own: NodeId,
@@ -111,7 +115,7 @@ impl ClusterNode {
 }
 
 impl Shard {
-    /// What the quorum has committed; on the first shard of a cluster's node only.
+    /// The committed cluster image. `None` except on the first shard of a cluster node.
     pub fn cluster_image(&self) -> Option<&Arc<Image>> {
         self.node.as_ref().map(|node| node.loader.image())
     }
@@ -124,7 +128,8 @@ impl Shard {
         self.node.as_mut().expect("the first shard has started the quorum")
     }
 
-    /// `stored` is the broker's image of the previous run; none while the cluster id is unknown.
+    /// Starts the quorum. `stored` is the broker's image from the previous run, or `None` while the
+    /// cluster id is unknown.
     pub(in crate::shard) fn start_quorum(&mut self, now: Now, stored: Option<&Image>) {
         let Some(settings) = self.parts.settings.cluster.clone() else { return };
         if let Some(node) = &mut self.node {
@@ -135,7 +140,7 @@ impl Shard {
         }
         let standalone = stored.filter(|image| !image.is_member && image.at.index > 0);
         let inherited = standalone.map(|image| InheritedImage {
-            // Broker epochs are offsets from now on, and have to keep rising.
+            // Broker epochs are offsets from now on, and must keep increasing.
             end: Offset::new(image.at.index as i64 + 1),
             epoch: i32::try_from(image.at.term + 1).expect("one term for each start"),
             records: image.founding_records(),
@@ -203,7 +208,7 @@ impl Shard {
     fn take_quorum_events(&mut self, now: Now) {
         while let Some(event) = self.node().quorum.next_event() {
             if let Err(reason) = self.take_quorum_event(now, event) {
-                // Nothing of a half-applied batch may be projected.
+                // A partly applied batch must not be projected.
                 self.stopping = true;
                 return self.fail(reason);
             }

@@ -1,5 +1,5 @@
-//! Markers for partitions that other brokers lead, and verifications by their coordinators. All that a
-//! turn has for one broker travels in one request.
+//! Sends transaction markers to remote leaders, and verifications to remote coordinators. A turn's
+//! items for one broker are batched into one request.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -17,10 +17,11 @@ use crate::shard::coordinators::Wait;
 use crate::shard::transactions::MarkerOutcome;
 use crate::types::{Address, Instant, NodeId, Now, TopicPartition};
 
-/// A marker waits for the high watermark, which a dead follower holds for `replica.lag.time.max.ms`.
+/// A marker waits for the high watermark, which a dead follower can stall for
+/// `replica.lag.time.max.ms`.
 const MARKER_TIMEOUT: Duration = Duration::from_secs(30);
 const VERIFICATION_TIMEOUT: Duration = Duration::from_secs(5);
-/// With the longest transactional ids, a request stays below 8 MiB.
+/// Keeps a request below 8 MiB, even with the longest transactional ids.
 const SUBJECTS_MAX: usize = 100;
 const PARTITIONS_MAX: usize = 10_000;
 
@@ -78,7 +79,8 @@ fn take_request(queued: &mut Vec<RemoteItem>) -> (Subjects, Vec<RemoteItem>) {
 }
 
 impl Shard {
-    /// Queues `subject` about the partition `about` if another broker leads `led`; false if none does.
+    /// Queues `subject` for the partition `about` with the leader of `led`. Returns false if that
+    /// leader is not another broker.
     pub(in crate::shard) fn ask_remote(
         &mut self,
         led: TopicPartition,
@@ -137,7 +139,7 @@ impl Shard {
         }
     }
 
-    /// A fenced broker leads nothing: its calls fail now, and go to the new leaders.
+    /// Fails the calls to fenced brokers at once, so that they are retried at the new leaders.
     fn give_up_fenced_brokers(&mut self) {
         let brokers = &self.parts.image.brokers;
         let sent = self.remote_transactions.sent.values();

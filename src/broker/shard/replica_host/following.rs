@@ -1,4 +1,4 @@
-//! The fetchers of a shard, between the store and the connections to the leaders.
+//! Runs a shard's fetchers, and connects them to the store and to the leaders.
 
 use core::fmt::Display;
 use core::ops::Bound;
@@ -21,9 +21,9 @@ use crate::types::{
     Instant, LeaderEpoch, Map, NodeId, Now, Offset, PartitionIndex, TopicPartition,
 };
 
-/// The responses of all fetchers together take at most one part in this many of the tails' memory.
+/// The responses of all fetchers together may use 1/4 of the tail memory.
 const MEMORY_SHARE: usize = 4;
-/// A throttled partition notices a changed rate after this long.
+/// Longest pause of a throttled partition, so that it notices a changed rate.
 const THROTTLE_PAUSE_MAX: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
@@ -79,7 +79,7 @@ impl Following {
     }
 }
 
-/// One fetcher with what it works on.
+/// A fetcher with the shard state that it works on.
 struct FetcherHost<'a> {
     now: Now,
     leader: NodeId,
@@ -163,7 +163,8 @@ fn error_name(code: i16) -> &'static str {
 }
 
 impl FetcherHost<'_> {
-    /// Reports the positions that are durable, up to the first that is not.
+    /// Reports durable positions to the fetcher, stopping at the first partition that is not
+    /// durable yet.
     fn settle(&mut self) {
         let now = self.now.instant;
         while let Some((id, committed)) = self.fetcher.next_unsettled(now) {
@@ -185,7 +186,8 @@ impl FetcherHost<'_> {
         }
     }
 
-    /// A partition whose log directory has failed is not fetched any more.
+    /// The partition's slot. If there is none, as after a log directory failure, stops fetching the
+    /// partition.
     fn slot(&mut self, id: TopicPartition) -> Option<u32> {
         let slot = self.parts.store.slot(id);
         if slot.is_none() {
@@ -203,7 +205,7 @@ impl FetcherHost<'_> {
         FollowerLog::of(partition, is_dispensable)
     }
 
-    /// For a throttled replica, whether it is in sync.
+    /// Whether the replica is in sync, or `None` if it is not throttled.
     fn throttling(&self, id: TopicPartition) -> Option<bool> {
         let own = self.throttle.is_set().then_some(self.parts.identity.node)?;
         let throttled = &self.parts.topics.by_id(id.topic)?.settings.follower_throttled;
@@ -224,7 +226,7 @@ impl FetcherHost<'_> {
             id,
             self.parts.settings.replication.fetch_backoff,
         ) {
-            // Without the partition's number, since lines are limited by their text.
+            // Omit the partition number, since log lines are rate-limited by their text.
             let topic = self.parts.image.topic(id.topic).map_or("", |topic| &topic.name);
             let problem =
                 format!("cannot replicate topic {topic} from node {}: {why}", self.leader);
@@ -294,7 +296,7 @@ impl FetcherHost<'_> {
             Err(UnfitBatch::BeginsAt(at)) => {
                 return self.repair(id, slot, LogRepair::BeginAnew(at));
             }
-            // The leader has deleted the epoch in which the logs diverged, and all records of this one.
+            // The leader has deleted the diverging epoch, and all offsets of this log.
             Err(UnfitBatch::Overlaps) if start >= self.log(slot).end => {
                 return self.repair(id, slot, LogRepair::BeginAnew(self.log(slot).end));
             }
@@ -306,7 +308,7 @@ impl FetcherHost<'_> {
         let store = &mut self.parts.store;
         let end = if planted(Bug::FollowerShowsLogEnd) { Offset::new(i64::MAX) } else { end };
         store.set_replicated(slot, Some(end));
-        // Here and not only when it settles, so that all partitions of the response share a commit.
+        // Do this now, not only in `settle`, so that all partitions of the response share a commit.
         store.follow_log_start(slot, start);
         if !batches.is_empty() && store.is_ending_move(slot) {
             return self.back_off(id, &"it is being moved to another log directory");
@@ -321,15 +323,16 @@ impl FetcherHost<'_> {
         self.fetcher.progressed(id);
     }
 
-    /// Leaders keep tombstones and markers for a replica that is out of sync, but not for its backups. A
-    /// replica that compaction has overtaken lacks committed records, so no clean election relies on it.
+    /// Whether the leader may have compacted away tombstones or markers that this replica needs.
+    /// Leaders keep them for an out-of-sync replica, but not for a restored backup of one. A
+    /// replica overtaken by compaction lacks committed records, so no clean election relies on it.
     fn may_miss_deletions(&mut self, slot: u32, batches: &[u8]) -> bool {
         let partition = self.parts.store.partition_mut(slot);
         partition.replica.is_current |= partition.log.start_offset() == partition.end().offset;
         if partition.replica.is_current {
             return false;
         }
-        // Nothing after a recent record can have expired. The other half allows for clocks that differ.
+        // Nothing after a recent record has expired. Halving allows for clock skew.
         let age_max = partition.settings.cleanup.delete_retention / 2;
         let is_recent = partition.log.checkpoint_to_come().largest.is_some_and(|(newest, _)| {
             Duration::from_millis(self.now.timestamp.get().abs_diff(newest.get())) < age_max

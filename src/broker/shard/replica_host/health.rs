@@ -1,5 +1,5 @@
-//! A broker that cannot do a leader's work gives way: without contact to the cluster it sends its clients
-//! elsewhere, and with a stalled disk it asks the controller to fence it.
+//! Detects a broker that cannot act as a leader. Without contact to the cluster, it sends its
+//! clients to other brokers; with a stalled disk, it asks the controller to fence it.
 
 use core::time::Duration;
 
@@ -9,12 +9,12 @@ use crate::types::{Instant, Lsn, Now, ShardId, TopicPartition};
 
 /// How often a broker without a session checks that its followers still fetch.
 const CONTACT_INTERVAL: Duration = Duration::from_millis(250);
-/// A disk has stalled if it commits nothing for this many `broker.session.timeout.ms`.
+/// A disk counts as stalled if it commits nothing for this multiple of `broker.session.timeout.ms`.
 const STALL_SESSIONS: u32 = 3;
 
 #[derive(Debug, Default)]
 pub(in crate::shard) struct ShardHealth {
-    /// While the broker has no session: since when, and the time of the next check.
+    /// While the broker has no session: when the session lapsed, and when the next check is due.
     lapse: Option<(Instant, Instant)>,
     /// While appends wait for the disk: the last durable entry, and when the next one is overdue.
     awaited: Option<(Lsn, Instant)>,
@@ -58,7 +58,7 @@ impl Shard {
                     .dismiss_clients(partitions.store.slot(id).expect("it is led"), now);
                 has_stranded = true;
             }
-            // The fetches of an idle partition are not counted otherwise.
+            // Otherwise the fetches of an idle partition are not recorded.
             partitions.leading.wake_followers(id);
         }
         if has_stranded {
@@ -70,7 +70,7 @@ impl Shard {
         self.coordinate_all();
     }
 
-    /// Runs after the turn's commit has begun.
+    /// Detects a stalled disk. Runs after the turn's commit has begun.
     pub(in crate::shard) fn watch_disk(&mut self, now: Now) {
         let Some(settings) = self.parts.settings.cluster.as_ref().filter(|_| self.serving) else {
             return;

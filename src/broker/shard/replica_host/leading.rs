@@ -1,4 +1,5 @@
-//! A leader's work at the end of a turn: followers' fetches, lagging followers, AlterPartition.
+//! A leader's work at the end of a turn: serving follower fetches, checking follower lag and
+//! sending AlterPartition.
 
 use core::time::Duration;
 
@@ -8,7 +9,8 @@ use crate::shard::{Effect, Message, Shard};
 use crate::trace::Event;
 use crate::types::{Instant, Now, TopicPartition};
 
-/// A follower leaves the in-sync replicas at most two checks after `replica.lag.time.max.ms`.
+/// Lag checks per `replica.lag.time.max.ms`. A follower leaves the ISR at most two checks after
+/// that time.
 const CHECKS_PER_LAG_TIME: u32 = 4;
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(10);
 const ALTER_PARTITION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -67,7 +69,8 @@ impl Shard {
         }
     }
 
-    /// Also after a change of the brokers: the high watermark and deletions do not wait for a fenced one.
+    /// Checks all followers for lag. Also runs when brokers change, since the high watermark and
+    /// deletions do not wait for a fenced broker.
     pub(in crate::shard) fn check_followers(&mut self, now: Now) {
         let interval = self.parts.settings.replication.lag_time_max / CHECKS_PER_LAG_TIME;
         let next_check = now.instant.after(interval.max(CHECK_INTERVAL_MIN));

@@ -1,4 +1,4 @@
-//! What the other replicas of a partition mean for this shard.
+//! Hosts replication on a shard: leading, following, health checks and repair.
 
 mod following;
 mod health;
@@ -15,7 +15,7 @@ use crate::protocol::CallResult;
 use crate::replication::{FollowerId, ReplicationFigures};
 use crate::types::{BrokerEpoch, Instant, Now, Offset, TopicPartition};
 
-/// News about a partition whose other replicas are simulated.
+/// A simulated event from the other replicas of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReplicationInput {
     /// All other in-sync replicas have the batches before this offset.
@@ -25,7 +25,8 @@ pub enum ReplicationInput {
 }
 
 impl Shard {
-    /// Runs at the end of each turn, before the commit begins: followers write while the leader does.
+    /// Runs at the end of each turn, before the commit begins, so that followers write in parallel
+    /// with the leader.
     pub(super) fn tick_replication(&mut self, now: Now) {
         if self.serving && !self.stopping {
             self.parts.store.set_session(self.parts.cluster.session_until.unwrap_or_default());
@@ -52,7 +53,7 @@ impl Shard {
         result: CallResult<'_>,
     ) {
         match lane {
-            // The last checkpoint may have been taken.
+            // The final checkpoint may already be taken.
             _ if self.stopping => {}
             Lane::Fetcher(leader) => self.leader_answered(now, leader, token, result),
             Lane::Repair => self.copy_answered(result),
@@ -66,9 +67,9 @@ impl Shard {
         FollowerId { node, broker_epoch: registered.map_or(BrokerEpoch::new(-1), |it| it.epoch) }
     }
 
-    /// A truncation has ended: the partition takes the role that it has by now.
+    /// Gives a partition its current role after a truncation has finished.
     pub(super) fn truncated(&mut self, now: Now, id: TopicPartition) {
-        // Reviews pass over a partition during its truncation.
+        // Space reviews skip a partition while it is being truncated.
         if let Some(slot) = self.parts.store.slot(id) {
             self.note_space(slot);
         }
@@ -102,7 +103,7 @@ impl Shard {
             ReplicationInput::Replicated(end) => self.parts.store.set_replicated(slot, Some(end)),
             ReplicationInput::Diverged(end) => {
                 self.parts.store.truncate(slot, end, now);
-                // A coordinator cannot tell which of its pending records stay: it is loaded again.
+                // A coordinator cannot tell which of its pending records survive, so reload it.
                 self.uncoordinate_lost(now);
             }
         }

@@ -17,7 +17,7 @@ impl Shard {
         self.parts.store.begin_scrubbing(now.instant, rate, settings.scrub_interval);
     }
 
-    /// Each attempt asks the next in-sync replica.
+    /// Fetches intact batches from another in-sync replica. Each attempt tries the next replica.
     pub(in crate::shard) fn ask_for_copy(
         &mut self,
         now: Now,

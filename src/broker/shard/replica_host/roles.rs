@@ -1,4 +1,4 @@
-//! Each replica leads or follows as the image says.
+//! Makes each replica a leader or a follower according to the image.
 
 use crate::metadata::PartitionState;
 use crate::planted::{Bug, planted};
@@ -8,7 +8,7 @@ use crate::shard::images::partitions_of;
 use crate::types::{Now, TopicPartition, Uuid};
 
 impl Shard {
-    /// Takes the roles in the changed topics.
+    /// Updates the roles of all replicas in `topics`.
     pub(in crate::shard) fn take_roles(&mut self, now: Now, topics: &[Uuid]) {
         self.parts.store.set_session(self.parts.cluster.session_until.unwrap_or_default());
         for topic in topics {
@@ -20,7 +20,8 @@ impl Shard {
         self.share_throttles(now);
     }
 
-    /// A truncation ends first, also if this node is elected meanwhile.
+    /// Updates a replica's role. Does nothing during a truncation, even if this node is elected
+    /// meanwhile.
     pub(in crate::shard) fn take_role(&mut self, now: Now, id: TopicPartition) {
         let store = &self.parts.store;
         let Some(slot) = store.slot(id).filter(|slot| !store.is_truncating(*slot)) else { return };
@@ -29,7 +30,7 @@ impl Shard {
         }
         let image = std::sync::Arc::clone(&self.parts.image);
         let Some(state) = image.partition(id) else { return };
-        // A replica that has a role already is left to the next review, which also tells its peers.
+        // A replica with a role waits for the next space review, which tells its peers.
         if self.following.leader_of(id).is_none() && !self.parts.store.leads(slot) {
             self.note_space(slot);
         }
@@ -43,7 +44,7 @@ impl Shard {
         }
     }
 
-    /// Ends a partition's role outside the store.
+    /// Removes a partition's leader and follower state outside the store.
     pub(in crate::shard) fn drop_role(&mut self, id: TopicPartition) {
         self.parts.leading.resign(id);
         self.following.unfollow(id);
@@ -53,8 +54,8 @@ impl Shard {
         let leaderships = &mut self.parts.leading.leaderships;
         if leaderships.by_partition.get(&id).is_none_or(|it| it.epoch != state.leader_epoch) {
             self.drop_role(id);
-            // A leader that stays has an unchanged log, so its producers go on waiting. A coordinator is
-            // loaded again, and would miss the appends of its predecessor that still wait for room.
+            // A re-elected leader's log is unchanged, so producers keep waiting. A reloaded
+            // coordinator would miss its predecessor's appends that still wait for room.
             let is_internal = self.parts.topics.by_id(id.topic).is_some_and(|it| it.is_internal());
             if is_internal || !self.parts.store.leads(slot) {
                 self.parts.store.resign(slot, now);
@@ -98,8 +99,8 @@ impl Shard {
         }
     }
 
-    /// Shards share no counter. Each takes the part of the broker's rates that it has of the throttled
-    /// replicas that are catching up.
+    /// Sets this shard's share of the broker's throttle rates, in proportion to its throttled
+    /// replicas that are catching up. Shards share no counter.
     pub(in crate::shard) fn share_throttles(&mut self, now: Now) {
         let (settings, own) = (&self.parts.settings.replication, self.parts.identity.node);
         let (mut led, mut followed) = ([0, 0], [0, 0]);

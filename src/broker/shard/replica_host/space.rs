@@ -1,5 +1,5 @@
-//! Replicas in a full log directory give way: followers report it to their leaders, and leaders hand their
-//! partitions over.
+//! Handles replicas in a full log directory: followers report it to their leaders, and leaders hand
+//! their partitions over.
 
 use crate::planted::{Bug, planted};
 use crate::shard::{Effect, Message, Shard};
@@ -39,7 +39,8 @@ impl Shard {
         }
     }
 
-    /// Brings a replica in line with its directory. Returns whether that has changed it.
+    /// Updates a replica's `lacks_space` flag from its log directory. Returns whether the flag
+    /// changed.
     pub(super) fn note_space(&mut self, slot: u32) -> bool {
         let partition = self.parts.store.partition_mut(slot);
         let is_full = self.parts.leading.space.is_full(partition.log.log_directory().id);
@@ -47,14 +48,14 @@ impl Shard {
         std::mem::replace(&mut partition.replica.lacks_space, is_full) != is_full
     }
 
-    /// Returns whether the partition is being handed over from now on.
+    /// Returns whether this call proposed a handover of the partition.
     fn review_replica(&mut self, now: Now, id: TopicPartition) -> bool {
         let store = &self.parts.store;
         let Some(slot) = store.slot(id).filter(|slot| !store.is_truncating(*slot)) else {
             return false;
         };
         if self.note_space(slot) {
-            // An idle partition has no other reason for a fetch that counts.
+            // Force a fetch to be processed, which would not happen for an idle partition.
             match self.following.leader_of(id) {
                 Some(leader) => self.following.follow(now.instant, id, leader),
                 None => self.parts.leading.wake_followers(id),
@@ -67,8 +68,8 @@ impl Shard {
         {
             return false;
         }
-        // The records of `acks=1` so far have to reach the successor first. Coordinators have none, and go on
-        // writing.
+        // Records written with `acks=1` must reach the successor first. Coordinators have none, and
+        // keep writing.
         let awaited_end = match partition.settings.is_internal {
             true => partition.high_watermark().offset,
             false => partition.end().offset,
