@@ -1,5 +1,5 @@
-//! The port for those who watch the broker: metrics, and whether it lives and serves. HTTP on a
-//! thread of its own, which asks the cores and shares nothing with them.
+//! The admin HTTP port: metrics, liveness and readiness. It runs on its own thread, which queries
+//! the cores and shares no state with them.
 
 use std::convert::Infallible;
 use std::io;
@@ -21,29 +21,31 @@ use super::status::Status;
 use super::{clock, exposition};
 use crate::shard::Stage;
 
-/// How long a core may take to answer; one that is so late serves nobody.
+/// Timeout for a core's reply. A core this slow is not serving clients either.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How long cores may look up how old unread records are. What is not found by then is left out.
+/// Timeout for looking up the age of unread records. Later results are omitted.
 const LOOKUP_PATIENCE: Duration = Duration::from_secs(2);
-/// A client has to ask and to take its answer within this time: its place is for others then.
+/// Time limit for a client to send its request and read the response, after which its slot is
+/// freed.
 const CONNECTION_MAX: Duration = Duration::from_secs(15);
-/// Connections at the same time.
+/// Limit on concurrent admin connections.
 const CONNECTIONS_MAX: usize = 64;
-/// The query that leaves out the metrics under Kafka's names, which are seven for each partition.
+/// Query parameter that omits the metrics with Kafka's names, of which there are seven per
+/// partition.
 const WITHOUT_KAFKA_NAMES: &str = "exclude=kafka";
-/// Ports tried one after the other where nobody chose one.
+/// Number of consecutive ports to try if no port was configured.
 const PORTS_TRIED: u16 = 100;
 
-/// The admin port, not yet answered on.
+/// The admin port, bound but not serving yet.
 #[derive(Debug)]
 pub struct Admin(TcpListener);
 
 impl Admin {
-    /// Takes the address. With `or_next`, a port that is taken is no reason to fail: those after it
-    /// are tried too.
+    /// Binds `address`. With `or_next`, the following ports are tried if it is in use.
     ///
     /// # Errors
-    /// None of them can be listened on.
+    ///
+    /// Fails if no port can be bound.
     pub fn bind(address: SocketAddr, or_next: bool) -> io::Result<Self> {
         let ports = if or_next && address.port() > 0 { PORTS_TRIED } else { 1 };
         let mut address = address;
@@ -58,18 +60,20 @@ impl Admin {
         TcpListener::bind(address).map(Self)
     }
 
-    /// Where it listens.
+    /// The bound address.
     ///
     /// # Errors
-    /// The system does not say.
+    ///
+    /// Fails if `getsockname` fails.
     pub fn address(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
     }
 
-    /// Answers from now on, until the process ends.
+    /// Serves requests on a new thread until the process exits.
     ///
     /// # Errors
-    /// There is no thread to be had.
+    ///
+    /// Fails if the thread or its runtime cannot be started.
     pub fn serve(self, observer: Observer, leaders: AskLeaders) -> io::Result<()> {
         self.0.set_nonblocking(true)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -81,7 +85,7 @@ impl Admin {
     }
 }
 
-/// Accepts connections; the failure that ends it.
+/// Accepts connections. Returns only on a fatal error.
 async fn accept(listener: TcpListener, observer: Arc<Observer>, leaders: AskLeaders) -> io::Error {
     let listener = match tokio::net::TcpListener::from_std(listener) {
         Ok(listener) => listener,
@@ -90,7 +94,7 @@ async fn accept(listener: TcpListener, observer: Arc<Observer>, leaders: AskLead
     let places = Arc::new(());
     loop {
         let Ok((stream, _)) = listener.accept().await else {
-            // Descriptors are short, which may pass.
+            // File descriptors may be exhausted temporarily.
             tokio::time::sleep(Duration::from_secs(1)).await;
             continue;
         };
@@ -105,7 +109,7 @@ async fn accept(listener: TcpListener, observer: Arc<Observer>, leaders: AskLead
     }
 }
 
-/// Answers one request of a client, within `time`.
+/// Serves one request, within `time`.
 async fn converse(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     observer: Arc<Observer>,
@@ -114,9 +118,9 @@ async fn converse(
 ) {
     let answer = service_fn(|request| answer(request, Arc::clone(&observer), leaders));
     let mut http = hyper::server::conn::http1::Builder::new();
-    // Who comes again connects again: no place is held for somebody who is silent.
+    // No keep-alive, so that an idle client does not hold a slot.
     let http = http.keep_alive(false).serve_connection(TokioIo::new(stream), answer);
-    // What goes wrong with a client's connection is the client's.
+    // Errors on a client's connection do not concern the broker.
     let _ = tokio::time::timeout(time, http).await;
 }
 
@@ -153,7 +157,7 @@ async fn answer(
     Ok(page.unwrap_or_else(silent))
 }
 
-/// Asks the cores, which may take a while, beside those who serve others.
+/// Runs a query of the cores on a blocking thread, so that other admin clients are still served.
 async fn ask<T: Send + 'static>(
     question: impl FnOnce() -> Option<T> + Send + 'static,
 ) -> Option<T> {
@@ -168,8 +172,8 @@ fn readiness(stage: Stage) -> Response<Full<Bytes>> {
     }
 }
 
-/// Whether this node is ready and has caught up, so that a rolling restart may go on; none when a core
-/// does not answer.
+/// Reports whether this node is ready and in sync, so that a rolling restart may continue. `None`
+/// if a core does not reply.
 fn in_sync(observer: &Observer) -> Option<Response<Full<Bytes>>> {
     let stage = observer.stage(PATIENCE)?;
     if stage != Stage::Serving {
@@ -183,7 +187,7 @@ fn in_sync(observer: &Observer) -> Option<Response<Full<Bytes>>> {
     })
 }
 
-/// The page for Prometheus; none when a core does not answer.
+/// The Prometheus page, or `None` if a core does not reply.
 fn metrics(
     observer: &Observer,
     leaders: AskLeaders,
@@ -220,13 +224,13 @@ mod tests {
     use super::*;
     use crate::runtime::client_metrics::ClientMetrics;
 
-    /// Whoever asks and does not listen, or does not even ask, would else hold a place for ever.
+    /// Otherwise a client that never reads, or never sends a request, would hold its slot forever.
     #[test]
     fn a_client_that_takes_no_answer_loses_its_place() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         for request in ["GET /metrics HTTP/1.1\r\nhost: here\r\n\r\n", "GET /", ""] {
             let ended = async {
-                // Less than an answer fits in between.
+                // The pipe is too small for a response.
                 let (mut client, server) = tokio::io::duplex(64);
                 client.write_all(request.as_bytes()).await.unwrap();
                 let observer = Arc::new(Observer::new(&[], ClientMetrics::default()).0);

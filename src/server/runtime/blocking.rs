@@ -1,5 +1,5 @@
-//! The cold disk requests: opening, naming, listing, small files. They may wait for the file
-//! system's journal, so they run on threads beside the cores and come back as inputs.
+//! Blocking disk requests: open, rename, list, small files. They may wait for the file system's
+//! journal, so they run on worker threads, and their results return as inputs.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -18,10 +18,11 @@ use crate::io::{
     OpenMode,
 };
 
-/// Sorts a request: `Ok` for the ring, `Err` for [`perform`] on a thread.
+/// Converts a request into a ring operation.
 ///
 /// # Errors
-/// The request itself, when it is not one for the ring.
+///
+/// Returns the request if it must run through [`perform`] on a worker thread.
 pub fn for_ring(op: DiskOp) -> Result<RingOp, DiskOp> {
     match op {
         DiskOp::Write { file, position, bytes } => Ok(RingOp::Write { file, position, bytes }),
@@ -32,13 +33,15 @@ pub fn for_ring(op: DiskOp) -> Result<RingOp, DiskOp> {
     }
 }
 
-/// Performs a cold request and waits for it.
+/// Performs a blocking request.
 ///
 /// # Errors
-/// What the kernel answered.
+///
+/// Returns the kernel's error.
 ///
 /// # Panics
-/// On a request that belongs to the ring.
+///
+/// Panics on a request that belongs to the ring.
 pub fn perform(op: DiskOp, closer: &Closer) -> DiskResult {
     match op {
         DiskOp::Open { path, mode, create } => open(&path, mode, create, closer),
@@ -76,8 +79,8 @@ fn ftruncate(file: BorrowedFd<'_>, len: u64) -> io::Result<()> {
     Ok(rustix::fs::ftruncate(file, len)?)
 }
 
-/// `OFlags::DSYNC` of rustix 1.1 is `O_SYNC`, with which each commit also waits for the file system's
-/// journal to have the file's new timestamps.
+/// In rustix 1.1, `OFlags::DSYNC` is really `O_SYNC`, which makes each commit also wait until the
+/// file system has journaled the file's timestamps.
 const DSYNC: OFlags = OFlags::from_bits_retain(libc::O_DSYNC.cast_unsigned());
 
 fn open(path: &FileName, mode: OpenMode, create: bool, closer: &Closer) -> DiskResult {
@@ -96,7 +99,7 @@ fn open(path: &FileName, mode: OpenMode, create: bool, closer: &Closer) -> DiskR
     };
     let opened = match opened(flags) {
         Err(rustix::io::Errno::INVAL) if flags.contains(OFlags::DIRECT) => {
-            // The writes are as durable through the page cache: each is followed by a sync, or is one.
+            // Buffered writes are equally durable: each is synchronous or followed by a sync.
             static TOLD: Once = Once::new();
             TOLD.call_once(|| {
                 tracing::warn!(
@@ -179,7 +182,7 @@ fn list(path: &FileName) -> DiskResult {
     read().map(DiskDone::Listed).map_err(|error| failed(&error))
 }
 
-/// What a file system has that says nothing of its size: a full one refuses by itself.
+/// Assumed size of a file system that reports none. If it fills up, its writes fail anyway.
 const UNKNOWN_BYTES: u64 = 1 << 50;
 
 fn free_space(path: &FileName) -> DiskResult {
@@ -188,7 +191,7 @@ fn free_space(path: &FileName) -> DiskResult {
     let directory = rustix::fs::stat(&**path).map_err(failed)?;
     let directory = (directory.st_dev, directory.st_ino);
     if space.f_blocks == 0 {
-        // ramfs and some FUSE file systems do not say how large they are.
+        // ramfs and some FUSE file systems do not report their size.
         return Ok(DiskDone::Free(FreeSpace {
             free_bytes: UNKNOWN_BYTES,
             total_bytes: UNKNOWN_BYTES,
@@ -209,7 +212,7 @@ mod tests {
 
     use super::*;
 
-    /// A library may give a name to another number, as rustix does with `O_DSYNC`.
+    /// A library may map a flag to the wrong number, as rustix does with `O_DSYNC`.
     #[test]
     fn flags_have_the_numbers_of_the_c_library() {
         let flags = [

@@ -1,4 +1,4 @@
-//! The whole broker: one pinned thread per shard, threads beside them, and an orderly end.
+//! Starts and stops the broker's threads: one per shard, plus the workers.
 
 use std::fmt;
 use std::fs::File;
@@ -25,20 +25,20 @@ use super::wake::Waker;
 use super::workers::Workers;
 use crate::shard::{Exit, Shard, ShardConfig};
 
-/// Why the broker did not start.
+/// An error that prevents startup or ends the broker.
 #[derive(Debug)]
 pub enum StartError {
-    /// The data directory cannot be made or used.
+    /// The data directory cannot be created or used.
     Directory(String, io::Error),
-    /// Another broker uses it, whose process is known or not.
+    /// Another broker is using the data directory. Includes its process id, if known.
     InUse(String, Option<u32>),
     /// The address cannot be listened on.
     Address(SocketAddr, io::Error),
-    /// The kernel refuses what every core needs.
+    /// The kernel denied a resource that every core needs.
     Core(io::Error),
-    /// What was found in the data directory stands against it.
+    /// A shard failed, for example because of the contents of the data directory.
     Data(String),
-    /// It was asked to stop before it had started.
+    /// The broker was stopped during startup.
     Stopped,
 }
 
@@ -79,25 +79,27 @@ impl fmt::Display for StartError {
 
 impl std::error::Error for StartError {}
 
-/// A broker that runs.
+/// A running broker.
 pub struct Broker {
     cores: Vec<JoinHandle<io::Result<Exit>>>,
     stop: Arc<AtomicBool>,
     wakers: Vec<Waker>,
     observer: Observer,
     serving: Receiver<()>,
-    /// Held as long as the broker runs.
+    /// The data directory's lock, held as long as the broker runs.
     lock: File,
 }
 
 impl Broker {
-    /// Starts a shard for each configuration on what was claimed for them.
+    /// Starts one shard per configuration, using the lock and sockets in `claim`.
     ///
     /// # Errors
-    /// What stands against it.
+    ///
+    /// Fails if a thread or an eventfd cannot be created.
     ///
     /// # Panics
-    /// When the claim was made for another number of shards.
+    ///
+    /// Panics if the claim was made for a different number of shards.
     pub fn start(configs: Vec<ShardConfig>, claim: Claim) -> Result<Self, StartError> {
         let Claim { lock, sockets, .. } = claim;
         assert_eq!(configs.len(), sockets.len(), "each shard has its sockets");
@@ -112,8 +114,8 @@ impl Broker {
         let stop = Arc::new(AtomicBool::new(false));
         let (serving_sender, serving) = channel();
         let (rings, processors) = (configs.len(), processors());
-        // Fewer shards than processors are left to the scheduler, which knows what else runs: with a
-        // quota, every broker of the machine would otherwise be on the first one.
+        // With fewer shards than processors, leave placement to the scheduler. Otherwise, under a
+        // CPU quota, all brokers on the machine would be pinned to the first processor.
         let is_pinned = rings == processors.len();
         let slots = Arc::new(Slots::new(connections_max()));
         let loads: Arc<[PublishedLoad]> =
@@ -163,7 +165,8 @@ impl Broker {
     /// Waits until every shard accepts connections.
     ///
     /// # Errors
-    /// Why one does not.
+    ///
+    /// Fails if a shard exits first.
     pub fn wait_until_serving(&mut self) -> Result<(), StartError> {
         for _ in 0..self.cores.len() {
             loop {
@@ -189,21 +192,22 @@ impl Broker {
         }
     }
 
-    /// Something that asks the broker how it is doing, from any thread.
+    /// A handle for querying the broker's state from any thread.
     pub fn observer(&self) -> Observer {
         self.observer.clone()
     }
 
-    /// Something that asks the broker to stop, from any thread.
+    /// A handle for stopping the broker from any thread.
     pub fn stopper(&self) -> Stopper {
         Stopper { stop: Arc::clone(&self.stop), wakers: self.wakers.clone() }
     }
 
-    /// Waits until the broker has ended.
+    /// Waits until the broker has stopped.
     ///
     /// # Errors
-    /// Why it did not end as it should. Nothing that was not on disk has been acknowledged, and the
-    /// process should end at once.
+    ///
+    /// Fails if a shard did not stop cleanly. Only durable data has been acknowledged, and the
+    /// process should exit at once.
     pub fn wait(mut self) -> Result<(), StartError> {
         while !self.cores.is_empty() {
             let ended = self.cores.iter().position(JoinHandle::is_finished);
@@ -231,7 +235,7 @@ pub struct Stopper {
 }
 
 impl Stopper {
-    /// Begins the orderly end.
+    /// Begins a graceful shutdown.
     pub fn stop(&self) {
         self.stop.store(true, Ordering::SeqCst);
         self.wakers.iter().for_each(Waker::wake);
@@ -244,8 +248,8 @@ fn processors() -> Vec<usize> {
     (0..CpuSet::MAX_CPU).filter(|cpu| all.is_set(*cpu)).collect()
 }
 
-/// How many connections there may be: some descriptors are kept for files, without which the broker
-/// could not go on.
+/// The connection limit: 3/4 of the file descriptor limit. The rest is reserved for files, which
+/// the broker needs to keep running.
 fn connections_max() -> usize {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     usize::try_from(limit / 4 * 3).unwrap_or(usize::MAX)

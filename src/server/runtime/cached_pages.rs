@@ -1,5 +1,5 @@
-//! What the page cache has of a file: a core sends no part of one that would have to come from the disk
-//! first. Threads beside the cores bring it.
+//! Tracks which parts of a file are in the page cache. A core sends only cached parts; worker
+//! threads read the others from disk first.
 
 use std::ffi::c_void;
 use std::os::fd::BorrowedFd;
@@ -11,29 +11,30 @@ use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap, munmap};
 
 use super::clock;
 
-/// The smallest that Linux has; some ARM kernels have pages of 16 or 64 KiB.
+/// The smallest page size on Linux; some ARM kernels have pages of 16 or 64 KiB.
 const PAGE_BYTES_MIN: usize = 4096;
-/// The page cache has no larger ones.
+/// The largest page size of the page cache.
 const LARGE_PAGE_BYTES: u64 = 2 << 20;
-/// What is known of the page cache is known of pieces of this length. A core is not away for longer than
-/// sending one takes.
+/// Granularity of the residency checks. Also the most that one send covers, which bounds how long
+/// it blocks the core.
 pub(super) const PIECE_BYTES: u64 = 256 << 10;
 const PIECE_PAGES_MAX: usize = PIECE_BYTES as usize / PAGE_BYTES_MIN;
-/// Pieces of a file that are remembered: as many readers may be in different places.
+/// Number of cached pieces remembered per file, and so of readers at different positions.
 const PIECES_MAX: usize = 64;
-/// No segment is longer (`segment.bytes` is a signed 32-bit number). Addresses cost nothing.
+/// Minimum length of a mapping. No segment is longer (`segment.bytes` is a signed 32-bit number),
+/// and address space is free.
 const FILE_BYTES_MIN: usize = 2 << 30;
-/// How much is brought from the disk before sending goes on.
+/// The most bytes read from disk before sending resumes.
 const COLD_BYTES_MAX: u64 = 1 << 20;
 
-/// The pages of one file.
+/// Page cache residency of one file.
 #[derive(Debug)]
 pub(super) struct CachedPages {
-    /// The file as memory, never touched: only to ask the kernel which pages it has.
+    /// A mapping of the file that is never accessed, only passed to `mincore` and `madvise`.
     map: OnceLock<Option<Map>>,
-    /// Pieces that were found whole: the number of one, counted from 1, above the second in which that
-    /// was. To look again for each reader costs a tenth of sending; should the kernel have given such a
-    /// page up at once, the core waits for the disk that once.
+    /// Pieces recently found fully cached: the piece number plus 1 in the upper 32 bits, the second
+    /// of the check in the lower. Checking for every reader would cost a tenth as much as sending.
+    /// If the kernel evicts such a page right away, the core waits for the disk once.
     whole: [AtomicU64; PIECES_MAX],
 }
 
@@ -44,16 +45,16 @@ impl Default for CachedPages {
 }
 
 impl CachedPages {
-    /// Whether all of a part of `file`, within one piece, is in the page cache. Where the kernel does not
-    /// say, because a sandbox forbids `mincore` or the file cannot be mapped, only what was brought there
-    /// a moment ago is.
+    /// Whether a range of `file`, within one piece, is fully cached. If the kernel cannot tell,
+    /// because a sandbox forbids `mincore` or the file cannot be mapped, only ranges just read by
+    /// `bring` count as cached.
     pub(super) fn have(&self, file: BorrowedFd<'_>, position: u64, len: u64) -> bool {
         let (known, found) = self.memory_of(position);
         if found.wrapping_sub(known.load(Ordering::Relaxed)) <= 1 {
             return true;
         }
         let Some(map) = self.map(file) else { return false };
-        // Behind what is sent, the file may still be written, and lose its pages by that.
+        // Remember only pieces sent to the end: later writes may drop the other pages.
         let is_end = (position + len).is_multiple_of(PIECE_BYTES);
         if is_end && map.is_resident(position + len - PIECE_BYTES, PIECE_BYTES) {
             known.store(found, Ordering::Relaxed);
@@ -62,18 +63,20 @@ impl CachedPages {
         map.is_resident(position, len)
     }
 
-    /// Where it is remembered that the piece with `position` is whole, and what is put there now.
+    /// The slot in `whole` for the piece at `position`, and the value that marks the piece as
+    /// cached now.
     fn memory_of(&self, position: u64) -> (&AtomicU64, u64) {
         let piece = position / PIECE_BYTES;
         let second = clock::instant().get() / 1_000_000_000;
         (&self.whole[piece as usize % PIECES_MAX], (piece + 1) << 32 | second)
     }
 
-    /// Waits until the front of a part of `file` is in the page cache, or cannot be. The kernel goes on
-    /// reading by itself, in larger pages than when it is told how much: sending those costs less.
+    /// Reads the start of a range into the page cache, blocking until that succeeds or fails.
+    /// Further read-ahead is left to the kernel, which then uses larger pages that are cheaper to
+    /// send.
     pub(super) fn bring(&self, file: BorrowedFd<'_>, position: u64, len: u64) {
         let len = len.min(COLD_BYTES_MAX);
-        // Once is enough: whoever sends what cannot be read hears what is wrong.
+        // Mark the range as cached even on failure: the send then reports the error.
         let remember = || {
             let first = position / PIECE_BYTES;
             for piece in first..((position + len) / PIECE_BYTES).max(first + 1) {
@@ -86,11 +89,11 @@ impl CachedPages {
             return remember();
         };
         let Some((start, bytes)) = map.pages(position, len) else { return };
-        // SAFETY: the range is mapped, and nobody reads or writes it: neither call changes a file.
+        // SAFETY: the range is mapped and never accessed, and neither call modifies the file.
         let _ = unsafe { madvise(start, bytes, Advice::LinuxPopulateRead) };
         remember();
-        // The page cache keeps it; only this process need not count it as its memory. The kernel gave
-        // pages around it, too.
+        // Unmap the pages, including neighbours that the kernel mapped too, so that they do not
+        // count as this process's memory. They stay in the page cache.
         let around =
             map.pages(position.saturating_sub(LARGE_PAGE_BYTES), len + 2 * LARGE_PAGE_BYTES);
         let Some((start, bytes)) = around else { return };
@@ -103,8 +106,8 @@ impl CachedPages {
     }
 }
 
-/// Runs `read`, and also returns the bytes that it had the device read, including read-ahead. That is 0 if
-/// the kernel keeps no such count.
+/// Runs `read`, and also returns the bytes that it caused the device to read, including read-ahead.
+/// The count is 0 if the kernel does not track it.
 pub(super) fn counting_device_reads<T>(read: impl FnOnce() -> T) -> (T, u64) {
     const SECTOR_BYTES: u64 = 512;
     let sectors = || {
@@ -118,7 +121,7 @@ pub(super) fn counting_device_reads<T>(read: impl FnOnce() -> T) -> (T, u64) {
     (read(), sectors().saturating_sub(before) * SECTOR_BYTES)
 }
 
-/// Brings a part of a file that cannot be mapped, by reading it.
+/// Loads a range into the page cache with `pread`, for a file that cannot be mapped.
 fn read(file: BorrowedFd<'_>, position: u64, len: u64) {
     let mut piece = vec![0; PIECE_BYTES as usize];
     for at in (position..position + len).step_by(piece.len()) {
@@ -128,7 +131,7 @@ fn read(file: BorrowedFd<'_>, position: u64, len: u64) {
     }
 }
 
-/// A mapping of a whole file, as long as it may get.
+/// A mapping that covers a file at its maximum length.
 #[derive(Debug)]
 struct Map {
     start: *mut c_void,
@@ -136,8 +139,8 @@ struct Map {
     page_bytes: usize,
 }
 
-// SAFETY: the mapping's memory is never read or written here; its address is only a name for pages
-// in system calls, which any thread may make.
+// SAFETY: the mapped memory is never read or written here. Its address is only passed to system
+// calls, which any thread may make.
 unsafe impl Send for Map {}
 // SAFETY: as above.
 unsafe impl Sync for Map {}
@@ -151,7 +154,7 @@ impl Map {
         Some(Self { start: start.ok()?, len, page_bytes: rustix::param::page_size() })
     }
 
-    /// The pages of a part of the file, as far as it is mapped.
+    /// The page-aligned address and the length of a range, clipped to the mapping.
     fn pages(&self, position: u64, len: u64) -> Option<(*mut c_void, usize)> {
         let start = usize::try_from(position).ok()? & !(self.page_bytes - 1);
         let end = usize::try_from(position + len).ok()?.min(self.len);
@@ -200,7 +203,7 @@ mod tests {
         assert!(!pages.have(file.as_fd(), 2 * PIECE_BYTES, 1));
     }
 
-    /// A file may have become shorter, or unreadable. Whoever is to send it must not try to bring it for ever.
+    /// A file may be truncated or unreadable. The sender must not retry loading it forever.
     #[test]
     fn what_cannot_be_brought_is_asked_for_once() {
         let (file, pages) = (file("brought"), CachedPages::default());
@@ -210,7 +213,7 @@ mod tests {
         assert!(pages.have(file.as_fd(), position, 1));
     }
 
-    /// As where a sandbox forbids `mincore`, or a file system has no mappings.
+    /// Simulates a sandbox that forbids `mincore`, or a file system without `mmap`.
     #[test]
     fn what_nothing_is_known_of_is_brought_once() {
         let file = file("unknown");
@@ -223,7 +226,7 @@ mod tests {
         assert!(pages.have(file.as_fd(), PIECE_BYTES, 5));
     }
 
-    /// Positions are rounded to the pages that the kernel has, whatever their size.
+    /// Positions are rounded to the kernel's page size, which need not be 4 KiB.
     #[test]
     fn large_pages_are_asked_for_as_a_whole() {
         let file = file("pages");

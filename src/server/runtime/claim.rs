@@ -1,4 +1,4 @@
-//! What a broker holds before anything of it runs: its data directory and its addresses.
+//! Acquires the data directory lock and the listening sockets before the broker starts.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -15,33 +15,34 @@ use super::StartError;
 use crate::config::{BrokerSettings, NetworkSettings};
 use crate::consensus::METADATA_DIRECTORY;
 
-/// The file whose lock says that the directory is in use. It holds the number of the process.
+/// Lock file that marks the directory as in use. It contains the process id.
 const LOCK: &str = ".lock";
 const PID_DIGITS_MAX: u64 = 10;
 
-/// Waiting connections cost nothing, and Kafka's default of 50 makes clients that start together wait
-/// for a second.
+/// Minimum listen backlog. A long queue is free, and Kafka's default of 50 delays clients that
+/// connect together by a second.
 const BACKLOG_MIN: u32 = 1024;
-/// What every file for Kafka says. The system's own buffers grow with what a connection carries.
+/// The socket buffer size in Kafka's stock configuration files. It is ignored, so that the kernel
+/// can autotune the buffers.
 const SOCKET_BUFFER_DEFAULT: u32 = 102_400;
-/// How long an address may stay taken.
+/// How long to retry an address that is in use.
 const ADDRESS_PATIENCE: Duration = Duration::from_secs(5);
 const ADDRESS_PAUSE: Duration = Duration::from_millis(20);
 
-/// How often the system is asked for a port that is free at every address of a listener.
+/// Attempts to get an ephemeral port that is free on all addresses of a listener.
 const PORTS_TRIED: usize = 16;
 
 /// A listener to be opened.
 #[derive(Clone, Debug)]
 pub struct Opening {
     pub name: Arc<str>,
-    /// All addresses of its host, with one port; port 0 lets the system choose.
+    /// All addresses of the listener's host, with the same port. Port 0 lets the kernel choose.
     pub addresses: Vec<SocketAddr>,
     /// Only the first core accepts on a controller listener.
     pub is_for_controller: bool,
 }
 
-/// One core's socket of a listener at one of its addresses.
+/// One core's socket for one address of a listener.
 #[derive(Debug)]
 pub(super) struct ListeningSocket {
     /// The listener's name.
@@ -51,7 +52,7 @@ pub(super) struct ListeningSocket {
     pub(super) is_accepting: bool,
 }
 
-/// A data directory that nobody else uses, and sockets for each core at every listener's addresses.
+/// The locked data directory, and each core's sockets for all listener addresses.
 #[derive(Debug)]
 pub struct Claim {
     pub(super) lock: File,
@@ -61,11 +62,12 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// Locks the directory, making it if need be, and listens. Nobody is served before the broker
-    /// is: connections wait.
+    /// Creates and locks the directory, and starts listening. Connections wait in the listen queue
+    /// until the broker serves.
     ///
     /// # Errors
-    /// What stands against it.
+    ///
+    /// Fails if the directory is unusable or locked, or if an address cannot be bound.
     pub fn new(
         root: &str,
         listeners: &[Opening],
@@ -94,11 +96,13 @@ impl Claim {
         Ok(Self { lock, sockets: all, bound })
     }
 
-    /// A node keeps its metadata log in `root`, whatever `metadata.log.dir` says. If Apache Kafka left it
-    /// elsewhere, the node would start without it, and a controller would found an empty cluster.
+    /// Checks that the metadata log is in `root`, since `metadata.log.dir` is ignored. If Apache
+    /// Kafka left the log elsewhere, the node would start without it, and a controller would create
+    /// an empty cluster.
     ///
     /// # Errors
-    /// Where the metadata log is, and what to do.
+    ///
+    /// Returns a message with the log's location and the remedy.
     pub fn check_metadata_log(settings: &BrokerSettings, root: &str) -> Result<(), String> {
         let Some(elsewhere) = settings.metadata_log_directory() else { return Ok(()) };
         let has = |directory: &str, name: &str| Path::new(directory).join(name).exists();
@@ -124,8 +128,8 @@ impl Claim {
         ))
     }
 
-    /// Where each listener listens, in their order: at least one address, all with one port, which the
-    /// system may have chosen.
+    /// The bound addresses of each listener, in listener order. Each has at least one address, all
+    /// with the same port, which the kernel may have chosen.
     pub fn bound(&self) -> &[Vec<SocketAddr>] {
         &self.bound
     }
@@ -150,7 +154,7 @@ fn lock(root: &str) -> Result<File, StartError> {
     Ok(file)
 }
 
-/// Who holds the lock, as far as it is known.
+/// The process id of the lock's holder, if known.
 fn holder(file: &mut File) -> Option<u32> {
     let mut text = String::new();
     file.take(PID_DIGITS_MAX + 1).read_to_string(&mut text).ok()?;
@@ -159,7 +163,7 @@ fn holder(file: &mut File) -> Option<u32> {
 
 type Opened = (SocketAddr, Vec<OwnedFd>);
 
-/// Listens at those of the addresses that this machine has, with a socket for each core.
+/// Listens on each address that this machine has, with one socket per core.
 fn open(
     addresses: &[SocketAddr],
     cores: u16,
@@ -202,7 +206,7 @@ fn open_once(
         }
     }
     match missing {
-        // Names often have an address of IPv6 where the machine has none.
+        // A name may have an IPv6 address that this machine lacks; that is no error.
         Some((address, error)) if opened.is_empty() => Err(StartError::Address(address, error)),
         _ => Ok(opened),
     }
@@ -213,15 +217,15 @@ fn is_elsewhere(error: &io::Error) -> bool {
         || error.raw_os_error() == Some(libc::EAFNOSUPPORT)
 }
 
-/// Several sockets on one address, between which the kernel shares connections out.
+/// Opens one `SO_REUSEPORT` socket per core; the kernel distributes connections among them.
 fn listen(
     address: SocketAddr,
     cores: u16,
     network: &NetworkSettings,
     patience: Duration,
 ) -> io::Result<Opened> {
-    // Sockets that share an address share it with another broker of the same user too. Only one
-    // that does not share finds out that the address is taken.
+    // `SO_REUSEPORT` would also share the address with another broker of the same user. Only an
+    // exclusive bind detects that the address is in use.
     try_alone(address, patience)?;
     let mut address = address;
     let mut sockets = Vec::new();
@@ -230,7 +234,7 @@ fn listen(
         if let Some(bound) = socket.local_addr()?.as_socket() {
             address.set_port(bound.port());
         }
-        // Accepted sockets inherit both.
+        // Accepted sockets inherit both buffer sizes.
         if let Some(bytes) = network.send_buffer_bytes.filter(is_chosen) {
             socket.set_send_buffer_size(bytes as usize)?;
         }
@@ -246,8 +250,8 @@ fn listen(
     Ok((address, sockets.into_iter().map(OwnedFd::from).collect()))
 }
 
-/// Listens alone for a moment. A killed broker's address stays taken until the kernel has taken its
-/// rings apart, so one that is taken is tried again for a while.
+/// Checks that the address is free by binding it exclusively. Retries for `patience`, since a
+/// killed broker's address stays in use until the kernel has torn down its rings.
 fn try_alone(address: SocketAddr, patience: Duration) -> io::Result<()> {
     let start = std::time::Instant::now();
     loop {
@@ -272,7 +276,7 @@ fn bind(address: SocketAddr, shared: bool) -> io::Result<Socket> {
     socket.set_reuse_port(shared)?;
     socket.set_nonblocking(true)?;
     if address.is_ipv6() {
-        // All interfaces are those of IPv4 too.
+        // The IPv6 wildcard address also accepts IPv4.
         socket.set_only_v6(!address.ip().is_unspecified())?;
     }
     socket.bind(&address.into())?;
@@ -296,7 +300,7 @@ mod tests {
 
     #[test]
     fn a_name_is_listened_on_at_all_its_addresses_that_are_here() {
-        // The last one is for documentation: no machine has it.
+        // The last address is reserved for documentation, so no machine has it.
         let opened = try_open(&["127.0.0.1:0", "[::1]:0", "192.0.2.1:0"]).unwrap();
         let mut expected = vec!["127.0.0.1"];
         expected.extend(TcpListener::bind("[::1]:0").is_ok().then_some("::1"));

@@ -1,4 +1,4 @@
-//! The clocks, read once a turn, once for what each client sent, and once for each piece of a file.
+//! The system clocks. They are read once per turn, per socket read and per file piece.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
@@ -9,24 +9,25 @@ use rustix::time::{ClockId, clock_gettime};
 use crate::balance::ThreadTimes;
 use crate::types::{Instant, Now, Timestamp};
 
-/// Both clocks.
+/// Reads the monotonic and the wall clock.
 pub(super) fn now() -> Now {
     let wall = clock_gettime(ClockId::Realtime);
     let millis = wall.tv_sec * 1000 + wall.tv_nsec / 1_000_000;
     Now::new(instant(), Timestamp::new(millis))
 }
 
-/// For how long the machine had been suspended until `instant`, which does not count that time.
+/// Total time that the machine was suspended before `instant`. The monotonic clock excludes that
+/// time.
 pub(super) fn suspended(instant: Instant) -> Duration {
     Duration::from_nanos(read(ClockId::Boottime).saturating_sub(instant.get()))
 }
 
-/// The clock that only goes forward.
+/// Reads the monotonic clock.
 pub(super) fn instant() -> Instant {
     Instant::new(read(ClockId::Monotonic))
 }
 
-/// The times of the calling thread. Without scheduler statistics it seems never to wait for a processor.
+/// CPU times of the calling thread. The run queue time is 0 without scheduler statistics.
 pub(super) fn thread_times() -> ThreadTimes {
     thread_local! {
         static STATISTICS: Option<File> = File::open("/proc/thread-self/schedstat").ok();

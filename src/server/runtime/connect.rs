@@ -1,4 +1,5 @@
-//! Looks names up, and opens connections to other nodes. Both block, so they run off the core.
+//! Resolves host names and opens connections to other nodes. Both block, so they run on separate
+//! threads.
 
 use std::io;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
@@ -7,7 +8,8 @@ use std::time::Duration;
 
 use crate::protocol::CallFailure;
 
-/// Long enough for one lost SYN. A new attempt gets through sooner than the kernel's next retries.
+/// Connect timeout, long enough for one lost SYN. A new attempt succeeds sooner than the kernel's
+/// later retries.
 const TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The distinct addresses of a host in the resolver's order, each with port 0.
@@ -34,7 +36,7 @@ pub(super) fn connect(address: SocketAddr) -> Result<OwnedFd, CallFailure> {
 
 fn open(address: SocketAddr) -> io::Result<OwnedFd> {
     let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
-    // With nothing on a local port, TCP can connect a socket to itself.
+    // If nothing listens on a local port, TCP can connect a socket to itself.
     if stream.local_addr()? == address {
         return Err(io::ErrorKind::ConnectionRefused.into());
     }

@@ -1,4 +1,4 @@
-//! The metrics as text, in the format that Prometheus reads (text/plain, version 0.0.4).
+//! Renders the metrics in the Prometheus text format (version 0.0.4).
 
 mod cleanup;
 mod cluster;
@@ -19,14 +19,13 @@ use crate::metrics::{Histogram, Metrics, Times};
 use crate::protocol::{ApiKey, ErrorCode};
 use crate::types::{ClientFault, Timestamp};
 
-/// The format, as the header of the answer names it.
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Topics and groups with lines of their own; the rest is told together.
+/// Limit on topics or groups with their own samples. The rest are summed into one.
 const LINES_MAX: usize = 1000;
 const NANOS_PER_SECOND: f64 = 1e9;
 
-/// The lines of all metrics.
+/// Renders all `millstream_` and process metrics.
 pub(super) fn text(
     reports: &[Arc<CoreReport>],
     lags: &[Lag<'_>],
@@ -52,14 +51,14 @@ pub(super) fn text(
     page.0
 }
 
-/// The lines of topics and groups once more, for dashboards that were made for Kafka.
+/// Renders the topic and group metrics under the names that Kafka dashboards expect.
 pub(super) fn kafka_names(reports: &[Arc<CoreReport>], lags: &[Lag<'_>]) -> String {
     let mut page = Page::default();
     page.kafka(reports, lags);
     page.0
 }
 
-/// The lines of what clients tell of themselves.
+/// Renders the metrics pushed by clients.
 pub(super) fn client_metrics(families: &Families) -> String {
     let mut page = Page::default();
     for (name, Family { is_counter, values }) in families {
@@ -78,7 +77,7 @@ impl Page {
         write!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n").expect("to a string");
     }
 
-    /// A sample; `labels` come with their braces, or are empty.
+    /// Writes a sample. `labels` includes its braces, or is empty.
     fn sample(&mut self, name: &str, labels: &str, value: impl Display) {
         writeln!(self.0, "{name}{labels} {value}").expect("to a string");
     }
@@ -88,7 +87,7 @@ impl Page {
         self.sample(name, "", value);
     }
 
-    /// A point in time, without a sample if there was none.
+    /// Writes a timestamp gauge in seconds, without a sample if `moment` is `None`.
     fn moment(&mut self, name: &str, help: &str, moment: Option<Timestamp>) {
         self.head(name, "gauge", help);
         moment.iter().for_each(|moment| self.sample(name, "", moment.get() as f64 / 1e3));
@@ -108,7 +107,7 @@ impl Page {
         }
     }
 
-    /// The samples of a histogram, whose `labels` come without braces.
+    /// Writes the samples of a histogram. `labels` has no braces.
     fn histogram(&mut self, name: &str, labels: &str, histogram: &Histogram) {
         let comma = if labels.is_empty() { "" } else { "," };
         let bucket = format!("{name}_bucket");
@@ -239,7 +238,8 @@ impl Page {
         self.devices(reports);
     }
 
-    /// Every core looks at every device: the one that saw the least tells.
+    /// Writes the device metrics. Every core measures every device; the lowest free space is
+    /// reported.
     fn devices(&mut self, reports: &[Arc<CoreReport>]) {
         let mut devices = BTreeMap::<&str, (Option<u64>, bool, bool)>::new();
         for device in reports.iter().flat_map(|report| &report.shard.devices) {
@@ -353,7 +353,7 @@ impl Page {
     }
 }
 
-/// The name of a metric or a label, of any text.
+/// Converts arbitrary text into a valid metric or label name.
 pub(super) fn name_of(text: &str) -> String {
     let letter = |letter: char| if letter.is_ascii_alphanumeric() { letter } else { '_' };
     let name: String = text.chars().map(letter).collect();
@@ -364,13 +364,13 @@ pub(super) fn name_of(text: &str) -> String {
     }
 }
 
-/// A label's value: names of groups and clients are whatever they choose.
+/// Escapes a label value. Group and client names can contain any character.
 pub(super) fn escaped(value: &str) -> String {
     value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
-/// Adds up what belongs together. So that a page stays within bounds, what comes after the first in
-/// the order of their names is added up under none.
+/// Sums values by key. To bound the page, all keys after the first `LINES_MAX` are summed under the
+/// empty key.
 fn bounded<K: Ord + Clone + Default, V: Default>(
     items: impl Iterator<Item = (K, V)>,
     add: impl Fn(&mut V, &V),

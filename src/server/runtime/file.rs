@@ -11,10 +11,10 @@ use super::clock;
 use super::ring::error_from;
 use crate::io::{DiskError, FileHandle, OpenFile};
 
-/// Readers are refused what could not be read for so long; then it is tried again.
+/// After a read error, reads of that position fail for this long before they are retried.
 const FAILURE_NANOS: u64 = 30_000_000_000;
 
-/// A descriptor that is closed on another thread when the last handle goes: closing the last
+/// A file that is closed on another thread when its last handle is dropped. Closing the last
 /// reference to an unlinked gigabyte frees its blocks, which takes tens of milliseconds.
 #[derive(Debug)]
 pub(super) struct RuntimeFile {
@@ -24,24 +24,25 @@ pub(super) struct RuntimeFile {
     failure: Failure,
 }
 
-/// The last time that a part of the file could not be sent.
+/// The most recent read error during a send from the file.
 #[derive(Debug, Default)]
 struct Failure {
-    /// When that was; 0 if it never was.
+    /// Monotonic time of the error in nanoseconds, or 0 if there was none.
     at: AtomicU64,
     position: AtomicU64,
     errno: AtomicI32,
 }
 
 impl RuntimeFile {
-    /// Takes a descriptor into a handle for the core.
+    /// Wraps a descriptor in a handle for the shard.
     pub(super) fn handle(descriptor: OwnedFd, closer: Closer) -> FileHandle {
         let cached = CachedPages::default();
         let failure = Failure::default();
         FileHandle::new(Self { descriptor: Some(descriptor), closer, cached, failure })
     }
 
-    /// Notes that the byte at `position` cannot be read, so that whoever asks for it next is told.
+    /// Records that the byte at `position` is unreadable, so that the next read of it returns an
+    /// error.
     pub(super) fn failed(handle: &FileHandle, position: u64, errno: i32) {
         let file: &Self = handle.downcast().expect("handles come from this runtime only");
         file.failure.position.store(position, Ordering::Relaxed);
@@ -49,25 +50,25 @@ impl RuntimeFile {
         file.failure.at.store(clock::instant().get(), Ordering::Release);
     }
 
-    /// The file's path, as far as the kernel knows it still.
+    /// The file's path according to `/proc`, or an empty path if unknown.
     pub(super) fn path(handle: &FileHandle) -> PathBuf {
         let link = format!("/proc/self/fd/{}", Self::raw(handle));
         std::fs::read_link(link).unwrap_or_default()
     }
 
-    /// What the page cache has of the file behind a handle.
+    /// The page cache residency of a handle's file.
     pub(super) fn cached(handle: &FileHandle) -> &CachedPages {
         let file: &Self = handle.downcast().expect("handles come from this runtime only");
         &file.cached
     }
 
-    /// The descriptor behind a handle.
+    /// The descriptor of a handle.
     pub(super) fn of(handle: &FileHandle) -> BorrowedFd<'_> {
         let file: &Self = handle.downcast().expect("handles come from this runtime only");
         file.descriptor.as_ref().expect("present until dropped").as_fd()
     }
 
-    /// The raw number behind a handle, valid while the handle lives.
+    /// The raw descriptor of a handle, valid while the handle exists.
     pub(super) fn raw(handle: &FileHandle) -> RawFd {
         Self::of(handle).as_raw_fd()
     }
@@ -91,7 +92,7 @@ impl OpenFile for RuntimeFile {
 
 impl Drop for RuntimeFile {
     fn drop(&mut self) {
-        // A mapping keeps the blocks of an unlinked file, too: they are freed by who closes last.
+        // Unmap first: a mapping would keep an unlinked file's blocks past the close.
         drop(std::mem::take(&mut self.cached));
         if let Some(descriptor) = self.descriptor.take() {
             self.closer.close(descriptor);
@@ -111,12 +112,12 @@ impl Closer {
     }
 
     fn close(&self, descriptor: OwnedFd) {
-        // When the thread is gone the process is ending: dropping the descriptor here closes it.
+        // If the thread is gone, the process is exiting, and the descriptor is closed here.
         let _ = self.0.send(descriptor);
     }
 }
 
-/// Closes what comes until every [`Closer`] is gone.
+/// Closes queued descriptors until every [`Closer`] is dropped.
 pub fn run_closer(queue: &Receiver<OwnedFd>) {
     while let Ok(descriptor) = queue.recv() {
         super::freeing::close(descriptor);

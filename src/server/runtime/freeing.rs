@@ -11,20 +11,21 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// A multiple of the largest page of the page cache. A cut within a page would zero the rest of it, which a socket may still hold.
+/// Bytes freed per step: a multiple of the largest page cache page. Truncating within a page would
+/// zero the rest of it, which a socket may still reference.
 const STEP_BYTES: u64 = 2 << 20;
-/// With larger pages of memory, those of the page cache may be larger than a step.
+/// The only supported page size. With larger pages, page cache pages may exceed a step.
 const PAGE_BYTES: usize = 4096;
-/// ext4, XFS and Btrfs. Others, such as FUSE, may count the names of a file wrongly.
+/// Magic numbers of ext4, XFS and Btrfs. Others, such as FUSE, may report wrong link counts.
 const FILE_SYSTEMS: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 /// Smaller files are freed at once.
 const FILE_BYTES_MIN: u64 = 8 << 20;
-/// Further files are freed at once too, so that a large deletion holds few descriptors.
+/// Queue capacity. Further files are freed at once, so that a large deletion holds few descriptors.
 const FILES_MAX: usize = 64;
 const PAUSE_MIN: Duration = Duration::from_millis(1);
-/// A device with less than this part of it free gets its space back at once.
+/// Files are freed at once if less than 1/10 of the device is free.
 const FREE_SHARE: u64 = 10;
-/// The libc crate lacks it for glibc.
+/// Missing from the libc crate for glibc.
 const F_SETSIG: libc::c_int = 10;
 
 static QUEUE: LazyLock<SyncSender<File>> = LazyLock::new(|| {
@@ -34,7 +35,7 @@ static QUEUE: LazyLock<SyncSender<File>> = LazyLock::new(|| {
     sender
 });
 
-/// As [`fs::remove_file`]. The space may come back later.
+/// Like [`fs::remove_file`], but the space may be freed later.
 pub(super) fn remove_file(path: &Path) -> io::Result<()> {
     let is_large = fs::symlink_metadata(path).is_ok_and(|it| is_large(&it));
     let file = is_large.then(|| File::open(path).ok()).flatten();
@@ -43,12 +44,12 @@ pub(super) fn remove_file(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// As [`fs::remove_dir_all`], which does not follow a link either.
+/// Like [`fs::remove_dir_all`]; does not follow symbolic links either.
 pub(super) fn remove_directory(path: &Path) -> io::Result<()> {
     if fs::symlink_metadata(path)?.is_dir() {
         let large =
             fs::read_dir(path)?.flatten().filter(|it| it.metadata().is_ok_and(|it| is_large(&it)));
-        // The removal of the rest reports the errors.
+        // Ignore errors here: `remove_dir_all` below reports them.
         large.for_each(|entry| drop(remove_file(&entry.path())));
     }
     fs::remove_dir_all(path)
@@ -72,8 +73,8 @@ fn is_large(metadata: &fs::Metadata) -> bool {
     metadata.is_file() && metadata.len() >= FILE_BYTES_MIN
 }
 
-/// The file, opened for writing, if it is large and has no name and no other user. A backup may be a hard link,
-/// or may be reading it.
+/// Reopens the file for writing if it is large, unlinked and not open elsewhere. A backup may hold
+/// a hard link to it, or may be reading it.
 fn abandoned(file: File) -> Option<File> {
     file.metadata().ok().filter(|it| is_large(it) && it.nlink() == 0)?;
     let writable =
@@ -98,7 +99,7 @@ fn run(queue: &Receiver<File>) {
     }
 }
 
-/// Leaves the device to others for at least half of the time.
+/// Truncates a file step by step, pausing so that the device is free at least half of the time.
 fn shrink(file: &File) -> io::Result<()> {
     let mut len = file.metadata()?.len();
     while len > 0 && may_shrink(file) {

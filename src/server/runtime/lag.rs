@@ -1,4 +1,4 @@
-//! How far groups are behind: what they have committed, against the ends of the logs.
+//! Consumer lag: the groups' committed offsets compared with the high watermarks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,17 +9,17 @@ use crate::types::{
     Address, CollectTree as _, Offset, PartitionIndex, Timestamp, TopicPartition, Uuid,
 };
 
-/// Records whose age is asked for at a time: those of the partitions with most to read.
+/// Limit on record timestamps looked up per scrape. Partitions with the largest lag come first.
 const RECORDS_MAX: usize = 10_000;
 
 /// The topic id, log start offset and high watermark of a partition.
 type LogExtent = (Uuid, Offset, Offset);
 /// The committed offsets in partitions that other nodes lead, by topic.
 pub type RemoteQuestion<'a> = BTreeMap<&'a str, BTreeSet<(PartitionIndex, Offset)>>;
-/// Asks the leaders in the cluster of the broker at this address, for about this long at most.
+/// Queries the partition leaders, given the address of one broker and an approximate timeout.
 pub type AskLeaders = fn(&Address, &RemoteQuestion<'_>, Duration) -> RemoteLogs;
 
-/// What other nodes have told of the partitions that they lead.
+/// Offsets and timestamps of partitions that other nodes lead.
 #[derive(Debug, Default)]
 pub struct RemoteLogs {
     pub extents: BTreeMap<(String, PartitionIndex), LogExtent>,
@@ -27,7 +27,8 @@ pub struct RemoteLogs {
 }
 
 impl RemoteLogs {
-    /// A follower on this node would not do: its high watermark may be far behind.
+    /// Queries the remote leaders. A local follower cannot be used, since its high watermark may
+    /// lag far behind.
     pub(super) fn gather(reports: &[Arc<CoreReport>], ask: AskLeaders, patience: Duration) -> Self {
         let own = reports.first().and_then(|it| it.shard.cluster.as_ref()?.own_address.as_ref());
         let Some(own) = own else { return Self::default() };
@@ -51,22 +52,22 @@ fn led_here(reports: &[Arc<CoreReport>]) -> BTreeMap<(&str, PartitionIndex), Log
     .collect_tree()
 }
 
-/// How far a group is behind in a partition. Their order is that of group, topic and partition.
+/// A group's lag in one partition. Ordered by group, topic and partition.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Lag<'a> {
     pub(super) group: &'a str,
     pub(super) topic: &'a str,
     pub(super) partition: PartitionIndex,
-    /// Records that it has not read.
+    /// Number of unread records.
     pub(super) records: i64,
-    /// The first of them: the committed offset.
+    /// The partition and the committed offset.
     next: (TopicPartition, Offset),
-    /// The end of what consumers see.
+    /// The high watermark.
     end: Offset,
 }
 
 impl<'a> Lag<'a> {
-    /// Of all groups in all partitions for which they have committed an offset.
+    /// The lag of every group in every partition for which it has committed an offset.
     pub(super) fn all(reports: &'a [Arc<CoreReport>], remote: &RemoteLogs) -> Vec<Self> {
         let mut partitions = led_here(reports);
         let elsewhere = remote.extents.iter();
@@ -96,14 +97,14 @@ impl<'a> Lag<'a> {
         self.next.1
     }
 
-    /// The offsets from the committed one to the end, whether there are records or not; negative if the
-    /// group has committed an offset beyond the end.
+    /// The high watermark minus the committed offset, whether or not the records still exist.
+    /// Negative if the committed offset is beyond the end.
     pub(super) fn to_end(&self) -> i64 {
         self.end.get().saturating_sub(self.committed().get())
     }
 
-    /// How long ago the first record that it has not read was written, in seconds; zero if it has
-    /// read all. None where that is not known, and where the committed offset lies beyond the end.
+    /// Age in seconds of the first unread record, or zero if there is none. `None` if the age is
+    /// unknown or the committed offset is beyond the end.
     pub(super) fn seconds(&self, timestamps: &Timestamps, now: Timestamp) -> Option<f64> {
         if self.to_end() < 0 {
             return None;
@@ -116,7 +117,7 @@ impl<'a> Lag<'a> {
     }
 }
 
-/// The records whose timestamps are to be known.
+/// The first unread records, whose timestamps need a lookup.
 pub(super) fn unread(lags: &[Lag<'_>]) -> Vec<(TopicPartition, Offset)> {
     let mut behind: Vec<&Lag<'_>> = lags.iter().filter(|lag| lag.records > 0).collect();
     behind.sort_by_key(|lag| core::cmp::Reverse(lag.records));

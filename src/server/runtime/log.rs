@@ -1,4 +1,4 @@
-//! Lines of the log, from what the shards say has happened.
+//! Turns the shards' events into log lines.
 
 mod limiter;
 
@@ -12,14 +12,16 @@ use crate::protocol::ApiKey;
 use crate::trace::{DisconnectedClient, Event, TransactionEvent};
 use crate::types::{ClientFault, Instant, ShardId};
 
-/// Users name the target in `RUST_LOG` and find it in each line, so it does not follow the crate's name.
+/// Logs with a fixed target, independent of the crate's name, since users name it in `RUST_LOG` and
+/// see it in each line.
 macro_rules! log {
     ($level:ident, $($line:tt)+) => { tracing::$level!(target: "millstream::runtime::log", $($line)+) };
 }
 
-/// What was said this recently is not said again: some of it happens whenever a client asks.
+/// An identical event is not logged again within this time, since clients can trigger some on every
+/// request.
 const REPEAT_AFTER: Duration = Duration::from_secs(60);
-/// So many lines are remembered.
+/// Number of recent events kept to detect repeats.
 const REMEMBERED: usize = 64;
 const DIRECTORY_OFFLINE: &str =
     "log directory offline: its partitions are not served until a start finds it in order";
@@ -28,7 +30,7 @@ const STRAY_SEGMENTS: &str = "segments that this broker did not write were set a
 const DEVICE_FULL: &str = "device full: produce to its partitions is refused until it has space";
 const CLOCK_SET_FORWARD: &str = "the clock was set forward: for an hour, nothing is old enough to be deleted by the new time alone";
 
-/// Limits for all shards together: a client's connections come to any of them.
+/// Rate limiters shared by all shards, since a client's connections can land on any shard.
 static CLIENTS: Mutex<Limiter<(ClientFault, IpAddr)>> = Mutex::new(Limiter::new());
 static CLUSTER: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
 static TOPICS: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
@@ -46,7 +48,7 @@ impl Log {
         Self { shard, said: VecDeque::new() }
     }
 
-    /// Writes a line, unless it was just written.
+    /// Logs an event, unless it is rate-limited.
     pub(super) fn write(&mut self, now: Instant, event: Event) {
         let left_out = match &event {
             Event::ClientDisconnected(client) => {
@@ -88,7 +90,8 @@ fn admit<K: Ord>(limiter: &Mutex<Limiter<K>>, now: Instant, subject: K) -> Optio
     limiter.lock().unwrap_or_else(PoisonError::into_inner).admit(now, subject)
 }
 
-/// Names the client as its operator finds it again: by address, client id and request.
+/// Logs a disconnect with the address, client id and request, so that an operator can find the
+/// client.
 fn disconnected(shard: u16, client: &DisconnectedClient, left_out: LeftOut) {
     let (reason, problem, address) = (client.fault.name(), &client.problem, client.peer);
     let client_id = (!client.client.is_empty()).then_some(&*client.client);

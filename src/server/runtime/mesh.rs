@@ -9,10 +9,10 @@ use super::wake::Waker;
 use crate::shard::{Message, TransferredConnection};
 use crate::types::ShardId;
 
-/// Messages that may wait in one queue; more wait with the sender.
+/// Capacity of each queue. Further messages wait at the sender.
 const QUEUE_LEN: usize = 1024;
 
-/// What one core sends to another.
+/// An item sent from one core to another.
 #[derive(Debug)]
 pub(super) enum Mail {
     Message(Message),
@@ -25,18 +25,18 @@ pub(super) struct Mesh {
     shard: ShardId,
     outgoing: Vec<Producer<Mail>>,
     incoming: Vec<Consumer<Mail>>,
-    /// Messages for which the queue had no room, and those to the core itself.
+    /// By receiver: messages not yet pushed to its queue, and messages to this core itself.
     waiting: Vec<VecDeque<Mail>>,
     wakers: Vec<Waker>,
-    /// The sender that is looked at first. It rotates, since a turn may end before all queues are empty.
+    /// The sender to poll first. It rotates, since a turn may end before all queues are empty.
     next_sender: usize,
-    /// Messages sent to other cores, and how often one of those had to be woken.
+    /// Counts of messages sent to other cores, and of wakeups of those cores.
     pub(super) messages: u64,
     pub(super) wakeups: u64,
 }
 
 impl Mesh {
-    /// The ends of every core; `wakers` wake them.
+    /// Creates the queues of all cores, one `Mesh` per waker.
     pub(super) fn new(wakers: &[Waker]) -> Vec<Self> {
         let count = wakers.len();
         let mut meshes: Vec<Self> = (0..count)
@@ -61,13 +61,13 @@ impl Mesh {
         meshes
     }
 
-    /// Sends a message; it is seen after [`Mesh::flush`] at the latest.
+    /// Buffers a message until [`Mesh::flush`].
     pub(super) fn send(&mut self, to: ShardId, message: Mail) {
         self.messages += u64::from(to != self.shard);
         self.waiting[to.index()].push_back(message);
     }
 
-    /// Hands over what waits, and wakes whom it is for.
+    /// Pushes buffered messages to their queues and wakes the receivers.
     pub(super) fn flush(&mut self) {
         for (to, waiting) in self.waiting.iter_mut().enumerate() {
             if waiting.is_empty() || to == self.shard.index() {
@@ -83,7 +83,7 @@ impl Mesh {
         }
     }
 
-    /// The next message, and who sent it.
+    /// The next message and its sender.
     pub(super) fn receive(&mut self) -> Option<(ShardId, Mail)> {
         let own = self.shard.index();
         for from in (self.next_sender..self.incoming.len()).chain(0..self.next_sender) {
@@ -99,7 +99,7 @@ impl Mesh {
         None
     }
 
-    /// Whether anything waits to be received or handed over.
+    /// Whether any message is waiting to be received or flushed.
     pub(super) fn has_work(&self) -> bool {
         self.waiting.iter().any(|waiting| !waiting.is_empty())
             || self.incoming.iter().any(|queue| !queue.is_empty())

@@ -1,4 +1,4 @@
-//! The only folder with I/O: it carries out what the shards decide, and decides nothing itself.
+//! The broker's I/O: executes the shards' effects and makes no decisions of its own.
 
 mod admin;
 mod blocking;

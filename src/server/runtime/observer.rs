@@ -1,4 +1,4 @@
-//! Asks every core how it is doing. The answers are copies: nobody waits for a reader.
+//! Collects status reports from all cores. Reports are copies, so a core never waits for a reader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,21 +12,21 @@ use crate::metrics::Histogram;
 use crate::shard::{Report, Stage};
 use crate::types::{Offset, ShardId, Timestamp, TopicPartition};
 
-/// About as long as a transfer of partitions takes.
+/// Retry delay for a report during a partition transfer; roughly the duration of one.
 const TRANSFER_PAUSE: Duration = Duration::from_millis(2);
 
-/// When the first record at or after an offset was written. Markers and aborted records do not count;
-/// if nothing else follows, the time lies in the future.
+/// Timestamp of the first record at or after each offset, ignoring markers and aborted records. If
+/// there is no such record, the timestamp lies in the future.
 pub(super) type Timestamps = BTreeMap<(TopicPartition, Offset), Timestamp>;
 
-/// How one core is doing.
+/// Snapshot of one core's metrics and state.
 #[derive(Clone, Debug)]
 pub struct CoreReport {
     pub shard: Report,
-    /// How long its turns took, without the time asleep: their sum is the time that it was busy.
+    /// Turn durations, excluding sleep. Their sum is the core's busy time.
     pub turns: Histogram,
     pub sent: SendCounts,
-    /// Messages sent to other cores, and how often one of those had to be woken.
+    /// Counts of messages sent to other cores, and of wakeups of those cores.
     pub messages: u64,
     pub wakeups: u64,
     /// How often a partition's log could not be read.
@@ -40,31 +40,31 @@ pub struct SendCounts {
     /// Sends from files that had to wait for commits.
     pub paced_sends: u64,
     pub zero_copy_bytes: u64,
-    /// Connections that went back to sends that copy.
+    /// Connections that fell back from zero-copy to copying sends.
     pub zero_copy_fallbacks: u64,
 }
 
-/// What a core is asked, and where the answer goes.
+/// A query to a core, with the channel for its reply.
 #[derive(Debug)]
 pub(super) enum Question {
-    /// Whether it serves: answered at once, however much there is to report.
+    /// The shard's lifecycle stage. Cheap, regardless of the size of a full report.
     Stage(Sender<Stage>),
-    /// How it is doing.
+    /// A full report.
     Report(Sender<Arc<CoreReport>>),
-    /// When the first record at or behind each of these offsets was written.
+    /// The timestamp of the first record at or after each of these offsets.
     Timestamps(Vec<(TopicPartition, Offset)>, Sender<(ShardId, Vec<Option<Timestamp>>)>),
 }
 
-/// Asks every core of a broker. Cheap to clone.
+/// Queries all cores of a broker. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Observer {
     cores: Vec<(Sender<Question>, Waker)>,
-    /// What clients send of themselves.
+    /// Metrics pushed by clients.
     pub(super) client_metrics: ClientMetrics,
 }
 
 impl Observer {
-    /// An observer of the cores that these wake, and the ends at which they hear its questions.
+    /// Creates an observer and one query receiver per core.
     pub(super) fn new(
         wakers: &[Waker],
         client_metrics: ClientMetrics,
@@ -79,13 +79,13 @@ impl Observer {
         (Self { cores, client_metrics }, questions)
     }
 
-    /// The least advanced stage of all cores; none when one does not answer within `patience`, as
-    /// when it hangs or the broker has ended.
+    /// The least advanced stage of all cores. `None` if a core does not reply within `patience`,
+    /// because it hangs or has exited.
     pub fn stage(&self, patience: Duration) -> Option<Stage> {
         self.ask(patience, Question::Stage)?.into_iter().min()
     }
 
-    /// How all cores are doing, in their order; none when one does not answer within `patience`.
+    /// The reports of all cores, in shard order. `None` if a core does not reply within `patience`.
     pub fn report(&self, patience: Duration) -> Option<Vec<Arc<CoreReport>>> {
         let end = Instant::now() + patience;
         loop {
@@ -101,8 +101,8 @@ impl Observer {
         }
     }
 
-    /// When the first record at or behind each of these offsets was written, as far as the cores
-    /// tell within `patience`.
+    /// The timestamp of the first record at or after each offset. Results that take longer than
+    /// `patience` are omitted.
     pub fn timestamps(
         &self,
         records: &[(TopicPartition, Offset)],
@@ -111,12 +111,12 @@ impl Observer {
         let end = Instant::now() + patience;
         let mut by_core = vec![Vec::new(); self.cores.len()];
         for record in records {
-            // A core passes the question on if the partition is elsewhere.
+            // The home core forwards the query if the partition has moved.
             by_core[home(record.0, self.cores.len() as u16).index()].push(*record);
         }
         let (answer, answers) = channel();
         for ((questions, waker), records) in self.cores.iter().zip(&by_core) {
-            // A broker that has ended knows nothing.
+            // A core that has exited simply yields no result.
             let _ = questions.send(Question::Timestamps(records.clone(), answer.clone()));
             waker.wake();
         }

@@ -1,5 +1,5 @@
-//! One core: drives one shard by a plain loop. What happened goes in, what is wanted is carried
-//! out; nothing is decided here.
+//! The event loop of one core. It passes events to its shard and executes the shard's effects; it
+//! makes no decisions itself.
 
 mod sending;
 
@@ -35,87 +35,89 @@ use crate::shard::{Effect, Exit, Input, Shard, TransferredConnection};
 use crate::trace::Event;
 use crate::types::{ConnectionId, Instant, Map, Now, ShardId, Timestamp};
 
-/// Tokens of what is watched beside connections; those count from above.
+/// Ring tokens of the waker and the listeners. Connection tokens start after the last listener.
 const TOKEN_WAKER: u64 = 0;
 const TOKEN_FIRST_LISTENER: u64 = 1;
-/// Connections accepted in one turn: others must have theirs too.
+/// Limit on accepts per listening socket and turn, so that other work is not starved.
 const ACCEPTS_MAX: usize = 64;
-/// How soon accepting is tried again when descriptors are short and no connection is closed before:
-/// files give theirs back unseen.
+/// Retry delay for accepting when descriptors are exhausted and no connection closes. Closed files
+/// free descriptors without notifying this loop.
 const ACCEPT_AGAIN: Duration = Duration::from_secs(1);
-/// How often that is complained about.
+/// Minimum interval between warnings that connections are not accepted.
 const COMPLAINT: Duration = Duration::from_secs(60);
-/// The time of a turn for each of: messages of other cores, requests as they are read, cheap requests
-/// after those, and the backlog. Work is not interrupted, so each may take one request longer.
+/// Time budget of each phase of a turn: messages from other cores, reading requests, reading cheap
+/// requests, and the backlog. Work is not interrupted, so a phase may overrun by one request.
 const PHASE_MAX: Duration = Duration::from_millis(5);
-/// Messages of other cores that are handled between two looks at the clock.
+/// Number of messages from other cores handled between two clock reads.
 const MESSAGES_PER_LOOK: u32 = 16;
-/// Two clocks are read one after the other: less than this is no suspension.
+/// Smaller differences between the two clocks are not a suspension, since they are read at slightly
+/// different times.
 const SUSPENSION_MIN: Duration = Duration::from_secs(1);
 
 pub(super) struct Core {
     pub(super) shard: Shard,
     pub(super) listeners: Vec<ListeningSocket>,
     pub(super) slots: Arc<Slots>,
-    /// How many cores there are, each with a ring of its own.
+    /// Number of cores, each of which has its own ring.
     pub(super) rings: usize,
-    /// By core.
+    /// The commit load of each core.
     pub(super) loads: Arc<[PublishedLoad]>,
     pub(super) mesh: Mesh,
     pub(super) waker: Waker,
     pub(super) door: Door,
     /// Set when the process is asked to stop.
     pub(super) stop: Arc<AtomicBool>,
-    /// Told once the shard accepts connections.
+    /// Signalled once the shard accepts connections.
     pub(super) serving: Sender<()>,
-    /// Those who want to know how the core is doing.
+    /// Queries from observers.
     pub(super) questions: Receiver<Question>,
-    /// Who looks at the metrics of clients; what he does not get to is dropped.
+    /// Queue to the client metrics thread. Pushes are dropped when it is full.
     pub(super) client_metrics: SyncSender<PushedMetrics>,
 }
 
-/// Who asked the disk: an owner and a token of the shard's.
+/// Identifies a disk request: the shard's owner and token.
 type Name = (u32, u32);
 
 struct Pump {
     core: Core,
     ring: Ring<Name>,
     sockets: Map<u64, Socket>,
-    /// Connections that may have something to read, each once.
+    /// Connections that may have bytes to read, without duplicates.
     ready: VecDeque<u64>,
     next_connection: u64,
-    /// The listening socket at which accepting goes on.
+    /// Index of the listening socket to accept from next.
     next_listener: usize,
     completions: Vec<Completion<Name>>,
     effects: Vec<Effect>,
     flushes: Vec<ConnectionId>,
     listening: bool,
-    /// More connections may wait to be accepted than one turn takes.
+    /// Set while connections may be waiting to be accepted.
     accepting: bool,
-    /// The shard takes nobody more before those who wait are let in.
+    /// Set while the shard accepts no connections until the waiting ones are admitted.
     held: bool,
-    /// Descriptors are short: when accepting is tried again at the latest.
+    /// When to retry accepting after descriptors ran out or a limit was reached.
     accept_again: Option<Instant>,
     next_complaint: Instant,
-    /// For how long the machine had been suspended when that was last looked at.
+    /// Total suspension time of the machine at the last check.
     suspended: Duration,
     stop_seen: bool,
     exit: Option<Exit>,
     sending: Sending,
     read_failures: u64,
-    /// How long turns took, without the time asleep.
+    /// Turn durations, excluding sleep.
     turns: Histogram,
     /// The last turn took longer than [`PHASE_MAX`].
     was_long: bool,
     log: Log,
-    /// Who asked for timestamps, in order.
+    /// Reply channels of the pending timestamp lookups, in order.
     lookups: VecDeque<Sender<(ShardId, Vec<Option<Timestamp>>)>>,
 }
 
-/// Runs a core until its shard ends.
+/// Runs a core until its shard exits.
 ///
 /// # Errors
-/// When the kernel refuses the ring, or takes it away.
+///
+/// Fails if the ring cannot be created or stops working.
 pub(super) fn run(core: Core, limits: SendLimits) -> io::Result<Exit> {
     let log = Log::new(core.shard.id());
     let ring = Ring::one_of(core.rings)?;
@@ -160,7 +162,7 @@ impl Pump {
     fn turn(&mut self) -> io::Result<()> {
         let mut timeout = self.timeout();
         if timeout != Some(Duration::ZERO) {
-            // Whatever comes from now on wakes; whatever came before is seen here.
+            // Later work wakes the core; the check below finds earlier work.
             self.core.waker.falls_asleep();
             if self.has_work() {
                 timeout = Some(Duration::ZERO);
@@ -207,8 +209,9 @@ impl Pump {
         Ok(())
     }
 
-    /// Newer kernels report about 20 events for each call, the oldest first. While turns are long, an
-    /// event of another node or of the disk must not wait for a turn for every 20 clients of a crowd.
+    /// Drains all pending completions. Newer kernels return only about 20 events per call, oldest
+    /// first. During long turns, a disk or inter-node event would otherwise wait one turn per 20
+    /// busy clients.
     fn collect_all(&mut self, completions: &mut Vec<Completion<Name>>) -> io::Result<()> {
         let (end, mut known) = (clock::instant().after(PHASE_MAX), 0);
         while completions.len() > known && clock::instant() < end {
@@ -218,7 +221,8 @@ impl Pump {
         Ok(())
     }
 
-    /// Like the other phases of a turn, this returns the time at which it last looked at the clock.
+    /// Handles messages from other cores. Like the other phases of a turn, returns its last clock
+    /// reading.
     fn receive_messages(&mut self, mut now: Now) -> Now {
         let (mut end, mut count) = (None, 0_u32);
         while let Some((from, mail)) = self.core.mesh.receive() {
@@ -239,12 +243,12 @@ impl Pump {
         now
     }
 
-    /// Reads from all nodes, and from as many clients as there is time for. The other clients are
-    /// first in the next turn.
+    /// Reads from all other nodes, and from as many clients as time allows. The remaining clients
+    /// go first in the next turn.
     fn read_ready(&mut self, mut now: Now) -> Now {
         let mut left = self.ready.len();
-        // The second phase has its time however long the first one took: it moves a crowd of
-        // expensive requests to the backlog, out of the way of cheap ones.
+        // The second phase gets its full budget however long the first took: it moves expensive
+        // requests to the backlog, out of the way of cheap ones.
         for _ in 0..2 {
             let end = now.instant.after(PHASE_MAX);
             while left > 0
@@ -288,16 +292,16 @@ impl Pump {
 
     fn answer_questions(&mut self, now: Now) {
         if self.core.shard.placement().version().is_none() {
-            // A report would be of no use during a transfer, and would only prolong it.
+            // A report would be discarded during a transfer, and would only prolong it.
             return;
         }
         let mut report = None;
         while let Ok(question) = self.core.questions.try_recv() {
-            // Whoever asked may have given up.
+            // The observer may have timed out.
             match question {
                 Question::Stage(answer) => drop(answer.send(self.core.shard.stage())),
                 Question::Report(answer) => {
-                    // One for all who ask in a turn.
+                    // Build one report for all queries of this turn.
                     let report = report.get_or_insert_with(|| {
                         Arc::new(CoreReport {
                             shard: self.core.shard.report(now),
@@ -384,7 +388,7 @@ impl Pump {
             Done::Connected { connection: token, result } => {
                 let connection = ConnectionId::new(token);
                 match result {
-                    // The shard has closed it meanwhile.
+                    // The shard has closed the connection meanwhile.
                     _ if self.core.shard.outbox(connection).is_none() => return,
                     Ok(socket) => {
                         self.watch(token, socket);
@@ -403,7 +407,8 @@ impl Pump {
         self.sockets.insert(token, socket);
     }
 
-    /// A new watch reports at once if the socket has bytes or has ended.
+    /// Takes over a socket from another core. The new poll fires at once if the socket has bytes or
+    /// has ended.
     fn adopt(&mut self, now: Now, mut socket: Socket, state: Box<TransferredConnection>) {
         let token = self.next_connection;
         self.next_connection += 1;
@@ -455,7 +460,7 @@ impl Pump {
     fn accept(&mut self, now: Now) {
         self.accepting = false;
         self.accept_again = None;
-        // One after another, so that a crowd at one socket does not keep the others waiting.
+        // Rotate through the sockets, so that a busy one does not starve the others.
         for _ in 0..self.core.listeners.len() {
             let index = self.next_listener;
             self.next_listener = (index + 1) % self.core.listeners.len();
@@ -486,11 +491,11 @@ impl Pump {
             let (descriptor, address) = match accepted {
                 Ok(accepted) => accepted,
                 Err(rustix::io::Errno::AGAIN) => return,
-                // The client has gone: others wait behind it.
+                // This client is gone, but others may be queued.
                 Err(rustix::io::Errno::CONNABORTED | rustix::io::Errno::INTR) => continue,
                 Err(error) => return self.accept_later(now, error),
             };
-            // Small responses must not wait for the client's acknowledgement of the last.
+            // Small responses must not wait for the ACK of the previous one.
             let _ = rustix::net::sockopt::set_tcp_nodelay(&descriptor, true);
             let token = self.next_connection;
             self.next_connection += 1;
@@ -500,11 +505,11 @@ impl Pump {
                 (peer_of(address), Arc::clone(&self.core.listeners[index].listener));
             self.core.shard.handle(now, Input::Opened { connection, peer, listener });
         }
-        // More may wait: the poll reports only new arrivals.
+        // More connections may be queued, and the poll reports only new arrivals.
         self.accepting = true;
     }
 
-    /// Leaves those who connect with the kernel for a while: nothing would be gained by trying on.
+    /// Pauses accepting for `ACCEPT_AGAIN`. New connections wait in the kernel's listen queue.
     fn accept_later(&mut self, now: Now, why: impl std::fmt::Display) {
         self.accept_again = Some(now.instant.after(ACCEPT_AGAIN));
         if now.instant >= self.next_complaint {
@@ -514,14 +519,14 @@ impl Pump {
         }
     }
 
-    /// Reads once from a connection. One that filled the space gets its turn again after others.
-    /// Answers what time it is by then.
+    /// Reads once from a connection, and requeues it if the buffer was filled. Returns the last
+    /// clock reading.
     fn read(&mut self, mut now: Now, token: u64) -> Now {
         let Some(socket) = self.sockets.get_mut(&token) else { return now };
         socket.ready = false;
         let connection = ConnectionId::new(token);
         let Some(space) = self.core.shard.space(connection) else {
-            // What it waits for would bring an answer that nobody hears.
+            // If the client is gone, no response can be delivered: close the connection.
             if socket.gone {
                 self.core.shard.handle(now, Input::Closed(connection));
                 self.close(token);
@@ -566,7 +571,7 @@ impl Pump {
         }
     }
 
-    /// Carries out everything that the shard wants, and what follows from that.
+    /// Executes the shard's flushes and effects until none is left.
     fn carry_out(&mut self, now: Now) {
         loop {
             self.flush_all(now);
@@ -615,7 +620,7 @@ impl Pump {
             Effect::ListenForNodes => self.listen(true),
             Effect::Listen => {
                 self.listen(false);
-                // Nobody listens any more only when the process is ending.
+                // The receiver is gone only if the process is exiting.
                 let _ = self.core.serving.send(());
             }
             Effect::StopListening if self.listening => {
@@ -632,7 +637,7 @@ impl Pump {
     }
 }
 
-/// Where a client is. Without an address, which no TCP socket is, the unspecified one.
+/// The client's address, or the unspecified address if there is none, which cannot happen with TCP.
 fn peer_of(address: Option<SocketAddrAny>) -> SocketAddr {
     let address = address.and_then(|address| SocketAddr::try_from(address).ok());
     let unspecified = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));

@@ -10,9 +10,11 @@ use std::time::Duration;
 use crate::store::StoreFigures;
 use crate::types::Instant;
 
-/// Reads need credit all the time once commits are in flight for 1/6 of the time.
+/// Each commit reserves the device for 6 times its duration. Reads thus always need credit once
+/// commits are in flight 1/6 of the time.
 const RESERVATION_PER_COMMIT_TIME: u64 = 6;
-/// Reads run at full speed this long after the last commit at the latest.
+/// Upper bound of a reservation: reads return to full speed at most this long after the last
+/// commit.
 const RESERVATION_MAX: Duration = Duration::from_millis(20);
 /// Producers count as active for this long after a commit.
 const BUSY: Duration = Duration::from_millis(100);
@@ -21,15 +23,15 @@ const CREDIT_PER_APPENDED_BYTE: u64 = 2;
 /// Credit that a consumer may save up between its fetches. More would allow the burst that pacing prevents.
 const SAVED_BYTES_MAX: i64 = 1 << 20;
 
-/// Cumulative work of the write-ahead logs.
+/// Cumulative commit time of the write-ahead logs, and the read credit that they have granted.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct CommitLoad {
     commit_nanos: u64,
     credit_bytes: u64,
 }
 
-/// The [`CommitLoad`] of one core, which only that core writes. It has its own cache lines, and other cores
-/// look at it only while they have a consumer of old records.
+/// The [`CommitLoad`] of one core, written only by that core. It has its own cache lines, and other
+/// cores read it only while they serve a consumer of old records.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub(super) struct PublishedLoad {
@@ -71,7 +73,7 @@ impl ReadPacer {
         now >= self.reserved_until || self.credit_bytes > 0
     }
 
-    /// Whether any core has committed lately.
+    /// Whether any core has committed within `BUSY`.
     pub(super) fn has_seen_commits(&mut self, load: CommitLoad, now: Instant) -> bool {
         self.update(load, now);
         now < self.busy_until
@@ -109,7 +111,8 @@ mod tests {
 
     const STEP_MICROS: u64 = 250;
 
-    /// The MB that a consumer reads in a second, if it can read 1,000, beside evenly spaced commits.
+    /// The MB that a consumer capable of 1,000 MB/s reads in one second, alongside evenly spaced
+    /// commits.
     fn read_beside(commits: u64, commit_micros: u64, appended_mb: u64) -> u64 {
         let (mut pacer, mut figures) = (ReadPacer::default(), StoreFigures::default());
         let (cores, mut read_bytes) = (<[PublishedLoad; 2]>::default(), 0);

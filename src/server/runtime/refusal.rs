@@ -1,4 +1,4 @@
-//! What the kernel refuses a broker, and what to do about it.
+//! Translates kernel errors at startup into a cause and a remedy.
 
 use core::fmt;
 use std::{fs, io};
@@ -7,17 +7,17 @@ use rustix::process::{Resource, getrlimit};
 
 const IO_URING_DISABLED: &str = "/proc/sys/kernel/io_uring_disabled";
 
-/// Why a core cannot start: a cause with its remedy.
+/// The cause of a core's failure to start, with its remedy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Refusal {
     pub cause: String,
     pub remedy: &'static str,
 }
 
-/// What decides on the cause beside the error.
+/// System limits that help to determine the cause of an error.
 #[derive(Clone, Copy, Debug, Default)]
 struct Limits<'a> {
-    /// `kernel.io_uring_disabled`, where the kernel has it.
+    /// `kernel.io_uring_disabled`, if the kernel has that setting.
     io_uring_disabled: Option<&'a str>,
     /// RLIMIT_MEMLOCK in bytes.
     lockable: Option<u64>,
@@ -26,7 +26,7 @@ struct Limits<'a> {
 }
 
 impl Refusal {
-    /// The refusal behind an error of a system call by which a core starts.
+    /// Diagnoses the error of a system call made while starting a core.
     pub fn of(error: &io::Error) -> Self {
         let disabled = fs::read_to_string(IO_URING_DISABLED).ok();
         Self::under(

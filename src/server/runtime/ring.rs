@@ -1,6 +1,6 @@
-//! One io_uring per core: disk requests go in, completions and readiness of sockets come out.
+//! One io_uring per core, for disk requests and socket readiness.
 //!
-//! A plain loop over one ring answers more requests than a task per connection on an async executor
+//! A plain loop over one ring serves more requests than a task per connection on an async executor
 //! (docs/decisions.md has the figures), and has no task that could leak or starve.
 
 use std::collections::VecDeque;
@@ -20,23 +20,23 @@ use crate::io::{
     Buffer, DiskDone, DiskError, DiskResult, FileHandle, MemoryRange, round_up_to_block,
 };
 
-/// Entries of the submission queue: what is asked within one turn beyond that waits in a queue.
+/// Maximum size of the submission queue. Further entries of a turn wait in `overflow`.
 const SUBMISSION_ENTRIES_MAX: u32 = 512;
-/// Entries of the completion queue: one per connection may arrive at once; more overflow into the
-/// kernel's own list, which is slower but loses nothing.
+/// Maximum size of the completion queue. One completion per connection may arrive at once; any
+/// excess goes to the kernel's overflow list, which is slower but lossless.
 const COMPLETION_ENTRIES_MAX: u32 = 16 * 1024;
-/// Fewer where little memory may be locked, but not fewer than this.
+/// Minimum size of the completion queue, used when lockable memory is scarce.
 const COMPLETION_ENTRIES_MIN: u32 = 512;
-/// How long the smallest ring is tried for. The kernel takes rings apart some time after their end, and
-/// their memory counts until then.
+/// How long to retry creating the smallest ring. The kernel tears down closed rings asynchronously,
+/// and their memory counts as locked until then.
 const MEMORY_PATIENCE: Duration = Duration::from_secs(2);
 const MEMORY_PAUSE: Duration = Duration::from_millis(10);
 
-/// Zeros that are written at once where no space can be reserved.
+/// Size of each write of zeros on a file system without `fallocate`.
 const ZEROS_BYTES: usize = 1 << 20;
 
-/// Reads of this size go to a kernel thread at once. Otherwise the core itself allocates the pages that the
-/// kernel reads ahead into, and copies them, while its clients wait.
+/// Reads of at least this size go straight to a kernel thread. Otherwise the core itself would
+/// allocate and copy the read-ahead pages while its clients wait.
 const LARGE_READ_BYTES: usize = 256 << 10;
 
 const KIND_SHIFT: u32 = 56;
@@ -46,33 +46,33 @@ const KIND_WRITABLE: u64 = 3;
 const KIND_REMOVAL: u64 = 4;
 const KIND_SEND: u64 = 5;
 
-/// What the ring reports. `T` names a disk request of the caller.
+/// An event reported by the ring. `T` is the caller's identifier for a disk request.
 #[derive(Debug)]
 pub enum Completion<T> {
-    /// A disk request has ended.
+    /// A disk request has completed.
     Disk(T, DiskResult),
     /// A watched descriptor became readable, or was closed by the peer.
     Readable(u64),
-    /// A watched descriptor's peer sends no more: what it sent has to be read up to its end, since
-    /// nothing else will be reported.
+    /// The peer has closed its sending side. Read until end of stream, since no further event
+    /// follows.
     Ended(u64),
-    /// A watched descriptor's connection is over in both directions: nobody hears an answer.
+    /// The connection is closed in both directions, so no response can be delivered.
     Gone(u64),
     /// A descriptor watched for writing became writable.
     Writable(u64),
-    /// A send without a copy has ended.
+    /// A zero-copy send has completed.
     Send(u64, SendOutcome),
 }
 
-/// What is watched for on the reading side: bytes, and that the peer has ended its sending. The end
-/// alone makes no second report when it came together with bytes.
+/// Poll events for reading: data, and the peer's half-close. A half-close that arrives together
+/// with data causes no second event.
 const READABLE: libc::c_short = libc::POLLIN | libc::POLLRDHUP;
-/// Of what a poll reports, that no more will come.
+/// Poll result bit for the peer's half-close.
 const ENDED: i32 = libc::POLLRDHUP as i32;
-/// That the connection is reset, or ended by both.
+/// Poll result bits for a reset or fully closed connection.
 const GONE: i32 = (libc::POLLHUP | libc::POLLERR) as i32;
 
-/// A disk request that the kernel can run without a thread of ours.
+/// A disk request that io_uring can run without a worker thread.
 #[derive(Debug)]
 pub enum RingOp {
     /// Write all of `bytes` at `position`.
@@ -85,52 +85,55 @@ pub enum RingOp {
     Allocate { file: FileHandle, position: u64, len: u64 },
 }
 
-/// A request in the kernel's hands: it keeps file and memory alive until the completion.
+/// A submitted request. Keeps its file and memory alive until the completion.
 struct InFlight<T> {
     name: T,
     op: RingOp,
-    /// Where a read puts its bytes; empty capacity for other requests.
+    /// The destination of a read; `None` for other requests.
     buffer: Option<Buffer>,
-    /// Bytes moved so far, when the kernel did less than was asked.
+    /// Bytes transferred so far, after a short read or write.
     done: usize,
-    /// Zeros are written, as the file system cannot reserve space.
+    /// Set if the allocation is emulated by writing zeros.
     by_zeros: bool,
 }
 
-/// The ring of one core. Not `Send`: made and used by the core's own thread.
+/// The ring of one core. Not `Send`: it is created and used by the core's own thread.
 pub struct Ring<T> {
     ring: IoUring,
     enter_flags: EnterFlags,
     in_flight: Slab<InFlight<T>>,
     sends: ZeroCopySends,
-    /// What did not fit into the submission queue.
+    /// Entries that did not fit into the submission queue.
     overflow: VecDeque<squeue::Entry>,
-    /// Watches that the kernel ended by itself and that must be set again.
+    /// Multishot polls that the kernel has ended and that must be rearmed.
     rearm: Vec<(u64, RawFd)>,
     watched: hashbrown::HashMap<u64, RawFd, foldhash::fast::FixedState>,
     finished: Vec<(T, DiskResult)>,
-    /// What is written where no space can be reserved.
+    /// Buffer of zeros for emulating `fallocate`.
     zeros: Option<MemoryRange>,
     /// Completions of this turn, copied out so that the queue is free while they are handled.
     arrived: Vec<cqueue::Entry>,
 }
 
 impl<T> Ring<T> {
-    /// A ring for the calling thread, and the only one of this process.
+    /// Creates the process's only ring, for the calling thread.
     ///
     /// # Errors
-    /// As [`Ring::one_of`].
+    ///
+    /// See [`Ring::one_of`].
     pub fn new() -> io::Result<Self> {
         Self::one_of(1)
     }
 
-    /// A ring for the calling thread, one of so many of this process.
+    /// Creates one of the process's `rings` rings, for the calling thread.
     ///
-    /// Kernels such as 6.18 count rings as locked memory of the user. All rings together take half of
-    /// what may be locked, so that a second broker can start, or as little as they can.
+    /// Kernels such as 6.18 count rings as locked memory of the user. All rings together take at
+    /// most half of the lockable memory, so that a second broker can start, but never less than
+    /// their minimum size.
     ///
     /// # Errors
-    /// When the kernel refuses: see [`Refusal`](super::Refusal).
+    ///
+    /// Fails if the kernel rejects the ring; see [`Refusal`](super::Refusal).
     pub fn one_of(rings: usize) -> io::Result<Self> {
         let lockable = getrlimit(Resource::Memlock).current.unwrap_or(u64::MAX);
         let mut entries = completion_entries(lockable / 2 / rings as u64);
@@ -160,7 +163,7 @@ impl<T> Ring<T> {
             .build(submission_entries(completion_entries))?;
         let mut enter_flags = EnterFlags::GETEVENTS | EnterFlags::EXT_ARG;
         if ring.params().is_feature_no_iowait() {
-            // A core that waits for clients does not wait for the disk.
+            // Do not account a core's wait for clients as I/O wait.
             enter_flags |= EnterFlags::NO_IOWAIT;
         }
         Ok(Self {
@@ -182,7 +185,7 @@ impl<T> Ring<T> {
         self.in_flight.len()
     }
 
-    /// Asks for a disk request; its completion carries `name`.
+    /// Submits a disk request; its completion carries `name`.
     pub fn start(&mut self, name: T, op: RingOp) {
         let buffer = match &op {
             RingOp::Read { len, .. } => Some(Buffer::with_capacity(*len)),
@@ -230,13 +233,14 @@ impl<T> Ring<T> {
         self.push(entry.user_data(KIND_DISK << KIND_SHIFT | key as u64));
     }
 
-    /// Sends as much of `ranges` as the socket takes, without a copy. The outcome carries `token`.
+    /// Submits a zero-copy send of as much of `ranges` as the socket accepts. The outcome carries
+    /// `token`.
     pub(super) fn send(&mut self, token: u64, socket: Arc<OwnedFd>, ranges: Vec<MemoryRange>) {
         let (entry, key) = self.sends.start(token, socket, ranges);
         self.push(entry.user_data(KIND_SEND << KIND_SHIFT | key as u64));
     }
 
-    /// The memory that the kernel holds for sends without a copy.
+    /// The memory pinned by zero-copy sends.
     pub(super) fn pinned_by_sends(&self) -> Pinned {
         self.sends.pinned()
     }
@@ -253,12 +257,12 @@ impl<T> Ring<T> {
         self.push(poll_entry(KIND_WRITABLE, token, descriptor, libc::POLLOUT, false));
     }
 
-    /// Ends all watching under `token`; a report already on its way may still come.
+    /// Cancels all polls for `token`. An event already in flight may still arrive.
     pub fn unwatch(&mut self, token: u64) {
         self.watched.remove(&token);
         for kind in [KIND_READABLE, KIND_WRITABLE] {
-            // Not a PollRemove: that fails when the poll is just about to report, and the poll would
-            // keep the closed socket open.
+            // Not PollRemove, which fails if the poll is about to fire; the poll would then keep
+            // the closed socket open.
             let entry = opcode::AsyncCancel::new(kind << KIND_SHIFT | token).build();
             self.push(entry.user_data(KIND_REMOVAL << KIND_SHIFT));
         }
@@ -266,8 +270,8 @@ impl<T> Ring<T> {
 
     fn push(&mut self, entry: squeue::Entry) {
         if self.overflow.is_empty() {
-            // SAFETY: what the entry points to is a range or buffer held in `in_flight` or `sends` until
-            // its completion, or nothing at all; descriptors outlive their requests likewise.
+            // SAFETY: any memory that the entry points to is held in `in_flight` or `sends` until
+            // its completion. Descriptors likewise outlive their requests.
             let pushed = unsafe { self.ring.submission().push(&entry) };
             if pushed.is_ok() {
                 return;
@@ -276,11 +280,12 @@ impl<T> Ring<T> {
         self.overflow.push_back(entry);
     }
 
-    /// Hands everything asked so far to the kernel and collects what has completed, waiting up to
-    /// `timeout` (without limit when `None`) for a first completion.
+    /// Submits all queued entries and collects completions, waiting up to `timeout` (forever if
+    /// `None`) for the first one.
     ///
     /// # Errors
-    /// When the kernel refuses to take requests, which nothing can be done about.
+    ///
+    /// Fails if the kernel rejects the submission, which is not recoverable.
     pub fn turn(
         &mut self,
         timeout: Option<Duration>,
@@ -372,7 +377,7 @@ impl<T> Ring<T> {
         out.extend(self.finished.drain(..).map(|(name, result)| Completion::Disk(name, result)));
     }
 
-    /// Writes zeros where no space can be reserved. What the file has already stays.
+    /// Emulates `fallocate` by writing zeros after the file's existing data.
     fn write_zeros(&mut self, key: usize) {
         let request = &mut self.in_flight[key];
         let RingOp::Allocate { file, position, len } = &request.op else {
@@ -392,7 +397,7 @@ impl<T> Ring<T> {
         self.submit_request(key);
     }
 
-    /// Makes what is written instead, and says so the first time.
+    /// Allocates the buffer of zeros, and logs a warning once per process.
     fn make_zeros(&mut self) {
         if self.zeros.is_none() {
             let mut zeros = Buffer::with_capacity(ZEROS_BYTES);
@@ -412,7 +417,7 @@ impl<T> Ring<T> {
     fn disk_completed(&mut self, key: usize, result: i32) {
         let request = &mut self.in_flight[key];
         if result == -libc::EINTR || result == -libc::EAGAIN {
-            // The kernel did nothing yet: this is no failed request.
+            // The kernel has done nothing yet, so retry the request.
             self.submit_request(key);
             return;
         }
@@ -453,7 +458,7 @@ impl<T> Ring<T> {
 }
 
 impl<T> Drop for Ring<T> {
-    /// Waits for the kernel: memory that it writes into must not be freed under it.
+    /// Waits for requests in flight, since the kernel may still write into their buffers.
     fn drop(&mut self) {
         while !self.in_flight.is_empty() {
             if self.enter(Some(Duration::from_secs(1))).is_err() {
@@ -472,7 +477,7 @@ fn submission_entries(completion_entries: u32) -> u32 {
     (completion_entries / 8).min(SUBMISSION_ENTRIES_MAX)
 }
 
-/// Entries of the largest completion queue whose ring takes at most `bytes`, or of the smallest one.
+/// The size of the largest completion queue whose ring fits in `bytes`, or else the minimum size.
 fn completion_entries(bytes: u64) -> u32 {
     let mut entries = COMPLETION_ENTRIES_MAX;
     while entries > COMPLETION_ENTRIES_MIN && ring_bytes(entries) > bytes {
@@ -481,7 +486,8 @@ fn completion_entries(bytes: u64) -> u32 {
     entries
 }
 
-/// The memory of a ring, in whole pages: both queues with their heads, and the submitted entries.
+/// The memory of a ring, rounded up to pages: both queues with their headers, and the submission
+/// entries.
 fn ring_bytes(completion_entries: u32) -> u64 {
     const HEAD_BYTES: u64 = 512;
     const COMPLETION_BYTES: u64 = 16;
@@ -508,7 +514,7 @@ fn poll_entry(
         .user_data(kind << KIND_SHIFT | token)
 }
 
-/// The core's word for an error number.
+/// Maps an errno to a `DiskError`.
 pub(super) fn error_from(errno: i32) -> DiskError {
     match errno {
         libc::ENOENT => DiskError::NotFound,

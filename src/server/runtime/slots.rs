@@ -1,24 +1,25 @@
-//! The connections that all cores together may have.
+//! The connection limit shared by all cores.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Other nodes may exceed the limit by one part in this many, so that clients cannot keep them out.
+/// Connections from other nodes may exceed the limit by 1/16, so that clients cannot lock them out.
 const NODES_SHARE: usize = 16;
-/// The same for the connections that this node opens.
+/// Outgoing connections may exceed the limit by 1/8.
 const OUTGOING_SHARE: usize = 8;
 
-/// Counts connections against one limit. The kernel hands them to cores by a hash, so a fixed share for
-/// each core would be used up at one while others have room.
+/// Counts the connections of all cores against one limit. The kernel distributes connections by
+/// hash, so fixed per-core shares would run out on one core while others have room.
 #[derive(Debug)]
 pub(super) struct Slots {
     max: usize,
     used: AtomicUsize,
-    /// Outgoing connections beyond `max`. They leave the share of incoming nodes alone.
+    /// Outgoing connections beyond `max`, counted separately so that they do not use the allowance
+    /// of incoming nodes.
     reserve_used: AtomicUsize,
 }
 
-/// The slot of an outgoing connection, from before its socket exists until it is dropped.
+/// The slot of an outgoing connection. Taken before the socket is created, and released on drop.
 #[derive(Debug)]
 pub(super) struct OutgoingSlot {
     slots: Arc<Slots>,

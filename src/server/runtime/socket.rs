@@ -15,50 +15,52 @@ use super::slots::OutgoingSlot;
 use crate::connection::{Outbox, Piece};
 use crate::io::FileHandle;
 
-/// Pieces of memory sent by one call.
+/// Limit on memory slices per vectored send.
 pub(super) const SLICES_MAX: usize = 64;
-/// One report of a copy proves little: a short send that joins an earlier packet may get one too.
+/// Zero-copy is disabled after the kernel has copied this number of sends in a row. One copy proves
+/// little: a short send that joins an earlier packet may be copied too.
 pub(super) const ZERO_COPY_TRIES: u8 = 3;
-/// TCP keepalive: the silence before the first probe, and the time between probes. It finds a peer that
-/// has vanished, and keeps the entries of firewalls and NAT for an idle connection.
+/// TCP keepalive: idle time before the first probe, and interval between probes. It detects
+/// vanished peers, and keeps firewall and NAT entries of idle connections alive.
 const KEEPALIVE_ACCEPTED: (Duration, Duration) =
     (Duration::from_secs(120), Duration::from_secs(30));
 const KEEPALIVE_OPENED: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(5));
 const KEEPALIVE_PROBES: u32 = 4;
 
-/// What a call brought.
+/// The result of a send or receive.
 #[derive(Debug)]
 pub(super) enum Moved {
-    /// So many bytes, from or to memory.
+    /// Bytes transferred from or to memory.
     Bytes(usize),
-    /// So many bytes of a file, which never came to memory of this process.
+    /// Bytes sent from a file by `sendfile`.
     FileBytes(usize),
-    /// Nothing now: the socket reports when there will be.
+    /// The call would block; wait for the socket to become ready.
     Blocked,
     /// The client is gone.
     Gone,
-    /// The file cannot be read at this position, though the client was promised it.
+    /// The file is unreadable at this position, although the response has announced these bytes.
     Unreadable { file: FileHandle, position: u64, errno: i32 },
-    /// The part of the file has to be read from the disk first.
+    /// This file range must be read from disk first.
     Cold { file: FileHandle, position: u64, len: u64 },
 }
 
 #[derive(Debug)]
 pub(super) struct Socket {
     descriptor: Arc<OwnedFd>,
-    /// It is among those to be read from.
+    /// Set while the socket is queued for reading.
     pub(super) ready: bool,
-    /// Nothing more will be reported: it is read from until its end shows.
+    /// No further event will arrive, so read until end of stream.
     pub(super) ended: bool,
-    /// The connection is over: it is kept only while what the client sent can be read.
+    /// The connection is closed; the socket is kept only while its received bytes can be read.
     pub(super) gone: bool,
-    /// It is watched until it can be written to, or a file is being read for it.
+    /// Sending is suspended, for example until the socket is writable or a file range is loaded.
     pub(super) blocked: bool,
-    /// How many more sends without a copy the kernel may copy in a row. At 0, none is tried again.
+    /// Remaining zero-copy sends that the kernel may copy in a row. At 0, zero-copy stays disabled.
     pub(super) zero_copy_tries: u8,
-    /// While above 0, sends from files are paced. Each that reads nothing from the device takes one off.
+    /// While above 0, file sends are paced. Decremented by each send that reads nothing from the
+    /// device.
     pub(super) cold_sends: u8,
-    /// It was accepted, and the core gives its slot back.
+    /// Set for an accepted socket, whose slot the core must release.
     pub(super) has_slot: bool,
     _outgoing: Option<OutgoingSlot>,
 }
@@ -105,7 +107,7 @@ impl Socket {
         Arc::clone(&self.descriptor)
     }
 
-    /// Reads what is there.
+    /// Reads the available bytes into `space`.
     pub(super) fn receive(&self, space: &mut [u8]) -> Moved {
         match recv(self.descriptor.as_fd(), space, RecvFlags::DONTWAIT) {
             Ok((0, _)) => Moved::Gone,
@@ -114,7 +116,7 @@ impl Socket {
         }
     }
 
-    /// Sends the front of what waits.
+    /// Sends the first pieces of the outbox.
     pub(super) fn send(&self, outbox: &Outbox) -> Moved {
         let mut slices: SmallVec<[IoSlice<'_>; 8]> = SmallVec::new();
         let mut flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
@@ -128,7 +130,7 @@ impl Socket {
                     return self.send_file(file, position, len);
                 }
                 Piece::File { .. } => {
-                    // The header must not travel in a segment of its own.
+                    // Keep the header in the same TCP segment as the file data.
                     flags |= SendFlags::MORE;
                     break;
                 }
@@ -150,7 +152,7 @@ impl Socket {
         let mut offset = position;
         let len = usize::try_from(piece).expect("bounded above");
         match rustix::fs::sendfile(self.descriptor.as_fd(), source, Some(&mut offset), len) {
-            // It has become shorter.
+            // The file has been truncated.
             Ok(0) => Moved::Unreadable { file: file.clone(), position, errno: libc::EIO },
             Ok(bytes) => Moved::FileBytes(bytes),
             Err(error) if is_of_socket(error) => moved_by(error.into()),
@@ -161,7 +163,7 @@ impl Socket {
     }
 }
 
-/// Whether it is the socket that does not take more; else the file does not give it.
+/// Whether a `sendfile` error comes from the socket rather than from the file.
 fn is_of_socket(error: Errno) -> bool {
     matches!(
         error,

@@ -1,5 +1,5 @@
-//! How a broker is doing, for `millstream top` and `millstream slowlog`: what the admin port answers at
-//! `/status`, as JSON.
+//! The JSON document that the admin port serves at `/status`, for `millstream top` and `millstream
+//! slowlog`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,17 +11,17 @@ use super::observer::CoreReport;
 use crate::metrics::{self, Histogram, Metrics, SlowRequest, Times};
 use crate::protocol::ApiKey;
 
-/// A broker at one moment. What counts goes on from the start of the broker.
+/// Snapshot of a broker's metrics. Counters are cumulative since startup.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Status {
     /// The broker's version.
     pub version: String,
-    /// When this was, on a clock of the broker's own.
+    /// Time of the snapshot on the broker's monotonic clock.
     pub at_nanos: u64,
     pub cores: Vec<CoreStatus>,
-    /// What clients asked for, by API.
+    /// Request metrics by API.
     pub apis: Vec<ApiStatus>,
-    /// How long commits of the write-ahead logs took.
+    /// Commit durations of the write-ahead logs.
     pub wal_commits: Durations,
     /// The slowest requests of the last minutes, by API, the slowest first.
     pub slow: Vec<SlowStatus>,
@@ -30,19 +30,19 @@ pub struct Status {
     pub cluster: Option<MemberStatus>,
 }
 
-/// A node's part in its cluster.
+/// A node's role in its cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MemberStatus {
     pub node: i32,
     pub controller: Option<i32>,
     pub quorum_epoch: i32,
-    /// Partitions that it leads.
+    /// Partitions that this node leads.
     pub leaders: u64,
     pub followers: u64,
-    /// Of those that it leads.
+    /// Under-replicated partitions that this node leads.
     pub under_replicated: u64,
     pub under_min_in_sync: u64,
-    /// In the whole cluster.
+    /// Partitions without a leader in the whole cluster.
     pub offline_partitions: usize,
 }
 
@@ -64,20 +64,19 @@ impl MemberStatus {
     }
 }
 
-/// A core.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct CoreStatus {
-    /// How long its turns took, without the time asleep: together the time that it was busy.
+    /// Turn durations, excluding sleep. Their sum is the core's busy time.
     pub turns: Durations,
     /// Open connections.
     pub connections: usize,
-    /// Partitions that it owns.
+    /// Partitions that the core owns.
     pub partitions: usize,
     /// Bytes from clients.
     pub received_bytes: u64,
     /// Bytes to clients.
     pub sent_bytes: u64,
-    /// Requests that wait for others: for a commit, for data, for other cores.
+    /// Requests that wait for a commit, for data or for other cores.
     pub waiting_requests: usize,
     /// Appends and connections that wait for room.
     pub waiting_for_room: usize,
@@ -89,40 +88,39 @@ pub struct CoreStatus {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct ApiStatus {
     pub api: String,
-    /// From a request's last byte until its answer was ready.
+    /// Time from a request's last byte until its response was ready.
     pub total: Durations,
 }
 
-/// A request that took long.
+/// A slow request.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct SlowStatus {
     pub api: String,
-    /// When its answer was ready, in milliseconds since 1970.
+    /// When the response was ready, in Unix milliseconds.
     pub at_millis: i64,
-    /// What the client calls itself.
+    /// The client id.
     pub client: String,
     pub address: String,
-    /// The bytes of the request.
+    /// Size of the request.
     pub bytes: usize,
-    /// The partitions that it was about; 0 where that is not counted.
+    /// Number of partitions in the request, or 0 if its API does not count them.
     pub partitions: usize,
-    /// Where its time went, in nanoseconds, by [`Times::STAGES`].
+    /// Nanoseconds spent in each of [`Times::STAGES`].
     pub stage_nanos: [u64; Times::STAGES.len()],
-    /// It mostly waited for a store that was running a checkpoint.
+    /// Set if the request mostly waited for a store that was running a checkpoint.
     #[serde(default)]
     pub during_checkpoint: bool,
-    /// Requests that waited for the same stall, as far as they were among the slowest; this one
-    /// included.
+    /// Number of slow requests, including this one, that waited for the same stall.
     #[serde(default = "one")]
     pub requests: u64,
 }
 
-/// What brokers mean that do not count the requests of a stall.
+/// Default of `requests` for brokers that do not send that field.
 fn one() -> u64 {
     1
 }
 
-/// A [`Histogram`] on its way.
+/// The serialized form of a [`Histogram`].
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Durations {
     counts: Vec<u64>,
@@ -136,7 +134,7 @@ impl From<&Histogram> for Durations {
 }
 
 impl Durations {
-    /// The histogram; an empty one where the broker's has other buckets.
+    /// The histogram, or an empty one if the broker uses different buckets.
     pub fn histogram(&self) -> Histogram {
         Histogram::of(&self.counts, self.sum_nanos).unwrap_or_default()
     }
@@ -149,7 +147,7 @@ impl Status {
             sum.add(&report.shard.metrics);
             commits.add(&report.shard.wal_commit_time);
         }
-        // A stall of the disk makes requests wait on every core.
+        // A disk stall delays requests on every core, so merge them by stall.
         let mut slow: BTreeMap<i16, Vec<SlowRequest>> = BTreeMap::new();
         for request in reports.iter().flat_map(|report| &report.shard.slow) {
             metrics::add_by_stall(slow.entry(request.api).or_default(), request.clone());

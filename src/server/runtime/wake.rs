@@ -1,4 +1,4 @@
-//! Waking a core that sleeps in its ring.
+//! Wakes a core that sleeps in its ring.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
@@ -14,7 +14,8 @@ pub(super) struct Waker(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     descriptor: OwnedFd,
-    /// The core is about to sleep, or sleeps: whoever finds this set wakes it.
+    /// Set while the core sleeps or is about to. The thread that clears the flag must wake the
+    /// core.
     asleep: AtomicBool,
 }
 
@@ -24,32 +25,32 @@ impl Waker {
         Ok(Self(Arc::new(Inner { descriptor, asleep: AtomicBool::new(false) })))
     }
 
-    /// To be watched by the core's ring, which reports each write: nobody has to read it.
+    /// The eventfd for the core's ring to poll. The ring reports every write, so it is never read.
     pub(super) fn descriptor(&self) -> RawFd {
         self.0.descriptor.as_raw_fd()
     }
 
-    /// Wakes the core if it sleeps. Whatever it is to find must be in place before.
+    /// Wakes the core if it sleeps. Publish the work before calling this.
     pub(super) fn wake(&self) {
         self.wake_sleeper();
     }
 
-    /// The same. Returns whether it slept.
+    /// Like [`Self::wake`]. Returns whether the core was asleep.
     pub(super) fn wake_sleeper(&self) -> bool {
         let was_asleep = self.0.asleep.swap(false, Ordering::SeqCst);
         if was_asleep {
-            // It can only fail when the counter is full, and then the core is being woken.
+            // This fails only if the counter is full, and then a wakeup is pending.
             let _ = rustix::io::write(self.0.descriptor.as_fd(), &1u64.to_ne_bytes());
         }
         was_asleep
     }
 
-    /// The core is about to sleep: it has to look once more after this.
+    /// Marks the core as about to sleep. It must check for work once more afterwards.
     pub(super) fn falls_asleep(&self) {
         self.0.asleep.store(true, Ordering::SeqCst);
     }
 
-    /// The core is awake.
+    /// Marks the core as awake.
     pub(super) fn is_awake(&self) {
         self.0.asleep.store(false, Ordering::SeqCst);
     }

@@ -1,5 +1,5 @@
-//! Threads beside the cores, for what may wait or takes long: cold disk requests, jobs, and pages
-//! that have to come from the disk before they can be sent.
+//! Worker threads for blocking or long-running work: blocking disk requests, jobs, and loading file
+//! ranges into the page cache before they are sent.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -21,21 +21,20 @@ use crate::protocol::CallFailure;
 use crate::store::Reply;
 use crate::types::TopicPartition;
 
-/// Threads for all cores together, of each kind.
+/// Threads per pool, shared by all cores.
 const THREADS: usize = 4;
 
-/// A piece of work.
 #[derive(Debug)]
 pub(super) enum Work {
-    /// A cold disk request.
+    /// A blocking disk request.
     Disk { owner: u32, token: u32, op: DiskOp },
-    /// A computation.
+    /// A CPU-bound job.
     Job(Box<Job>),
-    /// Bring a part of a file into the page cache, for a connection that is to be sent it.
+    /// Load a file range into the page cache before it is sent on `connection`.
     Warm { connection: u64, file: FileHandle, position: u64, len: u64 },
 }
 
-/// What came of it.
+/// The result of work done on another thread.
 #[derive(Debug)]
 pub(super) enum Done {
     Disk { owner: u32, token: u32, result: DiskResult },
@@ -47,8 +46,8 @@ pub(super) enum Done {
 
 type Order = (Work, Sender<Done>, Waker);
 
-/// The lookups of all cores. A name has one at a time, and every core gets its result: a core can then
-/// reach a node that it has never called, also while the name server is down.
+/// The name lookups of all cores. Each name has at most one in flight, and every core gets the
+/// result, so a core can reach a node that it has never called even while the name server is down.
 #[derive(Debug, Default)]
 struct Lookups {
     pending: BTreeSet<String>,
@@ -66,8 +65,8 @@ fn finish(lookups: &Mutex<Lookups>, lookup: NameLookup) {
     }
 }
 
-/// All threads: those for the disk and for what is sent, and those that compute. Clients can order as
-/// much computation as they like, and the disk must not wait for that.
+/// The thread pools for disk work and for jobs. They are separate because clients can cause
+/// unlimited computation, which must not delay the disk.
 #[derive(Clone, Debug)]
 pub(super) struct Workers {
     disk: Sender<Order>,
@@ -93,7 +92,7 @@ impl Workers {
         Self { disk: start("disk"), jobs: start("job"), lookups: Arc::default() }
     }
 
-    /// One core's door to the threads.
+    /// Creates one core's handle to the worker threads.
     pub(super) fn door(&self, waker: Waker) -> Door {
         let (results, done) = channel();
         let mut lookups = self.lookups.lock().expect("no thread panics with it");
@@ -127,13 +126,13 @@ fn serve(orders: &Mutex<Receiver<Order>>, closer: &Closer) {
     }
 }
 
-/// Where one core hands work in and takes results out.
+/// One core's handle for submitting work and receiving results.
 #[derive(Debug)]
 pub(super) struct Door {
     workers: Workers,
     results: Sender<Done>,
     done: Receiver<Done>,
-    /// A result that was found while looking whether there is one.
+    /// A result that `has_work` has already taken from the channel.
     found: Option<Done>,
     waker: Waker,
 }
@@ -148,7 +147,7 @@ impl Door {
         orders.send(order).expect("the threads live as long as the cores");
     }
 
-    /// Each attempt has a thread of its own: a silent host must not delay the way to the others.
+    /// Connects on a new thread, so that an unresponsive host does not delay other connections.
     pub(super) fn connect(&self, connection: u64, address: SocketAddr, slots: &Arc<Slots>) {
         let (results, waker) = (self.results.clone(), self.waker.clone());
         let spawned = slots.take_outgoing().and_then(|slot| {
@@ -166,7 +165,8 @@ impl Door {
         }
     }
 
-    /// Each lookup has a thread of its own: a silent name server must delay neither disks nor other names.
+    /// Resolves a name on a new thread, so that an unresponsive name server delays neither disk
+    /// work nor other lookups.
     pub(super) fn resolve(&self, host: String) {
         let lookups = &self.workers.lookups;
         if !lookups.lock().expect("no thread panics with it").pending.insert(host.clone()) {

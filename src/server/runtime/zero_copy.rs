@@ -1,7 +1,8 @@
-//! Sends of records from memory that the kernel does not copy (`IORING_OP_SENDMSG_ZC`).
+//! Zero-copy sends of records from memory (`IORING_OP_SENDMSG_ZC`).
 //!
-//! The network card reads the memory until the client has acknowledged it. So a send completes twice: its
-//! result says how many bytes the socket took, and a later notification releases the memory.
+//! The network card may read the memory until the client has acknowledged it. A send therefore
+//! completes twice: the result gives the bytes that the socket accepted, and a later notification
+//! releases the memory.
 
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::sync::Arc;
@@ -19,24 +20,26 @@ const USAGE_COPIED: i32 = i32::MIN;
 /// The outcome of a send.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SendOutcome {
-    /// The socket took this many bytes.
+    /// The number of bytes that the socket accepted.
     Sent(usize),
     /// The socket's buffer is full.
     Blocked,
     /// Nothing was sent, for lack of lockable memory. The next send has to copy.
     NoMemory,
-    /// Nothing was sent. A send that copies either works or finds the connection closed.
+    /// Nothing was sent. Retry with a copying send, which either succeeds or finds the connection
+    /// closed.
     Failed,
-    /// Follows `Sent` when the kernel has released the memory. On loopback it has copied the bytes after all.
+    /// Follows `Sent` once the kernel has released the memory. `was_copied` is set if it copied the
+    /// bytes anyway, as on loopback.
     Released { was_copied: bool },
 }
 
-/// Memory that the kernel holds for sends.
+/// Memory pinned by zero-copy sends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Pinned {
-    /// The whole buffers that cannot be reused meanwhile.
+    /// Total size of the buffers that cannot be reused meanwhile.
     pub(super) buffer_bytes: usize,
-    /// The bytes themselves, which count against `ulimit -l`.
+    /// The bytes being sent, which count against `ulimit -l`.
     pub(super) locked_bytes: usize,
 }
 
@@ -58,14 +61,15 @@ impl Pinned {
 
 struct Send {
     token: u64,
-    /// Held until the result. A descriptor that was closed before the submission could name another client.
+    /// Held until the result arrives. Otherwise the descriptor could be closed before submission
+    /// and reused for another client.
     socket: Option<Arc<OwnedFd>>,
     pinned: Pinned,
-    /// The result, and the notification unless the result rules one out.
+    /// Outstanding completions: the result, and the notification unless the result rules one out.
     completions_left: u8,
-    /// The kernel also reports a copy for a send that took nothing.
+    /// Set if any bytes were sent. The kernel also reports a copy for a send that sent nothing.
     has_sent: bool,
-    // The kernel has pointers to the heap memory of these three.
+    // The kernel has pointers to the heap memory of these three fields.
     _ranges: Vec<MemoryRange>,
     _vectors: Vec<libc::iovec>,
     header: Box<libc::msghdr>,
@@ -119,7 +123,8 @@ impl ZeroCopySends {
         (entry.build(), key)
     }
 
-    /// Takes a completion. Returns the connection's token and the outcome, unless it only releases memory.
+    /// Handles a completion. Returns the connection's token and the outcome, or `None` for the
+    /// notification of a send that sent nothing.
     pub(super) fn completed(
         &mut self,
         key: usize,
@@ -150,7 +155,8 @@ impl ZeroCopySends {
 }
 
 impl Drop for ZeroCopySends {
-    /// A socket sends on after its ring is gone. Memory that was freed and reused would change those bytes.
+    /// Leaks the pending sends' memory: a socket keeps sending after its ring is gone, and reusing
+    /// the memory would change those bytes.
     fn drop(&mut self) {
         for mut send in self.sends.drain() {
             send.socket = None;

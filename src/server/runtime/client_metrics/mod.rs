@@ -1,5 +1,4 @@
-//! Metrics that clients send of themselves (KIP-714): the newest of each client, for those who watch
-//! the broker.
+//! Stores the latest metrics pushed by each client (KIP-714), for the admin port.
 
 mod otlp;
 
@@ -18,20 +17,20 @@ use crate::handlers::PushedMetrics;
 use crate::record::decompress;
 use crate::types::Uuid;
 
-/// What clients sent that was not looked at yet; more is dropped.
+/// Capacity of the queue of unprocessed pushes. Further pushes are dropped.
 const WAITING_MAX: usize = 16;
-/// A client's metrics without their compression: Kafka's `telemetry.max.bytes`.
+/// Limit on the decompressed size of a push, as in Kafka's `telemetry.max.bytes`.
 const BYTES_MAX: usize = 1 << 20;
-/// A client that is silent for longer is gone: those without another interval send every five
+/// A client's metrics expire after this long without a push. The default push interval is five
 /// minutes.
 const SILENCE_MAX: Duration = Duration::from_secs(900);
-/// Bytes kept of one client, and of all together.
+/// Limits on the bytes stored per client and for all clients.
 const KEPT_BYTES_MAX: usize = 256 << 10;
 const ALL_KEPT_BYTES_MAX: usize = 16 << 20;
-/// What a value takes beside its name and labels.
+/// Estimated memory of a value, excluding its name and labels.
 const VALUE_BYTES: usize = 100;
 
-/// A metric: whether it only grows, and its values by their labels.
+/// A metric family: its type, and its values by label set.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Family {
     pub(super) is_counter: bool,
@@ -53,10 +52,11 @@ struct Client {
 pub(super) struct ClientMetrics(Arc<Mutex<BTreeMap<Uuid, Client>>>);
 
 impl ClientMetrics {
-    /// Begins to take in what the cores put there.
+    /// Starts the thread that processes pushes, and returns the queue that the cores send them to.
     ///
     /// # Errors
-    /// There is no thread to be had.
+    ///
+    /// Fails if the thread cannot be started.
     pub(super) fn start() -> io::Result<(Self, SyncSender<PushedMetrics>)> {
         let (sender, receiver): (_, Receiver<PushedMetrics>) = sync_channel(WAITING_MAX);
         let metrics = Self::default();
@@ -67,7 +67,7 @@ impl ClientMetrics {
     }
 
     fn take(&self, pushed: &PushedMetrics, now: Instant) {
-        // What cannot be read is the client's fault, who is not there any more to hear of it.
+        // Ignore an undecodable push: the client already has its response.
         let Some((metrics, bytes)) = read(pushed) else { return };
         let mut clients = self.clients(now);
         clients.remove(&pushed.instance);
@@ -77,7 +77,7 @@ impl ClientMetrics {
         }
     }
 
-    /// Those of which something was heard lately.
+    /// Locks the client map and removes expired clients.
     fn clients(&self, now: Instant) -> MutexGuard<'_, BTreeMap<Uuid, Client>> {
         let mut clients = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         clients.retain(|_, client| now.duration_since(client.heard) < SILENCE_MAX);
@@ -98,7 +98,7 @@ impl ClientMetrics {
     }
 }
 
-/// The numbers among a client's metrics, and the bytes that they take.
+/// Decodes the numeric metrics of a push. Also returns their estimated memory in bytes.
 fn read(pushed: &PushedMetrics) -> Option<(Families, usize)> {
     let mut plain = Vec::new();
     decompress(pushed.codec, &pushed.bytes, BYTES_MAX, &mut plain).ok()?;
@@ -124,7 +124,7 @@ fn read(pushed: &PushedMetrics) -> Option<(Families, usize)> {
     Some((families, bytes))
 }
 
-/// Each name once, whatever the client calls things: one twice would spoil the whole page.
+/// Formats the labels without duplicate names, since one duplicate would invalidate the whole page.
 fn labels(pushed: &PushedMetrics, attributes: &[PointAttribute]) -> String {
     let mut labels = BTreeMap::new();
     for PointAttribute { key, value } in attributes {

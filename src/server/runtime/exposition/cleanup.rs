@@ -7,7 +7,7 @@ use crate::metrics::Histogram;
 use crate::runtime::observer::CoreReport;
 use crate::store::Skip;
 
-/// Partitions that are not compacted and have lines of their own.
+/// Limit on skipped partitions with their own samples.
 const SKIPPED_MAX: usize = 100;
 
 impl Page {

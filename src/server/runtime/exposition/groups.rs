@@ -1,4 +1,4 @@
-//! Groups: how many, and how far they are behind.
+//! Group metrics: counts, members and lag.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,14 +8,14 @@ use crate::runtime::lag::Lag;
 use crate::runtime::observer::{CoreReport, Timestamps};
 use crate::types::Timestamp;
 
-/// Partitions with lines of their own; others are told with their topics only.
+/// Limit on per-partition lag samples. Further partitions count only towards their topic.
 const PARTITIONS_MAX: usize = 5000;
 
-/// What a group has not read of a topic, or of a partition.
+/// A group's lag in a topic or partition.
 #[derive(Clone, Copy, Default)]
 struct Behind {
     records: i64,
-    /// Of the oldest record.
+    /// Age of the oldest unread record.
     seconds: Option<f64>,
 }
 

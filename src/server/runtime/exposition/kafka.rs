@@ -1,5 +1,5 @@
-//! Topics and groups once more, under the names and labels of kafka_exporter
-//! (<https://github.com/danielqsj/kafka_exporter>), which dashboards and alerts for Kafka ask for.
+//! Topic and group metrics under the names and labels of kafka_exporter
+//! (<https://github.com/danielqsj/kafka_exporter>), which Kafka dashboards and alerts expect.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::runtime::observer::CoreReport;
 use crate::shard::PartitionReport;
 use crate::types::NodeId;
 
-/// Labels with the committed offset and the distance from there to the end.
+/// Labels, with the committed offset and the lag.
 type Sample = (String, [i64; 2]);
 type Column = (&'static str, &'static str, fn(&PartitionReport) -> i64);
 #[rustfmt::skip]
@@ -27,7 +27,7 @@ const COLUMNS: [Column; 7] = [
         |it| of(it, |state| (state.in_sync_replicas.len() < state.replicas.len()).into())),
 ];
 
-/// A figure of the metadata of a partition.
+/// Computes a value from a partition's metadata.
 fn of(report: &PartitionReport, figure: fn(&PartitionState) -> i64) -> i64 {
     report.topic.partitions.get(report.partition.get() as usize).map_or(0, figure)
 }
@@ -58,7 +58,7 @@ impl Page {
         self.head(name, "gauge", "Partitions of a topic.");
         for of_topic in partitions.chunk_by(|one, other| one.topic.name == other.topic.name) {
             let (topic, first) = (&of_topic[0].topic, of_topic[0].partition.get() as usize);
-            // One node speaks for a topic: the leader of its first partition that has a leader.
+            // Only one node reports a topic: the leader of its first partition that has a leader.
             let is_other = |leader: NodeId| leader.get() >= 0 && leader != reports[0].shard.node;
             if topic.partitions.iter().take(first).any(|state| is_other(state.leader)) {
                 continue;
@@ -99,7 +99,7 @@ impl Page {
                 None => topics.push((topic, [committed, behind])),
             }
         }
-        // A name that ends in `_sum` is not allowed for a gauge, only without a type.
+        // A gauge's name must not end in `_sum`, so those metrics are untyped.
         for (name, kind, help, samples, place) in [
             ("current_offset", "gauge", "Committed offset of a partition.", &partitions, 0),
             ("current_offset_sum", "untyped", "Committed offsets of a topic.", &topics, 0),

@@ -1,4 +1,4 @@
-//! The process, under the names that all Prometheus clients use.
+//! Process metrics, under the standard Prometheus names.
 
 use std::sync::OnceLock;
 
@@ -38,14 +38,14 @@ impl Page {
     }
 }
 
-/// The number in the line of a file below `/proc` that begins with `key`.
+/// Parses the number on the line of a `/proc` file that begins with `key`.
 fn number(text: &str, key: &str) -> Option<u64> {
     let value = text.lines().find_map(|line| line.strip_prefix(key))?;
     value.split_whitespace().next()?.parse().ok()
 }
 
-/// In seconds since 1970. Computed once: the time of the system's start that the kernel reports changes
-/// when the clock is set, and alerts would take that for a restart of the broker.
+/// The process start time in Unix seconds. Computed once, since the kernel's boot time changes when
+/// the clock is set, and alerts would mistake that for a broker restart.
 fn start_time() -> Option<f64> {
     static START_TIME: OnceLock<Option<f64>> = OnceLock::new();
     *START_TIME.get_or_init(|| {

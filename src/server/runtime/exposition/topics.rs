@@ -1,4 +1,4 @@
-//! Topics: their partitions, added up.
+//! Topic metrics, summed over partitions.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use super::{Page, bounded};
 use crate::runtime::observer::CoreReport;
 use crate::shard::PartitionReport;
 
-/// The partitions of a topic, added up.
+/// Sums over the partitions of one topic.
 #[derive(Default)]
 struct Topic {
     partitions: i64,
@@ -25,7 +25,7 @@ struct Topic {
 impl Topic {
     fn of(partition: &PartitionReport) -> Self {
         let removed = &partition.removed;
-        // Sums over all nodes count records once, and disk space for each replica.
+        // Cluster-wide sums count records once, but disk space once per replica.
         let led = i64::from(partition.is_leader);
         Self {
             partitions: led,

@@ -9,7 +9,7 @@ use crate::metrics::Metrics;
 use crate::runtime::observer::CoreReport;
 use crate::shard::UnstablePartition;
 
-/// Partitions with lines of their own: those that have stood still the longest.
+/// Limit on partitions with their own samples. The longest stalled ones are chosen.
 const UNSTABLE_MAX: usize = 100;
 
 impl Page {

@@ -1,4 +1,4 @@
-//! Keeps clients that fail again and again from filling the log.
+//! Rate-limits log lines, so that repeatedly failing clients cannot flood the log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,10 +7,10 @@ use crate::types::Instant;
 
 /// At most one line about a subject is written within this time.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Subjects with an interval of their own. All others share one.
+/// Limit on subjects tracked individually. All others share one interval.
 const SUBJECTS_MAX: usize = 256;
 
-/// Decides which lines are written, and counts those that are left out.
+/// Decides which lines are written, and counts the suppressed ones.
 #[derive(Debug)]
 pub(super) struct Limiter<K> {
     subjects: BTreeMap<K, Subject>,
@@ -19,17 +19,17 @@ pub(super) struct Limiter<K> {
 
 #[derive(Debug, Default)]
 struct Subject {
-    /// When its last line was written.
+    /// When the subject's last line was written.
     written: Option<Instant>,
     left_out: u64,
 }
 
-/// How many lines were left out before the one that is to be written.
+/// Numbers of lines suppressed before the one being written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct LeftOut {
-    /// About the same subject.
+    /// Lines about the same subject.
     pub(super) same: u64,
-    /// About subjects that share an interval.
+    /// Lines about subjects that share one interval.
     pub(super) others: u64,
 }
 
@@ -38,12 +38,13 @@ impl<K: Ord> Limiter<K> {
         Self { subjects: BTreeMap::new(), others: Subject { written: None, left_out: 0 } }
     }
 
-    /// Whether a line about this subject is to be written; if not, it is counted.
+    /// Returns `Some` if a line about `subject` may be written, and otherwise counts it as
+    /// suppressed.
     pub(super) fn admit(&mut self, now: Instant, subject: K) -> Option<LeftOut> {
         if let Some(known) = self.subjects.get_mut(&subject) {
             return known.admit(now).map(|same| LeftOut { same, others: 0 });
         }
-        // Looking through all subjects once a minute is enough, however many clients fail.
+        // Scan all subjects at most once a minute, however many clients fail.
         if self.subjects.len() >= SUBJECTS_MAX && self.others.is_due(now) {
             self.forget_silent(now);
         }
@@ -71,7 +72,7 @@ impl Subject {
         self.written.is_none_or(|written| now.since(written) >= INTERVAL)
     }
 
-    /// The number of lines left out, if one is to be written.
+    /// If a line may be written, returns the number suppressed before it.
     fn admit(&mut self, now: Instant) -> Option<u64> {
         if !self.is_due(now) {
             self.left_out += 1;
@@ -115,7 +116,7 @@ mod tests {
         assert_eq!(lines(&mut limiter, 0, 0..10_000).len(), SUBJECTS_MAX + 1);
         assert_eq!(lines(&mut limiter, 1, 0..10_000).len(), 0);
         assert_eq!(limiter.subjects.len(), SUBJECTS_MAX);
-        // What was left out is reported with the next line of those that share one.
+        // Suppressed counts are reported with the next line of the shared interval.
         let next = lines(&mut limiter, 60, 20_000..30_000);
         assert_eq!(next.len(), SUBJECTS_MAX + 1);
         let others: u64 = next.iter().map(|left_out| left_out.others).sum();

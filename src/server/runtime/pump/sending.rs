@@ -21,37 +21,40 @@ use crate::shard::{Input, ShardConfig};
 use crate::trace::Event;
 use crate::types::{ConnectionId, Instant, Now};
 
-/// Below these sizes of a send and of its average piece, pinning pages costs more than copying them.
+/// Minimum size of a zero-copy send, and of its average piece. Below these, pinning pages costs
+/// more than copying.
 const ZERO_COPY_BYTES_MIN: usize = 64 << 10;
 const ZERO_COPY_PIECE_BYTES_MIN: usize = 4 << 10;
-/// The kernel counts all of a send as locked memory, however little of it the socket takes.
+/// Maximum size of a zero-copy send. The kernel counts the whole send as locked memory, however
+/// little the socket accepts.
 const ZERO_COPY_BYTES_MAX: usize = 512 << 10;
 
-/// Bytes from files that one turn sends while producers are active, and otherwise. Completed commits and new
-/// requests wait for these bytes, but responses that are sent in pieces cost more CPU.
+/// Bytes sent from files per turn while producers are active, and while they are not. Completed
+/// commits and new requests wait for these sends, but splitting responses costs more CPU.
 const BUSY_TURN_FILE_BYTES: u64 = 256 << 10;
 const QUIET_TURN_FILE_BYTES: u64 = 16 << 20;
-/// Sends from files may always take this multiple of the time of the turn's other work. Otherwise a core
-/// that is saturated would receive more than it sends, and its followers could never catch up.
+/// File sends may always use this multiple of the time spent on the turn's other work. Otherwise a
+/// saturated core would receive more than it sends, and its followers could never catch up.
 const FILE_TIME_PER_OTHER_TIME: u32 = 2;
 /// A connection counts as cold until this many sends in a row have read nothing from the device. Read-ahead
 /// serves the sends between two reads.
 const COLD_SENDS: u8 = 64;
-/// How often paced connections look for new credit.
+/// Interval at which paced connections check for new credit.
 const PACING_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The settings of one core's sends.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::runtime) struct SendLimits {
-    /// The memory that sends without a copy may pin.
+    /// Limit on the memory pinned by zero-copy sends.
     pinned_max: Pinned,
     /// The device of the write-ahead logs, if reads from it are paced.
     paced_device: Option<u64>,
 }
 
 impl SendLimits {
-    /// A client that stops reading pins memory for as long as it likes. So all cores together pin at most a
-    /// quarter of one core's tails, and of the lockable memory, half of which is for the rings.
+    /// Computes one core's limits. A client that stops reading pins memory indefinitely, so all
+    /// cores together pin at most a quarter of one core's tails and a quarter of the lockable
+    /// memory. The rings may take half of the lockable memory.
     pub(in crate::runtime) fn of(config: &ShardConfig) -> Self {
         let lockable = getrlimit(Resource::Memlock).current.unwrap_or(u64::MAX) as usize;
         let share = |bytes: usize| bytes / 4 / usize::from(config.shards);
@@ -81,13 +84,13 @@ impl SendLimits {
 #[derive(Debug)]
 pub(super) struct Sending {
     limits: SendLimits,
-    /// The bytes from files that this turn has sent, and the connections that wait for the next turn.
+    /// Bytes sent from files in this turn. Connections in `deferred` wait for the next turn.
     turn_file_bytes: u64,
     deferred: VecDeque<u64>,
-    /// The end of this turn's share of time for sends from files.
+    /// End of this turn's time share for file sends.
     files_until: Instant,
     pacer: ReadPacer,
-    /// Cold connections that wait for the pacer, and when it is asked again.
+    /// Cold connections that wait for the pacer, which is asked again at `paced_until`.
     paced: VecDeque<u64>,
     paced_until: Instant,
     pub(super) counts: SendCounts,
@@ -142,7 +145,7 @@ impl Sending {
         false
     }
 
-    /// Sends from a file. `sendfile` begins the kernel's read-ahead, so that is charged here.
+    /// Sends from a file, and charges the pacer for the read-ahead that `sendfile` triggers.
     fn send_file(&mut self, socket: &mut Socket, outbox: &Outbox) -> Moved {
         if socket.cold_sends == 0 {
             return socket.send(outbox);
@@ -153,7 +156,8 @@ impl Sending {
         moved
     }
 
-    /// The first pieces of `outbox`, if they are worth a send without a copy and fit beside `pinned`.
+    /// The first pieces of `outbox`, if they are large enough for zero-copy and fit in the limit on
+    /// top of `pinned`.
     fn zero_copy_ranges(&self, outbox: &Outbox, pinned: Pinned) -> Option<Vec<MemoryRange>> {
         let room = self.limits.pinned_max.without(pinned);
         let bytes_max = ZERO_COPY_BYTES_MAX.min(room.locked_bytes).min(room.buffer_bytes);
@@ -185,7 +189,7 @@ impl Pump {
         }
     }
 
-    /// Goes on after a worker thread has brought a part of a file into the page cache.
+    /// Resumes a connection after a worker thread has loaded a file range into the page cache.
     pub(super) fn warmed(&mut self, now: Now, token: u64, device_bytes: u64) {
         if self.sockets.get(&token).is_some_and(|socket| socket.cold_sends > 0) {
             self.sending.pacer.charge(device_bytes);
@@ -193,7 +197,7 @@ impl Pump {
         self.unblock(now, token);
     }
 
-    /// Call once in each turn. The connections that wait take turns, so none starves.
+    /// Resumes deferred and paced connections in round-robin order. Call once per turn.
     pub(super) fn send_deferred(&mut self, now: Now, turn_begun: Instant) {
         self.sending.turn_file_bytes = 0;
         if self.sending.deadline().is_none() {
@@ -249,7 +253,7 @@ impl Pump {
             if socket.blocked || outbox.is_empty() {
                 return;
             }
-            // A connection gets only one such send in each turn, which is too little while turns are long.
+            // Only one zero-copy send fits in a turn: too little while turns are long.
             if may_pin
                 && !self.was_long
                 && socket.zero_copy_tries > 0
@@ -304,8 +308,8 @@ impl Pump {
         }
     }
 
-    /// The response's length has been sent already, so the connection has to close. The client's next fetch
-    /// gets an error.
+    /// Records a read error during a send. The response's length is already sent, so the connection
+    /// must close; the client's next fetch gets an error.
     fn unreadable(&mut self, now: Now, file: &FileHandle, position: u64, errno: i32) {
         RuntimeFile::failed(file, position, errno);
         self.read_failures += 1;
