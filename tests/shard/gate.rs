@@ -109,8 +109,9 @@ fn a_request_in_an_envelope_passes_the_gate_too() {
 
 #[test]
 fn each_row_has_a_permission_that_exists_in_kafka_or_is_known_to_be_open() {
-    const OPEN: [ApiKey; 5] = [
+    const OPEN: [ApiKey; 6] = [
         ApiKey::ApiVersions,
+        ApiKey::CreateDelegationToken,
         ApiKey::RenewDelegationToken,
         ApiKey::ExpireDelegationToken,
         ApiKey::GetTelemetrySubscriptions,

@@ -8,11 +8,11 @@ use super::access::Subject::{Groups, Records};
 use super::context::{Context, Frame, Handled};
 use super::control::{ControllerHandler, nodes, partitions};
 use super::permission::AclOperation::{
-    self, Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe,
-    DescribeConfigs, Read, Write,
+    self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, Read,
+    Write,
 };
 use super::permission::AclResource::{
-    self, Cluster, DelegationToken, Group, Topic, TransactionalId, User,
+    self, Cluster, DelegationToken, Group, Topic, TransactionalId,
 };
 use super::permission::Permission;
 use super::{
@@ -190,8 +190,9 @@ static TABLE: &[Row] = &[
         .needs(Write, TransactionalId)
         .local(0..=4, add_offsets_to_txn::handle),
     row(ApiKey::EndTxn, Changes).needs(Write, TransactionalId).local(0..=5, end_txn::handle),
+    // Kafka also accepts CLUSTER_ACTION, which brokers have.
     row(ApiKey::WriteTxnMarkers, Changes)
-        .needs(ClusterAction, Cluster)
+        .needs(Alter, Cluster)
         .local(1..=2, write_txn_markers::handle),
     row(ApiKey::TxnOffsetCommit, Changes)
         .needs(Write, TransactionalId)
@@ -226,8 +227,8 @@ static TABLE: &[Row] = &[
         .needs(Alter, Topic)
         .forwarded(0..=3, create_partitions::handle)
         .and_controller(control::command),
+    // Only a token for another user needs a permission, CREATE_TOKENS.
     row(ApiKey::CreateDelegationToken, Changes)
-        .needs(CreateTokens, User)
         .local(1..=3, delegation_tokens::create)
         .and_controller(control::as_on_a_broker),
     row(ApiKey::RenewDelegationToken, Changes)
