@@ -32,9 +32,7 @@ pub enum FrameError {
     /// The bytes belong to another protocol.
     Foreign(ClientFault),
     /// The frame is longer than `socket.request.max.bytes`.
-    TooLong {
-        bytes: usize,
-    },
+    TooLong { bytes: usize },
 }
 
 /// Location of the bytes after a read.

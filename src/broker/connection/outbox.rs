@@ -21,11 +21,7 @@ enum Segment {
 #[derive(Debug)]
 pub enum Piece<'a> {
     Bytes(&'a [u8]),
-    File {
-        file: &'a FileHandle,
-        position: u64,
-        len: u64,
-    },
+    File { file: &'a FileHandle, position: u64, len: u64 },
 }
 
 /// Bytes sent to a connection, by source.

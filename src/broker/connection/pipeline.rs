@@ -16,11 +16,7 @@ pub struct Turn(u64);
 #[derive(Clone, Debug)]
 pub enum Inserted {
     Memory(MemoryRange),
-    File {
-        file: FileHandle,
-        position: u64,
-        len: u64,
-    },
+    File { file: FileHandle, position: u64, len: u64 },
 }
 
 /// The inserted parts of a response, each with its offset in the encoded bytes, in ascending order.

@@ -85,13 +85,13 @@ impl TopicEntry {
     /// Returns the storage settings of one of the topic's partitions.
     pub fn partition_settings(&self, partition: PartitionIndex) -> PartitionSettings {
         let segments = &self.settings.segments;
-        // Internal topics ignore memory durability and always wait for the disk.
         let cleanup = self.settings.cleanup;
         // The active segment is not compacted, so it must roll within the maximum compaction lag.
         let age_max = match cleanup.compact {
             true => segments.age_max.min(cleanup.compaction_lag_max),
             false => segments.age_max,
         };
+        // Internal topics ignore memory durability and always wait for the disk.
         let memory = self.settings.durability == config::Durability::Memory && !self.is_internal();
         PartitionSettings {
             log: LogSettings {

@@ -330,7 +330,7 @@ impl Page {
             }
         }
         let name = "millstream_memory_bytes";
-        self.head(name, "gauge", "Memory: incomplete requests, lent to others, recent data.");
+        self.head(name, "gauge", "Memory: requests and responses, lent to others, recent data.");
         for report in reports {
             let memory = &report.shard.memory;
             let kinds =
