@@ -51,9 +51,7 @@ fn a_run_without_options_measures_throughput_and_then_latency() {
 /// listen.
 #[test]
 fn a_broker_is_reached_at_the_second_address_of_its_name() {
-    if !rustix::process::geteuid().is_root() {
-        return eprintln!("skipped: mounting needs root");
-    }
+    assert!(rustix::process::geteuid().is_root(), "this test mounts a file: run it as root");
     let mut broker = Broker::start();
     let address = broker.address().replace("127.0.0.1", "localhost");
     broker.restart_with(&["--set", &format!("advertised.listeners=PLAINTEXT://{address}")]);
@@ -109,8 +107,27 @@ fn results_are_compared() {
     let output = finish(crate::broker::millstream(&["bench", "compare", files[0], files[1]]), b"");
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(text.contains("linger"), "{text}");
-    // The verdict depends on how busy the machine is.
     assert!(text.lines().any(|line| line.contains("ack p50 ms")), "{text}");
+
+    // Measured verdicts depend on how busy the machine is, so these figures are written into the files.
+    for (after_mb, finding) in [(20.0, "better"), (5.0, "worse"), (10.0, "noise")] {
+        for (file, mb) in files.iter().zip([10.0, after_mb]) {
+            let mut result: Value = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
+            for (part, spread) in
+                result["parts"].as_array_mut().unwrap().iter_mut().zip([-0.01, 0.01])
+            {
+                part["acknowledged"]["mb_per_second"] = (mb + spread).into();
+            }
+            fs::write(file, result.to_string()).unwrap();
+        }
+        let compare =
+            crate::broker::millstream(&["bench", "compare", "--json", files[0], files[1]]);
+        let compared: Value = serde_json::from_slice(&finish(compare, b"").stdout).unwrap();
+        let change = &compared["changes"][0];
+        assert_eq!(change["measure"], "acknowledged MB/s");
+        assert!((change["after"].as_f64().unwrap() - after_mb).abs() < 0.1, "{change}");
+        assert_eq!(change["finding"], finding, "{change}");
+    }
 }
 
 #[test]

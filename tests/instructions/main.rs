@@ -175,7 +175,15 @@ fn check() -> Result<()> {
     let (text, grew) = compare(before, &counts);
     print!("{text}");
     if compiler != kept.compiler {
-        println!("Not judged: kept of {}, and this is {compiler}. Use --renew", kept.compiler);
+        let text = format!(
+            "not judged: counts of {} are kept, and this is {compiler}; use --renew",
+            kept.compiler
+        );
+        // Outside of CI, a newcomer's other compiler is no fault of the code.
+        if PROFILE == "ci" {
+            return Err(text.into());
+        }
+        println!("{text}");
     } else if grew {
         let profiles = std::env::current_exe()?.with_file_name("instructions.CASE.out");
         let profiles = profiles.display();
