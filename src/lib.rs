@@ -7,10 +7,12 @@
 
 pub mod cli;
 
-pub use millstream_base::*;
-pub use millstream_broker::*;
-pub use millstream_control::*;
-pub use millstream_server::*;
-pub use millstream_storage::*;
-pub use millstream_tools::*;
-pub use millstream_wire::*;
+pub use millstream_base::{config, formats, io, metrics, planted, quota, record, trace};
+pub use millstream_broker::{
+    balance, calls, connection, handlers, node, partitions, peers, replication, shard,
+};
+pub use millstream_control::{consensus, controller, coordinator, membership, metadata};
+pub use millstream_server::runtime;
+pub use millstream_storage::{log, partition, store, wal};
+pub use millstream_tools::{client, load, verification};
+pub use millstream_wire::{prng, protocol, types};

@@ -54,6 +54,11 @@ fn names_say_what_things_are() {
 }
 
 #[test]
+fn crates_import_each_other_s_modules_by_name() {
+    check(text::glob_imports_of_crates);
+}
+
+#[test]
 fn nothing_is_left_over() {
     check(text::left_overs);
 }
@@ -115,7 +120,7 @@ fn the_readme_has_figures_of_the_manual() {
     let (_, figures) = readme.split_once("\n## Figures\n").expect("it has headline figures");
     let (figures, _) = figures.split_once("\n## ").unwrap();
     let manual = std::fs::read_to_string("docs/performance.md").unwrap();
-    let words = |text: &str| -> std::collections::BTreeSet<String> {
+    let numbers = |text: &str| -> Vec<String> {
         let is_part =
             |letter: char| !letter.is_ascii_alphanumeric() && letter != '.' && letter != ',';
         let words = text.split(is_part).map(|word| word.trim_end_matches(['.', ',']));
@@ -124,8 +129,19 @@ fn the_readme_has_figures_of_the_manual() {
             .map(str::to_owned)
             .collect()
     };
-    let unknown: Vec<_> = words(figures).difference(&words(&manual)).cloned().collect();
-    assert!(unknown.is_empty(), "docs/performance.md has no {unknown:?}");
+    let manual: Vec<Vec<String>> = manual.lines().map(numbers).collect();
+    let unknown: Vec<&str> = (figures.lines())
+        .filter(|line| {
+            // A row's first cell names the load. Its figures must stand in one line, in the same order.
+            let figures = numbers(line.splitn(3, '|').last().unwrap());
+            let has_them = |line: &Vec<String>| {
+                let mut rest = line.iter();
+                figures.iter().all(|figure| rest.any(|number| number == figure))
+            };
+            !manual.iter().any(has_them)
+        })
+        .collect();
+    assert!(unknown.is_empty(), "no line of docs/performance.md has the figures of {unknown:#?}");
 }
 
 #[test]
@@ -139,6 +155,8 @@ fn the_rules_find_what_they_look_for() {
     assert_eq!(purity::impure_paths(&offender).len(), 2);
     assert_eq!(purity::unsafe_blocks(&offender).len(), 1);
     assert_eq!(text::vague_names(&offender).len(), 1);
+    let glob = Source::from_text("src/storage/lib.rs", "use millstream_base::*;");
+    assert_eq!(text::glob_imports_of_crates(&glob).len(), 1);
     let long = Source::from_text(
         "src/storage/log/long.rs",
         &format!("fn f() {{\n{}}}\n", "    let x = 1;\n".repeat(900)),

@@ -9,4 +9,4 @@ pub mod quota;
 pub mod record;
 pub mod trace;
 
-use millstream_wire::*;
+use millstream_wire::{prng, types};

@@ -10,7 +10,7 @@ pub mod peers;
 pub mod replication;
 pub mod shard;
 
-use millstream_base::*;
-use millstream_control::*;
-use millstream_storage::*;
-use millstream_wire::*;
+use millstream_base::{config, formats, io, metrics, planted, quota, record, trace};
+use millstream_control::{consensus, controller, coordinator, membership, metadata};
+use millstream_storage::{log, partition, store, wal};
+use millstream_wire::{prng, protocol, types};

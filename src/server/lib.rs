@@ -2,8 +2,8 @@
 
 pub mod runtime;
 
-use millstream_base::*;
-use millstream_broker::*;
-use millstream_control::*;
-use millstream_storage::*;
-use millstream_wire::*;
+use millstream_base::{config, io, metrics, record, trace};
+use millstream_broker::{balance, connection, handlers, partitions, peers, replication, shard};
+use millstream_control::{consensus, coordinator, metadata};
+use millstream_storage::store;
+use millstream_wire::{protocol, types};

@@ -3,8 +3,8 @@
 
 pub mod sim;
 
-use millstream_base::*;
-use millstream_broker::*;
-use millstream_control::*;
-use millstream_storage::*;
-use millstream_wire::*;
+use millstream_base::{config, io, planted, record, trace};
+use millstream_broker::{balance, connection, handlers, partitions, peers, shard};
+use millstream_control::{consensus, metadata};
+use millstream_storage::{log, partition, store, wal};
+use millstream_wire::{prng, protocol, types};

@@ -4,5 +4,5 @@ pub mod client;
 pub mod load;
 pub mod verification;
 
-use millstream_base::*;
-use millstream_wire::*;
+use millstream_base::{config, record};
+use millstream_wire::{prng, protocol, types};

@@ -72,6 +72,15 @@ pub fn vague_names(source: &Source) -> Vec<String> {
     names.findings
 }
 
+pub fn glob_imports_of_crates(source: &Source) -> Vec<String> {
+    let is_glob = |text: &str| {
+        let text = text.trim().trim_start_matches("pub ");
+        text.starts_with("use millstream_") && text.ends_with("::*;")
+    };
+    let globs = source.text.lines().enumerate().filter(|(_, text)| is_glob(text));
+    globs.map(|(index, text)| format!("{}:{}: {text}", source.path, index + 1)).collect()
+}
+
 pub fn left_overs(source: &Source) -> Vec<String> {
     // Split in halves, so that this file does not match itself.
     let marks = [
