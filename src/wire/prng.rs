@@ -40,7 +40,8 @@ impl Prng {
         self.below(100) < percent
     }
 
-    /// Derives an independent generator, so that one component's draws do not shift another's.
+    /// Derives an independent generator, so that drawing numbers in one component does not change
+    /// the numbers that another component gets.
     #[must_use]
     pub fn fork(&mut self) -> Self {
         Self::new(self.next_u64())

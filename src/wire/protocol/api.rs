@@ -62,8 +62,8 @@ impl ApiKey {
         self.row().flexible_from
     }
 
-    /// The request header version for an API version. Also defined for versions that are too new,
-    /// because the error response needs the correlation id.
+    /// The request header version for an API version. Also works for API versions newer than the
+    /// broker supports, because the error response needs the correlation id from the header.
     #[inline]
     pub fn request_header_version(self, version: i16) -> i16 {
         if self.is_flexible(version) { 2 } else { 1 }

@@ -12,7 +12,8 @@ pub struct Array<'a, T> {
 }
 
 enum Elements<'a, T> {
-    /// `bytes` have already been validated, so decoding them again cannot fail.
+    /// Elements in wire format. `bytes` have already been validated, so decoding them again cannot
+    /// fail.
     Encoded {
         bytes: &'a [u8],
         count: u32,
@@ -54,7 +55,9 @@ impl<'a, T: Field<'a>> Array<'a, T> {
         }
     }
 
-    /// Validates the elements and finds their end, unless `format.open_end` makes that unnecessary.
+    /// Reads an array of `count` elements, validating them and advancing `reader` past them. If
+    /// `format.open_end` is set, does neither: the bytes were validated before, and the caller
+    /// reads nothing after this array.
     #[inline]
     pub(super) fn read_elements(
         reader: &mut Reader<'a>,

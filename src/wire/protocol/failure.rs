@@ -2,8 +2,8 @@ use core::fmt;
 
 /// Why a message cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-// Takes a full word: if the error shared a word with a field of the `Ok` value, the compiler would
-// copy every result field by field.
+// `repr(u64)` gives the error a machine word of its own. If it shared a word with a field of the
+// `Ok` value, the compiler would copy every `Result` field by field.
 #[repr(u64)]
 pub enum DecodeError {
     /// The bytes end within a field.

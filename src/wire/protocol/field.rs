@@ -14,8 +14,9 @@ pub trait Field<'a>: Copy + 'a {
     /// The encoded size, if it is constant.
     const BYTES_ALWAYS: Option<usize> = None;
 
-    /// Whether the field ends with an array. If so, reading it as the last element of a validated
-    /// array need not scan for its end.
+    /// Whether the field ends with an array. If such a field is the last element of an already
+    /// validated array, decoding need not scan the inner array to find its end, because no element
+    /// follows.
     const ENDS_IN_ARRAY: bool = false;
 
     /// Decodes the field and advances the reader.
@@ -39,8 +40,9 @@ pub trait Field<'a>: Copy + 'a {
     fn write(&self, writer: &mut Writer, format: Format);
 }
 
-/// Defines a module of wrappers around the [`Field`] methods. Generated code imports either
-/// `inlined` or `shared` as `steps`.
+/// Defines a module of wrappers around the [`Field`] methods, with the given inlining attribute.
+/// Generated code chooses speed or code size by importing either the `inlined` or the `shared`
+/// module under the name `steps`.
 macro_rules! steps {
     ($module:ident, #[$inline:meta]) => {
         pub(super) mod $module {

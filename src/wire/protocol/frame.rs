@@ -27,7 +27,8 @@ pub fn write_request<'a, M: Request<'a>>(
     })
 }
 
-/// Appends a response frame: length, header and body. The length includes the bytes of cuts.
+/// Appends a response frame: length, header and body. The length also counts records that the
+/// sender splices in later ([`Records::Cut`](super::Records::Cut)).
 ///
 /// # Errors
 ///

@@ -8,9 +8,10 @@ use super::reader::Reader;
 const CLASSIC: Format = Format { version: 1, flexible: false, open_end: false };
 
 impl<'a> RequestHeader<'a> {
-    /// Splits a request frame into header and body. An undefined version is not an error here,
-    /// because the error response needs the correlation id. For an unknown API, header version 1 is
-    /// assumed, so any tagged fields become part of the body.
+    /// Splits a request frame into header and body. An unsupported API version is not an error
+    /// here, because the error response needs the correlation id from the header. For an unknown
+    /// API, header version 1 is assumed, so any tagged fields of the header become part of the
+    /// body.
     ///
     /// # Errors
     ///

@@ -10,7 +10,8 @@ use crate::types::Instant;
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(50);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
 
-/// An encoded request, with one batch to insert at each cut of its frame.
+/// An encoded request. Its frame has a gap for each record batch, and `batches` holds the bytes
+/// that fill these gaps when the request is sent.
 #[derive(Debug)]
 pub struct LinkRequest<B> {
     pub frame: Writer,
@@ -34,8 +35,8 @@ pub struct Link<B = Vec<u8>> {
     pub node: i32,
     state: LinkState,
     retry_after: Duration,
-    /// Requests without a response. The first `sent` are fully written, and `sent_bytes` of the
-    /// next one.
+    /// Pending requests, oldest first. The first `sent` requests have been written completely, and
+    /// the next one has been written up to `sent_bytes`.
     requests: VecDeque<LinkRequest<B>>,
     sent: usize,
     sent_bytes: usize,

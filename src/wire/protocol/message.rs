@@ -12,7 +12,8 @@ pub struct Format {
     pub version: i16,
     /// Whether lengths are varints and structs end with tagged fields (KIP-482).
     pub flexible: bool,
-    /// Set while reading the last element of a validated array, whose end need not be found.
+    /// Set while reading the last element of an already validated array. No element follows, so
+    /// decoding need not scan an array at the end of this element to find where it ends.
     pub(super) open_end: bool,
 }
 
@@ -22,7 +23,8 @@ impl Format {
         Self { open_end, ..self }
     }
 
-    /// This format with fixed-width lengths, for fields that keep them in flexible versions.
+    /// Returns this format with fixed-width length prefixes, for fields that use them even in
+    /// flexible versions.
     #[inline]
     pub const fn classic(self) -> Self {
         Self { flexible: false, ..self }

@@ -52,8 +52,8 @@ impl<'a> Reader<'a> {
         Ok(*taken)
     }
 
-    /// Reads an unsigned varint. As in Kafka, zero padding up to five bytes is valid, because some
-    /// clients reserve space for a length before they know it.
+    /// Reads an unsigned varint. As in Kafka, a varint padded to as many as five bytes is valid,
+    /// because some clients reserve space for a length before they know it.
     ///
     /// # Errors
     ///
@@ -103,7 +103,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Compact lengths are encoded as length + 1, so that 0 can mean null.
+    /// Reads a compact length; `None` means null. The wire value is length + 1, and 0 stands for
+    /// null.
     #[inline(always)]
     fn compact_length(&mut self) -> Result<Option<usize>, DecodeError> {
         match self.unsigned_varint()?.checked_sub(1) {

@@ -26,11 +26,11 @@ impl<'a> Records<'a> {
         self.len() == 0
     }
 
-    /// The bytes of decoded records.
+    /// Returns the inline bytes of the batches.
     ///
     /// # Panics
     ///
-    /// Panics on a cut, which decoding never produces.
+    /// Panics on a [`Records::Cut`] placeholder, which decoding never produces.
     pub fn bytes(&self) -> &'a [u8] {
         match self {
             Self::Bytes(bytes) => bytes,

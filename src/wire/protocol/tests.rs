@@ -125,7 +125,7 @@ fn a_cut_leaves_room_for_records_that_lie_elsewhere() {
             [FetchableTopicResponse { partitions: (&partitions).into(), ..<_>::default() }];
         let response = FetchResponse { responses: (&topics).into(), ..FetchResponse::default() };
         let mut writer = Writer::new();
-        // An earlier frame in the same buffer shifts the positions of the cuts.
+        // An earlier frame in the same buffer shifts the positions at which records are spliced in.
         writer.frame(|_| Ok(())).unwrap();
         write_response(&mut writer, 5, 16, &response).unwrap();
         writer

@@ -6,25 +6,26 @@ use super::records::Records;
 
 /// Maximum number of error codes recorded per response, which is enough for the metrics.
 const ERROR_CODES_MAX: usize = 1024;
-/// Error messages are truncated to this size. They may quote names and values from the request, and
-/// could otherwise exceed the maximum string length.
+/// Maximum size of an error message; longer ones are truncated. A message may quote names and
+/// values from the request, so it could otherwise exceed the protocol's maximum string length.
 const ERROR_MESSAGE_BYTES_MAX: usize = 4 << 10;
 
-/// A position in the output where the sender inserts bytes that are stored elsewhere.
+/// A gap in the encoded output. When sending, the caller fills it with bytes that are stored
+/// elsewhere, such as record batches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Cut {
-    /// The position within the writer's own bytes.
+    /// The position of the gap in the writer's buffer.
     pub position: usize,
     /// The number of bytes to insert.
     pub bytes: usize,
 }
 
-/// A piece of the output, in send order.
+/// A part of the encoded output: bytes from the buffer, or a gap for bytes stored elsewhere.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Part<'a> {
     /// Bytes from the writer's buffer.
     Bytes(&'a [u8]),
-    /// A cut of the given length, which the sender fills.
+    /// A gap of the given length, which the sender fills with bytes stored elsewhere.
     Cut(usize),
 }
 
@@ -69,7 +70,7 @@ impl Writer {
         self.throttle_time_at = None;
     }
 
-    /// The writer's own bytes, excluding cuts.
+    /// The bytes in the writer's buffer, without those that the sender splices in at each [`Cut`].
     #[inline]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
@@ -85,7 +86,7 @@ impl Writer {
         &self.error_codes
     }
 
-    /// The total number of bytes to send, including cuts.
+    /// The total number of bytes to send, including those that the sender splices in.
     pub fn len(&self) -> usize {
         self.bytes.len() + self.cut_bytes
     }
@@ -94,7 +95,8 @@ impl Writer {
         self.len() == 0
     }
 
-    /// The buffer's bytes and the cuts, interleaved in send order.
+    /// The output in send order: slices of the buffer, and between them the gaps that the sender
+    /// fills.
     pub fn parts(&self) -> impl Iterator<Item = Part<'_>> {
         let starts = core::iter::once(0).chain(self.cuts.iter().map(|cut| cut.position));
         let ends = self.cuts.iter().map(|cut| cut.position);
@@ -113,11 +115,12 @@ impl Writer {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// Replaces the bytes from `position` onward with a cut.
+    /// Removes the bytes from `position` onward and leaves a gap of the same length (a [`Cut`]),
+    /// which the sender fills.
     ///
     /// # Panics
     ///
-    /// Panics if the writer already has cuts, or if the throttle time lies in the replaced part.
+    /// Panics if the writer already has a gap, or if the throttle time lies in the removed bytes.
     pub fn cut_from(&mut self, position: usize) {
         assert!(self.cuts.is_empty() && self.throttle_time_at.is_none_or(|at| at + 4 <= position));
         self.cut_bytes = self.bytes.len() - position;
@@ -134,7 +137,8 @@ impl Writer {
         self.bytes
     }
 
-    /// Runs `write`, and rolls back all of its effects if it fails or a field was too long.
+    /// Runs `write`. If it fails or writes a field that is too long, restores the writer to its
+    /// previous state.
     pub(super) fn all_or_nothing(
         &mut self,
         write: impl FnOnce(&mut Self) -> Result<(), EncodeError>,
@@ -155,7 +159,8 @@ impl Writer {
         result
     }
 
-    /// Writes a frame: a four-byte length, then the output of `write`. The length includes cuts.
+    /// Writes a frame: a four-byte length, then the output of `write`. The length also counts bytes
+    /// that the sender splices in.
     ///
     /// # Errors
     ///
@@ -299,8 +304,9 @@ impl Writer {
         }
     }
 
-    /// Writes a tagged field: tag, size and content. One byte is reserved for the size, which is
-    /// known only afterwards; the rare content of 128 bytes or more is shifted to make room.
+    /// Writes a tagged field: tag, size and content. The size is known only after the content is
+    /// written, so one byte is reserved for it. In the rare case of 128 bytes or more, the size
+    /// needs more bytes and the content is shifted.
     pub(super) fn tagged_field(&mut self, tag: u32, write: impl FnOnce(&mut Self)) {
         self.unsigned_varint(tag);
         let start = self.bytes.len();

@@ -13,7 +13,8 @@ number! {
     Lsn(u64)
 }
 number! {
-    /// Counts the changes to one partition, across all WALs in which they are logged.
+    /// A sequence number that orders the changes to one partition. It continues across all
+    /// write-ahead logs in which the changes are logged.
     PartitionSequence(u64)
 }
 

@@ -29,8 +29,8 @@ impl Instant {
     }
 }
 
-/// The monotonic and wall-clock time. The driver reads both once per turn and passes them with each
-/// input.
+/// The current monotonic and wall-clock time. The runtime reads both clocks once per event loop
+/// iteration and passes the result to the shard with each input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Now {
     /// Monotonic time, for measuring durations.
@@ -42,23 +42,24 @@ pub struct Now {
 }
 
 impl Now {
-    /// The trusted time starts out equal to `timestamp`.
+    /// Creates a clock reading whose `trusted` time equals `timestamp`.
     pub const fn new(instant: Instant, timestamp: Timestamp) -> Self {
         Self { instant, timestamp, trusted: timestamp }
     }
 }
 
-/// Smaller forward jumps are treated as normal clock corrections.
+/// The smallest forward jump of the wall clock that is distrusted. Smaller jumps count as normal
+/// clock corrections.
 const JUMP_MILLIS_MIN: i64 = 60_000;
 /// How long a forward jump is distrusted: long enough for an operator to notice and fix the clock.
 const DOUBTED_FOR: Duration = Duration::from_secs(3600);
 
-/// Protects recent records from deletion when the wall clock jumps forward, at runtime or across a
-/// restart. The new time is trusted only after an hour. A backward jump is trusted immediately,
-/// because it only delays deletion.
+/// A wall clock for age-based deletion, which protects recent records when the system clock jumps
+/// forward, at runtime or across a restart. After such a jump, it keeps to the old time for an
+/// hour. A backward jump is accepted immediately, because it only delays deletion.
 #[derive(Clone, Debug, Default)]
 pub struct TrustedClock {
-    /// When the broker last ran. Consumed by the first reading.
+    /// When the broker last ran before this startup. Cleared by the first call to `read`.
     last_run: Option<Timestamp>,
     /// The trusted offset of the wall clock from the monotonic clock.
     ahead_millis: Option<i64>,
@@ -78,8 +79,8 @@ impl TrustedClock {
         self.ahead_millis = self.ahead_millis.map(|ahead| ahead.saturating_add(millis));
     }
 
-    /// Returns `now` with its trusted time filled in. Also returns the size of a forward jump when
-    /// one is first detected at runtime.
+    /// Returns `now` with its `trusted` time filled in. The second value is the size of a forward
+    /// clock jump at runtime; it is `Some` only in the call that first detects the jump.
     #[inline]
     pub fn read(&mut self, now: Now) -> (Now, Option<Duration>) {
         let millis = (now.instant.get() / 1_000_000) as i64;
