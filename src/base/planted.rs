@@ -3,8 +3,8 @@
 
 macro_rules! bugs {
     ($($(#[$doc:meta])* $bug:ident),* $(,)?) => {
-        /// A bug that a test can switch on. Each is caught by a property in `sim/check/`, except
-        /// `Quorum*` and `Controller*`, which the unit tests of those modules catch.
+        /// A deliberate bug that a test can switch on. The simulator's checks in `sim/check/` catch
+        /// each one, except the `Quorum*` and `Controller*` bugs, which unit tests catch.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         #[non_exhaustive]
         pub enum Bug {
@@ -28,7 +28,7 @@ bugs! {
     CompactUnreplicated,
     /// Stops loading a coordinator at the high watermark, which lags on a new leader.
     LoadToHighWatermark,
-    /// Treats a gap in a follower's offsets as lost records at restart.
+    /// At restart, mistakes a legitimate gap in a follower's offsets for lost records.
     RefuseGaps,
     /// Replays entries of the write-ahead log that precede a truncation.
     ReplayTruncated,
@@ -42,26 +42,29 @@ bugs! {
     AcknowledgeBeforeCommit,
     /// Recycles a WAL file before the segments it covers are synced.
     RecycleBeforeSync,
-    /// Keeps neither the record nor the WAL files of a partition that was transferred to another
-    /// shard.
+    /// After transferring a partition to another shard, the source drops the partition's checkpoint
+    /// record and write-ahead log files, although recovery still needs them.
     ForgetTransferredPartition,
-    /// Tells the source of a transfer to forget the partition before a checkpoint has its state.
+    /// Tells the source shard of a partition transfer to discard its recovery data before the
+    /// target shard has checkpointed the partition.
     ReleaseTransferEarly,
-    /// Sends new requests ahead of those that were held during a partition transfer.
+    /// After a partition moves to another shard, sends new requests ahead of those that were queued
+    /// during the move.
     OvertakeHeldQuestions,
     /// Recycles one WAL file too many.
     RecycleOffByOne,
-    /// Writes every checkpoint into the same slot, so that a torn write leaves no valid checkpoint.
+    /// Writes every checkpoint to the same place on disk instead of alternating, so that a torn
+    /// write leaves no valid checkpoint.
     OverwriteSlot,
-    /// Trusts the bytes of a segment file beyond the checkpoint.
+    /// At recovery, trusts bytes of a segment file that lie beyond the checkpointed position.
     BelieveSegment,
-    /// Releases a chunk that has not been written to its segment.
+    /// Frees an in-memory chunk of recent records before it has been synced to its segment.
     ReleaseUnwrittenChunk,
     /// Counts written bytes as synced.
     CountUnsynced,
-    /// Does not copy a partial block into the write-ahead log before the block is rewritten.
+    /// Rewrites a segment's partial last block without first copying it into the write-ahead log.
     ForgetCarriedBlock,
-    /// Never releases a held segment for writing.
+    /// Never resumes writes to a segment that were paused until a write-ahead log commit.
     ForgetRelease,
     /// Trusts index entries beyond the synced part of the log.
     TrustIndex,
@@ -81,11 +84,13 @@ bugs! {
     IgnoreTopicId,
     /// Does not verify the CRC of the records in a commit.
     SkipCrc,
-    /// Sorts carried blocks before the appends that they contain.
+    /// At recovery, replays the logged copy of a segment's partial last block before the appends
+    /// that the block contains, instead of after them.
     SortCarriedFirst,
     /// Starts a checkpoint before every partition has been recovered.
     CheckpointBeforeRecovery,
-    /// Removes the write-ahead logs of previous runs before all shards have drained them.
+    /// Removes the write-ahead logs of previous runs before all shards have finished recovering
+    /// from them.
     DropWalBeforeDrain,
     /// Exposes appended records to consumers before they are durable.
     ShowLogEnd,
@@ -93,9 +98,10 @@ bugs! {
     LookUpOffByOne,
     /// Completes a metadata command before its commit is durable.
     DecideBeforeCommit,
-    /// Accepts appends regardless of the tails' memory use.
+    /// Accepts appends even if the in-memory tails (the partitions' newest records) exceed their
+    /// memory limit.
     IgnoreMemory,
-    /// Never wakes appends that are waiting for room.
+    /// Never wakes appends that back-pressure has blocked.
     ForgetRoom,
     /// Removes segments before the new log start offset is durable.
     RemoveBeforeLogStart,
@@ -111,7 +117,7 @@ bugs! {
     ForgetLogStart,
     /// Reports the first segment's base offset as the log start offset.
     ListSegmentStart,
-    /// Drops a tombstone before the records that it deletes.
+    /// Compaction drops a tombstone while older records of its key still exist.
     ExpireUnseen,
     /// Discards the recovery data of partitions whose log directory has failed.
     ForgetOffline,
@@ -127,7 +133,8 @@ bugs! {
     CommitOneMore,
     /// Loses committed offsets at restart.
     ForgetOffsets,
-    /// Treats groups as loaded after the first read of their partition.
+    /// Treats a group coordinator as loaded after reading only the first part of its
+    /// `__consumer_offsets` partition.
     LoadFirstPiece,
     /// Assigns partitions that other members have not yet revoked.
     AssignTaken,
@@ -137,11 +144,13 @@ bugs! {
     MoveUnsynced,
     /// Loses records appended while a partition was being copied to another log directory.
     MoveWithoutRest,
-    /// Logs appends that bypassed the write-ahead log as synced before their segment is synced.
+    /// For appends that bypass the write-ahead log, records them as synced before their segment is
+    /// synced.
     LogUnsynced,
-    /// Does not log the last partial block of appends that bypassed the write-ahead log.
+    /// For appends that bypass the write-ahead log, does not copy the segment's partial last block
+    /// into that log.
     ForgetRestOfGroup,
-    /// Deletes by the wall clock, even right after it has jumped forward.
+    /// Uses the wall clock for age-based deletion even right after the clock has jumped forward.
     BelieveClock,
     /// Appends small batches ahead of earlier large ones that are still being compressed.
     OvertakeJobs,
@@ -158,7 +167,7 @@ bugs! {
     ForgetAbortedAtRestart,
     /// Forgets the aborted transactions of a segment when it is sealed.
     LoseAbortedAtRoll,
-    /// Also lists the aborted transaction whose marker precedes the fetch offset.
+    /// A fetch response also lists an aborted transaction whose marker precedes the fetch offset.
     AbortedOffByOne,
     /// Looks for aborted transactions only in the segment being read.
     AbortedOfOneSegment,
@@ -168,7 +177,8 @@ bugs! {
     AcceptOldEpochData,
     /// Opens a transaction without asking the coordinator.
     SkipVerification,
-    /// Relies on a verification that a later marker has invalidated.
+    /// Appends a transactional batch based on a coordinator verification that a later transaction
+    /// marker has invalidated.
     AcceptStaleGuard,
     /// Expires a producer that has an open transaction.
     EvictOpenProducer,
@@ -178,7 +188,7 @@ bugs! {
     DropMarkerEarly,
     /// Lets aborted records replace committed ones in a compaction.
     AbortedKeysInMap,
-    /// Keeps aborted records in a compaction, which removes their index.
+    /// Compaction keeps aborted records, although it removes the index that marks them as aborted.
     KeepAbortedInCompaction,
     /// Acknowledges transactional batches before they are durable.
     TransactionFromMemory,
@@ -186,7 +196,8 @@ bugs! {
     EndBeforePrepare,
     /// Completes a transaction before its last marker is written.
     CompleteBeforeMarkers,
-    /// Does not resume the markers of decided transactions after a restart.
+    /// After a restart, does not write the outstanding markers of transactions that were already
+    /// committed or aborted.
     ForgetMarkers,
     /// Lets the producer epoch overflow without a new producer id.
     KeepExhaustedId,
@@ -201,7 +212,8 @@ bugs! {
     /// Returns offsets to a consumer that requires stable offsets, although a transaction has newer
     /// ones pending.
     IgnoreRequireStable,
-    /// Confirms a partition of a transaction before the coordinator's record is committed.
+    /// Confirms that a partition belongs to a transaction before the coordinator's record of that
+    /// is committed.
     VerifyBeforeCommit,
     /// Leaves transactions open after their timeout.
     NeverTimeOut,
@@ -219,7 +231,8 @@ bugs! {
     QuorumCommitsUnsynced,
     /// A follower fetches before its log is synced.
     QuorumFetchesUnsynced,
-    /// The high watermark moves before a record of the leader's epoch has a majority.
+    /// The high watermark advances before a majority has replicated a record of the current
+    /// leader's epoch.
     QuorumCommitsOldEpoch,
     /// A leader that has lost its majority does not resign (KAFKA-15489).
     QuorumNeverResigns,
@@ -247,8 +260,7 @@ bugs! {
     QuorumKeepsLogBeforeSnapshot,
     /// Startup assumes that the log it read is synced.
     QuorumSkipsSyncAtStart,
-    /// A follower whose addition to the in-sync set is pending does not hold back the high
-    /// watermark.
+    /// The high watermark ignores a follower whose addition to the in-sync set is still pending.
     HighWatermarkIgnoresJoiner,
     /// The leader drops a follower from the in-sync set before the controller has confirmed the
     /// change.
@@ -279,15 +291,18 @@ bugs! {
     RestartAtLogEnd,
     /// Startup replays the entries of a replica that was removed.
     ReviveRemovedReplica,
-    /// A follower below its leader's log start never catches up.
+    /// A follower whose log ends before the leader's log start offset never catches up.
     NeverBeginAnew,
     /// A new leader reports a latest offset below one reported before (KIP-207).
     ListOffsetsTooEarly,
-    /// A stranded leader accepts `acks=1`.
+    /// A leader accepts `acks=1` writes although it has lost contact with the cluster and may have
+    /// been replaced.
     LeadWithoutSession,
-    /// A leader without a session rejects `acks=1` although its followers are fetching.
+    /// A leader whose session with the controller has expired rejects `acks=1` writes although its
+    /// followers are still fetching.
     RefuseWithoutSession,
-    /// The batch after a retriable rejection gets `OUT_OF_ORDER_SEQUENCE_NUMBER`.
+    /// After a batch is rejected with a retriable error, the producer's next batch gets
+    /// `OUT_OF_ORDER_SEQUENCE_NUMBER`.
     RefuseSequenceBehindRetry,
     /// A leader on a full disk keeps its partitions.
     LeadOnFullDisk,
@@ -297,17 +312,18 @@ bugs! {
     NeverShrink,
     /// A follower writes its current leader epoch into fetched batches.
     StampFollowerEpoch,
-    /// Projects a cluster image that is older than the node's own registration.
+    /// A node applies cluster metadata that is older than its own registration.
     ProjectBeforeRegistration,
     /// Keeps a coordinator after its partition's leader epoch has changed.
     CoordinateAsFollower,
     /// The controller responds before its records are committed.
     AnswerBeforeMetadataCommit,
-    /// Treats a marker for another node as written although the call failed.
+    /// Treats a transaction marker as written although the request that sent it to another broker
+    /// failed.
     ForgetRemoteMarker,
     /// Hands out a block of producer ids twice.
     ReuseProducerIdBlock,
-    /// A node that is marked as restored stays eligible to lead.
+    /// A node whose disk was restored from a backup stays eligible to lead.
     TrustRestoredDisk,
     /// Detects a damaged batch but does not repair it.
     NeverRepair,

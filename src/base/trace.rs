@@ -1,4 +1,4 @@
-//! Log events as data. The core emits them, and the driver formats and writes them.
+//! Log events as data. The shards emit them, and the runtime formats and writes them.
 
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
@@ -38,7 +38,8 @@ pub enum TransactionEvent {
         transactional_id: String,
         timeout_ms: i32,
     },
-    /// A partition has seen a newer epoch of the producer or of the coordinator.
+    /// A partition rejected a transaction marker, because it has seen a newer epoch of the producer
+    /// or of the coordinator.
     MarkerFenced {
         transactional_id: String,
         partition: String,

@@ -33,10 +33,10 @@ pub enum Unalterable {
     PerBroker(String),
     /// The setting can be altered per listener only.
     PerListener(String),
-    /// Kafka alters the setting at runtime, but here it needs a restart: it affects open sockets or
-    /// how the configuration file is read.
+    /// Kafka can alter the setting at runtime, but Millstream needs a restart, because the setting
+    /// affects open sockets or how the configuration file is read.
     OtherThanKafka(String),
-    /// The limit would have no effect. Holds the setting's name and the reason.
+    /// The setting is a connection limit that would have no effect. Holds its name and the reason.
     NoLimit(String),
 }
 
@@ -101,8 +101,10 @@ pub fn check_alterable(
     Ok(())
 }
 
-/// Explains why a connection limit would have no effect, if that is so. Stored values are read
-/// without this check, so their valid addresses keep their limits.
+/// Returns the reason why a connection limit would have no effect, or `None` if the limit works.
+///
+/// Values that are already stored skip this check, so a stored override list that contains a host
+/// name still applies to its IP addresses.
 pub(super) fn limit_problem(name: &str, text: &str) -> Option<String> {
     if let Some(of_listener) = name.strip_prefix("listener.name.") {
         let (_, setting) = of_listener.split_once('.')?;
@@ -121,7 +123,8 @@ pub(super) fn limit_problem(name: &str, text: &str) -> Option<String> {
     Some(format!("{named}: names are not looked up: expected an address"))
 }
 
-/// Greedily selects a subset of `given` that `go_together` accepts, in name order.
+/// Returns a subset of the settings in `given` that the predicate `go_together` accepts. Tries the
+/// settings in name order, and skips each one that makes the predicate fail.
 pub(super) fn fitting(
     given: &BTreeMap<String, String>,
     go_together: impl Fn(&BTreeMap<String, String>) -> bool,
@@ -137,8 +140,8 @@ pub(super) fn fitting(
 }
 
 /// Applies an append or subtract operation to a list setting. Returns `None` if the setting is not
-/// a list. As in Kafka, an unset list starts from the default in the table, not from the broker's
-/// value.
+/// a list. As in Kafka, an unset list starts from the default in `definition`, not from the
+/// broker's value.
 pub fn altered_list(
     definition: Option<&Definition>,
     current: Option<&str>,

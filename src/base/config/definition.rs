@@ -119,7 +119,7 @@ impl Effect {
     }
 }
 
-/// A broker setting that another setting defaults to.
+/// A broker setting that supplies the default of a topic or group setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Inherited {
     pub name: &'static str,

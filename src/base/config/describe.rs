@@ -12,12 +12,13 @@ use super::layers::Layers;
 use super::topic;
 use super::value::Value;
 
-/// Precedes the reason in the documentation of a setting that has no effect.
+/// Prefix of the note that explains, in a setting's documentation, why the setting has no effect.
 pub const NO_EFFECT: &str = "No effect here: ";
 /// A read-only broker setting that reports the Millstream version.
 pub const VERSION: &str = "millstream.version";
-/// Read-only broker settings that report two counters while memory for transactional ids is short:
-/// ids that expired early, and rejected requests. A request must name exactly these two.
+/// Names of two read-only pseudo-settings that report counters while memory for transactional ids
+/// is running out: ids that expired early, and rejected requests. DescribeConfigs returns them only
+/// if the request asks for exactly these two names.
 pub const ID_SHORTAGE: [&str; 2] =
     ["millstream.transactional.ids.expired.early", "millstream.transactional.ids.refused"];
 
@@ -226,8 +227,9 @@ fn of_broker(layers: &Layers, name: &str) -> Described {
     }
 }
 
-/// Lists each layer's value for a broker setting and its synonyms. As in Kafka, entries before the
-/// first one with the setting's own name are omitted, even if they take effect.
+/// Lists the values of the broker setting `name` and of its synonyms from every source, in order of
+/// precedence. As in Kafka, the list starts at the first entry called `name`: synonyms that rank
+/// higher are omitted, even if they take effect.
 fn of_layers(layers: &Layers, name: &str) -> Vec<Synonym> {
     let names = definitions::synonyms(name);
     let mut synonyms = Vec::new();
@@ -271,7 +273,8 @@ fn default_synonym(name: &str, default: Option<&str>) -> Option<Synonym> {
     Some(Synonym { name: name.to_owned(), value, source: Source::Default })
 }
 
-/// `flush.messages=1` implies `ack.durability=disk`, even if inherited from the broker.
+/// Returns the effective `flush.messages` value, from the topic or the broker, if it is 1. That
+/// value implies `ack.durability=disk`, so it is listed as a synonym of `ack.durability`.
 fn flush_as_durability(layers: &Layers, overrides: &BTreeMap<String, String>) -> Option<Synonym> {
     let definition = definitions::topic_setting("flush.messages").expect("a topic setting");
     let mut given = own(overrides, definition, Source::Topic);

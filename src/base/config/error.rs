@@ -6,9 +6,9 @@ use std::sync::Arc;
 use super::providers::Provided;
 use super::typing;
 
-/// Names and values longer than this are truncated in messages.
+/// Maximum length of a setting's name or value in a message; longer text is truncated.
 const SHOWN_CHARACTERS_MAX: usize = 80;
-/// Problem descriptions are truncated too, because they may quote part of a value.
+/// Maximum length of a problem description, which may quote part of an arbitrarily long value.
 const PROBLEM_CHARACTERS_MAX: usize = 1000;
 
 /// Where a setting was configured.
@@ -28,7 +28,8 @@ pub enum Place {
 }
 
 impl Place {
-    /// Ranks places by their distance from the reader of an error; a request is the nearest.
+    /// Ranks places so that an error about two settings can name the one that the user most likely
+    /// just set: a request (0), then the command line, the file and the defaults.
     pub(super) fn distance(&self) -> u8 {
         match self {
             Self::Request => 0,

@@ -12,8 +12,8 @@ use super::layers::Layers;
 use super::reader::{self, Found, Reader};
 use super::topic::inherited;
 
-/// Group settings that the broker bounds: `kind.setting` must lie between `group.kind.min.setting`
-/// and `group.kind.max.setting`.
+/// Group settings whose range the broker limits. For example, `consumer.session.timeout.ms` must
+/// lie between `group.consumer.min.session.timeout.ms` and `group.consumer.max.session.timeout.ms`.
 pub(super) const RANGED: &[&str] = &[
     "consumer.session.timeout.ms",
     "consumer.heartbeat.interval.ms",

@@ -26,7 +26,8 @@ pub(super) struct Layers {
     for_all: BTreeMap<String, String>,
     for_this: BTreeMap<String, String>,
     effective: BTreeMap<String, Given>,
-    /// The values in `fixed` that came from config providers.
+    /// Records which values in `fixed` came from config providers, so that messages can redact
+    /// them.
     provided: Provided,
 }
 
@@ -48,7 +49,8 @@ impl Layers {
     ) -> Self {
         let mut effective = self.fixed.clone();
         for (name, text) in for_all.iter().chain(for_this) {
-            // A dynamic `log.retention.ms` must override `log.retention.hours`.
+            // Remove the setting's synonyms: a dynamic `log.retention.ms` must override a static
+            // `log.retention.hours`.
             for synonym in definitions::hidden_by(name) {
                 effective.remove(*synonym);
             }
@@ -89,7 +91,8 @@ impl Layers {
         given.or_else(|| self.default_of(definition))
     }
 
-    /// The value of a setting, in the form that a [`Reader`](super::reader::Reader) needs.
+    /// Returns the value of a setting (configured or default) together with its origin, for a
+    /// [`Reader`](super::reader::Reader). `None` if the setting is null.
     pub(super) fn found(&self, definition: &'static Definition) -> Option<Found> {
         let (name, text) = (definition.name, self.text(definition)?.to_owned());
         let place = self.given(name).map_or(Place::Default, |given| given.place.clone());

@@ -99,9 +99,10 @@ pub struct Listener {
 /// The listeners of a node.
 pub(super) struct Listeners {
     pub(super) for_clients: Vec<Listener>,
-    /// Ordered as in `controller_names`. Advertised only if listed in `advertised.listeners`.
+    /// The controller listeners, in the order of `controller_names`. Each has an advertised address
+    /// only if `advertised.listeners` gives one.
     pub(super) for_controller: Vec<Listener>,
-    /// Never empty.
+    /// The names in `controller.listener.names`, in upper case; at least one.
     pub(super) controller_names: Vec<String>,
     /// The protocol that this node uses to connect to controllers.
     pub(super) controller_protocol: SecurityProtocol,
@@ -210,8 +211,8 @@ fn advertised(
     Ok((!advertised.is_empty()).then_some(advertised))
 }
 
-/// Whether `listeners` comes from a source that overrides the source of `setting` (the command line
-/// over the file), so that `setting` may name listeners that do not exist.
+/// Whether `listeners` was set in a source with higher precedence than `setting`, such as the
+/// command line over the file. If so, `setting` may refer to listeners that were replaced.
 fn replaces(reader: &Reader<'_>, setting: &str) -> bool {
     reader.place("listeners").distance() < reader.place(setting).distance()
 }
@@ -241,14 +242,15 @@ impl Protocols {
         Ok(Self { by_name, controllers })
     }
 
-    /// As in Kafka, a controller listener needs no entry in the map.
+    /// The protocol of a controller listener. As in Kafka, it is plaintext if the map has no entry.
     fn of_controller(&self, name: &str) -> SecurityProtocol {
         self.by_name.get(name).copied().unwrap_or(SecurityProtocol::Plaintext)
     }
 
     /// The protocol of a client listener. Rejects protocols that are not supported.
     fn of(&self, reader: &Reader<'_>, name: &str) -> Result<SecurityProtocol, SettingError> {
-        // The file's map may lack a command-line listener: its name then gives the protocol.
+        // A listener from the command line may be missing from the file's protocol map. Its name is
+        // then read as the protocol.
         let by_itself =
             || SecurityProtocol::from_name(name).filter(|_| replaces(reader, PROTOCOL_MAP));
         match self.by_name.get(name).copied().or_else(by_itself) {

@@ -1,6 +1,6 @@
 //! Suggests the closest known name for a misspelled one.
 
-/// Longer names are not plausible typos and get no suggestion.
+/// Maximum length of a name that gets a suggestion. A longer name is not a plausible typo.
 const NAME_LEN_MAX: usize = 128;
 
 /// Returns the candidate with the smallest edit distance from `name`, if it is close enough to be a

@@ -131,8 +131,8 @@ impl Properties {
         Place::File { file: Arc::clone(&self.file), line }
     }
 
-    /// Pairs each property with the line of its name's last occurrence, or `None` if it is the
-    /// last.
+    /// Pairs each property with the line number of the last property that has the same name, or
+    /// with `None` if the property is itself the last one.
     fn with_successors(&self) -> impl Iterator<Item = (&Property, Option<u32>)> {
         let last: BTreeMap<&str, u32> = self
             .properties
@@ -164,7 +164,8 @@ fn logical_lines(text: &str) -> impl Iterator<Item = (u32, String)> {
             let mut joined = line.to_owned();
             while ends_in_escape(&joined) {
                 joined.pop();
-                // Java starts a new logical line after a lone backslash.
+                // A line with only a backslash continues nothing: as in Java, parse the next line
+                // as a new logical line.
                 if joined.is_empty() && lines.peek().is_some() {
                     continue 'logical;
                 }

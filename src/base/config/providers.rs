@@ -1,8 +1,9 @@
 //! Config providers (KIP-297): variables such as `${env:NAME}`, `${file:/path:key}` and
 //! `${dir:/path:name}` in values from the file or the command line.
 //!
-//! Kafka leaves an unresolved variable in the text, and might store its data in a directory of that
-//! name. Here an unresolved variable is an error in any setting that has an effect.
+//! Kafka keeps an unresolved variable as literal text, so it could end up storing data in a
+//! directory called `${env:NAME}`. Millstream instead rejects an unresolved variable in any setting
+//! that has an effect.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -17,8 +18,8 @@ use super::properties::Properties;
 const PROVIDERS: &str = "config.providers";
 const CLASSES: &str = "org.apache.kafka.common.config.provider.";
 
-/// Gives providers access to the environment and to files. The driver implements this trait,
-/// because this module performs no I/O.
+/// Gives config providers access to environment variables and files. The caller implements this
+/// trait, because this module performs no I/O.
 pub trait Surroundings {
     /// Reads an environment variable.
     ///
@@ -158,7 +159,8 @@ impl<'a> Variable<'a> {
     }
 }
 
-/// The settings that would enable provider `name`, as a hint in error messages.
+/// Returns the configuration lines that would enable the provider `name`, for use as a hint in
+/// error messages.
 fn lines_for(name: &str) -> String {
     let class = match name {
         "file" => "FileConfigProvider",
@@ -252,7 +254,8 @@ impl Provided {
         SettingError { value, problem: self.hide_in(error.problem), ..error }
     }
 
-    /// Redacts provider values and their parts from `text`, because error messages quote both.
+    /// Redacts provider values from `text`. Also redacts each word of a value, because an error
+    /// message may quote only part of it.
     pub(super) fn hide_in(&self, mut text: String) -> String {
         for value in &self.values {
             let is_part =
@@ -273,8 +276,8 @@ impl fmt::Debug for Provided {
     }
 }
 
-/// Replaces `part` with `...` except inside longer words. Numbers are kept, because messages use
-/// them to state limits.
+/// Replaces each occurrence of `part` in `text` with `...`, unless it is inside a longer word. A
+/// purely numeric `part` is not replaced, because messages use numbers to state limits.
 fn without(text: &str, part: &str) -> String {
     if part.bytes().all(|byte| byte.is_ascii_digit()) {
         return text.to_owned();

@@ -8,7 +8,8 @@ use super::value::Value;
 
 /// A non-null value and its origin.
 pub(super) struct Found {
-    /// The name that supplied the value; a topic setting may inherit from a broker setting.
+    /// The name of the setting that supplied the value. For an inherited topic setting, this is the
+    /// name of the broker setting.
     pub(super) name: &'static str,
     pub(super) text: String,
     pub(super) place: Place,
@@ -57,13 +58,15 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Builds an error for two conflicting settings. The error points at `name`, unless `other` is
-    /// nearer to the reader by [`Place::distance`].
+    /// Builds an error for two conflicting settings. The error is attributed to `name`, unless
+    /// `other` comes from a source that the user more likely just changed (see
+    /// [`Place::distance`]).
     pub(super) fn refuse_pair(&self, name: &str, other: &str, problem: String) -> SettingError {
         self.refuse_against(name, (self, other), problem)
     }
 
-    /// Like [`Reader::refuse_pair`], but the other setting belongs to another reader.
+    /// Like [`Reader::refuse_pair`], but the setting `other` is looked up through a second
+    /// `Reader`, `others`.
     pub(super) fn refuse_against(
         &self,
         name: &str,

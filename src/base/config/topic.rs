@@ -134,7 +134,8 @@ pub struct TopicSettings {
     pub unclean_election: bool,
     pub segments: SegmentSettings,
     pub cleanup: CleanupSettings,
-    /// Kafka's `flush.messages`. Only the value 1 has an effect, on [`TopicSettings::durability`].
+    /// Kafka's `flush.messages`. The value 1 implies [`Durability::Disk`]; other values have no
+    /// effect.
     pub flush_messages: u64,
     /// Kafka's `flush.ms`, which has no effect here.
     pub flush_interval: Duration,
@@ -159,8 +160,8 @@ impl TopicSettings {
     }
 
     /// Resolves stored overrides, which may conflict with broker settings that have changed since.
-    /// Drops only the conflicting overrides, because a topic that lost its retention override could
-    /// lose records.
+    /// Drops only the conflicting overrides: falling back to all defaults could shorten the topic's
+    /// retention and delete records.
     pub fn resolve_fitting(overrides: &BTreeMap<String, String>, broker: &BrokerSettings) -> Self {
         Self::resolve(overrides, broker).unwrap_or_else(|_| {
             let kept = fitting(overrides, |kept| Self::resolve(kept, broker).is_ok());
@@ -209,7 +210,7 @@ pub(super) fn value_of(
         return Some(Found { name, text, place });
     }
     let mut found = inherited(layers, definition)?;
-    // A broker accepts any negative retention, but a topic only -1.
+    // The broker setting accepts any negative number for "no limit", but the topic setting only -1.
     let number = found.text.trim().parse::<i64>();
     if definition.name == "retention.ms" && number.is_ok_and(|number| number < 0) {
         found.text = "-1".to_owned();

@@ -42,7 +42,7 @@ pub(super) fn value_problem(value: &str) -> Option<String> {
             number(control)
         ));
     }
-    // Some scripts legitimately use invisible joiners and separators.
+    // Some writing systems legitimately use invisible joiners and separators.
     let is_script = |character| {
         matches!(character, '\u{200c}' | '\u{200d}' | '\u{3000}' | '\u{fe00}'..='\u{fe0f}')
     };

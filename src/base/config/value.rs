@@ -95,7 +95,8 @@ fn items_are_allowed(items: &[String], allowed: Allowed) -> bool {
     }
 }
 
-/// Whether `item` is `partition:broker` or empty, which Kafka also accepts.
+/// Whether `item` is a valid entry in a list of throttled replicas: `partition:broker`, or empty,
+/// which Kafka also accepts.
 fn is_replica(item: &str) -> bool {
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     item.is_empty()
@@ -126,8 +127,8 @@ fn parse_whole(kind: Kind, text: &str) -> Option<i64> {
     (from..=to).contains(&number).then_some(number)
 }
 
-/// Parses a Java decimal literal with an optional type suffix. Rejects hexadecimal literals, and
-/// also infinity and NaN, which Kafka accepts even where they do harm.
+/// Parses a Java decimal literal with an optional type suffix. Rejects hexadecimal literals. Unlike
+/// Kafka, also rejects infinity and NaN, which are harmful in some settings.
 fn parse_number(text: &str) -> Option<f64> {
     let digits = text.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(text);
     let ends_in_letter = |text: &str| text.ends_with(|last: char| last.is_ascii_alphabetic());
@@ -151,8 +152,8 @@ fn parse_list(text: &str, is_set: bool) -> Vec<String> {
     items
 }
 
-/// Describes the expected value. The limits of the integer type are mentioned only if `text` is an
-/// integer.
+/// Builds the error message for the invalid value `text`, saying which values are allowed. Mentions
+/// the limits of the integer type only if `text` is an integer.
 fn expected(definition: &Definition, text: &str) -> String {
     match definition.allowed {
         Allowed::Whole { .. } | Allowed::WholeOr { .. } => expected_whole(definition, text),

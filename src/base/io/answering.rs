@@ -17,7 +17,7 @@ impl OpenFile for AnsweringFile {
     }
 }
 
-/// File lengths by path, and the free space to report.
+/// A fake disk that tracks only each file's length and the free space to report.
 #[derive(Debug)]
 pub struct AnsweringDisk {
     pub lengths: BTreeMap<String, u64>,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::MemoryRange;
 
-/// The path of a file or directory, as the driver understands it. Cheap to clone.
+/// The path of a file or directory, on a real or simulated disk. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FileName(Arc<str>);
 
@@ -47,7 +47,8 @@ impl fmt::Display for FileName {
     }
 }
 
-/// A file opened by a driver. Dropping the last handle closes the file.
+/// A file opened by an I/O driver (the runtime or the simulator). Dropping the last handle closes
+/// the file.
 pub trait OpenFile: Any + Send + Sync + fmt::Debug {
     /// Lets the driver downcast to its own file type.
     fn as_any(&self) -> &dyn Any;
@@ -58,8 +59,8 @@ pub trait OpenFile: Any + Send + Sync + fmt::Debug {
     }
 }
 
-/// An open file, pinned to its inode: renames and unlinks do not change the data it reads. Cheap to
-/// clone, and can be sent to another core.
+/// A handle to an open file. It refers to the inode, so renaming or unlinking the path does not
+/// change the data that is read. Cheap to clone, and can be sent to another core.
 #[derive(Clone, Debug)]
 pub struct FileHandle(Arc<dyn OpenFile>);
 
@@ -94,8 +95,8 @@ pub enum OpenMode {
     DirectSync,
     /// Through the page cache, for small files.
     Buffered,
-    /// Through the page cache, for reading and sending ranges that will never be written again.
-    /// Direct writes may extend the file meanwhile.
+    /// Read-only, through the page cache. Only for byte ranges that will never be written again,
+    /// although direct writes may append to the file at the same time.
     ReadOnly,
 }
 
@@ -114,7 +115,7 @@ pub enum DiskOp {
     Write {
         file: FileHandle,
         position: u64,
-        /// The request keeps this memory alive until it completes.
+        /// The data to write. The request keeps this memory alive until the write completes.
         bytes: MemoryRange,
     },
     /// Reads `len` bytes, or fewer at the end of the file; completes with [`DiskDone::Read`].
@@ -134,7 +135,7 @@ pub enum DiskOp {
     /// Reads an entire small file; completes with [`DiskDone::Bytes`].
     ReadFile {
         path: FileName,
-        /// A longer file fails with [`DiskError::TooLarge`].
+        /// Size limit: reading a longer file fails with [`DiskError::TooLarge`].
         bytes_max: u64,
     },
     /// Writes an entire small file and makes its content durable. The directory entry is durable
@@ -256,7 +257,8 @@ impl fmt::Display for DiskError {
 /// The outcome of a disk operation.
 pub type DiskResult = Result<DiskDone, DiskError>;
 
-/// A disk operation with its sender. The result is delivered with the same `owner` and `token`.
+/// A disk operation, tagged with the component that submitted it. The result is delivered with the
+/// same `owner` and `token`.
 #[derive(Debug)]
 pub struct DiskRequest {
     /// The shard component that submitted the request.

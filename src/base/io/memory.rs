@@ -77,7 +77,7 @@ impl Buffer {
         Some(Self { memory, len: 0 })
     }
 
-    /// Whether no range of this buffer is held elsewhere.
+    /// Whether no [`MemoryRange`] refers to this buffer's memory.
     pub fn is_unshared(&self) -> bool {
         Arc::strong_count(&self.memory) == 1
     }
@@ -148,7 +148,7 @@ impl Buffer {
         filled[at..at + bytes.len()].copy_from_slice(bytes);
     }
 
-    /// The unwritten space, for a driver to fill before calling [`Buffer::advance`].
+    /// The unwritten part of the buffer. The caller fills it and then calls [`Buffer::advance`].
     pub fn spare(&mut self) -> &mut [u8] {
         // SAFETY: ranges end at or before `len`, there is one `Buffer`, and it is borrowed
         // mutably, so these bytes have no other reader or writer. They are initialised.
@@ -233,7 +233,8 @@ impl MemoryRange {
         self.memory.capacity
     }
 
-    /// [`MemoryRange::pinned_bytes`] of a few ranges, with each buffer counted once.
+    /// The total size of the allocations that `ranges` keep alive, counting each allocation once.
+    /// Takes quadratic time, so `ranges` should be short.
     pub fn pinned_together(ranges: &[Self]) -> usize {
         let is_first = |at: usize| {
             !ranges[..at].iter().any(|earlier| Arc::ptr_eq(&earlier.memory, &ranges[at].memory))

@@ -1,5 +1,5 @@
-//! Types shared by the broker core and its drivers: memory that the kernel may hold during I/O, and
-//! disk requests. This module performs no I/O.
+//! Types shared by the broker's state machines and the I/O drivers (runtime and simulator): memory
+//! that the kernel may hold during I/O, and disk requests. This module performs no I/O.
 
 mod disk;
 mod memory;

@@ -10,7 +10,8 @@ const BOUNDS: usize = 2 * (LAST_POWER - FIRST_POWER) as usize + 1;
 /// quantiles are accurate within that factor.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Histogram {
-    /// The last element counts durations above the largest bound.
+    /// The number of durations in each bucket. The last element counts those above the largest
+    /// bound.
     counts: [u64; BOUNDS + 1],
     sum_nanos: u64,
 }
@@ -74,7 +75,8 @@ impl Histogram {
         let wanted = (part * count as f64).ceil().max(1.0) as u64;
         let (mut below, mut from) = (0, 0);
         for (index, in_bucket) in self.counts.iter().enumerate() {
-            // The overflow bucket reports the largest bound.
+            // The overflow bucket has no upper bound, so a quantile in it is reported as the
+            // largest bound.
             let to = if index < BOUNDS { bound(index) } else { from };
             if below + in_bucket >= wanted && count > 0 {
                 let inside = (wanted - below) as f64 / *in_bucket as f64;
@@ -107,7 +109,7 @@ fn bucket(nanos: u64) -> usize {
 }
 
 fn bound(bucket: usize) -> u64 {
-    // In units of half the first bound: 2, 3, 4, 6, 8, 12 and so on.
+    // In multiples of half the first bound, the bounds are 2, 3, 4, 6, 8, 12 and so on.
     let (doublings, upper_half) = (bucket / 2, bucket as u64 % 2);
     (2 + upper_half) << doublings << (FIRST_POWER - 1)
 }

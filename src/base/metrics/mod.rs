@@ -52,7 +52,7 @@ pub struct Metrics {
     /// Responses that throttled a client for exceeding its quota.
     pub throttled: u64,
     pub transactions_committed: u64,
-    /// Includes the transactions that timed out.
+    /// Aborted transactions, including those that timed out.
     pub transactions_aborted: u64,
     pub transactions_timed_out: u64,
     pub transactional_ids_expired: u64,

@@ -1,5 +1,6 @@
 //! Keeps the slowest recent requests, so that an operator can see where their time went. Requests
-//! delayed by the same stall share one entry; otherwise hundreds of them would evict all others.
+//! delayed by the same event (a stall) share one entry; otherwise the hundreds of requests from one
+//! stall would evict all other entries.
 
 use core::net::IpAddr;
 use core::time::Duration;
@@ -10,7 +11,8 @@ use crate::types::{Instant, Timestamp};
 
 /// Number of entries kept per API.
 const KEPT: usize = 10;
-/// Length of one period. An entry is kept during its own period and the next one.
+/// Length of the periods in which slow requests are collected. An entry is kept until the end of
+/// the period after the one in which it was recorded.
 const KEPT_FOR: Duration = Duration::from_secs(600);
 
 /// A request that was among the slowest of its API.
@@ -29,8 +31,8 @@ pub struct SlowRequest {
     pub times: Times,
     /// See [`Stamps::waited_for_checkpoint`](super::Stamps::waited_for_checkpoint).
     pub during_checkpoint: bool,
-    /// The number of slow requests that the same stall delayed. This entry is the slowest of them,
-    /// and is included.
+    /// The number of slow requests merged into this entry because the same stall delayed them. The
+    /// other fields describe the slowest of these requests.
     pub requests: u64,
 }
 
@@ -40,8 +42,8 @@ impl SlowRequest {
     }
 }
 
-/// Inserts `request` into `kept`, which is sorted slowest first. Merges it with an entry that the
-/// same stall delayed.
+/// Inserts `request` into `kept`, which is sorted slowest first. If an entry was delayed by the
+/// same stall, the two are merged: the slower one stays and their counts are added.
 pub fn add_by_stall(kept: &mut Vec<SlowRequest>, mut request: SlowRequest) {
     let stall = request.stall();
     if let Some(place) = kept.iter().position(|other| other.stall().is_same(&stall)) {
@@ -59,9 +61,9 @@ pub fn add_by_stall(kept: &mut Vec<SlowRequest>, mut request: SlowRequest) {
 /// The slowest requests of one API.
 #[derive(Clone, Debug, Default)]
 struct Slowest {
-    /// The current period, slowest first.
+    /// The slowest requests of the current period, slowest first.
     now: Vec<SlowRequest>,
-    /// The previous period.
+    /// The slowest requests of the previous period.
     before: Vec<SlowRequest>,
 }
 

@@ -6,15 +6,16 @@ use crate::types::{Instant, Timestamp};
 /// the response was ready.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Times {
-    /// Waiting for room in the store.
+    /// Waiting until the storage layer has capacity for the request (back-pressure).
     pub room: u64,
     /// Validating and compressing batches on a worker thread.
     pub prepare: u64,
-    /// Waiting until the core of every partition has appended its batches.
+    /// Waiting until the cores that own the request's partitions have appended its batches.
     pub append: u64,
     /// Waiting until the appends are durable.
     pub commit: u64,
-    /// Waiting that the client asked for: for new data, or for other group members.
+    /// Waiting that is part of the request's semantics: a fetch waiting for new data, or a member
+    /// waiting for the rest of its group.
     pub wait: u64,
     /// The remaining time until the response was ready.
     pub answer: u64,
@@ -39,16 +40,17 @@ impl Times {
     }
 }
 
-/// Shorter delays are not stalls, so their requests are never merged.
+/// The shortest delay that counts as a stall. Requests with shorter delays are never merged into
+/// one entry.
 const NANOS_MIN: u64 = 1_000_000;
 
-/// A request's longest stage other than `wait`, and when that stage ended.
+/// The main delay of a request: its longest stage other than `wait`, and when that stage ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Stall {
     /// Index into [`Times::STAGES`].
     stage: usize,
     nanos: u64,
-    /// Nanoseconds since the Unix epoch, with the precision of a [`Timestamp`].
+    /// When the stage ended, in nanoseconds since the Unix epoch, with millisecond precision.
     end: i64,
 }
 
@@ -62,8 +64,8 @@ impl Stall {
         Self { stage, nanos: own[stage], end: ready.saturating_sub_unsigned(later) }
     }
 
-    /// Whether two requests were delayed by the same event: they stalled in the same stage, and
-    /// their stalls ended within half of the shorter stall of each other.
+    /// Whether two requests were delayed by the same event: both stalled in the same stage, and the
+    /// end times differ by at most half the duration of the shorter stall.
     pub fn is_same(&self, other: &Self) -> bool {
         let shorter = self.nanos.min(other.nanos);
         let is_stall = shorter >= NANOS_MIN && self.stage == other.stage;
@@ -77,7 +79,7 @@ impl Stall {
 pub struct Stamps {
     /// The request's last byte arrived.
     pub received: Instant,
-    /// The store had room, and processing started.
+    /// Back-pressure from the storage layer ended, and processing started.
     pub begun: Instant,
     /// The last batch was ready to be appended.
     pub prepared: Instant,
@@ -85,19 +87,22 @@ pub struct Stamps {
     pub appended: Instant,
     /// The last batch became durable.
     pub durable: Instant,
-    /// The latest instant at which a shard that received one of the batches was checkpointing.
+    /// The latest instant at which a checkpoint was running on any shard that appended one of the
+    /// request's batches.
     pub checkpoint_until: Instant,
 }
 
 impl Stamps {
-    /// Whether the request spent most of its time in the store while a checkpoint was running.
+    /// Whether a checkpoint probably delayed the request: one was running after the request
+    /// arrived, and the storage stages took more than half of the request's time (excluding
+    /// `wait`).
     pub fn waited_for_checkpoint(&self, times: &Times) -> bool {
         let in_store = times.room + times.append + times.commit;
         self.checkpoint_until > self.received && in_store > times.own() / 2
     }
 
     /// Computes the stage times of a request whose response is ready at `now`. `wait` is the time
-    /// in nanoseconds spent waiting at the client's request.
+    /// in nanoseconds that the client asked to wait, as with `fetch.max.wait.ms`.
     pub fn times(&self, now: Instant, wait: u64) -> Times {
         let mut last = self.received;
         let mut until = |instant: Instant| {

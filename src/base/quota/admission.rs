@@ -32,7 +32,7 @@ impl Default for ConnectionLimits {
 }
 
 impl ConnectionLimits {
-    /// Whether no limit is set.
+    /// Whether all limits are at their default, which is unlimited.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -64,7 +64,8 @@ pub struct Admission<K> {
 }
 
 impl<K: Copy + PartialEq> Admission<K> {
-    /// Starts without connections or limits. The connection rate is measured over `windows`.
+    /// Creates the admission state, with no connections and no limits. The connection rate is
+    /// measured over `windows`.
     pub fn new(windows: Windows) -> Self {
         Self {
             limits: ConnectionLimits::default(),
@@ -136,8 +137,8 @@ impl<K: Copy + PartialEq> Admission<K> {
         }
         self.waiting.pop_front();
         let has = self.by_address.get(&address).copied().unwrap_or(0);
-        // A refused connection counts too until it closes, because `gone` cannot distinguish it
-        // from an admitted one.
+        // Count a refused connection too, because `gone` decrements the count for every connection
+        // that closes after a decision.
         self.count(address);
         let refused = has >= self.limits.of(address);
         Some((connection, if refused { Verdict::Refuse } else { Verdict::Serve }))

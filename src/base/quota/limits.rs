@@ -25,9 +25,9 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// Builds the limits from triples of entity, Kafka quota name and value. An entity maps each
-    /// entity type to a name, or to `None` for that type's default. Unknown quota names are
-    /// ignored.
+    /// Builds the limits from `(entity, quota name, value)` triples. An entity maps an entity type
+    /// (`user`, `client-id` or `ip`) to a name, or to `None` for the default of that type. Unknown
+    /// quota names are ignored.
     pub fn of_entities<'a>(
         quotas: impl IntoIterator<Item = (&'a BTreeMap<String, Option<String>>, &'a str, f64)>,
     ) -> Self {
@@ -47,7 +47,7 @@ impl Limits {
                     match entity.get("ip").and_then(Option::as_deref).map(str::parse) {
                         None => limits.set_for_address(None, limit),
                         Some(Ok(address)) => limits.set_for_address(Some(address), limit),
-                        // The controller accepts only IP addresses.
+                        // Cannot happen: the controller accepts only valid IP addresses.
                         Some(Err(_)) => {}
                     }
                     continue;
@@ -78,8 +78,9 @@ impl Limits {
         self.by_client.range(from..).next().is_some_and(|((found, ..), _)| *found == kind)
     }
 
-    /// Finds a client's quota and the bucket that it is counted in. Precedence follows Kafka:
-    /// entities with a user come before those with only a client id, and names before defaults.
+    /// Returns the bucket in which a client's usage is counted, and the quota that applies to it.
+    /// As in Kafka, a quota for a user takes precedence over one for only a client id, and a quota
+    /// for a specific name over a default.
     pub(super) fn of(&self, kind: Kind, user: &str, client: &str) -> Option<(Bucket, f64)> {
         if !self.has(kind) {
             return None;
@@ -98,7 +99,8 @@ impl Limits {
         ];
         order.into_iter().find_map(|(by_user, by_client)| {
             let limit = self.by_client.get(&(kind, by_user.clone(), by_client.clone()))?;
-            // Each name that matches a default gets its own bucket.
+            // A default quota is not shared: each user or client id that it matches gets its own
+            // bucket.
             let shared = |part: &Part, name: &str| (*part != Part::Absent).then(|| Arc::from(name));
             let (user, client) = (shared(by_user, user), shared(by_client, client));
             Some((Bucket { kind, user, client }, *limit))

@@ -73,8 +73,8 @@ pub struct Quotas {
 }
 
 impl Quotas {
-    /// Starts without quotas. Mutations are measured over `mutation_windows`, all other kinds over
-    /// `windows`.
+    /// Creates the state with no quotas set. Partition creations and deletions are measured over
+    /// `mutation_windows`, all other usage over `windows`.
     pub fn new(windows: Windows, mutation_windows: Windows) -> Self {
         Self {
             windows,
@@ -121,7 +121,7 @@ impl Quotas {
     }
 
     /// The number of partitions that a client may still create or delete. Can be negative, because
-    /// an admitted request always runs to completion.
+    /// a request is admitted as a whole even if it overdraws the quota.
     pub fn mutations_left(&mut self, user: &str, client: &str, now: Instant) -> i64 {
         let windows = self.mutation_windows;
         self.tokens_of(user, client)
@@ -151,16 +151,16 @@ impl Quotas {
         Some((self.tokens.entry(bucket).or_default(), limit))
     }
 
-    /// The largest fetch response for a client, in bytes: its quota summed over the measurement
-    /// period.
+    /// The maximum size of a fetch response for a client, in bytes: its byte rate quota multiplied
+    /// by the measurement period.
     pub fn fetch_bytes_max(&self, user: &str, client: &str) -> u64 {
         let limit = self.limits.of(Kind::Fetch, user, client).map(|(_, limit)| limit);
         limit.map_or(u64::MAX, |limit| (limit * self.windows.total().as_secs_f64()) as u64)
     }
 
-    /// Counts a new connection. Returns `None` if it is within the quota, otherwise the delay
-    /// before closing it. Rejected connections are not counted, so a client that keeps retrying
-    /// still gets its quota.
+    /// Checks a new connection against its address's connection rate quota. Returns `None` if it is
+    /// within the quota, otherwise how long to wait before closing it. Rejected connections are not
+    /// counted, so retries do not use up the quota.
     pub fn connected(&mut self, address: IpAddr, now: Instant) -> Option<Duration> {
         let (bucket, limit) = self.limits.of_address(address)?;
         let bucket = among(&self.rates, bucket);
@@ -210,7 +210,7 @@ impl Quotas {
             if bucket.kind == Kind::Mutations {
                 let limit = self.limits.of_bucket(bucket);
                 let tokens = self.tokens.entry(among(&self.tokens, bucket.clone())).or_default();
-                // Refill first, so that earlier idle time does not pay for this usage.
+                // Refill before spending, so that earlier idle time cannot offset this usage.
                 limit.map(|limit| tokens.left(limit, &self.mutation_windows, now));
                 tokens.spend(*amount, now);
                 continue;

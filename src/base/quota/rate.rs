@@ -60,8 +60,8 @@ impl Rate {
         self.samples.iter().map(|(_, used)| used).sum()
     }
 
-    /// The period over which the rate is measured, in seconds. Missing windows count as empty, so
-    /// that an initial burst is averaged over the full period.
+    /// The period over which the rate is measured, in seconds. If usage began recently, the period
+    /// is padded with empty windows, so that an initial burst is averaged over the full period.
     fn elapsed(&self, windows: &Windows, now: Instant) -> f64 {
         let length = windows.length.as_secs_f64();
         let since = self.samples.front().map_or(Duration::ZERO, |(begun, _)| now.since(*begun));

@@ -182,7 +182,7 @@ fn strange_limits_and_many_names_do_no_harm() {
 #[test]
 fn partitions_are_created_as_long_as_there_are_tokens() {
     let mut quotas = quotas(&[(Kind::Mutations, Part::Absent, named("c"), 2.0)]);
-    // Two per second, for eleven windows.
+    // The bucket holds 22 tokens: two per second, for eleven one-second windows.
     assert_eq!(quotas.mutations_left("u", "c", at(0)), 22);
     assert_eq!(quotas.mutations_left("u", "other", at(0)), i64::MAX);
     quotas.mutated("u", "c", 30, at(0));
@@ -202,7 +202,7 @@ fn partitions_that_were_created_elsewhere_count_here() {
     other.used_elsewhere(&usage, at(0));
     assert_eq!(other.mutations_left("u", "c", at(0)), -4);
     assert!(one.take_usage(at(5_000)).is_none());
-    // Idle time does not pay for later usage beyond the bucket's capacity.
+    // A long idle time refills the bucket only up to its capacity.
     one.mutated("u", "c", 30, at(600_000));
     let usage = one.take_usage(at(600_000)).unwrap();
     other.used_elsewhere(&usage, at(600_000));

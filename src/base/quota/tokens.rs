@@ -1,5 +1,5 @@
 //! A token bucket for partition creations and deletions (KIP-599). Tokens refill at the quota's
-//! rate, up to the quota summed over all windows.
+//! rate. The capacity is that rate multiplied by the total length of all windows.
 
 use core::time::Duration;
 

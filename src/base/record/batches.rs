@@ -103,8 +103,8 @@ pub enum BatchesEnd {
     Exact,
     /// The range ends inside a batch, as a fetch response or a torn file may.
     Partial {
-        /// Bytes needed from [`Batches::position`] to complete the batch, or at least to read its
-        /// length.
+        /// The number of bytes needed, counted from [`Batches::position`]: the size of the whole
+        /// batch if its length is known, otherwise the size of a header.
         bytes_needed: usize,
     },
     /// The next message has format 0 or 1.
@@ -121,7 +121,7 @@ pub struct Batches<'a> {
 }
 
 impl<'a> Batches<'a> {
-    /// `bytes` must start on a batch boundary.
+    /// Creates an iterator over the batches in `bytes`, which must start on a batch boundary.
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, position: 0 }
     }

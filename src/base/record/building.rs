@@ -194,8 +194,9 @@ impl BatchBuilder {
         self.push(&fields)
     }
 
-    /// Extends the batch's offset range to `offset`, past its last record. Compaction preserves a
-    /// batch's offset range, and keeps an empty batch for the producer's state.
+    /// Extends the batch's offset range to `offset`, past its last record. Compaction needs this,
+    /// because a batch keeps its original offset range even if some or all of its records are
+    /// removed.
     ///
     /// # Errors
     ///

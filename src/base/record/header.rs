@@ -26,7 +26,8 @@ const MAGIC: u8 = 2;
 pub enum HeaderError {
     /// The bytes are valid so far, but the batch is incomplete.
     Partial {
-        /// Bytes needed to complete the batch, or at least to read its length.
+        /// The number of bytes needed: the size of the whole batch if its length is known,
+        /// otherwise the size of a header.
         bytes_needed: usize,
     },
     /// The length field is negative or too small for an empty batch.
@@ -155,9 +156,9 @@ pub struct BatchHeader {
     pub base_timestamp: Timestamp,
     /// The largest timestamp of the records, or the time of the append.
     pub max_timestamp: Timestamp,
-    /// Negative for a batch without idempotence.
+    /// The producer id; negative for a batch without idempotence.
     pub producer_id: ProducerId,
-    /// Meaningless without a producer id.
+    /// The producer epoch; meaningless without a producer id.
     pub producer_epoch: ProducerEpoch,
     /// The sequence number of the first record; meaningless without a producer id.
     pub base_sequence: i32,
@@ -246,8 +247,8 @@ impl BatchHeader {
         Offset::new(self.last_offset().get().saturating_add(1))
     }
 
-    /// The timestamp of the first record. Falls back to the maximum timestamp under
-    /// `LogAppendTime`, and if the base timestamp holds a delete horizon.
+    /// The timestamp of the first record. Returns the maximum timestamp instead if the batch uses
+    /// `LogAppendTime` or its base timestamp holds a delete horizon.
     pub fn first_timestamp(&self) -> Timestamp {
         let appended = self.attributes.timestamp_type() == TimestampType::LogAppendTime;
         match appended || self.attributes.has_delete_horizon() {
@@ -270,8 +271,9 @@ impl BatchHeader {
         (sum & i64::from(i32::MAX)) as i32
     }
 
-    /// Returns the header with `stamp` applied; the records need no change. As in Kafka, the base
-    /// timestamp is kept even under `LogAppendTime`.
+    /// Returns the header with the offset, epoch and append time that the leader assigned. The
+    /// records need not be rewritten. As in Kafka, the base timestamp is kept even under
+    /// `LogAppendTime`.
     #[must_use]
     pub fn stamped(&self, stamp: Stamp) -> Self {
         let header =

@@ -28,7 +28,7 @@ pub enum RecordError {
 /// A record of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Record<'a> {
-    /// Meaningful only once the batch has been appended to a log.
+    /// The record's offset. Meaningful only once the batch has been appended to a log.
     pub offset: Offset,
     /// The record's own timestamp, or the append time under `LogAppendTime`.
     pub timestamp: Timestamp,
@@ -43,7 +43,7 @@ pub struct Record<'a> {
 /// A record's header.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Header<'a> {
-    /// UTF-8 by convention, which Kafka does not check.
+    /// The header's name. UTF-8 by convention, but Kafka does not check that.
     pub key: &'a [u8],
     /// The value, `None` for null.
     pub value: Option<&'a [u8]>,
@@ -90,7 +90,8 @@ pub struct Records<'a> {
 }
 
 impl<'a> Records<'a> {
-    /// `section` holds the uncompressed records of the batch described by `header`.
+    /// Creates an iterator over `section`, the uncompressed records of the batch that `header`
+    /// describes.
     pub fn new(header: &BatchHeader, section: &'a [u8]) -> Self {
         let append_time = header.attributes.timestamp_type() == TimestampType::LogAppendTime;
         Self {

@@ -7,10 +7,10 @@ use super::walk::Walk;
 use super::{BatchHeader, Codec, DecompressError, Invalid, RecordError};
 use crate::types::{Offset, Timestamp};
 
-/// The metadata of a skimmed record.
+/// The metadata of a record that was read without its key and value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Skimmed {
-    /// Meaningful only once the batch has been appended to a log.
+    /// The record's offset. Meaningful only once the batch has been appended to a log.
     pub offset: Offset,
     /// The record's own timestamp, even under `LogAppendTime`.
     pub timestamp: Timestamp,
@@ -54,14 +54,16 @@ pub struct Skimmer<'a> {
     source: Decompressor<'a>,
     base_offset: i64,
     base_timestamp: i64,
-    /// The remaining records, plus one iteration that checks for trailing bytes.
+    /// The number of iterations left: one per remaining record, plus one that checks for trailing
+    /// bytes.
     turns: u32,
     /// Unread bytes of the current record.
     left: usize,
 }
 
 impl<'a> Skimmer<'a> {
-    /// Starts to skim `stored_section`, with a limit of `bytes_max` on its decompressed size.
+    /// Creates an iterator over the records in `stored_section`, which is a batch's bytes after its
+    /// header. `bytes_max` limits their decompressed size.
     ///
     /// # Errors
     ///
@@ -85,7 +87,7 @@ impl<'a> Skimmer<'a> {
         if self.source.fill()?.is_empty() {
             return Err(RecordError::Missing.into());
         }
-        // The length prefix does not count toward the record's length.
+        // The record's length is not known yet, so read the length prefix without a limit.
         self.left = usize::MAX;
         let length = self.read_i32(RecordError::Length)?;
         self.left = usize::try_from(length).map_err(|_| RecordError::Length)?;
@@ -190,7 +192,8 @@ impl Iterator for Skimmer<'_> {
     }
 }
 
-/// Like [`super::walk::walk`], for a compressed batch.
+/// Checks all records of a compressed batch and summarizes their timestamps and keys, as
+/// [`super::walk::walk`] does for an uncompressed batch.
 pub(super) fn walk(
     header: &BatchHeader,
     stored_section: &[u8],

@@ -193,7 +193,8 @@ proptest! {
         let mut batch = build(options, &records);
         let at = CHECKED_FROM + at.index(batch.len() - CHECKED_FROM);
         batch[at] ^= change;
-        // A disallowed codec or transaction would be rejected before the checksum is checked.
+        // The rules allow every codec and transactions, so no earlier check hides the checksum
+        // error.
         prop_assert_eq!(check(&batch, &rules()), Err(Invalid::Checksum));
         prop_assert!(!Batch::first(&batch).unwrap().checksum_holds());
     }
@@ -271,7 +272,7 @@ proptest! {
     }
 }
 
-/// The fast path for usual records must give the same result as parsing each record.
+/// Asserts that the validation fast path gives the same result as parsing each record.
 fn check_walk(section: &[u8], count: usize, base_timestamp: i64) {
     let batch = with_section(count as i32, section);
     let batch = patched(&batch, 27, &base_timestamp.to_be_bytes());
@@ -585,7 +586,8 @@ fn faults_name_each_record() {
         let times = Rules { timestamps: rule, ..rules() };
         let both = vec![time(1, NOW - 5000), time(4, NOW + 5000)];
         assert_eq!(faults(&times), (Invalid::Timestamp, both));
-        // A bad timestamp determines the batch's error, but a keyless record reports only its key.
+        // With both faults, the batch fails for its timestamp. A record that has both is reported
+        // only for its missing key.
         let all = vec![time(1, NOW - 5000), key(2), key(4)];
         assert_eq!(faults(&Rules { timestamps: rule, ..keys }), (Invalid::Timestamp, all));
         let header_only = Rules { validation: Validation::HeaderOnly, ..times };

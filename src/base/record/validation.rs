@@ -30,8 +30,8 @@ pub const SECTION_BYTES_MAX: usize = 1 << 30;
 pub struct Rules {
     /// `max.message.bytes`: the largest batch, header included.
     pub bytes_max: usize,
-    /// Maximum decompressed size of the records, checked only if they are decompressed. They are
-    /// never all in memory at once.
+    /// Maximum decompressed size of the records; checked only if validation decompresses the batch.
+    /// Decompression is streamed, so this is not the amount of memory used.
     pub section_bytes_max: usize,
     /// Whether zstd may be used: Produce version 7 and later (KIP-110).
     pub zstd_allowed: bool,
@@ -47,7 +47,8 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// Whether compressed batches are decompressed, which is the only way to check their keys.
+    /// Whether validation decompresses compressed batches: for full validation, or to check that
+    /// every record has a key.
     pub fn looks_into_compressed(&self) -> bool {
         self.validation == Validation::Full || self.keys_required
     }
@@ -213,7 +214,8 @@ pub fn validate<'a>(bytes: &'a [u8], rules: &Rules) -> Result<Validated<'a>, Inv
     Ok(Validated { header, stored_section })
 }
 
-/// Takes the header by value, because a reference would force it out of registers in the caller.
+/// Returns the header with its maximum timestamp corrected to `max`. Takes the header by value,
+/// because a reference would force the caller to keep it in memory instead of registers.
 #[cold]
 fn corrected(header: BatchHeader, max: Timestamp) -> BatchHeader {
     header.with_max_timestamp(TimestampType::CreateTime, max)
@@ -270,8 +272,8 @@ fn check_header(header: &BatchHeader) -> Result<Codec, Invalid> {
     Ok(codec)
 }
 
-/// Epoch and sequence are checked only if there is a producer id, because some clients send zeros
-/// without one.
+/// Checks the producer id, epoch and sequence. Epoch and sequence are ignored if there is no
+/// producer id, because some clients then send 0 instead of -1.
 #[inline(always)]
 fn check_producer(header: &BatchHeader) -> Result<(), Invalid> {
     let id = header.producer_id.get();

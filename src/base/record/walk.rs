@@ -1,9 +1,9 @@
 //! The validation pass over all records of an uncompressed batch.
 //!
-//! This pass dominates the cost of validation apart from the checksum, so "usual" records have a
-//! fast path: no headers, varints of at most two bytes, and the expected offset delta. The fast
-//! path is three times as fast as the general one. It never rejects a record, but leaves unusual
-//! ones to [`RawRecord::read`].
+//! Apart from the checksum, this pass is the main cost of validation. It therefore has a fast path
+//! for "usual" records: those with no headers, varints of at most two bytes, and the expected
+//! offset delta. The fast path is three times as fast as the general one. It never rejects a
+//! record; any other record is parsed by [`RawRecord::read`].
 
 use core::ops::Range;
 
@@ -11,16 +11,17 @@ use super::RecordError;
 use super::iteration::RawRecord;
 use crate::types::Timestamp;
 
-/// Two-byte varints lie in `-TWO_BYTES_BELOW..TWO_BYTES_BELOW`.
+/// Bound of the values that fit a two-byte zigzag varint: `-TWO_BYTES_BELOW..TWO_BYTES_BELOW`.
 const TWO_BYTES_BELOW: i32 = 1 << 13;
 /// Base timestamps for which adding a two-byte delta can neither overflow nor give -1 (no
 /// timestamp).
 const USUAL_BASE_TIMESTAMPS: Range<i64> = TWO_BYTES_BELOW as i64..i64::MAX - TWO_BYTES_BELOW as i64;
-/// Large enough for all fields before the key of a usual record.
+/// Number of bytes that the fast path loads from the start of a record: enough for all fields
+/// before the key.
 const WINDOW_BYTES: usize = 16;
 
-/// Number of records that skip the fast path after an unusual one, because neighbours tend to be
-/// alike.
+/// After a record fails the fast path, this number of records is parsed the slow way before the
+/// fast path is tried again, because neighbouring records tend to be alike.
 const UNUSUAL_RUN: i32 = 16;
 
 /// The summary of a pass over a batch's records.
@@ -93,7 +94,8 @@ pub(super) fn walk(
     Ok(walk.ended())
 }
 
-/// A run of consecutive usual records.
+/// The state of the fast path over consecutive "usual" records: no headers, and varints of at most
+/// two bytes.
 struct UsualRun {
     /// The position of the next record.
     at: usize,
@@ -110,7 +112,8 @@ impl UsualRun {
         Self { at, index, min_delta: i32::MAX, max_delta: i32::MIN, keyless: false }
     }
 
-    /// Advances until a record is unusual or the index reaches `count`.
+    /// Advances over records until one does not qualify for the fast path or the index reaches
+    /// `count`.
     fn pass(&mut self, section: &[u8], count: i32) {
         while self.index < count.min(1 << 6) {
             let offset_delta = (self.index << 1) as u8;
@@ -127,7 +130,8 @@ impl UsualRun {
         }
     }
 
-    /// Advances past one record, if it is usual and its encoded offset delta equals `offset_delta`.
+    /// Advances past one record. Returns `None` instead if the record does not qualify for the fast
+    /// path or its encoded offset delta differs from `offset_delta`.
     #[inline(always)]
     fn step<const N: usize>(&mut self, section: &[u8], offset_delta: [u8; N]) -> Option<()> {
         let rest = section.get(self.at..)?;

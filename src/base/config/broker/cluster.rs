@@ -14,14 +14,14 @@ pub(super) const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 const INTER_BROKER: &str = "inter.broker.listener.name";
 const HEARTBEAT: &str = "broker.heartbeat.interval.ms";
 const SESSION: &str = "broker.session.timeout.ms";
-/// The interval of a timer that is turned off.
+/// Ten years: used as the interval of a disabled timer, so that the timer never fires.
 const NEVER: Duration = Duration::from_secs(10 * 365 * 86_400);
 const SHARED_LISTENER: &str = "clients share the inter-broker listener, so any client can pose as \
     a broker: add a listener that only nodes reach, and name it in inter.broker.listener.name";
 /// Suffix of the warning for a single node whose cluster settings are invalid.
 pub const RUNS_STANDALONE: &str = "; this broker runs standalone, and no node can join it";
-/// Earlier releases did not open the controller listener, so an upgrade must not expose it
-/// silently.
+/// Warning for a single node whose controller listener is reachable from other machines. Earlier
+/// releases did not open that listener, so an upgrade must not expose it without a warning.
 const EXPOSED_CONTROLLER: &str = "other machines can reach the controller listener, which accepts \
     changes such as deleting topics: let only nodes reach it, or give it the host 127.0.0.1";
 
@@ -30,17 +30,19 @@ const EXPOSED_CONTROLLER: &str = "other machines can reach the controller listen
 pub struct ClusterSettings {
     pub is_broker: bool,
     pub is_controller: bool,
-    /// Ordered as in `controller_listener_names`, each with an advertised address. Empty on a node
-    /// without the controller role.
+    /// The listeners that serve the controller, in the order of `controller_listener_names`. Each
+    /// has an advertised address. Empty on a node without the controller role.
     pub controller_listeners: Vec<Listener>,
-    /// Upper case, never empty. Nodes connect to the first listener.
+    /// The names in `controller.listener.names`, in upper case; at least one. Nodes connect to a
+    /// controller through the first of these listeners.
     pub controller_listener_names: Vec<String>,
     /// The name of the listener at which brokers reach each other.
     pub inter_broker_listener: String,
     /// False on a controller-only node that does not set `inter.broker.listener.name`.
     pub knows_inter_broker_listener: bool,
     pub voters: Vec<(NodeId, Address)>,
-    /// If both this list and `voters` are empty, a new node bootstraps a single-node cluster.
+    /// Addresses at which this node looks for controllers. If both this list and `voters` are
+    /// empty, a new node bootstraps a single-node cluster.
     pub bootstrap_servers: Vec<Address>,
     /// Taken from the `CLUSTER_ID` environment variable.
     pub cluster_id: Option<ClusterId>,
@@ -53,7 +55,7 @@ pub struct ClusterSettings {
     pub retry_backoff: Duration,
     /// How often an idle controller writes a record. Never zero.
     pub idle_interval: Duration,
-    /// Never zero.
+    /// Maximum time between two metadata snapshots. Never zero.
     pub snapshot_interval: Duration,
     pub snapshot_bytes: u64,
     pub fetch_bytes_max: usize,
@@ -101,8 +103,10 @@ pub(super) fn needs_other_nodes(
         || !servers.iter().filter_map(|text| parse_address(text)).all(is_own))
 }
 
-/// Reads the cluster settings; returns `None` for a standalone broker. Releases without clustering
-/// ignored these settings, so invalid values do not stop a node that can run alone.
+/// Reads the cluster settings; returns `None` for a standalone broker.
+///
+/// If the settings are invalid but the node can run alone, it runs standalone with a warning.
+/// Earlier releases ignored these settings, so a file that worked with them must keep working.
 pub(super) fn read(
     reader: &Reader<'_>,
     node: NodeId,
@@ -197,8 +201,8 @@ fn heartbeat_interval(reader: &Reader<'_>) -> Result<Duration, SettingError> {
     Ok(interval)
 }
 
-/// Checks that an idle follower fetches again before it counts as lagging and before its request
-/// times out.
+/// Checks that `replica.fetch.wait.max.ms` exceeds neither the lag limit nor the socket timeout.
+/// Otherwise an idle follower would count as lagging, or time out, while its fetch waits.
 fn check_fetch_wait(reader: &Reader<'_>) -> Result<(), SettingError> {
     const WAIT: &str = "replica.fetch.wait.max.ms";
     for name in ["replica.lag.time.max.ms", "replica.socket.timeout.ms"] {

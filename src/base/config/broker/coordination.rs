@@ -9,7 +9,8 @@ use crate::config::reader::Reader;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OffsetSettings {
     pub partitions: i32,
-    /// `None` means the number of brokers at topic creation, at most 3.
+    /// Replication factor of the topic. `None` means the number of brokers at topic creation,
+    /// capped at 3.
     pub replication_factor: Option<i16>,
     pub segment_bytes_max: u64,
     /// How long the offsets of an empty group are kept.
@@ -83,9 +84,11 @@ pub struct StreamsGroups {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TransactionSettings {
     pub partitions: i32,
-    /// `None` means the number of brokers at topic creation, at most 3.
+    /// Replication factor of the topic. `None` means the number of brokers at topic creation,
+    /// capped at 3.
     pub replication_factor: Option<i16>,
-    /// `None` means the topic's replication factor, at most 2.
+    /// `min.insync.replicas` of the topic. `None` means the topic's replication factor, capped at
+    /// 2.
     pub in_sync_replicas_min: Option<i32>,
     pub segment_bytes_max: u64,
     /// The longest timeout that a producer may choose.
@@ -96,8 +99,9 @@ pub struct TransactionSettings {
     /// Minimum time an idle transactional id is kept, even if new ids need its memory.
     pub id_expiry_min: Duration,
     pub expiry_check_interval: Duration,
-    /// Whether a partition's first transactional batch is verified with the coordinator, for
-    /// clients that add partitions explicitly.
+    /// Whether the broker asks the coordinator if a partition is part of a transaction before it
+    /// appends the transaction's first batch there. Applies to clients that add partitions
+    /// explicitly.
     pub verifies_partitions: bool,
     /// The epoch of a new transactional id: 0, except in tests of epoch exhaustion.
     pub first_producer_epoch: i16,
@@ -135,7 +139,7 @@ pub(super) fn offsets(reader: &Reader<'_>) -> Result<OffsetSettings, SettingErro
     })
 }
 
-/// Kafka has codecs 0 to 4.
+/// Reads the id of the offsets topic's compression codec. Kafka's codec ids are 0 to 4.
 pub(super) fn offsets_codec(reader: &Reader<'_>) -> Result<u8, SettingError> {
     const NAME: &str = "offsets.topic.compression.codec";
     let codec: u8 = reader.whole(NAME)?;

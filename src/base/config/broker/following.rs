@@ -11,7 +11,7 @@ const REQUEST: &str = "socket.request.max.bytes";
 const WAL_FILE: &str = "wal.file.bytes";
 const WAL: &str = "wal.bytes.max";
 const MIB: i64 = 1 << 20;
-/// Heartbeats per session timeout, when one of the two settings is derived from the other.
+/// Ratio of the session timeout to the heartbeat interval, used to derive one from the other.
 const HEARTBEATS: i64 = 4;
 
 /// Two settings of which `lower` must not exceed `upper`.
@@ -50,7 +50,8 @@ fn pairs() -> Vec<OrderedPair> {
     pairs
 }
 
-/// The configured values, and the defaults adjusted so far.
+/// The values of numeric settings: those that the operator configured (`given`), and the defaults
+/// that have been adjusted so far (`moved`).
 struct Numbers<'a> {
     given: &'a BTreeMap<String, Given>,
     moved: BTreeMap<&'static str, String>,
@@ -67,8 +68,8 @@ impl Numbers<'_> {
         }
     }
 
-    /// Adjusts a default. Returns false if the setting is explicitly configured or rejects the
-    /// value.
+    /// Changes the default of the setting `name` to `number`. Returns false, and changes nothing,
+    /// if the setting is explicitly configured or does not allow that value.
     fn follow(&mut self, name: &str, number: i64) -> bool {
         let definition = definitions::broker_setting(name).expect("a setting of the tables");
         let (_, most) = definition.kind.whole_range().expect("a whole number");
@@ -80,7 +81,8 @@ impl Numbers<'_> {
         may
     }
 
-    /// Configured values outrank adjusted defaults, which outrank untouched defaults.
+    /// Returns a sort key that decides which of two conflicting settings keeps its value. A
+    /// configured value outranks an adjusted default, which outranks an untouched default.
     fn rank(&self, name: &str) -> (bool, bool) {
         (self.given.contains_key(name), self.moved.contains_key(name))
     }
@@ -97,8 +99,8 @@ impl Numbers<'_> {
         }
     }
 
-    /// Adjusts the WAL defaults so that a file holds the largest request and the log holds two
-    /// files.
+    /// Adjusts the write-ahead log's defaults so that one file can hold the largest request and the
+    /// whole log can hold two files.
     fn fit_wal(&mut self) {
         let mut file = self.get(WAL_FILE).max((self.get(REQUEST) / MIB + 1) * MIB);
         if self.given.contains_key(WAL) {
@@ -112,8 +114,9 @@ impl Numbers<'_> {
 /// Returns the defaults adjusted to fit `given`, whose values must be individually valid. Conflicts
 /// between configured values are left for later checks to report.
 pub(super) fn defaults(given: &BTreeMap<String, Given>) -> BTreeMap<&'static str, String> {
-    /// One more than the longest chain of adjustments: a bound, the heartbeat interval, the session
-    /// timeout, and its bound.
+    /// Limit on passes over the pairs. One adjustment can trigger the next, in a chain of at most
+    /// four (a bound, the heartbeat interval, the session timeout, its bound); the fifth pass finds
+    /// no change.
     const ROUNDS_MAX: usize = 5;
     let (mut numbers, pairs) = (Numbers { given, moved: BTreeMap::new() }, pairs());
     numbers.fit_wal();
@@ -123,6 +126,7 @@ pub(super) fn defaults(given: &BTreeMap<String, Given>) -> BTreeMap<&'static str
             return numbers.moved;
         }
     }
-    // No defaults fit. Keep the tables' defaults, so that the error names a configured setting.
+    // The adjustments did not converge. Drop all but those for the write-ahead log, so that the
+    // later error names a setting that the operator configured.
     of_wal
 }

@@ -96,8 +96,8 @@ pub struct BrokerSettings {
 #[derive(Clone, PartialEq, Debug)]
 pub struct Resolved {
     pub settings: BrokerSettings,
-    /// Notices for the file in line order, then for the command line. [`Notice::Doubtful`] comes
-    /// last.
+    /// Notices about the configuration file in line order, then those about the command line. All
+    /// [`Notice::Doubtful`] notices come last.
     pub notices: Vec<Notice>,
 }
 
@@ -152,8 +152,9 @@ impl BrokerSettings {
         Ok(self.over(layers)?)
     }
 
-    /// Applies stored alterations, skipping those that conflict with the current configuration.
-    /// They were validated when they were made, but possibly against a different file.
+    /// Applies stored dynamic settings, skipping any that conflict with the current configuration.
+    /// Conflicts are possible because the configuration file may have changed since they were
+    /// validated.
     #[must_use]
     pub fn altered_fitting(
         &self,

@@ -8,7 +8,8 @@ use crate::config::reader::Reader;
 const SELECTOR: &str = "replica.selector.class";
 const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 const WAIT: &str = "replica.fetch.wait.max.ms";
-/// Longer durations are clamped, so that adding one to an instant cannot overflow.
+/// Upper bound on the durations read here, in milliseconds, so that adding one to an instant cannot
+/// overflow.
 const MILLIS_MAX: i64 = 1 << 38;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

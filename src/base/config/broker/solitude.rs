@@ -1,5 +1,6 @@
-//! Detects configurations that are meant for a multi-node cluster but name no other node. Each node
-//! would form a cluster of its own, so `serve` rejects them for a new data directory.
+//! Detects configurations that are meant for a multi-node cluster but name no other node. With such
+//! a configuration each node would form a cluster of its own, so `serve` rejects it if the data
+//! directory is new.
 
 use super::BrokerSettings;
 use super::cluster::{BOOTSTRAP, ROLES, VOTERS, has_role, parse_voter};
@@ -20,8 +21,9 @@ const REPLICA_COUNTS: [&str; 5] = [
 ];
 
 impl BrokerSettings {
-    /// Finds an unknown setting that is probably a misspelled list of the other nodes, unless a
-    /// valid setting already names them.
+    /// Returns an error for an unknown setting that looks like a misspelling of a quorum setting,
+    /// such as `controller.quorum.voters`. If a valid setting names controllers, only an unknown
+    /// setting that lists several nodes is reported.
     pub fn misspelt_quorum(&self) -> Option<SettingError> {
         self.sign(|reader| {
             let names_quorum = quorum_setting(reader)?.is_some();
@@ -32,7 +34,8 @@ impl BrokerSettings {
             let mut unknown = self.layers.effective().filter(|(name, _)| is_unknown(name));
             Ok(unknown.find_map(|(name, given)| {
                 let meant = meant_setting(name)?;
-                // Kafka's sample file already lists this node, so a second, longer list is suspect.
+                // Kafka's sample file has a valid list with only this node, so a misspelled list of
+                // several nodes is reported even if a valid list exists.
                 let adds_nodes = meant != ROLES && given.text.contains(',');
                 let problem = format!("unknown setting that looks like {meant}: correct its name");
                 (!names_quorum || adds_nodes)
@@ -41,7 +44,8 @@ impl BrokerSettings {
         })
     }
 
-    /// Finds any other setting that implies more nodes, if this node would run without them.
+    /// Returns an error for a setting that suggests a multi-node cluster although this node would
+    /// run alone. Misspelled settings are left to [`Self::misspelt_quorum`].
     pub fn sign_of_other_nodes(&self) -> Option<SettingError> {
         self.sign(|reader| match quorum_setting(reader)? {
             None => self.sign_without_quorum(reader),
@@ -74,7 +78,8 @@ impl BrokerSettings {
         }
         let several = self.one_of_several(reader)?;
         if let Some(given) = self.layers.given(ZOOKEEPER) {
-            // Single-broker files use id 1, or id 0 and one replica like Kafka's sample.
+            // Id 0 suggests the first of several brokers, unless the file also sets the offsets
+            // topic's replication factor, as Kafka's single-broker sample does.
             let is_first = self.node_id.get() == 0 && reader.is_default(OFFSETS_REPLICAS);
             if several.is_some() || is_first || given.text.contains(',') {
                 let problem = format!(
@@ -96,8 +101,8 @@ impl BrokerSettings {
         Ok(empty.or(several).map(|name| reader.refuse(name, problem)))
     }
 
-    /// Handles a broker that names a quorum in `setting` but runs standalone because its cluster
-    /// settings are invalid.
+    /// Looks for a sign of a multi-node cluster on a broker that lists controllers in `setting` but
+    /// runs standalone because its cluster settings are invalid.
     fn sign_of_standalone(
         &self,
         reader: &Reader<'_>,

@@ -15,8 +15,9 @@ use crate::config::typing;
 
 /// Lower bound of the default `memory.bytes`, which is a quarter of the machine's memory.
 const MEMORY_BYTES_MIN: u64 = 256 << 20;
-/// Upper bound per core of the default `memory.bytes`. Faulting in fresh memory costs more than
-/// writing the record (`docs/decisions.md`), and more memory only helps consumers that lag further.
+/// Upper bound of the default `memory.bytes`, per core. The page faults of newly used memory cost
+/// more than writing the records into it (`docs/decisions.md`), and a larger cache only helps
+/// consumers that lag far behind.
 const MEMORY_BYTES_PER_CORE_MAX: u64 = 1 << 30;
 
 const ONE_LISTENER_LIKE_ANOTHER: &str = "listeners have no settings of their own yet";
@@ -63,7 +64,8 @@ impl Sources<'_> {
         directories::log_directories(&reader).unwrap_or_default()
     }
 
-    /// Validates each configured value, and returns the layers with the notices for the operator.
+    /// Validates each configured value. Returns the raw values by source (`Layers`), and the
+    /// warnings for the operator.
     pub(super) fn layers(
         &self,
         surroundings: &dyn Surroundings,
@@ -84,7 +86,8 @@ impl Sources<'_> {
             return Err(SettingErrors(errors));
         }
         let computed = self.computed(&given);
-        // Copy one id to the other name, as Kafka does, so that DescribeConfigs reports both.
+        // If only one of `node.id` and `broker.id` is set, copy its value to the other, as Kafka
+        // does, so that DescribeConfigs reports both.
         for (name, other) in [("node.id", "broker.id"), ("broker.id", "node.id")] {
             if !given.contains_key(name)
                 && let Some(found) = given.get(other)

@@ -32,7 +32,7 @@ pub struct CompactionSettings {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StorageSettings {
     pub validation: Validation,
-    /// Memory for recent data.
+    /// Memory for recent records and requests in flight (`memory.bytes`).
     pub memory_bytes: usize,
     /// Disk space for the write-ahead logs of all cores together.
     pub wal_bytes_max: u64,
@@ -40,7 +40,8 @@ pub struct StorageSettings {
     pub wal_file_bytes_max: u64,
     /// Maximum size of one write to the write-ahead log.
     pub wal_commit_bytes_max: usize,
-    /// A checkpoint starts once this amount has been logged since the previous one.
+    /// A checkpoint starts once this number of bytes has been written to the write-ahead log since
+    /// the previous checkpoint.
     pub checkpoint_bytes: u64,
     /// The longest time between two checkpoints.
     pub checkpoint_interval: Duration,
@@ -92,14 +93,15 @@ fn check_wal(
         let problem = format!("expected a multiple of {COMMIT_BLOCK_BYTES}");
         return Err(reader.refuse("wal.commit.bytes.max", problem));
     }
-    // A batch is logged in one piece. If a default is too small, the WAL creates a larger file.
+    // A batch cannot span log files, so a file must hold the largest request. Only configured sizes
+    // are checked: if a default is too small, the log creates a larger file.
     let request = "socket.request.max.bytes";
     let are_given = !reader.is_default(request) && !reader.is_default("wal.file.bytes");
     if are_given && settings.wal_file_bytes_max <= request_bytes_max as u64 {
         let problem = format!("expected more than {request}, which is {request_bytes_max}");
         return Err(reader.refuse_pair("wal.file.bytes", request, problem));
     }
-    // One file is filled while the other is checkpointed to the segments.
+    // The log needs two files: one takes appends while the other is checkpointed to segments.
     if settings.wal_bytes_max / 2 < settings.wal_file_bytes_max {
         let file = settings.wal_file_bytes_max;
         let problem = format!("expected at least twice wal.file.bytes, which is {file}");

@@ -70,7 +70,7 @@ pub fn broker_settings() -> impl Iterator<Item = &'static Definition> {
     BROKER_TABLES.iter().flat_map(|table| table.iter())
 }
 
-/// The broker throttle rates, which Kafka describes only when they are set.
+/// The broker's throttle rate settings. Kafka's DescribeConfigs lists them only when they are set.
 pub fn broker_throttles() -> &'static [Definition] {
     quotas::BROKER_ROWS
 }
@@ -160,7 +160,7 @@ pub(super) fn synonyms(name: &str) -> Vec<&str> {
 /// The settings whose static values are ignored while `name` has a dynamic value.
 pub(super) fn hidden_by(name: &str) -> &'static [&'static str] {
     match name {
-        // Kafka treats these two as synonyms in one direction only.
+        // In Kafka, this setting hides the scheduler interval, but not the other way round.
         "log.flush.interval.ms" => &["log.flush.interval.ms", "log.flush.scheduler.interval.ms"],
         _ => SYNONYMS.iter().find(|names| names.contains(&name)).copied().unwrap_or_default(),
     }

@@ -7,7 +7,7 @@
 
 use crate::config::definition::Effect::{self, NoEffect, Refused};
 
-/// Also used for the settings of Kafka's built-in authorizer.
+/// Rejects `authorizer.class.name` and the settings of Kafka's built-in authorizer.
 pub(super) const AUTHORIZER: Effect = Refused {
     harmless: &[""],
     way_out: "authorization is not supported yet, so every client may do everything: remove this \

@@ -80,7 +80,8 @@ impl OpenFile for SimFile {
 #[derive(Debug, Clone)]
 struct History {
     durable: Sector,
-    /// Later contents, each with its write number. Reads see the last one.
+    /// The sector's unsynced contents, oldest first, each with the number of the write that
+    /// produced it. Reads see the last one.
     versions: Vec<(u64, Sector)>,
 }
 
@@ -91,10 +92,11 @@ struct Inode {
     dirty: BTreeMap<usize, History>,
     /// Counts writes, so that a sync can tell which writes preceded it.
     writes: u64,
-    /// Set once the file was corrupted. Its repair may rewrite bytes while they are being read.
+    /// Set once the simulator has corrupted the file. Disables the check against reads during
+    /// writes, because a repair may rewrite bytes while they are being read.
     has_rotted: bool,
-    /// The position of a bad block. Requests that touch it fail, except a write that covers it
-    /// fully.
+    /// The byte position of a bad block. Reads and writes that overlap the block fail, except a
+    /// write that overwrites the whole block, which repairs it.
     unreadable: Option<u64>,
 }
 
@@ -189,7 +191,8 @@ pub struct Rot {
 #[derive(Debug)]
 struct InFlight {
     op: DiskOp,
-    /// For a sync: the write count and file length at submission.
+    /// For a sync: the file's write count and length when the sync was submitted. The sync makes
+    /// only that state durable.
     covers: (u64, usize),
 }
 
@@ -538,7 +541,8 @@ impl SimDisk {
                     }
                 }
                 if shorn && !bytes.is_empty() {
-                    // The cut hit in the middle of a block, which destroys its old content too.
+                    // Power failed in the middle of a block write, which also destroys the block's
+                    // old content.
                     let block = prng.below((bytes.len() / BLOCK_BYTES).max(1) as u64) as usize;
                     let garbage = vec![0x5a; BLOCK_BYTES.min(bytes.len())];
                     inode.write(position + block * BLOCK_BYTES, &garbage, true);

@@ -117,7 +117,8 @@ impl Names {
             self.change(source, Change::Renamed(old.to_owned(), new.to_owned()));
             return Ok(());
         }
-        // A power cut may leave both names, but never neither.
+        // The new name becomes durable at once, so a power cut may leave the file under both names
+        // but cannot lose it.
         let directory = self.directories.get_mut(&target).expect("found");
         directory.entries.insert(new.to_owned(), node);
         directory.durable.insert(new.to_owned(), node);

@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 
 use super::DecompressError;
 
-/// The initial output allocation. Each later step doubles the output.
+/// Size of the first output allocation. The output buffer then doubles each time it fills up.
 const STEP_BYTES: usize = 16 * 1024;
 
 /// A streaming decoder.

@@ -26,7 +26,8 @@ const INDEPENDENT: u8 = 0x20;
 const BLOCK_CHECKSUM: u8 = 0x10;
 const CONTENT_SIZE: u8 = 0x08;
 const CONTENT_CHECKSUM: u8 = 0x04;
-/// A reserved bit, and the dictionary flag: the protocol cannot transmit a dictionary.
+/// Frame flags that are rejected: a reserved bit, and the dictionary flag, because Kafka's protocol
+/// cannot transmit a dictionary.
 const UNSUPPORTED: u8 = 0x03;
 
 /// Whether the frame's flags allow blocks to reference earlier blocks.
@@ -76,7 +77,7 @@ impl Frame {
         if flags & VERSION_MASK != VERSION || flags & UNSUPPORTED != 0 {
             return Err(DecompressError::Corrupt);
         }
-        // Sizes 4 to 7 stand for 64 KiB to 4 MiB, in factors of 4; the other bits are reserved.
+        // Size codes 4 to 7 mean 64 KiB, 256 KiB, 1 MiB and 4 MiB; the other bits are reserved.
         let block_bytes_max = match input.take(1)?[0] {
             size @ (0x40 | 0x50 | 0x60 | 0x70) => BLOCK_BYTES << (2 * ((size >> 4) - 4)),
             _ => return Err(DecompressError::Corrupt),
@@ -148,7 +149,8 @@ impl Frame {
     ) -> Result<(), DecompressError> {
         let start = out.len();
         let room = bytes_max - start;
-        // Size the output by the actual input: a tiny block may declare a maximum of 4 MiB.
+        // Bound the buffer by the block's compressed size, because a frame may declare a 4 MiB
+        // maximum even for tiny blocks.
         let expansion = content.len().saturating_mul(EXPANSION_MAX);
         let output_max = self.block_bytes_max.min(expansion);
         let output_bytes = output_max.min(room);
@@ -205,8 +207,9 @@ impl<'a> Blocks<'a> {
         Ok(Self { input, frame, checksum: XxHash32::with_seed(0), bytes: 0, ended: false })
     }
 
-    /// Decodes the next block into `out`, after the window that later blocks may reference. Returns
-    /// the block's start position, which equals `out.len()` at the end of the frame.
+    /// Decodes the next block into `out`, first discarding all but the last 64 KiB of earlier
+    /// output, which the block may reference. Returns the position in `out` where the block starts;
+    /// at the end of the frame, that position is `out.len()`.
     pub(super) fn next(&mut self, out: &mut Vec<u8>) -> Result<usize, DecompressError> {
         let kept = out.len().min(WINDOW_BYTES);
         out.drain(..out.len() - kept);

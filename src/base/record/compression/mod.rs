@@ -102,8 +102,10 @@ impl Compression {
         Self { codec, level: codec.level_default() }
     }
 
-    /// Returns `None` if the codec does not have this level. All lz4 levels use the fast mode, like
-    /// Kafka's default, because the high-compression mode exists only in C.
+    /// Creates a codec with a compression level; `None` if the codec does not have this level.
+    ///
+    /// The lz4 level is validated but ignored: all levels use the fast mode, like Kafka's default,
+    /// because only the C library implements the high-compression mode.
     pub fn with_level(codec: Codec, level: i32) -> Option<Self> {
         let exists = codec.levels().is_some_and(|levels| levels.contains(&level));
         (exists || level == codec.level_default()).then_some(Self { codec, level })

@@ -1,15 +1,18 @@
 //! Streaming decompression, for callers that scan all records but keep none. A 1 MB batch can
 //! expand to gigabytes.
 //!
-//! Memory use is one of: a 64 KiB piece; one LZ4 block (at most 4 MiB); the zstd window (at most
-//! 128 MiB, and no more than the output so far); or one Snappy block, which cannot be decoded in
-//! parts and is at most 22 times its input.
+//! Memory use depends on the codec:
+//!
+//! - gzip: a 64 KiB buffer
+//! - LZ4: one block, at most 4 MiB
+//! - zstd: the window, at most 128 MiB and no more than the output so far
+//! - Snappy: one whole block, at most 22 times its compressed size
 
 use std::io::Read;
 
 use super::{Codec, DecompressError, gzip, lz4, snappy, zstd};
 
-/// The output size of one step, for codecs that can pause anywhere.
+/// Maximum number of bytes decompressed at a time, for codecs that can pause at any byte.
 const PIECE_BYTES: usize = 64 << 10;
 
 enum Source<'a> {

@@ -1,8 +1,8 @@
 //! Zstandard (RFC 8878).
 //!
-//! If the caller needs all output, frames are decoded in one call. The streaming decoder would
-//! allocate the window that the frame header requests, up to 128 MiB, although it touches only the
-//! part that output fills.
+//! If the caller needs all output, frames are decoded in one call. This avoids the streaming
+//! decoder, which allocates a window of the size that the frame header requests (up to 128 MiB)
+//! even for a small output.
 
 use std::io::Cursor;
 
@@ -16,7 +16,7 @@ const OUTPUT_BYTES_MIN: usize = 16 * 1024;
 /// A declared size is trusted up to `EXPANSION_BELIEVED` times the input.
 const EXPANSION_FIRST: usize = 8;
 const EXPANSION_BELIEVED: usize = 64;
-/// The factor by which the output buffer grows before decoding restarts from the beginning.
+/// If the output buffer is too small, it grows by this factor and decoding starts again.
 const GROWTH: usize = 4;
 
 pub(super) fn decompress(
@@ -28,7 +28,8 @@ pub(super) fn decompress(
     loop {
         out.reserve_exact(capacity);
         match zstd_safe::decompress(out, input) {
-            // The vector's capacity may exceed the requested size.
+            // The output can exceed the limit, because the vector's capacity may be larger than
+            // requested.
             Ok(length) if length > bytes_max => return Err(DecompressError::TooLarge),
             Ok(_) => return Ok(()),
             Err(code) if code != OUTPUT_TOO_SMALL => return Err(DecompressError::Corrupt),
@@ -54,8 +55,8 @@ pub(super) fn stream(input: &[u8]) -> Result<Stream<'_>, DecompressError> {
     Ok(decoder)
 }
 
-/// The output capacity for the first attempt, bounded by the input's actual size rather than its
-/// declared length.
+/// Chooses the output capacity for the first decoding attempt. The size that the frame declares is
+/// untrusted, so the capacity is capped at a multiple of the input size.
 fn capacity_first(input: &[u8], bytes_max: usize) -> Result<usize, DecompressError> {
     let at_least = |expansion: usize| {
         input.len().saturating_mul(expansion).max(OUTPUT_BYTES_MIN).min(bytes_max)
@@ -68,7 +69,8 @@ fn capacity_first(input: &[u8], bytes_max: usize) -> Result<usize, DecompressErr
     }
 }
 
-/// The library returns errors as negative numbers in an unsigned type.
+/// The zstd error code for an output buffer that is too small. The library returns error codes
+/// negated, in an unsigned type.
 const OUTPUT_TOO_SMALL: usize =
     (ZSTD_ErrorCode::ZSTD_error_dstSize_tooSmall as usize).wrapping_neg();
 
