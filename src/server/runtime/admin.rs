@@ -23,14 +23,14 @@ use crate::shard::Stage;
 
 /// Timeout for a core's reply. A core this slow is not serving clients either.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Timeout for looking up the age of unread records. Later results are omitted.
+/// Timeout for the timestamp lookups that give consumer lag in seconds. Late results are omitted.
 const LOOKUP_PATIENCE: Duration = Duration::from_secs(2);
-/// Time limit for a client to send its request and read the response, after which its slot is
-/// freed.
+/// Time limit for a client to send its request and read the response. The connection is then
+/// closed, so that it stops counting towards `CONNECTIONS_MAX`.
 const CONNECTION_MAX: Duration = Duration::from_secs(15);
 /// Limit on concurrent admin connections.
 const CONNECTIONS_MAX: usize = 64;
-/// Query parameter that omits the metrics with Kafka's names, of which there are seven per
+/// Query parameter of `/metrics` that omits the `kafka_*` metrics, which add seven samples per
 /// partition.
 const WITHOUT_KAFKA_NAMES: &str = "exclude=kafka";
 /// Number of consecutive ports to try if no port was configured.
@@ -41,7 +41,7 @@ const PORTS_TRIED: u16 = 100;
 pub struct Admin(TcpListener);
 
 impl Admin {
-    /// Binds `address`. With `or_next`, the following ports are tried if it is in use.
+    /// Binds `address`. If `or_next` is set and the port is in use, tries the following ports.
     ///
     /// # Errors
     ///
@@ -118,7 +118,7 @@ async fn converse(
 ) {
     let answer = service_fn(|request| answer(request, Arc::clone(&observer), leaders));
     let mut http = hyper::server::conn::http1::Builder::new();
-    // No keep-alive, so that an idle client does not hold a slot.
+    // No keep-alive, so that idle clients do not use up the connection limit.
     let http = http.keep_alive(false).serve_connection(TokioIo::new(stream), answer);
     // Errors on a client's connection do not concern the broker.
     let _ = tokio::time::timeout(time, http).await;
@@ -224,7 +224,8 @@ mod tests {
     use super::*;
     use crate::runtime::client_metrics::ClientMetrics;
 
-    /// Otherwise a client that never reads, or never sends a request, would hold its slot forever.
+    /// Otherwise a client that never reads, or never sends a request, would count towards the
+    /// connection limit forever.
     #[test]
     fn a_client_that_takes_no_answer_loses_its_place() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

@@ -1,5 +1,6 @@
-//! Blocking disk requests: open, rename, list, small files. They may wait for the file system's
-//! journal, so they run on worker threads, and their results return as inputs.
+//! Blocking disk requests, such as open, rename, list and whole-file reads and writes. These may
+//! wait for the file system's journal, so they run on worker threads, and the shard receives the
+//! results as inputs.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -18,7 +19,7 @@ use crate::io::{
     OpenMode,
 };
 
-/// Converts a request into a ring operation.
+/// Converts a disk request into an io_uring operation.
 ///
 /// # Errors
 ///
@@ -33,7 +34,7 @@ pub fn for_ring(op: DiskOp) -> Result<RingOp, DiskOp> {
     }
 }
 
-/// Performs a blocking request.
+/// Performs a blocking disk request.
 ///
 /// # Errors
 ///
@@ -41,7 +42,7 @@ pub fn for_ring(op: DiskOp) -> Result<RingOp, DiskOp> {
 ///
 /// # Panics
 ///
-/// Panics on a request that belongs to the ring.
+/// Panics on a request that [`for_ring`] converts into an io_uring operation.
 pub fn perform(op: DiskOp, closer: &Closer) -> DiskResult {
     match op {
         DiskOp::Open { path, mode, create } => open(&path, mode, create, closer),
@@ -79,8 +80,8 @@ fn ftruncate(file: BorrowedFd<'_>, len: u64) -> io::Result<()> {
     Ok(rustix::fs::ftruncate(file, len)?)
 }
 
-/// In rustix 1.1, `OFlags::DSYNC` is really `O_SYNC`, which makes each commit also wait until the
-/// file system has journaled the file's timestamps.
+/// The real `O_DSYNC` flag. In rustix 1.1, `OFlags::DSYNC` has the value of `O_SYNC`, which makes
+/// each commit also wait until the file system has journaled the file's timestamps.
 const DSYNC: OFlags = OFlags::from_bits_retain(libc::O_DSYNC.cast_unsigned());
 
 fn open(path: &FileName, mode: OpenMode, create: bool, closer: &Closer) -> DiskResult {
@@ -99,7 +100,8 @@ fn open(path: &FileName, mode: OpenMode, create: bool, closer: &Closer) -> DiskR
     };
     let opened = match opened(flags) {
         Err(rustix::io::Errno::INVAL) if flags.contains(OFlags::DIRECT) => {
-            // Buffered writes are equally durable: each is synchronous or followed by a sync.
+            // Retry without `O_DIRECT`. Durability is the same: each write is synchronous or
+            // followed by a sync.
             static TOLD: Once = Once::new();
             TOLD.call_once(|| {
                 tracing::warn!(
@@ -182,7 +184,8 @@ fn list(path: &FileName) -> DiskResult {
     read().map(DiskDone::Listed).map_err(|error| failed(&error))
 }
 
-/// Assumed size of a file system that reports none. If it fills up, its writes fail anyway.
+/// Size assumed for a file system that does not report its size. If such a file system fills up,
+/// the broker finds out from failing writes.
 const UNKNOWN_BYTES: u64 = 1 << 50;
 
 fn free_space(path: &FileName) -> DiskResult {

@@ -30,7 +30,8 @@ use crate::shard::{Exit, Shard, ShardConfig};
 pub enum StartError {
     /// The data directory cannot be created or used.
     Directory(String, io::Error),
-    /// Another broker is using the data directory. Includes its process id, if known.
+    /// Another broker is using the data directory. Holds the path and, if known, that broker's
+    /// process id.
     InUse(String, Option<u32>),
     /// The address cannot be listened on.
     Address(SocketAddr, io::Error),
@@ -114,8 +115,8 @@ impl Broker {
         let stop = Arc::new(AtomicBool::new(false));
         let (serving_sender, serving) = channel();
         let (rings, processors) = (configs.len(), processors());
-        // With fewer shards than processors, leave placement to the scheduler. Otherwise, under a
-        // CPU quota, all brokers on the machine would be pinned to the first processor.
+        // Pin threads only if there is one shard per processor. Otherwise, brokers that run few
+        // shards because of a CPU quota would all be pinned to the first processor.
         let is_pinned = rings == processors.len();
         let slots = Arc::new(Slots::new(connections_max()));
         let loads: Arc<[PublishedLoad]> =
@@ -206,8 +207,8 @@ impl Broker {
     ///
     /// # Errors
     ///
-    /// Fails if a shard did not stop cleanly. Only durable data has been acknowledged, and the
-    /// process should exit at once.
+    /// Fails if a shard did not stop cleanly. The process should then exit at once, which is safe
+    /// because only durable data has been acknowledged.
     pub fn wait(mut self) -> Result<(), StartError> {
         while !self.cores.is_empty() {
             let ended = self.cores.iter().position(JoinHandle::is_finished);

@@ -13,16 +13,17 @@ use super::clock;
 
 /// The smallest page size on Linux; some ARM kernels have pages of 16 or 64 KiB.
 const PAGE_BYTES_MIN: usize = 4096;
-/// The largest page size of the page cache.
+/// Size of the largest page (folio) that the page cache uses.
 const LARGE_PAGE_BYTES: u64 = 2 << 20;
-/// Granularity of the residency checks. Also the most that one send covers, which bounds how long
-/// it blocks the core.
+/// Size of a piece, the unit in which files are checked for page cache residency. One send covers
+/// at most one piece, which bounds how long the send blocks the core.
 pub(super) const PIECE_BYTES: u64 = 256 << 10;
 const PIECE_PAGES_MAX: usize = PIECE_BYTES as usize / PAGE_BYTES_MIN;
-/// Number of cached pieces remembered per file, and so of readers at different positions.
+/// Number of file pieces per file that are remembered as cached. This suffices for as many readers
+/// at different positions.
 const PIECES_MAX: usize = 64;
-/// Minimum length of a mapping. No segment is longer (`segment.bytes` is a signed 32-bit number),
-/// and address space is free.
+/// Minimum length of a file's memory mapping. It covers any segment, since `segment.bytes` is a
+/// signed 32-bit number, and unused address space costs nothing.
 const FILE_BYTES_MIN: usize = 2 << 30;
 /// The most bytes read from disk before sending resumes.
 const COLD_BYTES_MAX: u64 = 1 << 20;
@@ -32,9 +33,11 @@ const COLD_BYTES_MAX: u64 = 1 << 20;
 pub(super) struct CachedPages {
     /// A mapping of the file that is never accessed, only passed to `mincore` and `madvise`.
     map: OnceLock<Option<Map>>,
-    /// Pieces recently found fully cached: the piece number plus 1 in the upper 32 bits, the second
-    /// of the check in the lower. Checking for every reader would cost a tenth as much as sending.
-    /// If the kernel evicts such a page right away, the core waits for the disk once.
+    /// Pieces of the file that were recently found fully cached. Each entry holds the piece number
+    /// plus 1 in its upper 32 bits, and the time of the check in seconds in its lower 32 bits.
+    ///
+    /// This avoids a check for every reader, which would cost a tenth as much as sending. If the
+    /// kernel evicts a page right after the check, the core waits for the disk once.
     whole: [AtomicU64; PIECES_MAX],
 }
 
@@ -45,16 +48,17 @@ impl Default for CachedPages {
 }
 
 impl CachedPages {
-    /// Whether a range of `file`, within one piece, is fully cached. If the kernel cannot tell,
-    /// because a sandbox forbids `mincore` or the file cannot be mapped, only ranges just read by
-    /// `bring` count as cached.
+    /// Whether a range of `file` is fully in the page cache. The range must not cross a multiple of
+    /// `PIECE_BYTES`. If the kernel cannot tell, because a sandbox forbids `mincore` or the file
+    /// cannot be mapped, only ranges just read by `bring` count as cached.
     pub(super) fn have(&self, file: BorrowedFd<'_>, position: u64, len: u64) -> bool {
         let (known, found) = self.memory_of(position);
         if found.wrapping_sub(known.load(Ordering::Relaxed)) <= 1 {
             return true;
         }
         let Some(map) = self.map(file) else { return false };
-        // Remember only pieces sent to the end: later writes may drop the other pages.
+        // Remember a piece only if the range reaches its end. In a piece that is still being
+        // appended to, later writes may drop pages from the cache.
         let is_end = (position + len).is_multiple_of(PIECE_BYTES);
         if is_end && map.is_resident(position + len - PIECE_BYTES, PIECE_BYTES) {
             known.store(found, Ordering::Relaxed);
@@ -106,8 +110,8 @@ impl CachedPages {
     }
 }
 
-/// Runs `read`, and also returns the bytes that it caused the device to read, including read-ahead.
-/// The count is 0 if the kernel does not track it.
+/// Runs `read` and returns its result with the number of bytes that the device read for it,
+/// including read-ahead. The number is 0 if the kernel does not track it.
 pub(super) fn counting_device_reads<T>(read: impl FnOnce() -> T) -> (T, u64) {
     const SECTOR_BYTES: u64 = 512;
     let sectors = || {
@@ -131,7 +135,7 @@ fn read(file: BorrowedFd<'_>, position: u64, len: u64) {
     }
 }
 
-/// A mapping that covers a file at its maximum length.
+/// A read-only memory mapping of a file, long enough to cover the file's future growth.
 #[derive(Debug)]
 struct Map {
     start: *mut c_void,
@@ -186,7 +190,7 @@ mod tests {
 
     use super::*;
 
-    /// A file of one piece and a half.
+    /// Creates a file of 1.5 times `PIECE_BYTES`.
     fn file(name: &str) -> std::fs::File {
         let path = std::env::temp_dir().join(format!("millstream-{}-{name}", std::process::id()));
         std::fs::write(&path, vec![7; PIECE_BYTES as usize * 3 / 2]).unwrap();

@@ -19,11 +19,11 @@ use crate::consensus::METADATA_DIRECTORY;
 const LOCK: &str = ".lock";
 const PID_DIGITS_MAX: u64 = 10;
 
-/// Minimum listen backlog. A long queue is free, and Kafka's default of 50 delays clients that
-/// connect together by a second.
+/// Minimum listen backlog. A long backlog costs nothing, whereas Kafka's default of 50 causes
+/// one-second delays when many clients connect at once.
 const BACKLOG_MIN: u32 = 1024;
-/// The socket buffer size in Kafka's stock configuration files. It is ignored, so that the kernel
-/// can autotune the buffers.
+/// The socket buffer size in Kafka's stock configuration files. A setting with this value is
+/// ignored, so that the kernel can autotune the buffers.
 const SOCKET_BUFFER_DEFAULT: u32 = 102_400;
 /// How long to retry an address that is in use.
 const ADDRESS_PATIENCE: Duration = Duration::from_secs(5);
@@ -38,7 +38,7 @@ pub struct Opening {
     pub name: Arc<str>,
     /// All addresses of the listener's host, with the same port. Port 0 lets the kernel choose.
     pub addresses: Vec<SocketAddr>,
-    /// Only the first core accepts on a controller listener.
+    /// Whether this is a controller listener, on which only the first core accepts connections.
     pub is_for_controller: bool,
 }
 
@@ -206,7 +206,8 @@ fn open_once(
         }
     }
     match missing {
-        // A name may have an IPv6 address that this machine lacks; that is no error.
+        // A host name may resolve to an IPv6 address that this machine lacks, so fail only if no
+        // address could be bound.
         Some((address, error)) if opened.is_empty() => Err(StartError::Address(address, error)),
         _ => Ok(opened),
     }
@@ -251,7 +252,8 @@ fn listen(
 }
 
 /// Checks that the address is free by binding it exclusively. Retries for `patience`, since a
-/// killed broker's address stays in use until the kernel has torn down its rings.
+/// killed broker's address stays in use until the kernel has torn down that broker's io_uring
+/// instances.
 fn try_alone(address: SocketAddr, patience: Duration) -> io::Result<()> {
     let start = std::time::Instant::now();
     loop {

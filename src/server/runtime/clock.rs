@@ -1,4 +1,5 @@
-//! The system clocks. They are read once per turn, per socket read and per file piece.
+//! The system clocks. A core reads them once per event loop turn, per socket read and per piece of
+//! a file that it sends.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
@@ -27,7 +28,8 @@ pub(super) fn instant() -> Instant {
     Instant::new(read(ClockId::Monotonic))
 }
 
-/// CPU times of the calling thread. The run queue time is 0 without scheduler statistics.
+/// CPU times of the calling thread. `runnable_nanos` is 0 if the kernel keeps no scheduler
+/// statistics.
 pub(super) fn thread_times() -> ThreadTimes {
     thread_local! {
         static STATISTICS: Option<File> = File::open("/proc/thread-self/schedstat").ok();

@@ -1,5 +1,5 @@
-//! Resolves host names and opens connections to other nodes. Both block, so they run on separate
-//! threads.
+//! Resolves host names and opens connections to other nodes. These calls block, so they run outside
+//! the cores' threads.
 
 use std::io;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use crate::protocol::CallFailure;
 
-/// Connect timeout, long enough for one lost SYN. A new attempt succeeds sooner than the kernel's
-/// later retries.
+/// Connect timeout, long enough to retransmit one lost SYN. After that, a new attempt is faster
+/// than waiting for the kernel's next retransmission.
 const TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The distinct addresses of a host in the resolver's order, each with port 0.

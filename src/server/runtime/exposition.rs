@@ -21,7 +21,8 @@ use crate::types::{ClientFault, Timestamp};
 
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Limit on topics or groups with their own samples. The rest are summed into one.
+/// Limit on the topics or groups that get their own metric samples. The rest are summed into one
+/// sample.
 const LINES_MAX: usize = 1000;
 const NANOS_PER_SECOND: f64 = 1e9;
 
@@ -93,7 +94,7 @@ impl Page {
         moment.iter().for_each(|moment| self.sample(name, "", moment.get() as f64 / 1e3));
     }
 
-    /// One sample for each core.
+    /// Writes a metric with one sample for each core.
     fn per_core<T: Display>(
         &mut self,
         (name, kind, help): (&str, &str, &str),
@@ -369,8 +370,8 @@ pub(super) fn escaped(value: &str) -> String {
     value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
-/// Sums values by key. To bound the page, all keys after the first `LINES_MAX` are summed under the
-/// empty key.
+/// Sums values by key. To limit the size of the `/metrics` page, all keys after the first
+/// `LINES_MAX` are summed under the empty key.
 fn bounded<K: Ord + Clone + Default, V: Default>(
     items: impl Iterator<Item = (K, V)>,
     add: impl Fn(&mut V, &V),

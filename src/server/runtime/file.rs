@@ -11,11 +11,12 @@ use super::clock;
 use super::ring::error_from;
 use crate::io::{DiskError, FileHandle, OpenFile};
 
-/// After a read error, reads of that position fail for this long before they are retried.
+/// How long a read error is remembered, in nanoseconds. Until then, reads of the same file position
+/// fail without being retried.
 const FAILURE_NANOS: u64 = 30_000_000_000;
 
-/// A file that is closed on another thread when its last handle is dropped. Closing the last
-/// reference to an unlinked gigabyte frees its blocks, which takes tens of milliseconds.
+/// An open file that is closed on another thread when its last handle is dropped. Closing an
+/// unlinked file frees its blocks, which takes tens of milliseconds for a gigabyte.
 #[derive(Debug)]
 pub(super) struct RuntimeFile {
     descriptor: Option<OwnedFd>,
@@ -92,7 +93,8 @@ impl OpenFile for RuntimeFile {
 
 impl Drop for RuntimeFile {
     fn drop(&mut self) {
-        // Unmap first: a mapping would keep an unlinked file's blocks past the close.
+        // Unmap first: a memory mapping would keep an unlinked file's blocks allocated after the
+        // close.
         drop(std::mem::take(&mut self.cached));
         if let Some(descriptor) = self.descriptor.take() {
             self.closer.close(descriptor);
@@ -105,7 +107,7 @@ impl Drop for RuntimeFile {
 pub struct Closer(Sender<OwnedFd>);
 
 impl Closer {
-    /// A closer, and the queue that [`run_closer`] serves.
+    /// Creates a closer, and the queue to pass to [`run_closer`].
     pub fn new() -> (Self, Receiver<OwnedFd>) {
         let (sender, receiver) = channel();
         (Self(sender), receiver)

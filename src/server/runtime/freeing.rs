@@ -1,5 +1,6 @@
-//! Frees large deleted files in steps, on a thread of its own. Freeing a gigabyte at once stalls the device's
-//! commits for tens of milliseconds where the file system discards freed blocks.
+//! Frees large deleted files by truncating them gradually, on a dedicated thread. If the file
+//! system discards freed blocks, freeing a gigabyte at once stalls commits on that device for tens
+//! of milliseconds.
 
 use std::fs::{self, File};
 use std::io;
@@ -11,21 +12,26 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Bytes freed per step: a multiple of the largest page cache page. Truncating within a page would
-/// zero the rest of it, which a socket may still reference.
+/// Bytes freed per truncation. This is a multiple of the largest page in the page cache, because
+/// truncating within a page zeroes the rest of that page, which a socket may still be sending.
 const STEP_BYTES: u64 = 2 << 20;
-/// The only supported page size. With larger pages, page cache pages may exceed a step.
+/// The only system page size with which files are freed gradually. With a larger one, pages of the
+/// page cache may exceed `STEP_BYTES`.
 const PAGE_BYTES: usize = 4096;
-/// Magic numbers of ext4, XFS and Btrfs. Others, such as FUSE, may report wrong link counts.
+/// Magic numbers of the file systems on which files are freed gradually: ext4, XFS and Btrfs.
+/// Others, such as FUSE, may report wrong link counts, so a file that still exists could look
+/// deleted.
 const FILE_SYSTEMS: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
-/// Smaller files are freed at once.
+/// Minimum size of a file that is freed gradually. Smaller files are freed at once.
 const FILE_BYTES_MIN: u64 = 8 << 20;
-/// Queue capacity. Further files are freed at once, so that a large deletion holds few descriptors.
+/// Limit on files waiting to be freed gradually. Further files are freed at once, so that a large
+/// deletion holds few descriptors.
 const FILES_MAX: usize = 64;
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 /// Files are freed at once if less than 1/10 of the device is free.
 const FREE_SHARE: u64 = 10;
-/// Missing from the libc crate for glibc.
+/// The `fcntl` command that chooses the signal for a broken lease. The libc crate does not define
+/// it for glibc.
 const F_SETSIG: libc::c_int = 10;
 
 static QUEUE: LazyLock<SyncSender<File>> = LazyLock::new(|| {
@@ -73,8 +79,8 @@ fn is_large(metadata: &fs::Metadata) -> bool {
     metadata.is_file() && metadata.len() >= FILE_BYTES_MIN
 }
 
-/// Reopens the file for writing if it is large, unlinked and not open elsewhere. A backup may hold
-/// a hard link to it, or may be reading it.
+/// Reopens the file for writing if it is large, unlinked and not open elsewhere. The checks protect
+/// backups, which may hold a hard link to the file or may still be reading it.
 fn abandoned(file: File) -> Option<File> {
     file.metadata().ok().filter(|it| is_large(it) && it.nlink() == 0)?;
     let writable =
@@ -84,8 +90,8 @@ fn abandoned(file: File) -> Option<File> {
     let control = |command, value: libc::c_int| unsafe {
         libc::fcntl(writable.as_raw_fd(), command, value) == 0
     };
-    // The kernel grants a write lease only to the sole user of a file. The default signal for a broken lease
-    // would end the process.
+    // The kernel grants a write lease only if the file is not open elsewhere. Choose a harmless
+    // signal first, since the default signal for a broken lease would end the process.
     let is_sole = control(F_SETSIG, libc::SIGURG)
         && control(libc::F_SETLEASE, libc::F_WRLCK)
         && control(libc::F_SETLEASE, libc::F_UNLCK);

@@ -14,9 +14,11 @@ const RECORDS_MAX: usize = 10_000;
 
 /// The topic id, log start offset and high watermark of a partition.
 type LogExtent = (Uuid, Offset, Offset);
-/// The committed offsets in partitions that other nodes lead, by topic.
+/// A query for other nodes: by topic, the partitions that those nodes lead and the offsets that
+/// groups have committed in them.
 pub type RemoteQuestion<'a> = BTreeMap<&'a str, BTreeSet<(PartitionIndex, Offset)>>;
-/// Queries the partition leaders, given the address of one broker and an approximate timeout.
+/// A function that queries the partition leaders, given the address of one broker and an
+/// approximate timeout.
 pub type AskLeaders = fn(&Address, &RemoteQuestion<'_>, Duration) -> RemoteLogs;
 
 /// Offsets and timestamps of partitions that other nodes lead.
@@ -27,8 +29,8 @@ pub struct RemoteLogs {
 }
 
 impl RemoteLogs {
-    /// Queries the remote leaders. A local follower cannot be used, since its high watermark may
-    /// lag far behind.
+    /// Asks other nodes for the offsets and timestamps of the partitions that they lead. A local
+    /// follower's high watermark cannot be used instead, since it may lag far behind.
     pub(super) fn gather(reports: &[Arc<CoreReport>], ask: AskLeaders, patience: Duration) -> Self {
         let own = reports.first().and_then(|it| it.shard.cluster.as_ref()?.own_address.as_ref());
         let Some(own) = own else { return Self::default() };
@@ -117,7 +119,8 @@ impl<'a> Lag<'a> {
     }
 }
 
-/// The first unread records, whose timestamps need a lookup.
+/// The partition and offset of the first unread record of each lag, for looking up timestamps. Only
+/// the `RECORDS_MAX` largest lags are included.
 pub(super) fn unread(lags: &[Lag<'_>]) -> Vec<(TopicPartition, Offset)> {
     let mut behind: Vec<&Lag<'_>> = lags.iter().filter(|lag| lag.records > 0).collect();
     behind.sort_by_key(|lag| core::cmp::Reverse(lag.records));

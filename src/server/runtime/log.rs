@@ -12,14 +12,14 @@ use crate::protocol::ApiKey;
 use crate::trace::{DisconnectedClient, Event, TransactionEvent};
 use crate::types::{ClientFault, Instant, ShardId};
 
-/// Logs with a fixed target, independent of the crate's name, since users name it in `RUST_LOG` and
-/// see it in each line.
+/// Logs with a fixed `tracing` target. The target must not depend on the crate's name, since users
+/// write it in `RUST_LOG` and see it in each line.
 macro_rules! log {
     ($level:ident, $($line:tt)+) => { tracing::$level!(target: "millstream::runtime::log", $($line)+) };
 }
 
-/// An identical event is not logged again within this time, since clients can trigger some on every
-/// request.
+/// An identical event is not logged again within this time, since a client can trigger some events
+/// on every request.
 const REPEAT_AFTER: Duration = Duration::from_secs(60);
 /// Number of recent events kept to detect repeats.
 const REMEMBERED: usize = 64;
@@ -36,7 +36,7 @@ static CLUSTER: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
 static TOPICS: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
 static TRANSACTIONS: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
 
-/// The log of one shard.
+/// Writes one shard's events as log lines, suppressing repeats.
 #[derive(Debug)]
 pub(super) struct Log {
     shard: ShardId,

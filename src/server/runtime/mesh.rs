@@ -25,10 +25,12 @@ pub(super) struct Mesh {
     shard: ShardId,
     outgoing: Vec<Producer<Mail>>,
     incoming: Vec<Consumer<Mail>>,
-    /// By receiver: messages not yet pushed to its queue, and messages to this core itself.
+    /// Buffered messages, indexed by receiving core: messages not yet pushed to that core's queue,
+    /// and messages from this core to itself.
     waiting: Vec<VecDeque<Mail>>,
     wakers: Vec<Waker>,
-    /// The sender to poll first. It rotates, since a turn may end before all queues are empty.
+    /// The sending core whose queue is polled first. This rotates for fairness, since an event loop
+    /// turn may end before all queues are empty.
     next_sender: usize,
     /// Counts of messages sent to other cores, and of wakeups of those cores.
     pub(super) messages: u64,

@@ -12,7 +12,8 @@ use crate::metrics::Histogram;
 use crate::shard::{Report, Stage};
 use crate::types::{Offset, ShardId, Timestamp, TopicPartition};
 
-/// Retry delay for a report during a partition transfer; roughly the duration of one.
+/// Delay before the reports are requested again if partitions were moving between shards. It is
+/// roughly the duration of such a transfer.
 const TRANSFER_PAUSE: Duration = Duration::from_millis(2);
 
 /// Timestamp of the first record at or after each offset, ignoring markers and aborted records. If
@@ -23,7 +24,7 @@ pub(super) type Timestamps = BTreeMap<(TopicPartition, Offset), Timestamp>;
 #[derive(Clone, Debug)]
 pub struct CoreReport {
     pub shard: Report,
-    /// Turn durations, excluding sleep. Their sum is the core's busy time.
+    /// Durations of event loop turns, excluding sleep. Their sum is the core's busy time.
     pub turns: Histogram,
     pub sent: SendCounts,
     /// Counts of messages sent to other cores, and of wakeups of those cores.
@@ -37,7 +38,8 @@ pub struct CoreReport {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SendCounts {
     pub file_bytes: u64,
-    /// Sends from files that had to wait for commits.
+    /// Sends from files that were delayed so that disk reads do not slow down write-ahead log
+    /// commits.
     pub paced_sends: u64,
     pub zero_copy_bytes: u64,
     /// Connections that fell back from zero-copy to copying sends.
@@ -47,7 +49,7 @@ pub struct SendCounts {
 /// A query to a core, with the channel for its reply.
 #[derive(Debug)]
 pub(super) enum Question {
-    /// The shard's lifecycle stage. Cheap, regardless of the size of a full report.
+    /// Asks for the shard's lifecycle stage. Unlike a full report, this is always cheap.
     Stage(Sender<Stage>),
     /// A full report.
     Report(Sender<Arc<CoreReport>>),
@@ -91,7 +93,8 @@ impl Observer {
         loop {
             let left = end.checked_duration_since(Instant::now())?;
             let mut reports = self.ask(left, Question::Report)?;
-            // Around a transfer, a partition may be in two reports or in none.
+            // While partitions move between shards, one may be in two reports or in none. Retry
+            // until all shards have the same placement version.
             let version = reports.first()?.shard.placement_version;
             if version.is_some() && reports.iter().all(|it| it.shard.placement_version == version) {
                 reports.sort_by_key(|report| report.shard.shard);
@@ -111,7 +114,8 @@ impl Observer {
         let end = Instant::now() + patience;
         let mut by_core = vec![Vec::new(); self.cores.len()];
         for record in records {
-            // The home core forwards the query if the partition has moved.
+            // Ask the partition's initial core, which forwards the query if the partition has
+            // moved.
             by_core[home(record.0, self.cores.len() as u16).index()].push(*record);
         }
         let (answer, answers) = channel();

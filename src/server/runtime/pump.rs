@@ -1,5 +1,5 @@
-//! The event loop of one core. It passes events to its shard and executes the shard's effects; it
-//! makes no decisions itself.
+//! The event loop of one core. The loop passes events to the core's shard and executes the shard's
+//! effects, but makes no decisions itself. One iteration of the loop is called a turn.
 
 mod sending;
 
@@ -35,23 +35,26 @@ use crate::shard::{Effect, Exit, Input, Shard, TransferredConnection};
 use crate::trace::Event;
 use crate::types::{ConnectionId, Instant, Map, Now, ShardId, Timestamp};
 
-/// Ring tokens of the waker and the listeners. Connection tokens start after the last listener.
+/// Tokens that identify the waker and the listening sockets in io_uring completions. Connection
+/// tokens start after the last listener's token.
 const TOKEN_WAKER: u64 = 0;
 const TOKEN_FIRST_LISTENER: u64 = 1;
-/// Limit on accepts per listening socket and turn, so that other work is not starved.
+/// Limit on connections accepted per listening socket in one event loop turn, so that other work is
+/// not starved.
 const ACCEPTS_MAX: usize = 64;
-/// Retry delay for accepting when descriptors are exhausted and no connection closes. Closed files
-/// free descriptors without notifying this loop.
+/// Delay before accepting is retried after file descriptors ran out. A closing connection triggers
+/// a retry at once, but a closing file frees its descriptor without notifying this loop.
 const ACCEPT_AGAIN: Duration = Duration::from_secs(1);
 /// Minimum interval between warnings that connections are not accepted.
 const COMPLAINT: Duration = Duration::from_secs(60);
-/// Time budget of each phase of a turn: messages from other cores, reading requests, reading cheap
-/// requests, and the backlog. Work is not interrupted, so a phase may overrun by one request.
+/// Time budget of each phase of an event loop turn. The phases handle messages from other cores,
+/// read requests, read further requests while deferring the expensive ones, and process the backlog
+/// of deferred requests. Work is not interrupted, so a phase may overrun by one request.
 const PHASE_MAX: Duration = Duration::from_millis(5);
 /// Number of messages from other cores handled between two clock reads.
 const MESSAGES_PER_LOOK: u32 = 16;
-/// Smaller differences between the two clocks are not a suspension, since they are read at slightly
-/// different times.
+/// Minimum gain of the boot-time clock over the monotonic clock that counts as a suspension of the
+/// machine. Smaller differences arise because the clocks are read at slightly different times.
 const SUSPENSION_MIN: Duration = Duration::from_secs(1);
 
 pub(super) struct Core {
@@ -60,7 +63,7 @@ pub(super) struct Core {
     pub(super) slots: Arc<Slots>,
     /// Number of cores, each of which has its own ring.
     pub(super) rings: usize,
-    /// The commit load of each core.
+    /// Each core's write-ahead log activity, which is used to pace disk reads.
     pub(super) loads: Arc<[PublishedLoad]>,
     pub(super) mesh: Mesh,
     pub(super) waker: Waker,
@@ -69,13 +72,13 @@ pub(super) struct Core {
     pub(super) stop: Arc<AtomicBool>,
     /// Signalled once the shard accepts connections.
     pub(super) serving: Sender<()>,
-    /// Queries from observers.
+    /// Status queries from an `Observer`, such as the admin port's.
     pub(super) questions: Receiver<Question>,
     /// Queue to the client metrics thread. Pushes are dropped when it is full.
     pub(super) client_metrics: SyncSender<PushedMetrics>,
 }
 
-/// Identifies a disk request: the shard's owner and token.
+/// Identifies a disk request by the `owner` and `token` that the shard gave it.
 type Name = (u32, u32);
 
 struct Pump {
@@ -93,7 +96,8 @@ struct Pump {
     listening: bool,
     /// Set while connections may be waiting to be accepted.
     accepting: bool,
-    /// Set while the shard accepts no connections until the waiting ones are admitted.
+    /// Set while accepting is paused because the shard has connections that still await admission
+    /// under the connection limits.
     held: bool,
     /// When to retry accepting after descriptors ran out or a limit was reached.
     accept_again: Option<Instant>,
@@ -104,9 +108,9 @@ struct Pump {
     exit: Option<Exit>,
     sending: Sending,
     read_failures: u64,
-    /// Turn durations, excluding sleep.
+    /// Durations of event loop turns, excluding sleep.
     turns: Histogram,
-    /// The last turn took longer than [`PHASE_MAX`].
+    /// Set if the last event loop turn took longer than [`PHASE_MAX`].
     was_long: bool,
     log: Log,
     /// Reply channels of the pending timestamp lookups, in order.
@@ -162,7 +166,8 @@ impl Pump {
     fn turn(&mut self) -> io::Result<()> {
         let mut timeout = self.timeout();
         if timeout != Some(Duration::ZERO) {
-            // Later work wakes the core; the check below finds earlier work.
+            // Work that arrives after this call wakes the core. The check below finds work that
+            // arrived before it.
             self.core.waker.falls_asleep();
             if self.has_work() {
                 timeout = Some(Duration::ZERO);
@@ -209,9 +214,9 @@ impl Pump {
         Ok(())
     }
 
-    /// Drains all pending completions. Newer kernels return only about 20 events per call, oldest
-    /// first. During long turns, a disk or inter-node event would otherwise wait one turn per 20
-    /// busy clients.
+    /// Drains all pending io_uring completions. Newer kernels return only about 20 per call, oldest
+    /// first. With one call per event loop turn, a completion from the disk or from another node
+    /// would wait one turn for every 20 busy clients, which is too slow when turns are long.
     fn collect_all(&mut self, completions: &mut Vec<Completion<Name>>) -> io::Result<()> {
         let (end, mut known) = (clock::instant().after(PHASE_MAX), 0);
         while completions.len() > known && clock::instant() < end {
@@ -221,8 +226,7 @@ impl Pump {
         Ok(())
     }
 
-    /// Handles messages from other cores. Like the other phases of a turn, returns its last clock
-    /// reading.
+    /// Handles messages from other cores, for up to `PHASE_MAX`. Returns the last clock reading.
     fn receive_messages(&mut self, mut now: Now) -> Now {
         let (mut end, mut count) = (None, 0_u32);
         while let Some((from, mail)) = self.core.mesh.receive() {
@@ -243,12 +247,13 @@ impl Pump {
         now
     }
 
-    /// Reads from all other nodes, and from as many clients as time allows. The remaining clients
-    /// go first in the next turn.
+    /// Reads from all readable connections of other nodes, and from as many clients as time allows.
+    /// The remaining clients go first in the next event loop turn.
     fn read_ready(&mut self, mut now: Now) -> Now {
         let mut left = self.ready.len();
-        // The second phase gets its full budget however long the first took: it moves expensive
-        // requests to the backlog, out of the way of cheap ones.
+        // In the second pass the shard defers expensive requests to its backlog, so that cheap
+        // requests get through. That pass gets a full time budget, however long the first pass
+        // took.
         for _ in 0..2 {
             let end = now.instant.after(PHASE_MAX);
             while left > 0
@@ -292,12 +297,13 @@ impl Pump {
 
     fn answer_questions(&mut self, now: Now) {
         if self.core.shard.placement().version().is_none() {
-            // A report would be discarded during a transfer, and would only prolong it.
+            // Partitions are moving between shards: the observer would discard a report, and
+            // building one would prolong the move.
             return;
         }
         let mut report = None;
         while let Ok(question) = self.core.questions.try_recv() {
-            // The observer may have timed out.
+            // Send errors are ignored, because the observer may have timed out.
             match question {
                 Question::Stage(answer) => drop(answer.send(self.core.shard.stage())),
                 Question::Report(answer) => {
@@ -407,8 +413,8 @@ impl Pump {
         self.sockets.insert(token, socket);
     }
 
-    /// Takes over a socket from another core. The new poll fires at once if the socket has bytes or
-    /// has ended.
+    /// Takes over a connection from another core. No event is lost: the new poll fires at once if
+    /// the socket is readable or the peer has closed it.
     fn adopt(&mut self, now: Now, mut socket: Socket, state: Box<TransferredConnection>) {
         let token = self.next_connection;
         self.next_connection += 1;

@@ -1,8 +1,10 @@
-//! Makes consumers of old records yield the device to commits.
+//! Paces the disk reads of consumers of old records, so that they do not slow down commits of the
+//! write-ahead log.
 //!
-//! Each commit reserves the device for a multiple of its own duration. Outside of that time, reads run at
-//! full speed, so rare or fast commits hardly slow them. Within it they need credit, which commits and
-//! appended bytes grant, so a consumer still reads faster than producers write.
+//! Each commit reserves the device for a multiple of the commit's duration. While the device is not
+//! reserved, reads run at full speed, so rare or fast commits hardly slow them. While it is
+//! reserved, reads need credit. Commits and appended bytes grant enough credit that a consumer
+//! still reads faster than producers write.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -13,14 +15,15 @@ use crate::types::Instant;
 /// Each commit reserves the device for 6 times its duration. Reads thus always need credit once
 /// commits are in flight 1/6 of the time.
 const RESERVATION_PER_COMMIT_TIME: u64 = 6;
-/// Upper bound of a reservation: reads return to full speed at most this long after the last
-/// commit.
+/// Limit on how far ahead commits may reserve the device. Reads return to full speed at most this
+/// long after the last commit.
 const RESERVATION_MAX: Duration = Duration::from_millis(20);
 /// Producers count as active for this long after a commit.
 const BUSY: Duration = Duration::from_millis(100);
 const CREDIT_BYTES_PER_COMMIT: u64 = 128 << 10;
 const CREDIT_PER_APPENDED_BYTE: u64 = 2;
-/// Credit that a consumer may save up between its fetches. More would allow the burst that pacing prevents.
+/// Limit on the read credit, in bytes, that a consumer may accumulate between its fetches. More
+/// would allow the bursts of disk reads that pacing is meant to prevent.
 const SAVED_BYTES_MAX: i64 = 1 << 20;
 
 /// Cumulative commit time of the write-ahead logs, and the read credit that they have granted.
@@ -62,7 +65,8 @@ pub(super) struct ReadPacer {
     seen_at: Instant,
     reserved_until: Instant,
     busy_until: Instant,
-    /// Negative after a read that was larger than the credit.
+    /// Bytes that may still be read while commits have reserved the device. Negative after a read
+    /// that exceeded the credit.
     credit_bytes: i64,
 }
 
@@ -86,7 +90,8 @@ impl ReadPacer {
         if granted > 0 {
             self.busy_until = now.after(BUSY);
         }
-        // After a long pause, the commits since the last call may be long past.
+        // If the last call was long ago, the commits since then may be too old to justify a
+        // reservation.
         if elapsed <= RESERVATION_MAX {
             let reserved = (load.commit_nanos - seen.commit_nanos) * RESERVATION_PER_COMMIT_TIME;
             let until = self.reserved_until.max(now).after(Duration::from_nanos(reserved));
@@ -99,7 +104,7 @@ impl ReadPacer {
         }
     }
 
-    /// Counts bytes that came from the device.
+    /// Deducts bytes that were read from the device from the credit.
     pub(super) fn charge(&mut self, bytes: u64) {
         self.credit_bytes -= bytes as i64;
     }
@@ -111,8 +116,8 @@ mod tests {
 
     const STEP_MICROS: u64 = 250;
 
-    /// The MB that a consumer capable of 1,000 MB/s reads in one second, alongside evenly spaced
-    /// commits.
+    /// Returns the megabytes that a consumer reads in one second while evenly spaced commits run.
+    /// Without pacing, the consumer would read 1,000 MB.
     fn read_beside(commits: u64, commit_micros: u64, appended_mb: u64) -> u64 {
         let (mut pacer, mut figures) = (ReadPacer::default(), StoreFigures::default());
         let (cores, mut read_bytes) = (<[PublishedLoad; 2]>::default(), 0);

@@ -20,7 +20,7 @@ use crate::io::{
     Buffer, DiskDone, DiskError, DiskResult, FileHandle, MemoryRange, round_up_to_block,
 };
 
-/// Maximum size of the submission queue. Further entries of a turn wait in `overflow`.
+/// Maximum size of the submission queue. Further entries wait in `Ring::overflow`.
 const SUBMISSION_ENTRIES_MAX: u32 = 512;
 /// Maximum size of the completion queue. One completion per connection may arrive at once; any
 /// excess goes to the kernel's overflow list, which is slower but lossless.
@@ -35,8 +35,8 @@ const MEMORY_PAUSE: Duration = Duration::from_millis(10);
 /// Size of each write of zeros on a file system without `fallocate`.
 const ZEROS_BYTES: usize = 1 << 20;
 
-/// Reads of at least this size go straight to a kernel thread. Otherwise the core itself would
-/// allocate and copy the read-ahead pages while its clients wait.
+/// Reads of at least this size are handed to an io_uring worker thread at once. Otherwise the
+/// core's own thread would allocate and copy the read-ahead pages while its clients wait.
 const LARGE_READ_BYTES: usize = 256 << 10;
 
 const KIND_SHIFT: u32 = 56;
@@ -64,8 +64,8 @@ pub enum Completion<T> {
     Send(u64, SendOutcome),
 }
 
-/// Poll events for reading: data, and the peer's half-close. A half-close that arrives together
-/// with data causes no second event.
+/// Poll events for reading: data, and the peer's half-close. The half-close needs its own bit
+/// because it causes no separate event if it arrives together with data.
 const READABLE: libc::c_short = libc::POLLIN | libc::POLLRDHUP;
 /// Poll result bit for the peer's half-close.
 const ENDED: i32 = libc::POLLRDHUP as i32;
@@ -111,7 +111,8 @@ pub struct Ring<T> {
     finished: Vec<(T, DiskResult)>,
     /// Buffer of zeros for emulating `fallocate`.
     zeros: Option<MemoryRange>,
-    /// Completions of this turn, copied out so that the queue is free while they are handled.
+    /// Completions copied out of the completion queue, so that the queue is not borrowed while they
+    /// are handled.
     arrived: Vec<cqueue::Entry>,
 }
 
@@ -125,11 +126,12 @@ impl<T> Ring<T> {
         Self::one_of(1)
     }
 
-    /// Creates one of the process's `rings` rings, for the calling thread.
+    /// Creates an io_uring instance for the calling thread. `rings` is the number of instances that
+    /// the process creates in total.
     ///
-    /// Kernels such as 6.18 count rings as locked memory of the user. All rings together take at
-    /// most half of the lockable memory, so that a second broker can start, but never less than
-    /// their minimum size.
+    /// Kernels such as 6.18 count rings against the user's locked memory limit. The rings are sized
+    /// to take at most half of that limit together, so that a second broker can start. A ring is
+    /// never smaller than `COMPLETION_ENTRIES_MIN`, however.
     ///
     /// # Errors
     ///
@@ -261,7 +263,7 @@ impl<T> Ring<T> {
     pub fn unwatch(&mut self, token: u64) {
         self.watched.remove(&token);
         for kind in [KIND_READABLE, KIND_WRITABLE] {
-            // Not PollRemove, which fails if the poll is about to fire; the poll would then keep
+            // `PollRemove` would fail if the poll is about to fire, and the poll would then keep
             // the closed socket open.
             let entry = opcode::AsyncCancel::new(kind << KIND_SHIFT | token).build();
             self.push(entry.user_data(KIND_REMOVAL << KIND_SHIFT));
@@ -328,8 +330,8 @@ impl<T> Ring<T> {
             args = args.timespec(&timespec);
         }
         let flags = self.enter_flags;
-        // SAFETY: the queue's entries are valid (see `push`), and the argument is the one that
-        // EXT_ARG announces and lives until the call returns.
+        // SAFETY: the queue's entries are valid (see `push`). `args` has the type that the
+        // `EXT_ARG` flag requires, and outlives the call.
         let entered =
             unsafe { self.ring.submitter().enter(submit, wait, flags.bits(), Some(&args)) };
         match entered {

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Connections from other nodes may exceed the limit by 1/16, so that clients cannot lock them out.
+/// Incoming connections from other nodes may exceed the connection limit by 1/16, so that clients
+/// cannot lock those nodes out.
 const NODES_SHARE: usize = 16;
 /// Outgoing connections may exceed the limit by 1/8.
 const OUTGOING_SHARE: usize = 8;
@@ -14,12 +15,13 @@ const OUTGOING_SHARE: usize = 8;
 pub(super) struct Slots {
     max: usize,
     used: AtomicUsize,
-    /// Outgoing connections beyond `max`, counted separately so that they do not use the allowance
-    /// of incoming nodes.
+    /// Outgoing connections beyond `max`. They are counted separately, so that they do not use up
+    /// the extra allowance for incoming connections from other nodes.
     reserve_used: AtomicUsize,
 }
 
-/// The slot of an outgoing connection. Taken before the socket is created, and released on drop.
+/// An outgoing connection's share of the connection limit. Taken before the socket is created, and
+/// released on drop.
 #[derive(Debug)]
 pub(super) struct OutgoingSlot {
     slots: Arc<Slots>,
@@ -44,7 +46,7 @@ impl Slots {
         Self { max, used: AtomicUsize::new(0), reserve_used: AtomicUsize::new(0) }
     }
 
-    /// Takes a slot, if one is free.
+    /// Counts an incoming connection. Returns false if the limit is reached.
     pub(super) fn take(&self, is_for_node: bool) -> bool {
         let max = self.max + if is_for_node { self.max / NODES_SHARE } else { 0 };
         count_up(&self.used, max)

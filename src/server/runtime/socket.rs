@@ -17,8 +17,9 @@ use crate::io::FileHandle;
 
 /// Limit on memory slices per vectored send.
 pub(super) const SLICES_MAX: usize = 64;
-/// Zero-copy is disabled after the kernel has copied this number of sends in a row. One copy proves
-/// little: a short send that joins an earlier packet may be copied too.
+/// Number of consecutive zero-copy sends that the kernel may copy anyway before zero-copy is
+/// disabled for the connection. A single copy proves little: the kernel may also copy a short send
+/// that it appends to an earlier packet.
 pub(super) const ZERO_COPY_TRIES: u8 = 3;
 /// TCP keepalive: idle time before the first probe, and interval between probes. It detects
 /// vanished peers, and keeps firewall and NAT entries of idle connections alive.
@@ -51,16 +52,19 @@ pub(super) struct Socket {
     pub(super) ready: bool,
     /// No further event will arrive, so read until end of stream.
     pub(super) ended: bool,
-    /// The connection is closed; the socket is kept only while its received bytes can be read.
+    /// Set once the connection is closed. The socket is kept only to read the bytes already
+    /// received.
     pub(super) gone: bool,
     /// Sending is suspended, for example until the socket is writable or a file range is loaded.
     pub(super) blocked: bool,
-    /// Remaining zero-copy sends that the kernel may copy in a row. At 0, zero-copy stays disabled.
+    /// Number of further consecutive zero-copy sends that the kernel may copy anyway. Once this
+    /// reaches 0, zero-copy stays disabled.
     pub(super) zero_copy_tries: u8,
-    /// While above 0, file sends are paced. Decremented by each send that reads nothing from the
-    /// device.
+    /// Above 0 while the connection counts as reading from disk, so that its file sends are paced.
+    /// Each send that needs no disk read decrements it.
     pub(super) cold_sends: u8,
-    /// Set for an accepted socket, whose slot the core must release.
+    /// Set for an accepted socket, which the core must subtract from the shared connection count
+    /// (`Slots`) on close.
     pub(super) has_slot: bool,
     _outgoing: Option<OutgoingSlot>,
 }
@@ -116,7 +120,7 @@ impl Socket {
         }
     }
 
-    /// Sends the first pieces of the outbox.
+    /// Sends bytes from the front of the outbox with one system call.
     pub(super) fn send(&self, outbox: &Outbox) -> Moved {
         let mut slices: SmallVec<[IoSlice<'_>; 8]> = SmallVec::new();
         let mut flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;

@@ -25,7 +25,7 @@ pub struct Status {
     pub wal_commits: Durations,
     /// The slowest requests of the last minutes, by API, the slowest first.
     pub slow: Vec<SlowStatus>,
-    /// None for a standalone broker.
+    /// The node's role in its cluster; `None` for a standalone broker.
     #[serde(default)]
     pub cluster: Option<MemberStatus>,
 }
@@ -66,7 +66,7 @@ impl MemberStatus {
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct CoreStatus {
-    /// Turn durations, excluding sleep. Their sum is the core's busy time.
+    /// Durations of event loop turns, excluding sleep. Their sum is the core's busy time.
     pub turns: Durations,
     /// Open connections.
     pub connections: usize,
@@ -78,9 +78,9 @@ pub struct CoreStatus {
     pub sent_bytes: u64,
     /// Requests that wait for a commit, for data or for other cores.
     pub waiting_requests: usize,
-    /// Appends and connections that wait for room.
+    /// Appends and connections that are held back until the store has room for more records.
     pub waiting_for_room: usize,
-    /// Memory for recent data, in bytes.
+    /// Bytes of memory that hold the partitions' newest records.
     pub tail_bytes: usize,
 }
 
@@ -110,7 +110,8 @@ pub struct SlowStatus {
     /// Set if the request mostly waited for a store that was running a checkpoint.
     #[serde(default)]
     pub during_checkpoint: bool,
-    /// Number of slow requests, including this one, that waited for the same stall.
+    /// Number of slow requests, including this one, that were delayed by the same disk stall and
+    /// are merged into this entry.
     #[serde(default = "one")]
     pub requests: u64,
 }
@@ -147,7 +148,7 @@ impl Status {
             sum.add(&report.shard.metrics);
             commits.add(&report.shard.wal_commit_time);
         }
-        // A disk stall delays requests on every core, so merge them by stall.
+        // One disk stall delays requests on every core, so merge those requests into one entry.
         let mut slow: BTreeMap<i16, Vec<SlowRequest>> = BTreeMap::new();
         for request in reports.iter().flat_map(|report| &report.shard.slow) {
             metrics::add_by_stall(slow.entry(request.api).or_default(), request.clone());

@@ -1,4 +1,4 @@
-//! Wakes a core that sleeps in its ring.
+//! Wakes a core that is blocked waiting on its io_uring.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
@@ -25,7 +25,8 @@ impl Waker {
         Ok(Self(Arc::new(Inner { descriptor, asleep: AtomicBool::new(false) })))
     }
 
-    /// The eventfd for the core's ring to poll. The ring reports every write, so it is never read.
+    /// The eventfd that the core's io_uring polls. The poll fires on every write, so the eventfd
+    /// never needs to be read.
     pub(super) fn descriptor(&self) -> RawFd {
         self.0.descriptor.as_raw_fd()
     }
@@ -45,7 +46,7 @@ impl Waker {
         was_asleep
     }
 
-    /// Marks the core as about to sleep. It must check for work once more afterwards.
+    /// Marks the core as about to sleep. The core must then check for work once more.
     pub(super) fn falls_asleep(&self) {
         self.0.asleep.store(true, Ordering::SeqCst);
     }

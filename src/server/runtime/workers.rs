@@ -1,5 +1,5 @@
-//! Worker threads for blocking or long-running work: blocking disk requests, jobs, and loading file
-//! ranges into the page cache before they are sent.
+//! Worker threads for blocking or long-running work: blocking disk requests, CPU-bound jobs, and
+//! loading file ranges into the page cache before they are sent.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -46,8 +46,9 @@ pub(super) enum Done {
 
 type Order = (Work, Sender<Done>, Waker);
 
-/// The name lookups of all cores. Each name has at most one in flight, and every core gets the
-/// result, so a core can reach a node that it has never called even while the name server is down.
+/// The DNS lookups of all cores. At most one lookup per name is in flight. Every core gets every
+/// result, so that during a name server outage a core can still reach a node that only other cores
+/// have looked up.
 #[derive(Debug, Default)]
 struct Lookups {
     pending: BTreeSet<String>,
@@ -65,8 +66,8 @@ fn finish(lookups: &Mutex<Lookups>, lookup: NameLookup) {
     }
 }
 
-/// The thread pools for disk work and for jobs. They are separate because clients can cause
-/// unlimited computation, which must not delay the disk.
+/// The thread pools for disk work and for CPU-bound jobs. The pools are separate because clients
+/// can cause unlimited computation, which must not delay disk work.
 #[derive(Clone, Debug)]
 pub(super) struct Workers {
     disk: Sender<Order>,

@@ -13,7 +13,8 @@ use slab::Slab;
 
 use crate::io::MemoryRange;
 
-/// `IORING_SEND_ZC_REPORT_USAGE`, and the bit by which a notification then reports a copy.
+/// The flag `IORING_SEND_ZC_REPORT_USAGE`, and the result bit that it makes the kernel set in a
+/// send's notification if the data was copied after all.
 const REPORT_USAGE: u16 = 1 << 3;
 const USAGE_COPIED: i32 = i32::MIN;
 
@@ -37,7 +38,8 @@ pub enum SendOutcome {
 /// Memory pinned by zero-copy sends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Pinned {
-    /// Total size of the buffers that cannot be reused meanwhile.
+    /// Total size of the buffers that contain the bytes being sent. These buffers cannot be reused
+    /// until the kernel releases them.
     pub(super) buffer_bytes: usize,
     /// The bytes being sent, which count against `ulimit -l`.
     pub(super) locked_bytes: usize,
@@ -65,9 +67,11 @@ struct Send {
     /// and reused for another client.
     socket: Option<Arc<OwnedFd>>,
     pinned: Pinned,
-    /// Outstanding completions: the result, and the notification unless the result rules one out.
+    /// Number of io_uring completions still expected: the send's result, and then the notification
+    /// that releases its memory. The result may announce that no notification follows.
     completions_left: u8,
-    /// Set if any bytes were sent. The kernel also reports a copy for a send that sent nothing.
+    /// Set if any bytes were sent. Otherwise the notification is ignored, since the kernel reports
+    /// a copy even for a send that sent nothing.
     has_sent: bool,
     // The kernel has pointers to the heap memory of these three fields.
     _ranges: Vec<MemoryRange>,
@@ -87,7 +91,8 @@ impl ZeroCopySends {
         self.pinned
     }
 
-    /// Returns the entry to submit, and the key that its completions have to carry.
+    /// Registers a zero-copy send. Returns the io_uring entry to submit, and the key that its
+    /// completions have to carry.
     pub(super) fn start(
         &mut self,
         token: u64,
@@ -183,7 +188,7 @@ mod tests {
         (Arc::new(server.into()), client)
     }
 
-    /// Turns the ring until `is_done` holds for it and for the outcomes so far.
+    /// Polls the ring and collects send outcomes until `is_done` returns true.
     fn outcomes(
         ring: &mut Ring<()>,
         is_done: impl Fn(&Ring<()>, &[SendOutcome]) -> bool,

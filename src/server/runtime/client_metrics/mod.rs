@@ -124,7 +124,8 @@ fn read(pushed: &PushedMetrics) -> Option<(Families, usize)> {
     Some((families, bytes))
 }
 
-/// Formats the labels without duplicate names, since one duplicate would invalidate the whole page.
+/// Formats the labels of a data point. Duplicate label names are dropped, since Prometheus would
+/// reject the whole `/metrics` page.
 fn labels(pushed: &PushedMetrics, attributes: &[PointAttribute]) -> String {
     let mut labels = BTreeMap::new();
     for PointAttribute { key, value } in attributes {

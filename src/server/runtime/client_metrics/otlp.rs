@@ -31,7 +31,7 @@ pub(super) struct NamedMetric {
     pub(super) sum: Option<NumberSeries>,
 }
 
-/// A sum, or a gauge, which has only the first field.
+/// The data points of an OpenTelemetry `Sum` or `Gauge`. A `Gauge` has no `is_monotonic` field.
 #[derive(Message)]
 pub(super) struct NumberSeries {
     #[prost(message, repeated, tag = 1)]

@@ -1,4 +1,4 @@
-//! Compaction and retention.
+//! Metrics of compaction and retention.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use crate::metrics::Histogram;
 use crate::runtime::observer::CoreReport;
 use crate::store::Skip;
 
-/// Limit on skipped partitions with their own samples.
+/// Limit on the partitions listed in `millstream_compaction_skipped`.
 const SKIPPED_MAX: usize = 100;
 
 impl Page {

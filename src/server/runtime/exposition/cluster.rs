@@ -1,4 +1,4 @@
-//! Replication on this node, and the cluster as this node sees it.
+//! Metrics of replication on this node, and of the cluster as this node sees it.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use crate::replication::ReplicationFigures;
 use crate::runtime::observer::CoreReport;
 use crate::shard::ClusterReport;
 
-/// The name, help and value of a metric.
+/// A metric's name, its help text, and the function that reads its value.
 type Figure<T> = (&'static str, &'static str, fn(&T) -> u64);
 
 #[rustfmt::skip]

@@ -10,7 +10,7 @@ use crate::runtime::observer::CoreReport;
 use crate::shard::PartitionReport;
 use crate::types::NodeId;
 
-/// Labels, with the committed offset and the lag.
+/// The labels of a sample, and its two values: `[committed offset, lag]`.
 type Sample = (String, [i64; 2]);
 type Column = (&'static str, &'static str, fn(&PartitionReport) -> i64);
 #[rustfmt::skip]
@@ -58,7 +58,8 @@ impl Page {
         self.head(name, "gauge", "Partitions of a topic.");
         for of_topic in partitions.chunk_by(|one, other| one.topic.name == other.topic.name) {
             let (topic, first) = (&of_topic[0].topic, of_topic[0].partition.get() as usize);
-            // Only one node reports a topic: the leader of its first partition that has a leader.
+            // Only one node reports a topic: the leader of the lowest-numbered partition that has a
+            // leader.
             let is_other = |leader: NodeId| leader.get() >= 0 && leader != reports[0].shard.node;
             if topic.partitions.iter().take(first).any(|state| is_other(state.leader)) {
                 continue;

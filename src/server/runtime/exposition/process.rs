@@ -51,8 +51,8 @@ fn start_time() -> Option<f64> {
     *START_TIME.get_or_init(|| {
         let system = number(&std::fs::read_to_string("/proc/stat").ok()?, "btime")?;
         let process = std::fs::read_to_string("/proc/self/stat").ok()?;
-        // The name of the process, in parentheses, may contain spaces. The first field after it is the
-        // third one, and the start time in ticks is number 22.
+        // The process name (field 2, in parentheses) may contain spaces, so count from field 3,
+        // which follows it. The start time in ticks is field 22.
         let ticks: u64 =
             process.rsplit_once(')')?.1.split_whitespace().nth(22 - 3)?.parse().ok()?;
         Some(system as f64 + ticks as f64 / rustix::param::clock_ticks_per_second() as f64)

@@ -18,14 +18,15 @@ struct Topic {
     removed_segments: i64,
     removed_bytes: i64,
     compacted_bytes: i64,
-    /// The largest of any partition.
+    /// The largest dirty ratio among the topic's partitions.
     dirty_ratio: Option<f64>,
 }
 
 impl Topic {
     fn of(partition: &PartitionReport) -> Self {
         let removed = &partition.removed;
-        // Cluster-wide sums count records once, but disk space once per replica.
+        // Only the leader reports partition counts and offsets, so that a sum over all nodes counts
+        // them once. Every replica reports its disk space.
         let led = i64::from(partition.is_leader);
         Self {
             partitions: led,

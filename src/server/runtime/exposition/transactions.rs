@@ -1,4 +1,5 @@
-//! Transactions, and the partitions whose last stable offset they hold back.
+//! Metrics of transactions, and of partitions whose last stable offset is held back by a
+//! transaction.
 
 use core::cmp::Reverse;
 use std::sync::Arc;
@@ -9,7 +10,8 @@ use crate::metrics::Metrics;
 use crate::runtime::observer::CoreReport;
 use crate::shard::UnstablePartition;
 
-/// Limit on partitions with their own samples. The longest stalled ones are chosen.
+/// Limit on the partitions that get their own last stable offset samples. The partitions that have
+/// been stalled the longest are chosen.
 const UNSTABLE_MAX: usize = 100;
 
 impl Page {

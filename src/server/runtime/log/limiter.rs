@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use crate::types::Instant;
 
-/// At most one line about a subject is written within this time.
+/// Minimum time between two log lines about the same subject, such as a client or a topic.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Limit on subjects tracked individually. All others share one interval.
+/// Limit on subjects, such as clients or topics, that are rate-limited individually. All further
+/// subjects share one rate limit.
 const SUBJECTS_MAX: usize = 256;
 
 /// Decides which lines are written, and counts the suppressed ones.
@@ -29,7 +30,7 @@ struct Subject {
 pub(super) struct LeftOut {
     /// Lines about the same subject.
     pub(super) same: u64,
-    /// Lines about subjects that share one interval.
+    /// Lines about subjects beyond `SUBJECTS_MAX`, which share one rate limit.
     pub(super) others: u64,
 }
 
@@ -116,7 +117,7 @@ mod tests {
         assert_eq!(lines(&mut limiter, 0, 0..10_000).len(), SUBJECTS_MAX + 1);
         assert_eq!(lines(&mut limiter, 1, 0..10_000).len(), 0);
         assert_eq!(limiter.subjects.len(), SUBJECTS_MAX);
-        // Suppressed counts are reported with the next line of the shared interval.
+        // The suppressed counts are reported with the next line that the shared rate limit admits.
         let next = lines(&mut limiter, 60, 20_000..30_000);
         assert_eq!(next.len(), SUBJECTS_MAX + 1);
         let others: u64 = next.iter().map(|left_out| left_out.others).sum();

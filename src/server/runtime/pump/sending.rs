@@ -1,4 +1,4 @@
-//! Sends the connections' outboxes.
+//! Writes each connection's outbox (its queue of outgoing bytes) to the socket.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -21,25 +21,29 @@ use crate::shard::{Input, ShardConfig};
 use crate::trace::Event;
 use crate::types::{ConnectionId, Instant, Now};
 
-/// Minimum size of a zero-copy send, and of its average piece. Below these, pinning pages costs
-/// more than copying.
+/// Minimum size of a zero-copy send, and minimum average size of its memory ranges. Below these
+/// sizes, pinning pages costs more than copying.
 const ZERO_COPY_BYTES_MIN: usize = 64 << 10;
 const ZERO_COPY_PIECE_BYTES_MIN: usize = 4 << 10;
 /// Maximum size of a zero-copy send. The kernel counts the whole send as locked memory, however
 /// little the socket accepts.
 const ZERO_COPY_BYTES_MAX: usize = 512 << 10;
 
-/// Bytes sent from files per turn while producers are active, and while they are not. Completed
-/// commits and new requests wait for these sends, but splitting responses costs more CPU.
+/// Budget of bytes sent from files per event loop turn, while producers are active (busy) and while
+/// they are not (quiet). A small budget lowers the latency of completed commits and new requests,
+/// which wait for these sends. A large budget saves CPU, since responses are split less often.
 const BUSY_TURN_FILE_BYTES: u64 = 256 << 10;
 const QUIET_TURN_FILE_BYTES: u64 = 16 << 20;
-/// File sends may always use this multiple of the time spent on the turn's other work. Otherwise a
-/// saturated core would receive more than it sends, and its followers could never catch up.
+/// Regardless of the byte budget, file sends may take this multiple of the time that the event loop
+/// turn spent on other work. Otherwise a saturated core would receive more than it sends, and
+/// followers could never catch up.
 const FILE_TIME_PER_OTHER_TIME: u32 = 2;
-/// A connection counts as cold until this many sends in a row have read nothing from the device. Read-ahead
-/// serves the sends between two reads.
+/// Number of consecutive sends without a disk read after which a connection no longer counts as
+/// cold (reading from disk). One such send is not enough, since read-ahead serves many sends
+/// between two disk reads.
 const COLD_SENDS: u8 = 64;
-/// Interval at which paced connections check for new credit.
+/// Interval at which connections that the `ReadPacer` holds back check whether they may read from
+/// disk again.
 const PACING_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The settings of one core's sends.
@@ -47,19 +51,22 @@ const PACING_INTERVAL: Duration = Duration::from_millis(1);
 pub(in crate::runtime) struct SendLimits {
     /// Limit on the memory pinned by zero-copy sends.
     pinned_max: Pinned,
-    /// The device of the write-ahead logs, if reads from it are paced.
+    /// The device that holds the write-ahead logs. Consumers' reads from it are paced in favor of
+    /// commits. `None` disables pacing.
     paced_device: Option<u64>,
 }
 
 impl SendLimits {
-    /// Computes one core's limits. A client that stops reading pins memory indefinitely, so all
-    /// cores together pin at most a quarter of one core's tails and a quarter of the lockable
-    /// memory. The rings may take half of the lockable memory.
+    /// Computes one core's limits. A client that stops reading keeps the memory of a zero-copy send
+    /// pinned indefinitely. All cores together therefore pin at most a quarter of one core's memory
+    /// for in-memory tails, and a quarter of `ulimit -l`, half of which is left to the io_uring
+    /// queues.
     pub(in crate::runtime) fn of(config: &ShardConfig) -> Self {
         let lockable = getrlimit(Resource::Memlock).current.unwrap_or(u64::MAX) as usize;
         let share = |bytes: usize| bytes / 4 / usize::from(config.shards);
         let pinned_max = Pinned {
-            // Shared responses may be pinned too, and count against the memory for unsent responses.
+            // Pinned buffers may also hold responses, so stay within 1/8 of the request memory as
+            // well.
             buffer_bytes: share(config.store.tail_bytes_max).min(config.request_memory_bytes / 8),
             locked_bytes: share(lockable),
         };
@@ -84,13 +91,15 @@ impl SendLimits {
 #[derive(Debug)]
 pub(super) struct Sending {
     limits: SendLimits,
-    /// Bytes sent from files in this turn. Connections in `deferred` wait for the next turn.
+    /// Bytes sent from files in this event loop turn. Once the budget is used up, connections wait
+    /// in `deferred` for the next turn.
     turn_file_bytes: u64,
     deferred: VecDeque<u64>,
-    /// End of this turn's time share for file sends.
+    /// Until this time, file sends may exceed the byte budget of the current event loop turn.
     files_until: Instant,
     pacer: ReadPacer,
-    /// Cold connections that wait for the pacer, which is asked again at `paced_until`.
+    /// Connections that need to read from disk and wait for the pacer's permission. The pacer is
+    /// asked again at `paced_until`.
     paced: VecDeque<u64>,
     paced_until: Instant,
     pub(super) counts: SendCounts,
@@ -145,7 +154,8 @@ impl Sending {
         false
     }
 
-    /// Sends from a file, and charges the pacer for the read-ahead that `sendfile` triggers.
+    /// Sends from a file. If the connection is reading from disk, charges the pacer for the
+    /// read-ahead that `sendfile` triggers.
     fn send_file(&mut self, socket: &mut Socket, outbox: &Outbox) -> Moved {
         if socket.cold_sends == 0 {
             return socket.send(outbox);
@@ -156,8 +166,9 @@ impl Sending {
         moved
     }
 
-    /// The first pieces of `outbox`, if they are large enough for zero-copy and fit in the limit on
-    /// top of `pinned`.
+    /// The memory ranges at the front of `outbox` for a zero-copy send. `None` if they are too
+    /// small to be worth it, or if they would exceed the pinning limit together with the already
+    /// `pinned` memory.
     fn zero_copy_ranges(&self, outbox: &Outbox, pinned: Pinned) -> Option<Vec<MemoryRange>> {
         let room = self.limits.pinned_max.without(pinned);
         let bytes_max = ZERO_COPY_BYTES_MAX.min(room.locked_bytes).min(room.buffer_bytes);
@@ -197,7 +208,8 @@ impl Pump {
         self.unblock(now, token);
     }
 
-    /// Resumes deferred and paced connections in round-robin order. Call once per turn.
+    /// Resumes, in round-robin order, the connections whose file sends were postponed by the byte
+    /// budget or by the pacer. Call once per event loop turn.
     pub(super) fn send_deferred(&mut self, now: Now, turn_begun: Instant) {
         self.sending.turn_file_bytes = 0;
         if self.sending.deadline().is_none() {
@@ -253,7 +265,7 @@ impl Pump {
             if socket.blocked || outbox.is_empty() {
                 return;
             }
-            // Only one zero-copy send fits in a turn: too little while turns are long.
+            // A connection gets one zero-copy send per loop turn, so copy while turns are long.
             if may_pin
                 && !self.was_long
                 && socket.zero_copy_tries > 0
