@@ -11,8 +11,9 @@ use crate::prng::Prng;
 use crate::shard::Shard;
 use crate::types::{Instant, ShardId};
 
-/// The balancing configuration of a run, drawn from a separate generator. Runs with simulated
-/// replicas never balance, because those replicas talk to a partition's home shard.
+/// The balancing configuration of a run, drawn from a separate random generator. Runs with
+/// simulated replicas never balance, because those replicas always talk to a partition's initial
+/// shard.
 pub(super) fn config(seed: u64) -> Option<BalanceConfig> {
     let mut prng = Prng::new(seed ^ 0xba1a);
     let pace = if seed >= FIRST_CLUSTER_SEED { CLUSTER_PACE } else { 1 };
@@ -45,7 +46,8 @@ impl SimLoads {
         Self { prng: Prng::new(seed), threads: vec![SimThread::default(); shards] }
     }
 
-    /// Returns fake CPU times for `shard`. On the first shard, sometimes also forces a transfer.
+    /// Returns fake CPU times for `shard`. On the first shard, sometimes also forces partitions to
+    /// move between two random shards.
     pub(super) fn measure(&mut self, now: Instant, shard: &mut Shard) -> ThreadTimes {
         let shards = self.threads.len() as u64;
         if shard.id() == ShardId::FIRST && self.prng.percent(25) {

@@ -21,7 +21,7 @@ use crate::wal::WalLimits;
 /// The listener that all clients use.
 pub(super) const LISTENER: &str = "PLAINTEXT";
 
-/// An effect of a shard that the world carries out after a simulated delay.
+/// An effect of a shard that the simulator carries out after a simulated delay.
 #[derive(Debug)]
 pub(super) enum Wish {
     /// A disk request in flight, identified by `number`.
@@ -75,17 +75,18 @@ pub(super) enum Wish {
         shard: u16,
         exit: Exit,
     },
-    /// An effect that only the cluster simulation handles.
+    /// Any other effect. Only the cluster simulation handles these.
     Other(Effect),
 }
 
-/// On average, one turn in `LATE_TURN_EVERY` exceeds its time budget.
+/// On average, one in `LATE_TURN_EVERY` event loop turns is treated as having exceeded its time
+/// budget.
 const LATE_TURN_EVERY: u64 = 7;
 /// A shard's memory for requests.
 const REQUEST_MEMORY_BYTES: usize = 128 << 10;
 /// Request memory in runs that recompress batches: enough for several batches at a time.
 const RECOMPRESSION_MEMORY_BYTES: usize = 256 << 20;
-/// A shard may lend 1/`LENT_SHARE` of its request memory to other cores.
+/// Batches in flight to other cores may take 1/`LENT_SHARE` of a shard's request memory.
 const LENT_SHARE: usize = 4;
 
 /// Shard configurations with limits so small that runs reach them often.
@@ -105,10 +106,10 @@ pub(super) fn shard_configs(
     };
     let tail_bytes_max: usize = 128 << 10 << prng.below(4);
     let map_bytes_max = tail_bytes_max / 64;
-    // As in a real broker, the data replayed at startup must fit into the tails.
+    // As in a real broker, the replayed write-ahead log must fit into the in-memory tails.
     wal.bytes_max = wal.bytes_max.min((tail_bytes_max as u64 / 2).max(4 * wal.first_file_bytes));
     let checkpoint_bytes = 16 << 10 << prng.below(4);
-    // From a threshold that every append reaches to one that none does.
+    // Size from which appends bypass the write-ahead log: from always reached to never reached.
     let group_bytes_min = 256 << (2 * prng.below(6));
     let recompresses = settings.topic_defaults.compression != Compression::Producer;
     let request_memory_bytes =
@@ -164,7 +165,7 @@ pub(super) struct SimBroker {
     pub(super) shards: Vec<Option<Shard>>,
     /// The shard that serves each connection.
     pub(super) homes: BTreeMap<u64, u16>,
-    /// Bytes that each shard may lend to other cores.
+    /// Limit on the bytes of batches that each shard may have in flight to other cores.
     pub(super) lent_bytes_max: usize,
     loads: SimLoads,
     effects: Vec<Effect>,
@@ -207,7 +208,7 @@ impl SimBroker {
         self.flush(now, shard, disks, wishes);
     }
 
-    /// Ends a shard's turn and collects all its effects.
+    /// Ends a shard's event loop turn and collects all its effects.
     pub(super) fn end_turn(
         &mut self,
         now: Now,
@@ -219,7 +220,8 @@ impl SimBroker {
         let mut effects = std::mem::take(&mut self.effects);
         if let Some(running) = self.shard(shard) {
             running.take_effects(&mut effects);
-            // As under heavy load, some turns run out of time and leave requests to the backlog.
+            // As under heavy load, some event loop turns run out of time and defer requests to the
+            // shard's backlog.
             if now.instant.get() % LATE_TURN_EVERY == 1 {
                 running.turn_is_late();
             }

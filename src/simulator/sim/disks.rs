@@ -1,4 +1,4 @@
-//! The disks of one machine: one for each log directory, and all lose power together.
+//! The simulated disks of one machine, one for each log directory. All of them lose power together.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use crate::io::simulated::{DiskCounts, SimDisk, disk_of};
 use crate::io::{DiskDone, DiskError, DiskOp, DiskResult, EntryKind, FileHandle, FileName};
 use crate::prng::Prng;
 
-/// Latency of a request whose path is not on a present disk.
+/// Latency of a request whose path is on a missing disk or outside all disks.
 const ELSEWHERE_NANOS: u64 = 10_000;
 
 /// How a missing disk appears to the broker.
@@ -22,7 +22,7 @@ pub(super) enum Absence {
 pub(super) struct Disks {
     disks: Vec<(String, SimDisk)>,
     absent: BTreeMap<usize, Absence>,
-    /// The results of pending requests whose path is not on a present disk.
+    /// The results of pending requests whose path is on a missing disk or outside all disks.
     elsewhere: BTreeMap<u64, DiskResult>,
     next_elsewhere: u64,
     /// An illegal operation on the mount point of a missing disk, if there was one.
@@ -47,7 +47,7 @@ impl Disks {
         }
     }
 
-    /// Call when the broker starts; resets the baseline of `is_sound`.
+    /// Call when the broker starts, so that `is_sound` ignores earlier disk failures.
     pub(super) fn begin_life(&mut self) {
         self.failed_before = self.disks.iter().map(|(_, disk)| disk.counts.syncs_failed).collect();
     }
@@ -178,7 +178,8 @@ impl Disks {
         self.perform(DiskOp::SyncDirectory { path });
     }
 
-    /// Performs an operator's request immediately; `None` if it fails.
+    /// Performs a disk request immediately, on behalf of a simulated operator. Returns `None` if it
+    /// fails.
     pub(super) fn attempt(&mut self, op: DiskOp) -> Option<DiskDone> {
         let (number, _) = self.submit(op);
         self.complete(number).ok()
@@ -204,7 +205,7 @@ impl Disks {
         target.perform(DiskOp::SyncDirectory { path: directory.clone() });
     }
 
-    /// Reads a range of a file immediately, as a reader would see it now.
+    /// Reads the current content of a file range immediately, without a simulated disk request.
     pub(super) fn peek(&self, file: &FileHandle, position: u64, len: u64) -> Vec<u8> {
         self.disks[disk_of(file)].1.peek(file, position, len)
     }

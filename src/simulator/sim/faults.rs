@@ -1,5 +1,5 @@
-//! The faults of a single-node run. They are a list derived from the seed, so that a failing run
-//! can be shrunk.
+//! The faults of a single-node run. They are an explicit list derived from the seed, so that a
+//! failing run can be reduced to the faults that matter.
 
 use crate::prng::Prng;
 
@@ -10,9 +10,11 @@ pub enum Fault {
     CutInCommit,
     /// The power fails immediately.
     CutAnytime,
-    /// The broker is killed, and the power fails after this many disk requests of the next startup.
+    /// The broker is killed, and the power fails after the given number of disk requests during the
+    /// next startup.
     CutInRecovery(u32),
-    /// The broker is asked to stop, and the power fails after this many further disk requests.
+    /// The broker is asked to stop, and the power fails after the given number of further disk
+    /// requests.
     CutInStop(u32),
     /// The process is killed; no written data is lost.
     Kill,
@@ -70,8 +72,8 @@ impl Fault {
         }
     }
 
-    /// The substitute for this fault in runs where the broker must not lose data that is only in
-    /// memory.
+    /// The fault to inject instead in runs with `ack.durability=memory` that must not lose data.
+    /// Any fault that could lose unwritten records becomes a graceful stop.
     pub(super) fn sparing_memory(self) -> Self {
         match self {
             Self::Disconnect | Self::SlowDisk => self,

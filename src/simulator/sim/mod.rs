@@ -34,7 +34,8 @@ pub fn config_of(seed: u64, faults: u32) -> RunConfig {
     let faults = plan(&mut prng, faults);
     let (producers, consumers) = (1 + prng.below(4) as u32, 1 + prng.below(2) as u32);
     if has_transactions(seed) {
-        // Transactions have to survive power cuts with `ack.durability=memory`; plain records do not.
+        // With `ack.durability=memory`, power cuts may lose plain records, so these runs have only
+        // transactions.
         let plain = u32::from(!settings::acknowledges_from_memory(seed));
         return RunConfig { seed, faults, producers: producers % 2 * plain, consumers: plain };
     }

@@ -27,8 +27,9 @@ impl Identity {
         bytes
     }
 
-    /// The record's key in compacted topics. Most records share a few keys and are soon replaced;
-    /// every fifth has a unique key, so that its loss is detected.
+    /// The record's key in compacted topics. Most records share a few keys and are soon replaced.
+    /// Every fifth record has a unique key, so that compaction must keep it and its loss is
+    /// detected.
     pub(super) fn key(self) -> [u8; 12] {
         if self.number.is_multiple_of(5) {
             return self.encode();
@@ -64,7 +65,7 @@ pub(super) fn identity_of(record: &Record<'_>) -> Option<Identity> {
     record.value.or(header.and_then(|header| header.value)).and_then(Identity::decode)
 }
 
-/// A partition of one incarnation of a topic.
+/// Identifies a partition by topic id and partition index. A recreated topic has a new id.
 pub(super) type Key = (Uuid, i32);
 
 /// Which records the topics of a run remove on purpose.
@@ -130,7 +131,8 @@ pub(super) const CLUSTER_PACE: u64 = 20;
 pub(super) struct ClusterModel {
     /// The newest committed metadata.
     pub(super) image: Option<Arc<Image>>,
-    /// Set while the world waits for the cluster to heal; the operator then starts nothing new.
+    /// Set while the simulator waits for the cluster to heal. The `Operator` client then starts no
+    /// new changes.
     pub(super) is_healing: bool,
     /// The topic that CreateTopics has just returned.
     pub(super) created: Option<Uuid>,
@@ -150,8 +152,8 @@ pub(super) struct Model {
     /// `None` in single-node runs.
     pub(super) cluster: Option<ClusterModel>,
     pub(super) cleanup: Cleanup,
-    /// Set if topics have their own codec, so that worker jobs recompress large batches. Producers
-    /// then also read back their writes.
+    /// Set if topics have a `compression.type`, so that the broker recompresses large batches on
+    /// worker threads. Producers then also check with ListOffsets that their writes are visible.
     pub(super) recompresses: bool,
     /// Set if partitions are replicated: logs may be truncated, and a batch may get an error
     /// although it stays in the log.

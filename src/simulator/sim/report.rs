@@ -37,9 +37,9 @@ pub struct RunReport {
     pub cuts_in_commit: u64,
     /// Truncations that removed records.
     pub truncations: u64,
-    /// Further power cuts, each at some step of a truncation.
+    /// Power cuts injected during log truncations, in addition to the planned faults.
     pub cuts_in_truncation: u64,
-    /// Fail-stops after a failed sync or write.
+    /// Times that the broker exited because a sync or write had failed.
     pub fail_stops: u64,
     /// Log directories that went offline while others were served.
     pub offline: u64,
@@ -178,7 +178,8 @@ impl RunReport {
 /// A property that does not hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
-    /// The property's name: a file of `sim/check/`, or a name for how the run itself failed.
+    /// The property's name. This is either a file name in `sim/check/`, or a word for how the run
+    /// itself failed, such as "finish".
     pub property: &'static str,
     /// Describes the violation.
     pub message: String,

@@ -42,8 +42,9 @@ pub(super) fn cleanup(seed: u64) -> (Cleanup, Vec<String>) {
     (cleanup, settings)
 }
 
-/// The group members of a run, as pairs of a group and whether the member is classic, and the
-/// broker settings for them. Most runs have no members; runs that move log start offsets never do.
+/// Returns the group members of a run and the broker settings that they need. Each member is a pair
+/// of its group id and whether it uses the classic protocol. Most runs have no members, including
+/// all runs that move log start offsets.
 pub(super) fn members(seed: u64, cleanup: Cleanup) -> (Vec<(&'static str, bool)>, Vec<String>) {
     let mut prng = Prng::new(seed ^ 0x3e3b);
     if cleanup.moves_starts() || loses_memory(seed) || prng.below(5) >= 2 {
@@ -74,8 +75,8 @@ pub fn has_transactions(seed: u64) -> bool {
     matches!(seed % 10, 0 | 3 | 7)
 }
 
-/// Whether partitions expire idle producers quickly. Only in runs without plain producers, which
-/// would then write duplicates.
+/// Whether partitions expire idle producers quickly. This is never so in runs with
+/// non-transactional producers, since those would write duplicates after expiring.
 fn forgets_producers(seed: u64, plain_producers: u32) -> bool {
     plain_producers == 0 && Prng::new(seed ^ 0xe791).percent(30)
 }
@@ -124,14 +125,14 @@ pub(super) fn acknowledges_from_memory(seed: u64) -> bool {
     Prng::new(seed ^ 0xac4e).percent(10)
 }
 
-/// Whether a run with `ack.durability=memory` also has power cuts and kills. All its records are
-/// then transactional.
+/// Whether a run combines `ack.durability=memory` with power cuts and kills. All records of such a
+/// run are transactional.
 pub(super) fn loses_memory(seed: u64) -> bool {
     acknowledges_from_memory(seed) && has_transactions(seed)
 }
 
-/// The `compression.type` of all topics; `None` in most runs. If set, producers also read back
-/// their writes.
+/// The `compression.type` of all topics; `None` in most runs. If set, producers also check with
+/// ListOffsets that their writes are visible.
 pub(super) fn compression(seed: u64) -> Option<&'static str> {
     let mut prng = Prng::new(seed ^ 0xc0de);
     // Not zstd, which the broker refuses for old request versions.
@@ -163,7 +164,8 @@ pub(super) fn resolve(overrides: &[&str], segment_bytes: u64) -> BrokerSettings 
     };
     let resolved = BrokerSettings::resolve(&sources).expect("settings of a simulation");
     let mut settings = resolved.settings.with_segment_bytes(segment_bytes);
-    // Most transactional ids exhaust their first producer id within a run.
+    // Start near the highest epoch, so that most transactional ids need a new producer id within a
+    // run.
     settings.transactions.first_producer_epoch = i16::MAX - 8;
     settings
 }

@@ -1,4 +1,4 @@
-//! Sequences of faults that are too rare to leave to the seeds.
+//! Tests of fault sequences that random seeds produce too rarely.
 
 use super::SimDisk;
 use crate::io::{DiskOp, DiskQueue, DiskResult, FileName};

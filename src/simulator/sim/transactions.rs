@@ -18,7 +18,8 @@ pub(super) struct KnownTransaction {
     pub(super) may_commit: bool,
     /// Set if a newer producer had taken over the id before the commit request was sent.
     pub(super) is_fenced: bool,
-    /// Whether the transaction committed, with the first evidence; `None` while unknown.
+    /// Whether the transaction committed, and a description of the first evidence for that outcome.
+    /// `None` while the outcome is unknown.
     pub(super) outcome: Option<(bool, String)>,
     /// The input offsets of the records that the transaction copies.
     pub(super) copies: Vec<i64>,
@@ -40,7 +41,7 @@ pub(super) struct OffsetWrite {
     pub(super) acknowledged: Option<u64>,
 }
 
-/// A transactional id, and the group of the same name.
+/// The clients' knowledge of one transactional id, and of the consumer group with the same name.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KnownId {
     /// Producers that got their epoch before this time are fenced.
@@ -48,7 +49,7 @@ pub(super) struct KnownId {
     /// When each client last got an epoch; `u64::MAX` while it is asking for one.
     pub(super) claims: BTreeMap<u32, u64>,
     pub(super) offsets: Vec<OffsetWrite>,
-    /// The offset at which a copier reached the end of its input.
+    /// If this id's producer copies records: the input offset at which it finished.
     pub(super) copied_to: Option<i64>,
 }
 

@@ -1,4 +1,5 @@
-//! A transaction has one outcome: its producer, all its partitions and its group agree on it.
+//! A transaction has one outcome: its producer, all its partitions and its consumer group agree on
+//! whether it committed or aborted.
 
 use super::{isolated, one_owner};
 use crate::sim::model::Model;

@@ -1,4 +1,4 @@
-//! Reads all logs from the disks, using a broker that is started only for that and then discarded.
+//! Reads the records of all partitions from the simulated disks, using a temporary broker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

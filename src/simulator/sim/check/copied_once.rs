@@ -1,5 +1,6 @@
-//! A copier's committed transactions contain each committed input record exactly once, in order.
-//! The properties `atomic` and `acknowledged` ensure that those records are in the output.
+//! A copier (a consume-transform-produce client) copies each committed input record exactly once
+//! and in order, counting only its committed transactions. The properties `atomic` and
+//! `acknowledged` ensure that the copies are in the output.
 
 use super::Contents;
 use super::kept::may_be_gone_elsewhere;
@@ -14,7 +15,8 @@ pub(in crate::sim) fn check(model: &Model, contents: &Contents) -> Result<(), St
         if let Some(pair) = copies.windows(2).find(|pair| pair[0] >= pair[1]) {
             return Err(format!("{id} has copied offset {} after {}", pair[1], pair[0]));
         }
-        // A copier skips records that retention removed; a power cut may bring them back.
+        // A copier rightly skips records that retention removed, but a power cut may restore them,
+        // so completeness cannot be checked.
         if model.cleanup == Cleanup::Retention {
             continue;
         }

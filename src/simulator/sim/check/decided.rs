@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use crate::sim::model::Model;
 use crate::types::Uuid;
 
-/// `committed` has the topics of all committed images.
+/// Checks that the topic whose creation was last reported to a client is in `committed`, the topics
+/// of all committed metadata images.
 pub(in crate::sim) fn check(model: &mut Model, committed: &BTreeSet<Uuid>) -> Result<(), String> {
     let created = model.cluster.as_mut().and_then(|cluster| cluster.created.take());
     match created.filter(|id| !committed.contains(id)) {

@@ -1,4 +1,5 @@
-//! Each committed image is internally consistent, and its epochs follow from the previous image.
+//! Each committed metadata image is internally consistent, and its epochs are consistent with those
+//! of the previous image.
 
 use super::partitions_in;
 use crate::metadata::{Image, NO_LEADER, PartitionState};

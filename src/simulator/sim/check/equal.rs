@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use crate::record::Batches;
 use crate::types::NodeId;
 
-/// `replicas` has the node, log start offset and batches of each replica.
+/// Compares the replicas of one partition. Each entry of `replicas` holds a replica's node, log
+/// start offset and batches.
 pub(in crate::sim) fn check(
     replicas: &[(NodeId, i64, Vec<u8>)],
     is_compacted: bool,

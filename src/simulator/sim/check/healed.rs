@@ -12,7 +12,8 @@ pub(in crate::sim) const WITHIN_NANOS: u64 = 60_000_000_000;
 /// `replica.lag.time.max.ms`.
 pub(in crate::sim) const OUT_OF_SYNC_WITHIN_NANOS: u64 = 10_000_000_000;
 
-/// Checks a node's first shard against the newest image.
+/// Checks that a node has the newest metadata `image` and, if `votes` is set, that it is a voter of
+/// the quorum. `first` is the node's first shard.
 pub(in crate::sim) fn check_node(first: &Shard, image: &Image, votes: bool) -> Result<(), String> {
     if votes && !first.quorum().is_some_and(|quorum| quorum.is_voter()) {
         return Err("is not a voter".to_owned());

@@ -28,8 +28,9 @@ pub(in crate::sim) fn received(
     atomic::observe(model, *number, !is_hidden, || format!("offset {offset} of {key:?} is {verb}"));
 }
 
-/// Checks that a reader skipped nothing in `range`, of which it saw the ascending offsets `shown`.
-/// A missing record must be aborted, unless compaction may have replaced it.
+/// Checks that a reader skipped no acknowledged record in `range`. `shown` lists the offsets that
+/// the reader saw, in ascending order. A skipped record must be aborted, unless compaction may have
+/// removed it.
 pub(in crate::sim) fn passed(model: &mut Model, key: Key, range: Range<i64>, shown: &[i64]) {
     let Some(partition) = model.partitions.get(&key) else { return };
     let missing = partition.acknowledged.range(range).filter(|(offset, record)| {

@@ -9,8 +9,8 @@ use crate::sim::model::{Cleanup, Identity, Key, Model, PartitionModel};
 /// The final log start offset of each partition.
 pub(in crate::sim) type Starts = BTreeMap<Key, i64>;
 
-/// Each log start offset covers all acknowledged deletions, and goes no further than the requested
-/// ones.
+/// Checks that each final log start offset is at or after all acknowledged deletions, and not
+/// beyond the furthest requested deletion.
 pub(in crate::sim) fn check_starts(model: &Model, starts: &Starts) -> Result<(), String> {
     for (key, start) in starts {
         let Some(partition) = model.partitions.get(key) else { continue };
@@ -25,8 +25,9 @@ pub(in crate::sim) fn check_starts(model: &Model, starts: &Starts) -> Result<(),
     Ok(())
 }
 
-/// Checks the log start offset `start` that a consumer got after it was out of range at `position`.
-/// The records in between must have been deleted; otherwise it would be out of range again.
+/// Checks the log start offset `start` that a consumer received after its fetch at `position` was
+/// out of range. `start` must be after `position`, or the consumer would be out of range again, and
+/// must not skip records that may not be deleted yet.
 pub(in crate::sim) fn check_reset(
     model: &Model,
     key: Key,
@@ -71,7 +72,8 @@ pub(in crate::sim) fn may_be_gone(
     before_start || deleted || (model.cleanup.compacts() && is_obsolete())
 }
 
-/// Whether a reader may have missed a record of this replica, because another replica had compacted it away.
+/// Whether a reader may have missed the record at `offset` because it read from another replica, on
+/// which compaction had already removed the record.
 pub(super) fn may_be_gone_elsewhere(
     model: &Model,
     logs: &Contents,

@@ -1,8 +1,9 @@
-//! The latest offset that a leader lists covers all records that were acknowledged or shown (KIP-207).
+//! The latest offset that a leader returns in ListOffsets is beyond all records that were
+//! acknowledged to producers or returned to consumers (KIP-207).
 
 use crate::sim::model::{Key, Model};
 
-/// The lowest latest offset that a ListOffsets request sent now may return.
+/// Lower bound for the result of a ListOffsets request for the latest offset that is sent now.
 pub(in crate::sim) fn known_end(model: &Model, key: Key) -> i64 {
     let records =
         model.partitions.get(&key).into_iter().flat_map(|it| [&it.acknowledged, &it.shown]);

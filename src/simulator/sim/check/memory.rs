@@ -2,10 +2,11 @@
 
 use crate::sim::broker::SimBroker;
 
-/// Allowed excess over the bound: one append that was admitted below the bound, and chunks that a
-/// send still references.
+/// Bytes by which the in-memory tails may exceed their limit. This covers one append that was
+/// admitted just below the limit, and memory that a send still references.
 const SLACK_BYTES: usize = 256 << 10;
-/// The largest request. A single request may exceed the lending limit.
+/// Size of the largest simulated request. A single request may exceed the limit on bytes in flight
+/// between cores.
 const REQUEST_BYTES_MAX: usize = 96 << 10;
 
 pub(in crate::sim) fn check(broker: Option<&mut SimBroker>) -> Result<(), String> {

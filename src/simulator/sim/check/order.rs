@@ -1,4 +1,4 @@
-//! A producer's records are in the log in the order in which it wrote them. An idempotent
+//! A producer's records are in the log in the order in which the producer sent them. An idempotent
 //! producer's records have no gaps.
 
 use std::collections::BTreeMap;
@@ -31,8 +31,8 @@ pub(in crate::sim) fn check(model: &Model, contents: &Contents) -> Result<(), St
     Ok(())
 }
 
-/// In a cluster, a request that a non-idempotent producer has given up on may arrive after later
-/// ones.
+/// Whether a record may legitimately be out of order. In a cluster, a request that a non-idempotent
+/// producer has given up on may arrive after later requests.
 fn may_be_late(model: &Model, key: &Key, offset: i64, record: Identity) -> bool {
     model.cluster.is_some()
         && !model.idempotent.contains(&record.client)

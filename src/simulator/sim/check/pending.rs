@@ -1,5 +1,5 @@
-//! A group returns a transaction's offset only after the transaction has committed. Of several
-//! commits, it returns the one written last.
+//! A consumer group returns an offset that was committed in a transaction only after the
+//! transaction has committed. Of several offset commits, the group returns the one written last.
 
 use super::atomic;
 use crate::sim::model::Model;

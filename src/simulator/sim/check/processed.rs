@@ -22,7 +22,7 @@ pub(in crate::sim) fn check_end(model: &Model) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that a member has read each acknowledged record that is in the final logs.
+/// Checks that each group has read every acknowledged record that is in the final logs.
 pub(in crate::sim) fn check(model: &Model, contents: &Contents) -> Result<(), String> {
     for (name, group) in &model.groups {
         for (key, log) in contents.iter().filter(|(key, _)| Some(key.0) == group.topic) {

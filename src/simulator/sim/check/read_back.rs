@@ -2,8 +2,8 @@
 
 use crate::sim::model::Key;
 
-/// Checks the end offset `end` that ListOffsets returned after batches up to `written` were
-/// acknowledged on the same connection.
+/// Checks the end offset `end` that ListOffsets returned. It must be at least `written`, the offset
+/// after the last batch acknowledged on the same connection.
 pub(in crate::sim) fn check(key: Key, written: i64, end: i64) -> Result<(), String> {
     if end < written {
         return Err(format!("{key:?} is said to end at {end}, after {written} was acknowledged"));

@@ -1,5 +1,6 @@
-//! Nothing relies on a record that the other replicas lack: it is not acknowledged or shown, and neither
-//! compaction nor the log start passes it.
+//! The broker does not rely on a record that the other replicas lack. It neither acknowledges the
+//! record nor returns it to consumers, and neither compaction nor the log start offset advances
+//! past it.
 
 use crate::partition::Partition;
 use crate::sim::model::Model;

@@ -1,8 +1,9 @@
-//! A batch that follows a retriably rejected one gets a retriable error, never
-//! OUT_OF_ORDER_SEQUENCE_NUMBER.
+//! After a batch is rejected with a retriable error, the producer's next batch must also get a
+//! retriable error, never OUT_OF_ORDER_SEQUENCE_NUMBER.
 //!
-//! The producer reacts to that error as librdkafka does, and the run continues. Duplicate records
-//! are the more serious finding, so this property is checked last.
+//! If the simulated producer does get OUT_OF_ORDER_SEQUENCE_NUMBER, it bumps its epoch as
+//! librdkafka does, and the run continues. That may cause duplicate records, which are the more
+//! serious finding, so this property is checked last.
 
 use crate::sim::model::Model;
 

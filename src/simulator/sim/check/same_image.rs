@@ -1,5 +1,5 @@
-//! The same offset of the metadata log yields the same image: on every node, after restarts and
-//! from snapshots.
+//! The same offset of the metadata log yields the same metadata image on every node, also after a
+//! restart or when the image is loaded from a snapshot.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ pub(in crate::sim) struct ImageHistory {
     checked: BTreeMap<NodeId, Arc<Image>>,
 }
 
-/// The first part in which two cluster images differ.
+/// The name of the first part in which two metadata images differ, or `None` if they are equal.
 pub(super) fn difference(one: &Image, other: &Image) -> Option<&'static str> {
     // Each node takes `kraft.version` from its quorum, not from the records.
     let is_replayed = |(name, _): &(&String, &i16)| *name != "kraft.version";

@@ -1,6 +1,6 @@
-//! A leader accepts `acks=1` without a broker session as long as its in-sync followers fetch. It
-//! must refuse once it is stranded, or if it has no session and an unclean election could replace
-//! it unnoticed.
+//! A leader that has lost its session with the controller still accepts `acks=1` as long as its
+//! in-sync followers fetch. Without a session, the leader must refuse if it cannot commit records
+//! (it is then "stranded"), or if an unclean election could replace it without its knowledge.
 
 use std::collections::BTreeMap;
 
@@ -14,16 +14,19 @@ use crate::types::{LeaderEpoch, TopicPartition};
 enum Duty {
     Accept(LeaderEpoch),
     Refuse,
-    /// The outcome depends on the session, which may expire at any moment.
+    /// Both responses are allowed, for example because the broker's session with the controller may
+    /// expire at any moment.
     Either,
 }
 
-/// The duty of each replica, by node and partition, and the time at which it last changed.
+/// The required response (`Duty`) of each replica, by node and partition, and the time at which
+/// that requirement last changed.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct LeaderDuties(BTreeMap<(usize, TopicPartition), (Duty, u64)>);
 
 impl LeaderDuties {
-    /// To be called after each turn of the partition's shard.
+    /// Records how a replica must currently respond. Call after each event loop turn of the
+    /// partition's shard.
     pub(in crate::sim) fn note(
         &mut self,
         node: usize,

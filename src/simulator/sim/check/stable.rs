@@ -21,7 +21,8 @@ pub(in crate::sim) fn check(
     if read_to > stable {
         return Err(format!("{key:?} is stable up to {stable}, and shows records up to {read_to}"));
     }
-    // A power cut may undo a move of the log start past an open transaction.
+    // Do not remember a last stable offset that is only the log start offset: a power cut may move
+    // the log start back, and so expose an open transaction again.
     if stable > data.log_start_offset {
         let highest = model.stable.entry(key).or_default();
         *highest = stable.max(*highest);

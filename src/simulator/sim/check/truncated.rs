@@ -1,5 +1,5 @@
-//! A truncation permanently removes the records from its offset on, and never removes a record that
-//! is durable and replicated.
+//! A log truncation permanently removes the records from the truncation offset on, and never
+//! removes a record that is durable and replicated.
 
 use super::Contents;
 use crate::partition::Partition;
@@ -16,7 +16,8 @@ pub(in crate::sim) fn check_end(partition: &Partition, replicated: Offset) -> Re
     Ok(())
 }
 
-/// `removed` lists the records that completed truncations covered and that no client resends.
+/// Checks that no truncated record has reappeared. `removed` lists the records that completed
+/// truncations removed and that no client resends.
 pub(in crate::sim) fn check(
     removed: &[(Key, Offset, Identity)],
     contents: &Contents,

@@ -110,7 +110,7 @@ impl Consumer {
                 let response: MetadataResponse<'_> =
                     response(frame, METADATA_VERSION, correlation)?;
                 self.topics.clear();
-                // A name may refer to a recreated topic by the time a fetch arrives.
+                // Fetches by name skip the topic that gets recreated, since its name is ambiguous.
                 let by_id = self.version >= TOPIC_IDS_FROM;
                 for topic in response.topics {
                     let known = topic.name.filter(|name| by_id || *name != FLEETING);
@@ -279,7 +279,8 @@ impl Consumer {
 
     fn fetch(&mut self, view: &mut View<'_>, wants: &mut Wants) {
         if view.prng.percent(3) && !view.winding_down {
-            // An empty log stays at its end: incremental fetches will not mention it again.
+            // Reread from the start. Empty logs still count as read to the end, since incremental
+            // fetch responses will not mention them again.
             self.at_end.retain(|key| self.positions.get(key) == Some(&0));
             self.positions.clear();
         }
@@ -324,8 +325,8 @@ impl Consumer {
     }
 }
 
-/// The records of a response. If a sector may be corrupt, they end before the first damaged batch,
-/// which the client will fetch again.
+/// The record bytes of one partition in a fetch response. If the run has corrupted a segment, the
+/// bytes are cut off before the first damaged batch, which the client will fetch again.
 pub(super) fn intact_records<'a>(model: &Model, data: &PartitionData<'a>) -> &'a [u8] {
     let bytes = data.records.map_or(&[][..], |records| records.bytes());
     if !model.has_rotten_segments() {

@@ -84,7 +84,7 @@ impl Deleter {
                         partition.deleted_to = partition.deleted_to.max(result.low_watermark);
                         Ok(())
                     }
-                    // The high watermark of a new or deposed leader lags.
+                    // A new or deposed leader's high watermark may be below an acknowledged offset.
                     Some(ErrorCode::OffsetOutOfRange) if view.model.cluster.is_some() => Ok(()),
                     Some(code) if code.is_retriable() => Ok(()),
                     other => Err(format!("DeleteRecords of {key:?} before {offset} got {other:?}")),

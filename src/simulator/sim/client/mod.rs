@@ -35,7 +35,7 @@ pub(super) const FLEETING: &str = "fleeting";
 /// A client reconnects if it receives nothing for this long.
 const PATIENCE_NANOS: u64 = 3_000_000_000;
 
-/// The parts of the world that a client can access.
+/// The parts of the simulation that a client can access.
 pub(super) struct View<'a> {
     /// The simulated time in nanoseconds.
     pub(super) now: u64,
@@ -47,7 +47,7 @@ pub(super) struct View<'a> {
     pub(super) winding_down: bool,
 }
 
-/// The actions that a client requests from the world.
+/// The actions that a client asks the simulator to carry out.
 #[derive(Debug, Default)]
 pub(super) struct Wants {
     /// Bytes to send.
@@ -135,7 +135,7 @@ impl Client {
         Self::Scripted(ScriptedClient::new(Box::new(script)))
     }
 
-    /// Whether it may still open a transaction.
+    /// Whether the client may still open a transaction.
     pub(super) fn may_transact(&self) -> bool {
         matches!(self, Self::Scripted(client) if client.may_write())
     }

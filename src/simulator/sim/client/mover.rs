@@ -45,7 +45,7 @@ impl Mover {
                 view.model.violated(violation);
             }
         }
-        // The delay is sometimes shorter than the previous move takes.
+        // The next move sometimes starts before the previous one has finished.
         Wants { wake_after: Some(1_000_000 + view.prng.below(25_000_000)), ..Wants::default() }
     }
 

@@ -1,5 +1,6 @@
-//! The administrator of a cluster: creates and deletes a topic, reassigns partitions away and back, elects
-//! preferred leaders, sets throttles, and removes and adds voters.
+//! A simulated cluster administrator. It creates and deletes a topic, reassigns partitions and
+//! reverts reassignments, elects preferred leaders, sets replication throttles, and removes and
+//! adds quorum voters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,7 +59,8 @@ pub(in crate::sim) struct OperatorRules {
 pub(in crate::sim) struct Operator {
     rules: OperatorRules,
     pending: ApiKey,
-    /// The voters and their directories, if the previous round has described the quorum.
+    /// The current voters and their directory ids if the previous request was DescribeQuorum, and
+    /// otherwise empty.
     voters: BTreeMap<i32, Uuid>,
     /// All voters whose removal the operator has ever requested.
     removed: BTreeSet<(i32, Uuid)>,
@@ -236,7 +238,7 @@ impl Script for Operator {
         };
         let changes_voters = matches!(self.pending, ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter);
         cluster.voter_changes += u64::from(changes_voters && error == 0);
-        // An earlier removal that arrived late may have left this voter as the last one.
+        // A delayed earlier removal may have made this voter the last one, which cannot be removed.
         let is_last_voter =
             self.pending == ApiKey::RemoveRaftVoter && error == ErrorCode::InvalidRequest.code();
         if !is_last_voter && !REFUSALS.iter().any(|refusal| refusal.code() == error) {

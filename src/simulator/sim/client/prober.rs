@@ -15,8 +15,8 @@ use crate::sim::model::Key;
 
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Prober {
-    /// The partitions of this round with their known end offsets; empty if the round requests a
-    /// producer id.
+    /// The partitions in the pending ListOffsets requests, with their known end offsets. Empty if
+    /// the pending request is InitProducerId.
     listed: Vec<(Key, i64)>,
 }
 

@@ -31,7 +31,7 @@ pub(super) const LIST_VERSION: i16 = 7;
 /// The ListOffsets timestamp that requests the latest offset.
 pub(super) const LATEST: i64 = -1;
 
-/// A batch that has a sequence and is not acknowledged.
+/// A batch that has been built and is not acknowledged yet.
 #[derive(Clone, Debug)]
 struct Batch {
     key: Key,
@@ -59,14 +59,15 @@ pub(in crate::sim) struct Producer {
     stream: Option<Stream>,
     producer_id: Option<i64>,
     epoch: i16,
-    /// While set, nothing is sent. Once all responses have arrived, the epoch is bumped.
+    /// Set while the producer sends nothing and waits for all pending responses, after which it
+    /// bumps its epoch.
     is_draining: bool,
     topics: BTreeMap<String, (Uuid, i32)>,
     /// Requests in flight, oldest first.
     asked: VecDeque<(i32, Asked)>,
     /// Batches to retry, in order, before any new batch.
     again: VecDeque<Batch>,
-    /// The first record numbers of all batches of each partition.
+    /// For each partition, the number of the first record of every batch built so far.
     made: BTreeMap<Key, Vec<u64>>,
     /// The next sequence number and record number of each partition.
     next: BTreeMap<Key, (i32, u64)>,
@@ -122,8 +123,8 @@ impl Producer {
         self.work(view)
     }
 
-    /// Batches in flight may or may not have been appended, so only an idempotent producer retries
-    /// them.
+    /// Handles a lost connection. Batches in flight may or may not have been appended, so only an
+    /// idempotent producer retries them.
     pub(super) fn disconnected(&mut self, _view: &mut View<'_>) {
         self.stream = None;
         self.written.clear();
@@ -240,7 +241,8 @@ impl Producer {
             return Ok(());
         }
         let is_out_of_order = code == Some(ErrorCode::OutOfOrderSequenceNumber);
-        // A partition remembers only five batches. This one is in the log (see `check::order`).
+        // A broker recognizes retries of only the last five batches. This older batch is already in
+        // the log, as `check::order` verifies.
         let later = self.made[&batch.key].iter().filter(|it| **it > batch.identities[0].number);
         if is_out_of_order && view.model.has_replicas && later.count() >= IN_FLIGHT_MAX {
             return Ok(());
@@ -364,7 +366,8 @@ impl Producer {
         self.asked.push_back((correlation, Asked::End(key)));
     }
 
-    /// Whether the next retry may be sent now: no batch in flight follows it in the same partition.
+    /// Whether the next retry may be sent now, which requires that no later batch of the same
+    /// partition is in flight.
     fn resending(&self) -> bool {
         let Some(next) = self.again.front() else { return false };
         self.asked.iter().all(|(_, asked)| match asked {
@@ -377,8 +380,8 @@ impl Producer {
     }
 
     fn new_batch(&mut self, view: &mut View<'_>) -> Option<Batch> {
-        // A name may refer to a recreated topic by the time a batch arrives, which would make the
-        // response ambiguous.
+        // Produce requests by name skip the topic that gets recreated, since a response would not
+        // show which incarnation of the topic took the batch.
         let by_id = self.version >= TOPIC_IDS_FROM;
         let known = |name: &&String| by_id || name.as_str() != FLEETING;
         let names: Vec<&String> = self.topics.keys().filter(known).collect();
@@ -438,7 +441,8 @@ impl Producer {
     }
 }
 
-/// Appends a record that contains its identity, with a key if topics are compacted.
+/// Appends a record that contains its `identity` (client and record number). The record has a key
+/// if topics are compacted.
 pub(super) fn append_record(
     view: &mut View<'_>,
     builder: &mut BatchBuilder,

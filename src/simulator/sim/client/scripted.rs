@@ -11,26 +11,28 @@ use crate::protocol::{Request, Response};
 const CHECK_NANOS: u64 = 500_000_000;
 
 pub(in crate::sim) trait Script: Debug {
-    /// Sends the requests of a new round.
+    /// Sends the requests of a new round. The next round starts only after all their responses have
+    /// arrived, or the connection is lost.
     fn ask(&mut self, view: &mut View<'_>, round: &mut Round);
 
-    /// Handles a response. Fails if no correct broker could have sent it.
+    /// Handles a response. Fails if no correct broker could have sent that response.
     fn answered(&mut self, view: &mut View<'_>, frame: &ResponseFrame<'_>) -> Result<(), String>;
 
     fn is_done(&self) -> bool;
 
-    /// Whether it may still change a log.
+    /// Whether the client may still write to a partition.
     fn may_write(&self) -> bool {
         !self.is_done()
     }
 }
 
-/// The requests of a round.
+/// A round: requests that a scripted client sends together, and whose responses it awaits before it
+/// sends more.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Round {
     stream: Stream,
     wants: Wants,
-    /// The index in the round, version and correlation id of each pending request.
+    /// For each pending request: its index in the round, its API version and its correlation id.
     pending: VecDeque<(usize, i16, i32)>,
     /// Minimum time from the start of this round to the start of the next.
     pub(super) rest_nanos: u64,
@@ -42,7 +44,8 @@ impl Round {
         self.pending.push_back((self.pending.len(), version, correlation));
     }
 
-    /// The bytes of the one request that `write` sends, for [`Round::send_recorded`].
+    /// Returns the bytes of the single request that `write` sends, so that [`Round::send_recorded`]
+    /// can send it later.
     pub(super) fn record(write: impl FnOnce(&mut Self)) -> Vec<u8> {
         let mut round = Self::default();
         write(&mut round);
@@ -57,7 +60,7 @@ impl Round {
 }
 
 pub(in crate::sim) struct ResponseFrame<'a> {
-    /// The index of the request in its round.
+    /// The index of this response's request among the requests that were sent together.
     pub(super) place: usize,
     /// When the request was sent.
     pub(super) sent: u64,

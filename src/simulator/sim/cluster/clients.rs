@@ -1,5 +1,7 @@
-//! Connects the clients of the single-node world to a cluster. Each sees one connection: its requests go to
-//! their brokers in waves, and the responses return in order. Their clocks run [`CLUSTER_PACE`] times slower.
+//! Connects the clients of the single-broker simulation to a cluster. Each client sees one
+//! connection. Its queued requests are routed to their brokers together, as a wave, and the
+//! responses return in request order. The clients' clocks run [`CLUSTER_PACE`] times slower than
+//! the cluster's.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,8 +23,8 @@ use crate::types::{NodeId, Timestamp, TopicPartition};
 /// Number of client hosts; more than one, so that a network partition can separate clients.
 pub(super) const CLIENT_HOSTS: usize = 2;
 const REQUEST_TIMEOUT_NANOS: u64 = 1200 * MILLISECOND;
-/// Timeout for a response with an assignment. After a whole session timeout, the partitions may
-/// belong to another member.
+/// Timeout for a response that carries a group assignment. It is shorter than the session timeout,
+/// after which the partitions may belong to another member.
 const ASSIGNMENT_TIMEOUT_NANOS: u64 = SESSION_MILLIS * CLUSTER_PACE * MILLISECOND * 3 / 4;
 
 #[derive(Clone, Copy, Debug)]
@@ -37,7 +39,7 @@ struct AwaitedResponse {
 pub(super) struct RoutedClient {
     pub(super) client: Client,
     is_connected: bool,
-    /// The requests of the next wave.
+    /// Requests that wait to be routed to brokers together, as the next wave.
     queued: Vec<u8>,
     wave: VecDeque<AwaitedResponse>,
     /// The open socket to each node.
@@ -51,8 +53,9 @@ pub(super) struct RoutedClient {
 }
 
 impl RoutedClient {
-    /// The broker to produce to. If the client knows no leader, it refreshes its metadata and
-    /// otherwise keeps the last known leader; it never returns to an earlier one.
+    /// The broker to produce to. If the client's metadata has no leader for the partition, the
+    /// client refreshes the metadata. If there is still none, the client keeps its previous broker,
+    /// so that it never returns to an earlier leader.
     fn leader_of(&mut self, id: TopicPartition, newest: &Arc<Image>, any: NodeId) -> NodeId {
         let leader =
             |image: &Image| Some(image.partition(id)?.leader).filter(|it| *it != NO_LEADER);
@@ -64,7 +67,8 @@ impl RoutedClient {
         *last
     }
 
-    /// The longest pause before a wave. Pauses limit the number of events in a run.
+    /// The longest pause before the client's queued requests are sent. Pauses limit the number of
+    /// events in a run.
     fn pause_nanos_max(&self, winding_down: bool) -> u64 {
         match self.client {
             Client::Consumer(_) | Client::Scripted(_) if winding_down && self.client.is_done() => {
@@ -81,7 +85,8 @@ impl ClusterWorld<'_> {
         let layout = self.layout.clone();
         let segment_bytes = self.nodes[0].settings.topic_defaults.segments.bytes_max;
         let (view, _) = &mut self.view();
-        // After an unclean election, the other clients would legitimately miss records.
+        // Runs with unclean elections have only plain producers, since other clients would report
+        // lost records.
         let is_clean = !layout.elects_uncleanly;
         let mut all = Vec::new();
         for index in 0..if layout.has_transactions { 1 } else { 2 } {
@@ -206,7 +211,8 @@ impl ClusterWorld<'_> {
             routed.metadata = known.or(Some(offered));
         }
         let own = routed.metadata.clone()?;
-        // Replicas differ in their log start offsets.
+        // Read from followers only if log start offsets never move, since replicas would differ in
+        // them.
         let reads_followers =
             matches!(routed.client, Client::Consumer(_)) && !self.layout.cleanup.moves_starts();
         let mut timeout = REQUEST_TIMEOUT_NANOS >> self.prng.below(2);
@@ -289,7 +295,8 @@ impl ClusterWorld<'_> {
         (routed.is_connected, routed.refresh_at) = (false, 0);
         routed.queued.clear();
         routed.wave.clear();
-        // Sequences guard against late batches, but a late commit would overwrite a newer one.
+        // Only a producer's requests may still arrive: sequence numbers guard against late batches,
+        // but a late offset commit would overwrite a newer one.
         let may_arrive_late = matches!(routed.client, Client::Producer(_));
         for socket in std::mem::take(&mut routed.sockets).into_values() {
             if !may_arrive_late {

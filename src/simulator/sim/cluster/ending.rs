@@ -22,7 +22,8 @@ const CHECK_NANOS: u64 = 50 * MILLISECOND;
 pub(super) enum Expectation {
     Health,
     HealthBefore(ClusterFault),
-    /// The node that this obstacle cuts off no longer holds back any high watermark.
+    /// The node that this network obstacle cuts off has left the in-sync sets of the partitions in
+    /// which it lags.
     OutOfSync(usize, Obstacle),
     /// The full disk of this node blocks no partition that other nodes could serve.
     GivenWay(usize),

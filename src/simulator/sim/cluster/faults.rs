@@ -103,8 +103,8 @@ pub struct ClusterFault {
 }
 
 impl ClusterFault {
-    /// Whether this fault fills a disk of a healthy cluster until its replicas have given up
-    /// leadership and left the in-sync sets.
+    /// Whether this is a full-disk fault that starts in a healthy cluster and lasts until the
+    /// disk's replicas have given up leadership and left the in-sync sets.
     fn stays_full(self) -> bool {
         self.kind == ClusterFaultKind::FullDisk && self.seed.is_multiple_of(2)
     }
@@ -240,8 +240,8 @@ impl ClusterWorld<'_> {
         self.plan_next_fault();
     }
 
-    /// Gives a stopped node empty disks or its backup. The `restored` marker is sometimes omitted,
-    /// as an operator might forget it.
+    /// Replaces a stopped node's disks with empty ones or, if `restores` is set, with its backup.
+    /// The marker file `restored` is sometimes omitted, as an operator might forget it.
     pub(super) fn replace_disks(&mut self, index: usize, restores: bool, prng: &mut Prng) {
         let (node, directories) = (&mut self.nodes[index], &self.layout.directories);
         self.report.disk.add(&node.disks.counts());
@@ -267,7 +267,8 @@ impl ClusterWorld<'_> {
         }
     }
 
-    /// Whether the other nodes have all records, and a majority of the voters.
+    /// Whether `node` can lose its disk safely: the other nodes have all records and form a
+    /// majority of the voters.
     fn may_lose_disk(&self, node: usize) -> bool {
         let Some(image) = self.model.image() else { return false };
         let mut states = image.topics().flat_map(|topic| &topic.partitions);
@@ -276,7 +277,8 @@ impl ClusterWorld<'_> {
             && (!self.layout.is_controller(node) || self.layout.controllers().count() > 2)
     }
 
-    /// Whether further faults cannot make an emptied disk the last replica that may lead (KIP-966).
+    /// Whether committed records always have a second copy. If not, further faults could leave a
+    /// replica with an emptied disk as the last one eligible to lead (KIP-966).
     fn keeps_two_copies(&self) -> bool {
         self.layout.min_in_sync > 1
     }

@@ -27,14 +27,14 @@ const SHAPES: [&str; 12] =
 #[derive(Clone, Debug)]
 pub(super) struct ClusterLayout {
     roles: &'static str,
-    /// The node that begins as a standalone broker.
+    /// The node that begins as a standalone broker and later joins the cluster, if any.
     pub(super) grows_from: Option<usize>,
     /// No reassignment goes below this number of replicas.
     pub(super) replicas_min: usize,
     pub(super) min_in_sync: usize,
     pub(super) elects_uncleanly: bool,
-    /// If set, voters are removed and added. Such runs never empty a disk, which could cost the
-    /// majority.
+    /// If set, the run removes and adds quorum voters. Such runs never empty a disk, because the
+    /// quorum could then lose its majority.
     pub(super) changes_voters: bool,
     pub(super) session_millis: u64,
     pub(super) directories: Vec<String>,
@@ -43,7 +43,8 @@ pub(super) struct ClusterLayout {
     pub(super) has_transactions: bool,
     pub(super) balance: Option<BalanceConfig>,
     has_broker_listener: bool,
-    /// If set, every second broker does not use the inter-broker listener yet.
+    /// If set, every second broker still uses the client listener for inter-broker traffic, as in
+    /// the middle of a rolling change.
     changes_broker_listener: bool,
     has_shared_name: bool,
     has_racks: bool,

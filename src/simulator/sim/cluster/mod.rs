@@ -1,4 +1,4 @@
-//! The world of a whole cluster: nodes of real shards, their disks, a network, and clients.
+//! Simulates a whole cluster: nodes that run real shards, their disks, a network, and clients.
 
 mod clients;
 mod ending;
@@ -151,7 +151,8 @@ impl<'a> ClusterWorld<'a> {
         }
         self.make_clients();
         self.plan_name_trouble();
-        // In the other runs, the first faults hit while the cluster is forming.
+        // Most runs wait for a healthy cluster. In the rest, the first faults hit while it is still
+        // forming.
         if self.prng.percent(70) {
             self.expect(Expectation::Health, 0);
         } else {

@@ -1,7 +1,7 @@
-//! The name server of a simulated cluster and its faults, which occur in addition to the planned
-//! ones.
+//! The DNS server of a simulated cluster. Its faults occur in addition to the run's planned faults.
 //!
-//! Node `n` has the address `10.0.m.n` after `m` moves. Its earlier addresses are unreachable.
+//! Node `n` has the IP address `10.0.m.n` after it has changed its address `m` times. Its earlier
+//! addresses are unreachable.
 
 use core::net::{IpAddr, SocketAddr};
 use std::collections::BTreeSet;

@@ -1,5 +1,6 @@
-//! TCP between the hosts of nodes and clients. A connection delivers in order or breaks; packets that meet
-//! a partition or a host without power wait, as if they were retransmitted.
+//! Simulated TCP between the hosts of nodes and clients. A connection delivers its bytes in order
+//! or breaks. Packets that are blocked by a network partition or a powered-off host are delivered
+//! later, as if they were retransmitted.
 
 use core::net::SocketAddr;
 use std::collections::{BTreeSet, VecDeque};
@@ -19,7 +20,8 @@ use crate::types::ConnectionId;
 /// Index of a socket. The connecting end has an even index, and its peer has the next one.
 pub(super) type SocketId = usize;
 
-/// Calls between nodes that are rarely in flight when a planned fault hits.
+/// Requests between nodes that are so rarely in flight that planned faults seldom hit them. Some
+/// runs therefore break their connections on purpose.
 const RARE_CALLS: [ApiKey; 8] = [
     ApiKey::AlterPartition,
     ApiKey::AllocateProducerIds,
@@ -54,12 +56,14 @@ pub(super) struct SimSocket {
     /// The index of a node; higher numbers are client hosts.
     pub(super) host: usize,
     port: u16,
-    /// The address that the connecting node dialed. The host may move before the packet arrives.
+    /// The address that the connecting node dialed. The target host may change its address before
+    /// the packet arrives.
     dialed: Option<SocketAddr>,
     pub(super) user: SocketUser,
     /// Sent packets, each with its earliest arrival time.
     in_flight: VecDeque<(u64, SimPacket)>,
-    /// Set while an arrival is scheduled or the socket is stalled.
+    /// Set while the next packet's arrival is scheduled, or while that packet is blocked and awaits
+    /// retransmission.
     is_sending: bool,
     /// Whether the connection was accepted; `None` once that has been reported to the shard.
     handshake: Option<bool>,
@@ -124,7 +128,7 @@ impl SimNetwork {
         })
     }
 
-    /// Drops the bytes of a socket that its peer has not read yet.
+    /// Drops the bytes that the socket `from` has sent and its peer has not read yet.
     pub(super) fn drop_unread(&mut self, from: SocketId) {
         self.sockets[from].in_flight.retain(|(_, packet)| !matches!(packet, SimPacket::Bytes(_)));
         self.sockets[from ^ 1].received.clear();
@@ -277,8 +281,8 @@ impl ClusterWorld<'_> {
         }
     }
 
-    /// Handles a connect. A process binds its ports at startup but accepts much later, so the
-    /// socket goes into the backlog.
+    /// Handles an incoming connection attempt. A process binds its ports at startup but starts
+    /// accepting much later, so the socket first goes into the listen backlog.
     fn answer_connect(&mut self, id: SocketId) {
         let SimSocket { host, port, dialed, .. } = self.network.sockets[id];
         if dialed.is_some_and(|at| self.names.node_at(at.ip()) != Some(host)) {

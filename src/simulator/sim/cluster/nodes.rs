@@ -1,4 +1,5 @@
-//! The processes of the nodes: how they start, take turns and end.
+//! The processes of the simulated nodes: how they start, run their shards' event loop turns, and
+//! end.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -16,9 +17,11 @@ use crate::sim::model::CLUSTER_PACE;
 use crate::sim::world::{CAPACITY, EPOCH_MILLIS};
 use crate::types::{Instant, Now, ShardId, Timestamp, TopicPartition};
 
-/// Inputs that arrive within this time belong to one turn.
+/// Maximum usual delay from a shard's first queued input to its event loop turn. Inputs that arrive
+/// meanwhile are handled in the same turn.
 const TURN_NANOS_MAX: u64 = 300_000;
-/// A shard whose deadline is in the past for more than this many consecutive turns is spinning.
+/// Limit on consecutive event loop turns after which a shard's deadline is still in the past. A
+/// shard that exceeds it is reported as spinning.
 const BUSY_TURNS_MAX: u32 = 500;
 
 #[derive(Debug)]
@@ -27,12 +30,12 @@ pub(super) enum ShardArrival {
     Readable(SocketId),
 }
 
-/// The driver's state of a shard.
+/// The simulator's state for one shard: its queued inputs, timer and sockets.
 #[derive(Debug, Default)]
 pub(super) struct SimCore {
     arrivals: VecDeque<ShardArrival>,
     turn_at: Option<u64>,
-    /// The last deadline for which a turn was planned.
+    /// The shard's last deadline for which an event loop turn was scheduled.
     timer_at: u64,
     busy_turns: u32,
     pub(super) is_listening: bool,
@@ -70,7 +73,8 @@ pub(super) struct SimNode {
     pub(super) starts: u32,
     pub(super) has_power: bool,
     pub(super) settings: Arc<BrokerSettings>,
-    /// A pending crash, and the number of effects until it happens, in this process or the next.
+    /// A pending crash, with the number of shard effects to carry out before it happens. The count
+    /// continues across a restart of the process.
     pub(super) doom: Option<(u64, Crash)>,
     pub(super) clock_ahead_millis: i64,
     /// No new disk request completes before this time.
@@ -206,7 +210,7 @@ impl ClusterWorld<'_> {
         let Some(process) = node.process.take() else { return };
         self.report.replica_transfers += process.broker.partition_transfers();
         drop(process);
-        // Writes that a device has dropped become visible only after a reboot.
+        // After a disk failure, simulate a reboot too, since only that reveals the dropped writes.
         if crash.cuts_power || !node.has_sound_disks() {
             node.disks.stop_failing();
             node.disks.cut();

@@ -1,4 +1,5 @@
-//! Silent corruption of disk sectors. The damaged node counts as the one copy that may be lost.
+//! Silent corruption of disk sectors. The cluster can tolerate the loss of only one copy of the
+//! data, so no further fault is injected until the damaged node has recovered.
 
 use super::ending::Expectation;
 use super::layout::node_id;
@@ -38,8 +39,8 @@ impl ClusterWorld<'_> {
         self.expect(Expectation::Health, 0);
     }
 
-    /// Damages a file while its node is down. Damage to a log's last commit then looks like a torn
-    /// write.
+    /// Crashes a node and corrupts a file that its startup reads. If this hits the last commit of a
+    /// log, the node cannot tell the damage from a torn write.
     pub(super) fn rot_file(&mut self, index: usize, crash: Crash, prng: &mut Prng) {
         self.crash(index, crash);
         let part = READ_AT_START[prng.below(READ_AT_START.len() as u64) as usize];

@@ -79,8 +79,8 @@ impl<'a> FramedRequest<'a> {
         self.is_assigning() || matches!(self.api, ApiKey::ListOffsets | ApiKey::OffsetFetch)
     }
 
-    /// The leader or coordinator for this request, or -1 if there is none. `None` if any broker
-    /// will do.
+    /// The leader or coordinator to which this request must go. The node id is -1 if that partition
+    /// has no leader. Returns `None` if any broker will do.
     pub(super) fn target(&self, image: &Image) -> Option<NodeId> {
         let leader = || {
             let (name, id, index) = self.partition()?;

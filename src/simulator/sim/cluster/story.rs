@@ -1,4 +1,4 @@
-//! The story (a readable event log) and the counters of a cluster run.
+//! The human-readable event log ("story") and the counters of a cluster run.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -13,10 +13,11 @@ use crate::protocol::{ApiKey, Message, Request, ResponseHeader, messages};
 use crate::sim::check::partitions_in;
 use crate::types::TopicPartition;
 
-/// Receives the lines of a run's story: faults, the nodes' logs, and metadata changes.
+/// Receives the lines of a run's human-readable event log: faults, the nodes' logs, and metadata
+/// changes.
 pub struct Narrator<'a> {
     pub write: &'a mut dyn FnMut(String),
-    /// If set, the story includes requests and responses.
+    /// If set, the event log includes requests and responses.
     pub tells_messages: bool,
 }
 
@@ -206,7 +207,8 @@ impl ClusterWorld<'_> {
         }
     }
 
-    /// Adds the state of all voters and replicas to the story, after a failure.
+    /// Writes the state of all quorum voters and replicas to the run's event log. Called after a
+    /// failure.
     pub(super) fn tell_state(&mut self) {
         let mut lines = Vec::new();
         for (index, node) in self.nodes.iter().enumerate() {

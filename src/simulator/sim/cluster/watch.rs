@@ -1,4 +1,5 @@
-//! Inspects a shard after each of its turns, for the properties that no client can observe.
+//! Inspects a shard after each of its event loop turns, to check the properties that no client can
+//! observe.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,10 +20,11 @@ pub(super) struct Observations {
     images: ImageHistory,
     leaders: QuorumLeaders,
     committed: CommittedEnds,
-    /// All topics that have appeared in a committed image.
+    /// All topics that have appeared in committed metadata.
     topics: BTreeSet<Uuid>,
-    /// A node that may have lost records without knowing, and so stays eligible. It counts as the
-    /// one copy that may be lost until it has caught up.
+    /// A node that may have lost records without noticing, and so remains an eligible leader. Until
+    /// it has caught up, it is exempt from the check that eligible leaders have all committed
+    /// records.
     pub(super) unknown_loss: Option<usize>,
     /// A node with a damaged file, which may refuse to start.
     pub(super) may_refuse_start: Option<usize>,
@@ -70,7 +72,8 @@ impl ClusterWorld<'_> {
         }
     }
 
-    /// Checks the replicas that may be elected: all, or `only` that of one node.
+    /// Checks that the replicas that may be elected leader have all committed records. If `only` is
+    /// set, checks only the replica on that node.
     fn check_complete(
         &self,
         id: TopicPartition,
@@ -137,14 +140,16 @@ impl ClusterWorld<'_> {
         }
     }
 
-    /// Forgets the acknowledgements of records that the new leader may lack.
+    /// Handles an unclean election: removes from the model the acknowledged records that the new
+    /// leader may lack.
     fn elected_uncleanly(&mut self, id: TopicPartition, state: &PartitionState) {
         self.report.cluster.unclean_elections += 1;
         let leader = node_index(state.leader).and_then(|node| self.nodes[node].replica(id));
         let kept = self.seen.committed.elected_uncleanly(id, state.leader_epoch, leader);
         let known = self.model.partitions.entry((id.topic, id.partition.get())).or_default();
         known.acknowledged.retain(|offset, _| *offset < kept.get());
-        // Acknowledgements of the old leader may be in flight.
+        // Disconnect all clients, to drop acknowledgements of the old leader that are still in
+        // flight.
         (0..self.clients.len()).for_each(|client| self.disconnect_client(client));
     }
 }

@@ -1,5 +1,6 @@
-//! Between two runs of the broker, the operator may put a foreign segment into a partition. Startup
-//! must set that segment aside, but nothing that the broker wrote itself.
+//! Between two starts of the broker, a simulated operator may copy a foreign segment (one that this
+//! broker did not write) into a partition. Startup must move that segment to a stray directory, but
+//! must never move the broker's own segments.
 
 use super::{FIRST_REPLICATED_SEED, World};
 use crate::io::{DiskDone, DiskOp, FileName};
@@ -38,8 +39,9 @@ impl World {
         }
     }
 
-    /// Sometimes plants a foreign segment. Runs with truncations or moves get none, because an
-    /// unfinished one takes all files of its directory with it.
+    /// Sometimes plants a foreign segment. Runs with log truncations or with moves between log
+    /// directories get none, because an interrupted truncation or move may remove all files of the
+    /// partition's directory.
     pub(super) fn plant_segment(&mut self) {
         let seed = self.config.seed;
         let [root] = &directories(seed)[..] else { return };
@@ -63,15 +65,16 @@ impl World {
         }
     }
 
-    /// A crash can leave the directory of a deleted topic without its id. A new topic of that name
-    /// cannot tell which topic those segments belong to.
+    /// Whether `directory` may be left over from a deleted topic. A crash can leave such a
+    /// directory without its topic id file, and the broker then cannot tell whether the segments
+    /// belong to a new topic of the same name.
     fn is_of_deleted_topic(&mut self, directory: &str) -> bool {
         directory.contains(FLEETING)
             && !self.names_in(&FileName::new(directory)).iter().any(|name| name == METADATA_FILE)
     }
 
-    /// Reports a violation if the broker sets its own segments aside. Not after a failed sync: a
-    /// power cut may then bring back files that the broker had removed.
+    /// Reports a violation if the broker treats its own segments as stray. This is tolerated after
+    /// a failed sync, since a power cut may then bring back files that the broker had removed.
     pub(super) fn note_stray(&mut self, event: &Event) {
         if let Event::StraySegments { from, .. } = event
             && self.foreign.planted.as_deref() != Some(from)

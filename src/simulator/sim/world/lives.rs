@@ -45,7 +45,7 @@ impl World {
                 self.gone();
                 Ok(())
             }
-            // The operator must restore the file from a copy.
+            // Startup rightly refuses a damaged snapshot. Restore the file, as an operator would.
             Exit::Failed(reason) if !self.is_serving() && self.is_about_rot(&reason) => {
                 self.report.damaged_snapshots += 1;
                 self.restore_snapshot();
@@ -111,7 +111,7 @@ impl World {
         self.life += 1;
         self.change_disks();
         if self.coming == Some(Fault::CutInCommit) {
-            // The process ended before the power cut, so the cut hits the next one.
+            // The process ended before the planned power cut, so the cut hits the next process.
             self.expect_cut();
         }
         for connection in self.links.keys().copied().collect::<Vec<_>>() {
@@ -201,7 +201,7 @@ impl World {
                 self.recovery_steps = Some(steps);
                 self.disks.abandon();
                 self.gone();
-                // If startup takes fewer steps, the cut comes while the broker serves.
+                // With fewer disk requests in startup, the cut hits the serving broker.
             }
             Fault::Kill => {
                 self.disks.abandon();
@@ -284,8 +284,8 @@ impl World {
         self.plan_next_fault();
     }
 
-    /// A random disk, other than the first, that holds partitions. A missing directory without
-    /// partitions would just be recreated.
+    /// A random disk, other than the first, that holds partitions. Disks without partitions are
+    /// skipped, since the broker would simply recreate their missing log directory.
     fn any_disk_in_use(&mut self) -> Option<usize> {
         let shards = self.broker.iter().flat_map(|broker| broker.shards.iter().flatten());
         let image = shards.map(|shard| shard.image()).max_by_key(|image| image.at.index)?;

@@ -1,4 +1,4 @@
-//! The world of a single-node run: a broker, its disks, clients, and a clock that jumps from event
+//! The simulation of a single node: a broker, its disks, clients, and a clock that jumps from event
 //! to event. Everything is determined by the seed.
 
 mod foreign;
@@ -32,20 +32,23 @@ use crate::types::{Instant, Now, ShardId, Timestamp};
 
 pub use self::replicas::FIRST_REPLICATED_SEED;
 
-/// Time limit for the wind-down, and for a broker to stop and start.
+/// Time limit for all clients to finish after the last fault. Also the limit for a broker to stop
+/// and start again.
 const FINISH_NANOS: u64 = 30_000_000_000;
-/// Inputs that arrive within this time belong to one turn.
+/// Maximum delay from a shard's input to the end of its event loop turn. Inputs that arrive
+/// meanwhile share that turn.
 const TURN_NANOS_MAX: u64 = 60_000;
 /// Event limit that detects livelock; more than any terminating run needs.
 const EVENTS_MAX: u64 = 1_500_000;
 pub(super) const CAPACITY: u64 = 256 << 20;
-/// Events between checks of all partitions, which cost more than most events.
+/// Number of simulated events between two checks of all partitions. Such a check costs more than
+/// most events.
 const CHECKED_EVENTS: u64 = 100;
 /// The wall clock at the start of a run.
 pub(super) const EPOCH_MILLIS: i64 = 1_700_000_000_000;
 /// How far the wall clock jumps forward: longer than records are retained.
 const AHEAD_MILLIS: i64 = 30 * 86_400_000;
-/// How long the wall clock stays correct after the broker starts.
+/// In runs with a clock jump, the time from the broker's start until its wall clock jumps forward.
 const RIGHT_NANOS: u64 = 5_000_000;
 
 /// A scheduled event.
@@ -71,8 +74,8 @@ enum Event {
 }
 
 impl Event {
-    /// The event's contribution to the trace hash, which shows that two runs of a seed are
-    /// identical, down to the bytes.
+    /// The event's contribution to the trace hash. Equal hashes show that two runs of a seed are
+    /// identical, including the bytes sent to clients.
     fn digest(&self) -> u64 {
         match self {
             Self::Disk { shard, owner, token, number, .. } => {
@@ -95,7 +98,7 @@ pub struct RunConfig {
     pub seed: u64,
     /// The faults, in order.
     pub faults: Vec<Planned>,
-    /// The numbers of plain producers and consumers.
+    /// The numbers of non-transactional producers and consumers.
     pub producers: u32,
     pub consumers: u32,
 }
@@ -135,7 +138,7 @@ pub(super) struct World {
     shards: u16,
     listening: Vec<bool>,
     exits: u16,
-    /// When each shard's turn ends.
+    /// When each shard's current event loop turn ends.
     turn_at: Vec<Option<u64>>,
     commits_on_way: u32,
     cut_at_commit: bool,
@@ -329,8 +332,8 @@ impl World {
         self.finish()
     }
 
-    /// The violation for a run that does not finish. Blames a group if it is the only client that
-    /// is not done.
+    /// Builds the violation for a run that does not finish. If only a consumer group is unfinished,
+    /// the violated property is `processed`, and otherwise `finish`.
     fn unfinished(&self, what: &str) -> Violation {
         let is_done = |client: &Client| matches!(client, Client::Member(_)) || client.is_done();
         match check::processed::check_end(&self.model) {
@@ -383,8 +386,8 @@ impl World {
         shards.all(|shard| shard.report(now).waiting_appends == 0)
     }
 
-    /// The final checks: the logs hold all that was acknowledged or shown, and a restart changes
-    /// nothing.
+    /// Runs the final checks: the logs hold all records that were acknowledged or returned to
+    /// consumers, and a restart changes nothing.
     fn finish(mut self) -> Result<RunReport, Violation> {
         self.count_cleanup();
         self.report.count_clients(&self.model);
@@ -473,8 +476,8 @@ impl World {
         }
     }
 
-    /// Passes an input to a shard. Its turn ends slightly later, so that several inputs can share a
-    /// turn.
+    /// Passes an input to a shard. The shard's event loop turn ends slightly later, so that several
+    /// inputs can share a turn.
     fn give(&mut self, shard: u16, input: Input) {
         let now = self.clock();
         let Some(broker) = &mut self.broker else { return };
@@ -493,7 +496,7 @@ impl World {
         }
     }
 
-    /// Schedules the end of a shard's turn at `at`, unless an earlier one is scheduled.
+    /// Schedules the end of a shard's event loop turn at `at`, unless an earlier end is scheduled.
     fn plan_turn(&mut self, shard: u16, at: u64) {
         let planned = &mut self.turn_at[usize::from(shard)];
         if planned.is_none_or(|planned| at < planned) {

@@ -169,7 +169,7 @@ impl World {
     }
 }
 
-/// The parts of the world that clients see.
+/// The parts of the simulation that clients can access, from which a `View` is borrowed.
 pub(super) struct ViewParts<'a> {
     now: u64,
     prng: &'a mut Prng,

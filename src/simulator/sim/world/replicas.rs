@@ -1,6 +1,7 @@
-//! Simulates the other replicas of every partition, as seen by one broker: they hold the high
-//! watermark back, win elections with a shorter log, and send their own batches. Elections are
-//! clean, so a log is never truncated below the replicated offset.
+//! Simulates the other replicas of every partition, as seen by one broker. These replicas hold the
+//! high watermark back, win elections with a shorter log, and send their own batches as leaders.
+//! Elections are clean, so a log is never truncated below the offset that all replicas have
+//! reached.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ use crate::types::{Offset, TopicPartition};
 
 /// Seeds from this one on simulate other replicas.
 pub const FIRST_REPLICATED_SEED: u64 = 1_000_001;
-/// The client number in the records that other leaders send.
+/// The `Identity::client` of records that come from a simulated other leader.
 const OTHER_LEADER: u32 = 1_000_000;
 /// Maximum power cuts during truncations, in addition to the planned faults of a run.
 const CUTS_MAX: u64 = 6;
@@ -29,7 +30,8 @@ const TRUNCATION_REQUESTS: u64 = 120;
 #[derive(Debug, Default)]
 struct PartitionPeers {
     replicated: Offset,
-    /// Durable end offsets above `replicated`, seen since the last startup or truncation.
+    /// The broker's durable log end offsets that the other replicas have yet to reach, recorded
+    /// since the last startup or truncation.
     ends: Vec<Offset>,
     stalled_until: u64,
     /// The offset of the pending truncation.
@@ -44,7 +46,7 @@ pub(super) struct Replicas {
     /// Records of other leaders that were truncated.
     pub(super) removed: Vec<(Key, Offset, Identity)>,
     records: u64,
-    /// The power fails after this many more disk requests.
+    /// Number of disk requests left until a planned power cut during a truncation.
     cut_after: Option<u64>,
 }
 
@@ -66,9 +68,11 @@ impl World {
         }
     }
 
-    /// Call when all partitions are recovered. High watermarks lag until the other replicas report,
-    /// unless clients rely on a last stable offset that never decreases, or delete up to
-    /// acknowledged offsets.
+    /// Starts the simulated replicas. Call when all partitions are recovered.
+    ///
+    /// High watermarks normally lag until those replicas first report. They are restored at once if
+    /// the run's clients would fail on such a lag: transactional readers rely on a last stable
+    /// offset that never decreases, and DeleteRecords must reach acknowledged offsets.
     pub(super) fn replicas_connect(&mut self) {
         if !self.has_replicas() || self.listening.contains(&true) {
             return;
@@ -143,8 +147,8 @@ impl World {
         Ok(())
     }
 
-    /// Truncates at a random offset, which may be inside a batch or a gap, at the log end, or below
-    /// a pending truncation.
+    /// Makes the broker truncate its log at a random offset, which may be inside a batch or an
+    /// offset gap, at the log end, or below the offset of a pending truncation.
     fn diverge(&mut self, id: TopicPartition, peers: &mut PartitionPeers, end: Offset) {
         let kept = self.prng.below(1 + end.get().abs_diff(peers.replicated.get()));
         let cut = peers.replicated.plus(kept as i64);
@@ -156,8 +160,8 @@ impl World {
         }
     }
 
-    /// Appends another leader's batch as a follower. In compacted topics it may follow an offset
-    /// gap.
+    /// Makes the broker append, as a follower, a batch from another leader. In compacted topics the
+    /// batch may follow an offset gap.
     fn send_as_leader(&mut self, id: TopicPartition, peers: &mut PartitionPeers, end: Offset) {
         let name = self.topic_name(id);
         if !TOPICS.contains(&name) || name == FLEETING || has_transactions(self.config.seed) {
@@ -192,7 +196,8 @@ impl World {
         self.plan_turn_end(shard);
     }
 
-    /// Counts a completed disk request towards a power cut.
+    /// Counts a completed disk request. Cuts the power if the countdown in `cut_after` ends while a
+    /// log is being truncated.
     pub(super) fn count_truncation_step(&mut self) {
         let Some(steps) = self.replicas.cut_after else { return };
         self.replicas.cut_after = steps.checked_sub(1);
@@ -230,7 +235,8 @@ impl World {
         self.broker.as_ref()?.shards[usize::from(home(id, self.shards).get())].as_ref()
     }
 
-    /// A partition that is served, and whether it is being truncated.
+    /// Returns the partition, if it is served, with a flag that is set while its log is being
+    /// truncated.
     fn partition(&self, id: TopicPartition) -> Option<(&Partition, bool)> {
         let store = self.owner_of(id)?.store();
         store.slot(id).map(|slot| (store.partition(slot), store.is_truncating(slot)))

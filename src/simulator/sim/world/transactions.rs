@@ -1,4 +1,4 @@
-//! The transactional clients of a run, and the end of their transactions.
+//! Creates the transactional clients of a run, and waits for their transactions to end.
 
 use super::World;
 use crate::prng::Prng;

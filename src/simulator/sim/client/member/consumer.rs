@@ -28,7 +28,8 @@ impl Member {
         if self.id.is_empty() {
             self.id = format!("{}-{}", self.client, view.now);
         }
-        // After a lost response, only a full request gets the full assignment again.
+        // Sometimes send all fields: after a lost response, only such a heartbeat makes the broker
+        // repeat the assignment.
         let says_all = self.epoch == 0 || view.prng.percent(50);
         let (id, indexes) = (self.id.clone(), self.positions.keys().copied().collect::<Vec<_>>());
         let (topic_id, _) = self.topic.expect("asked for first");

@@ -48,7 +48,8 @@ enum Asked {
     Fetch,
     /// OffsetFetch, with the offsets known to be committed when it was sent.
     Committed(Offsets),
-    /// OffsetCommit: the offsets known to be committed, the new offsets, and the send time.
+    /// OffsetCommit: the offsets known to be committed when it was sent, the offsets that it
+    /// commits, and the send time.
     Commit(Offsets, Offsets, u64),
     Join,
     Sync,
@@ -79,7 +80,7 @@ pub(in crate::sim) struct Member {
     classic: Option<Next>,
     /// The ids of all members, if this member is the leader.
     members: Vec<String>,
-    /// The member id. `epoch` is its generation or member epoch.
+    /// The member id. The next field, `epoch`, is the member's generation or member epoch.
     id: String,
     epoch: i32,
     /// The position in each owned partition; `None` until the committed offset is fetched.
@@ -249,7 +250,7 @@ impl Member {
         self.id.clear();
     }
 
-    /// Handles a completed leave: a new member joins after a delay.
+    /// Handles a completed leave: after a delay, this client joins again as a new member.
     fn left(&mut self, view: &mut View<'_>) {
         self.begin_anew();
         self.frozen_until = view.now + view.prng.below(SESSION_MILLIS * 1_000_000);
@@ -351,7 +352,7 @@ impl Member {
         match chance {
             0 => self.leaves = true,
             1 => {
-                // A crash: a new member takes over, and the group is not notified.
+                // Simulate a crash: rejoin as a new member without leaving the group first.
                 self.begin_anew();
                 wants.disconnect = true;
             }
@@ -388,7 +389,7 @@ impl Member {
         };
         let read: Offsets = self.positions.iter().filter_map(moved).collect();
         if std::mem::take(&mut self.commits_first) {
-            // Commit even where other members have advanced further.
+            // Commit all positions, even those below the group's committed offset.
             let all = self.positions.iter().filter_map(|(index, at)| Some((*index, (*at)?)));
             let all: Offsets = all.collect();
             if !all.is_empty() {

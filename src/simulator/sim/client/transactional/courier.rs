@@ -1,5 +1,6 @@
-//! Delivers requests late and on another connection, as a network may after the sender has given up
-//! on them. Any response is accepted; other clients detect if such a request does harm (KIP-890).
+//! A client that delivers other clients' requests late and on another connection, as a network may
+//! after the sender has given up on them. It accepts any response; the other clients detect if a
+//! late request does harm (KIP-890).
 
 use super::MILLISECOND;
 use crate::sim::client::View;
@@ -10,7 +11,7 @@ pub(in crate::sim) struct Courier {
     is_sending: bool,
 }
 
-/// Hands the request that `write` sends to the courier.
+/// Queues the request that `write` sends, for late delivery by the `Courier` client.
 pub(super) fn delay(view: &mut View<'_>, write: impl FnOnce(&mut Round)) {
     let nanos_max = [1, 3 * MILLISECOND, 20 * MILLISECOND][view.prng.below(3) as usize];
     let arrival = view.now + view.prng.below(nanos_max);

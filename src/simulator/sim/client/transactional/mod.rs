@@ -16,9 +16,10 @@ use crate::protocol::ErrorCode;
 use crate::sim::model::Model;
 
 const IDS: [&str; 4] = ["copier", "anna", "bert", "cleo"];
-/// Copiers read partition 0 of this topic, and all offsets are committed for that partition.
+/// The topic whose partition 0 is read by copiers (consume-transform-produce clients).
+/// Transactional clients commit offsets only for that partition.
 pub(in crate::sim) const INPUT: &str = TOPICS[1];
-/// The topic to which copiers write.
+/// The topic to which copiers (consume-transform-produce clients) write.
 const OUTPUT: &str = TOPICS[0];
 /// The longest transaction timeout that a producer chooses.
 pub(in crate::sim) const TIMEOUT_MILLIS_MAX: u64 = 400;

@@ -11,7 +11,8 @@ use crate::sim::model::Identity;
 use crate::sim::transactions::{KnownTransaction, OffsetWrite, TransactionNumber};
 use crate::types::{ProducerEpoch, ProducerId};
 
-/// Maximum records in a copier's batch, so that it fits into the smallest segment.
+/// Maximum records per batch when copying input records, so that the batch fits into the smallest
+/// segment.
 const COPIES_PER_BATCH: usize = 50;
 
 #[derive(Debug)]
@@ -94,7 +95,8 @@ impl TransactionPlan {
         self.end(view);
     }
 
-    /// Plans a transaction that writes a record for each input offset, and commits `position`.
+    /// Plans a consume-transform-produce transaction: it writes one record for each offset in
+    /// `input`, and commits `position` as the group's offset.
     pub(super) fn copy(&mut self, view: &mut View<'_>, input: &[i64], position: i64) {
         self.begin(view, input.to_vec());
         for chunk in input.chunks(COPIES_PER_BATCH) {
@@ -118,7 +120,8 @@ impl TransactionPlan {
             return self.steps.push_back(ProducerStep::End { commit: true });
         }
         if view.prng.percent(8) {
-            // Long enough for rolls and compactions, and for some timeouts.
+            // Pause long enough for segment rolls and compactions, and sometimes for a transaction
+            // timeout.
             let nanos = view.prng.below(120 * MILLISECOND);
             let place = 1 + view.prng.below(self.steps.len() as u64) as usize;
             self.steps.insert(place, ProducerStep::Pause { nanos });
@@ -136,8 +139,9 @@ impl TransactionPlan {
         }
     }
 
-    /// Plans an abort while batches may still arrive. Only a new epoch keeps them out of the next
-    /// transaction, and the older protocol must request one explicitly (KIP-360).
+    /// Plans an abort while batches of the transaction may still be in flight. Only a new producer
+    /// epoch keeps those batches out of the next transaction. Transaction version 2 bumps the epoch
+    /// by itself; the older protocol must request a bump (KIP-360).
     pub(super) fn abort_in_doubt(&mut self) {
         self.steps.push_back(ProducerStep::End { commit: false });
         if !self.session.is_v2() {
@@ -165,7 +169,8 @@ impl TransactionPlan {
         self.batch(view, partition, count as usize, bytes_max)
     }
 
-    /// Builds a batch. Under the older protocol, also plans AddPartitionsToTxn for a new partition.
+    /// Builds a batch. Before transaction version 2, also plans AddPartitionsToTxn if the partition
+    /// is new to the transaction.
     fn batch(
         &mut self,
         view: &mut View<'_>,

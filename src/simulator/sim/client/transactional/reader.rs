@@ -1,5 +1,6 @@
-//! Creates the topics and coordinators, then reads partitions with `read_committed` and fetches the
-//! offsets of groups. When all transactions have ended, it reads everything once more.
+//! A client that first triggers the creation of the topics and coordinators. It then reads
+//! partitions with `read_committed` and fetches the offsets of groups. When all transactions have
+//! ended, the client reads everything once more.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The requests of transactional clients, in the versions of both protocols.
+//! The requests of transactional clients, for transaction versions 1 and 2 (KIP-890).
 
 use super::{INPUT, succeeded};
 use crate::prng::Prng;
@@ -141,7 +141,8 @@ impl ProducerSession {
         round.send(self.version, &request);
     }
 
-    /// Sends the marker with which a coordinator ends this epoch's transaction under version 2.
+    /// Sends the WriteTxnMarkers request with which a coordinator would end this epoch's
+    /// transaction under transaction version 2.
     pub(super) fn write_marker(
         self,
         round: &mut Round,

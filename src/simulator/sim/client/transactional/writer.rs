@@ -1,5 +1,5 @@
-//! A transactional producer. It writes new records or copies a partition, retries over new
-//! connections, and continues as a zombie until it learns that it is fenced.
+//! A transactional producer. It writes new records or copies a partition, and retries over new
+//! connections. Once fenced, it keeps running as a zombie until a response reveals the fencing.
 
 use super::courier::delay;
 use super::cursor::CommittedCursor;
@@ -25,12 +25,13 @@ const NO_PARTITION: &str = "no partition in a response";
 pub(in crate::sim) struct ProducerRole {
     pub(in crate::sim) id: &'static str,
     pub(in crate::sim) copies: bool,
-    /// A rival occasionally takes the transactional id from another producer, and stops when the
-    /// faults do.
+    /// Set for a second producer with the same transactional id, which occasionally fences the
+    /// first. A rival stops when fault injection ends.
     pub(in crate::sim) is_rival: bool,
 }
 
-/// The result of a step. Of the responses in a round, the worst (highest) outcome wins.
+/// The result of a `ProducerStep`. If the step has several responses, the worst outcome, which is
+/// the highest variant, counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum StepOutcome {
     Unanswered,
@@ -51,13 +52,14 @@ pub(in crate::sim) struct TransactionWriter {
     /// When the last successful InitProducerId was first sent, and when its response arrived.
     initialized: (u64, u64),
     timeout_millis: u64,
-    /// Set if, since the last InitProducerId, a transaction may have timed out or met a late marker
-    /// or a deleted topic.
+    /// Set if a fatal error would be legitimate: since the last InitProducerId, a transaction may
+    /// have timed out, received a late marker or written to a deleted topic.
     expects_refusal: bool,
-    /// A copier's position; `None` if it must fetch the group's offset first.
+    /// The read position in the input partition, if this producer copies records. `None` until it
+    /// has fetched the group's committed offset.
     input: Option<CommittedCursor>,
-    /// If set, the producer abandons its transaction when the faults stop. Otherwise it must commit
-    /// one more.
+    /// If set, the producer abandons its transaction when fault injection ends. Otherwise it must
+    /// commit one more transaction.
     abandons: bool,
     is_done: bool,
 }
@@ -82,7 +84,8 @@ impl TransactionWriter {
         }
     }
 
-    /// Gives up the transaction: aborts, requests a new epoch, or restarts if that is refused too.
+    /// Recovers from a failed step: aborts the transaction or requests a new epoch. If the request
+    /// for a new epoch was the step that failed, restarts the producer.
     fn recover(&mut self, view: &mut View<'_>) {
         let failed = std::mem::take(&mut self.plan.steps).pop_front();
         match failed {
@@ -183,8 +186,8 @@ impl TransactionWriter {
         self.outcome_of(view, api, error)
     }
 
-    /// Maps an error code to an outcome. A fatal error needs a cause: broker restarts alone must
-    /// not cost a producer its transaction.
+    /// Maps an error code to an outcome. A fatal error is accepted only with a known cause, such as
+    /// a timeout or a rival producer: broker restarts alone must not make a transaction fail.
     fn outcome_of(&self, view: &View<'_>, api: &str, error: i16) -> Result<StepOutcome, String> {
         let mut claims = view.model.transactions.ids[self.role.id].claims.iter();
         let has_rival =
@@ -273,8 +276,9 @@ impl TransactionWriter {
             Some(ErrorCode::OutOfOrderSequenceNumber) if self.outcome == StepOutcome::Failed => {
                 return Ok(StepOutcome::Failed);
             }
-            // If the fencing marker is truncated, the producer is restored from a snapshot with
-            // only its last batch. So this error is allowed wherever being fenced is.
+            // If the fencing marker is truncated, the broker restores the producer from a snapshot
+            // that has only its last batch. So accept this error whenever a fencing error would be
+            // accepted.
             Some(ErrorCode::OutOfOrderSequenceNumber) if view.model.has_replicas => {
                 let fenced = ErrorCode::InvalidProducerEpoch.code();
                 return self.outcome_of(view, "Produce (out of order)", fenced);
@@ -283,7 +287,8 @@ impl TransactionWriter {
         }
         let batch = &mut batches[frame.place];
         batch.is_acknowledged = true;
-        // Skip the fleeting topic: its name does not identify which incarnation took the batch.
+        // Ignore the topic that gets recreated: its name does not show which incarnation took the
+        // batch.
         if let Some((topic, _)) = view.model.transactions.topics.get(partition.0) {
             view.model.acknowledge((*topic, partition.1), result.base_offset, &batch.records);
             let session = self.plan.session;
@@ -336,8 +341,8 @@ impl TransactionWriter {
         Ok(0)
     }
 
-    /// Sometimes sends a late duplicate of EndTxn or of a marker. Under version 2, that must not
-    /// end the next transaction.
+    /// Sometimes sends a late duplicate of EndTxn or of a transaction marker. Under transaction
+    /// version 2, the duplicate must not end the next transaction.
     fn repeat_end_late(&mut self, view: &mut View<'_>, commit: bool) {
         let session = self.plan.session;
         let epoch = view.model.transactions.coordinator_epochs.get(&session.producer.0).copied();
