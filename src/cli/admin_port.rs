@@ -99,8 +99,8 @@ impl AdminPort {
     }
 }
 
-/// Tries each address in turn: `localhost` often resolves to `::1` first, while the broker listens
-/// on 127.0.0.1.
+/// Connects to the first of `addresses` that accepts. All are tried because `localhost` often
+/// resolves to `::1` first, while the broker listens on 127.0.0.1.
 fn connect(
     addresses: impl Iterator<Item = SocketAddr>,
     timeout: Duration,

@@ -161,7 +161,8 @@ fn change(
     altered.map_err(|error| with_remedy(resource, error))?;
     let done = if how.dry_run { "would change" } else { "changed" };
     print(format!("{done} {resource}\n"))?;
-    // The cluster-wide resource lists only changed settings, so describe one broker instead.
+    // The cluster-wide defaults list only settings that were changed. To learn whether a setting
+    // has no effect, describe one broker instead.
     let of = match resource {
         Resource::Brokers => cluster.brokers()?.keys().next().copied().map(Resource::Broker),
         other => Some(other.clone()),

@@ -85,7 +85,7 @@ pub struct ConsumeArgs {
     bootstrap: Bootstrap,
 }
 
-/// Callback that receives each record with its partition's span.
+/// Callback that receives each record and the `Span` (partition and offset range) it was read from.
 type Take<'a> = &'a mut dyn FnMut(&Span, &Record<'_>) -> Flow;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -207,8 +207,8 @@ pub(super) fn name_new_group(cluster: &mut Cluster, group: &str) {
     }
 }
 
-/// Prints the records from `poll` until it is done or `--max` is reached. The output is flushed
-/// before each further call of `poll`.
+/// Calls `poll` repeatedly and prints the records it delivers, until `poll` reports `Done` or
+/// `--max` is reached. The output is flushed after each call.
 fn print_all(
     args: &ConsumeArgs,
     topics: &[String],

@@ -85,8 +85,8 @@ fn likely_time(number: i64) -> Option<(&'static str, String)> {
     Some((unit, timestamp::format(Timestamp::new(millis))))
 }
 
-/// Returns a hint for an offset beyond the end that was passed to `option`. The user may have meant
-/// a timestamp, a date or `end`.
+/// Returns a hint for a user who gave `option` an offset beyond the end of the log. The user may
+/// have meant a timestamp, a date or `end`.
 pub(super) fn meaning_of_offset(option: &str, offset: Offset) -> String {
     let digits = offset.to_string();
     let date = (digits.len() == 8 && digits.starts_with("20"))
@@ -119,8 +119,8 @@ pub(super) fn future_time(option: &str, time: Timestamp, now: Timestamp) -> Opti
     })
 }
 
-/// Warns if an `@` timestamp looks like seconds. Read as milliseconds, it would precede all
-/// records.
+/// Warns if the number in an `@` timestamp looks like seconds. `@` takes milliseconds, so such a
+/// number means a time in 1970, before all records.
 pub(super) fn warn_of_seconds(option: &str, place: From) {
     if let From::Time(time) = place
         && let Some(("seconds", meant)) = likely_time(time.get())

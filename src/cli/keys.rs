@@ -8,7 +8,8 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::getpgrp;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr};
 
-/// Puts the terminal into non-canonical mode without echo, and restores its settings on drop.
+/// A reader of single key presses. While it exists, the terminal is in non-canonical mode without
+/// echo; dropping it restores the previous settings.
 pub(super) struct Keys {
     before: Termios,
 }

@@ -199,8 +199,9 @@ mod tests {
         }
     }
 
-    /// Scripts depend on the commands and options in `interface.txt`. Each release adds its new
-    /// ones, and no line is ever removed.
+    /// Checks that every command and option listed in `interface.txt` still exists, because users'
+    /// scripts depend on them. Each release adds its new ones to the file, and no line is ever
+    /// removed.
     #[test]
     fn no_command_or_option_disappears() {
         let mut found = BTreeSet::new();

@@ -45,8 +45,8 @@ fn rate(text: &str) -> Result<u64, String> {
     if rate == 0 { Err("expected more than 0 bytes".to_owned()) } else { Ok(rate) }
 }
 
-/// Returns a goal that requests no moves yet. Its targets are all running brokers that are not
-/// cordoned.
+/// Returns a default placement goal for the caller to refine. It allows replicas on all running
+/// brokers that are not cordoned, and requests no changes yet.
 pub(super) fn open_goal(cluster: &mut Cluster) -> Result<PlacementGoal, CliError> {
     let mut goal = PlacementGoal::default();
     for (node, broker) in nodes::registered(cluster)? {
@@ -120,8 +120,8 @@ impl MoveOptions {
         unthrottle(cluster, moving.iter().map(|it| &it.partition.0))
     }
 
-    /// Applies `--throttle` to the moves. A topic has a single list of throttled replicas, so the
-    /// topic's other pending moves are included again.
+    /// Applies `--throttle` to the moves. This overwrites each topic's list of throttled replicas,
+    /// so the topic's other pending moves are written to the list again.
     pub(super) fn set_throttle(
         self,
         cluster: &mut Cluster,
@@ -142,8 +142,8 @@ impl MoveOptions {
         self.carry_out_after(cluster, moves, |_| Ok(()))
     }
 
-    /// Like `carry_out`, but calls `first` before starting the moves. `first` is skipped in a dry
-    /// run and if the moves are rejected.
+    /// Like `carry_out`, but calls the hook `first` just before the moves start. The hook is not
+    /// called in a dry run, or if the moves fail validation or the user declines.
     pub(super) fn carry_out_after(
         self,
         cluster: &mut Cluster,
@@ -204,9 +204,10 @@ pub(super) fn unthrottle<'a>(
 
 /// Rejects moves that could never complete or would weaken the guarantee of `acks=all`.
 ///
-/// Returns the topics that stall during the moves, with their current replica counts. A topic
-/// stalls if it has fewer replicas than `min.insync.replicas`, because old and new replicas
-/// together then cap that setting.
+/// Returns the topics that would reject `acks=all` writes during the moves, each with its current
+/// replica count. These topics have fewer replicas than `min.insync.replicas`. That minimum is
+/// capped at the replica count, so it rises as soon as a move adds replicas, before they are in
+/// sync.
 fn check(
     cluster: &mut Cluster,
     moves: &[ReplicaMove],
@@ -281,8 +282,8 @@ pub(super) fn follow(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(),
     print(format!("moved {count} in {}\n", units::duration(begun.elapsed())))
 }
 
-/// Waits until the metadata shows the target replicas. This check is needed because a cancelled
-/// move also disappears from the list of pending moves.
+/// Waits until the metadata shows the target replicas, and fails if it never does. The list of
+/// pending moves cannot confirm success, because cancelled moves disappear from it too.
 fn await_metadata(cluster: &mut Cluster, moves: &[ReplicaMove]) -> Result<(), CliError> {
     let patience = Patience::new(METADATA_DELAY_MAX);
     loop {

@@ -20,8 +20,8 @@ pub(super) fn print_json(json: &Json) -> Result<(), CliError> {
     print(line)
 }
 
-/// Prints uniform objects as a table, or as JSON. Instead of an empty table, prints the message
-/// `none` to stderr.
+/// Prints `rows`, which must be objects with the same fields, as a table or as JSON. If the table
+/// would be empty, prints the message `none` to stderr instead.
 pub(super) fn print_rows(rows: Vec<Json>, json: bool, none: &str) -> Result<(), CliError> {
     if json {
         return print_json(&Json::List(rows));

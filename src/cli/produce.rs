@@ -78,8 +78,8 @@ pub struct ProduceArgs {
 }
 
 impl ProduceArgs {
-    /// Returns the record separator. With `--read-as text`, `\r\n` in it becomes `\n`, as in the
-    /// input.
+    /// Returns the record separator. `--read-as text` converts `\r\n` to `\n` in the input, so the
+    /// same conversion is applied to the separator.
     fn separator(&self) -> Vec<u8> {
         let Separator(separator) = &self.separator;
         if self.read_as != Some(ReadAs::Text) {
@@ -221,7 +221,7 @@ fn produce(
     let signals = args.transaction.options().map(|_| Signals::register()).transpose()?;
     loop {
         let piece = input.next()?;
-        // Ctrl-C also ends the process that feeds stdin, and that EOF must not cause a commit.
+        // Ctrl-C also kills the process that feeds stdin. That EOF must not commit the transaction.
         if signals.as_ref().is_some_and(Signals::asked_to_end) {
             return Err(CliError::Message("interrupted".to_owned()));
         }

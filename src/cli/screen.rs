@@ -23,8 +23,9 @@ impl Size {
         })
     }
 
-    /// Crops the text to the terminal's width and to one row less than its height, because wrapping
-    /// or scrolling would break the next redraw. Returns the text and its line count.
+    /// Crops the text to the terminal's width and to one row less than the terminal's height,
+    /// because wrapping or scrolling would break the next redraw. Returns the cropped text and its
+    /// line count.
     pub(super) fn fit(self, text: &str) -> (String, usize) {
         let lines: Vec<&str> = text.lines().take(self.rows.saturating_sub(1)).collect();
         let cut =

@@ -11,11 +11,12 @@ use crate::cli::CliError;
 /// The exit code that shells report for a process killed by SIGINT.
 const EXIT: i32 = 130;
 
-/// The first signal requests a graceful stop, and the second exits immediately.
+/// Handlers for SIGINT and SIGTERM. The first signal requests a graceful stop, and a second one
+/// exits the process immediately.
 pub(super) struct Signals {
     asked: Arc<AtomicBool>,
-    /// While set, even the first signal exits immediately. Used when that loses nothing and a
-    /// graceful stop could take long.
+    /// While set, even the first signal exits the process. A command sets this when exiting loses
+    /// nothing and a graceful stop could take long.
     at_once: Arc<AtomicBool>,
 }
 
@@ -23,7 +24,8 @@ impl Signals {
     pub(super) fn register() -> Result<Self, CliError> {
         let signals = Self { asked: Arc::default(), at_once: Arc::default() };
         for signal in [SIGINT, SIGTERM] {
-            // Handlers run in registration order, so the first signal still sees `asked` unset.
+            // Register the exit handlers before the handler that sets `asked`. Handlers run in that
+            // order, so only a second signal finds `asked` set and exits.
             let registered = [&signals.asked, &signals.at_once]
                 .into_iter()
                 .try_for_each(|when| {

@@ -11,8 +11,8 @@ use crate::metrics::Times;
 use crate::runtime::SlowStatus;
 use crate::types::Timestamp;
 
-/// The stage in which a request waits because the client asked for it. It is excluded from the
-/// totals.
+/// Name of the request stage in which the broker waits at the client's request, as in a fetch that
+/// waits for new data. This stage is excluded from the totals.
 const WAIT: &str = "wait";
 
 /// Show the slowest requests of the last minutes, and what they waited for

@@ -24,8 +24,9 @@ pub(super) struct Signs {
 }
 
 impl Signs {
-    /// Detects the encoding. Binary data may start like a byte order mark, so the rest must also
-    /// contain zero bytes, as ASCII in UTF-16 does, or be valid UTF-16.
+    /// Detects the encoding from the first bytes. Binary data can begin with the same bytes as a
+    /// UTF-16 byte order mark, so the mark counts only if the rest contains zero bytes (as ASCII in
+    /// UTF-16 does) or is valid UTF-16.
     pub(super) fn of(start: &[u8]) -> Self {
         let (encoding, mark_bytes) = match start {
             [0xef, 0xbb, 0xbf, ..] => (Encoding::Utf8, 3),
@@ -57,8 +58,8 @@ fn has_zeros_at(bytes: &[u8], at: usize) -> bool {
         && pairs.iter().all(|pair| pair[at] == 0 && is_ascii(pair[1 - at]))
 }
 
-/// Decodes whole UTF-16 code units. Returns `None` if they are invalid or contain NUL, which text
-/// never does.
+/// Decodes UTF-16, ignoring a trailing odd byte. Returns `None` if the input is invalid or contains
+/// a NUL character, which indicates binary data.
 fn utf16(bytes: &[u8], encoding: Encoding) -> Option<String> {
     let (pairs, _) = bytes.as_chunks::<2>();
     let unit = |pair: &[u8; 2]| match encoding {
@@ -84,8 +85,8 @@ impl Decoder {
         Self { encoding, part: Vec::new(), has_return: false }
     }
 
-    /// Decodes the complete characters of a piece. Returns `None` on invalid UTF-16. UTF-8 is not
-    /// validated.
+    /// Decodes the next chunk of input, holding back an incomplete last character. Returns `None`
+    /// on invalid UTF-16. UTF-8 is not validated.
     pub(super) fn push(&mut self, piece: &[u8]) -> Option<Vec<u8>> {
         if self.encoding == Encoding::Utf8 {
             return Some(self.unify_lines(piece));
@@ -102,7 +103,8 @@ impl Decoder {
         Some(self.unify_lines(text.as_bytes()))
     }
 
-    /// Returns the pending `\r`, if any. Returns `None` if the text ends within a character.
+    /// Ends the decoding and returns the remaining output: a held-back `\r`, or nothing. Returns
+    /// `None` if the text ends in the middle of a character.
     pub(super) fn finish(self) -> Option<&'static [u8]> {
         self.part.is_empty().then_some(if self.has_return { b"\r" } else { b"" })
     }

@@ -180,7 +180,8 @@ pub fn run(args: &TopicsArgs) -> Result<(), CliError> {
                         print(format!("there is no topic {name}\n"))?;
                         continue;
                     }
-                    // Skip the lookup, which fails for a leaderless topic that is deletable.
+                    // With `--internal`, ignore the lookup's result: it fails for a topic without
+                    // leaders, which can still be deleted.
                     _ if *internal => {}
                     found => spare_internal(&found.map_err(|error| with_remedy(name, error))?)?,
                 }
@@ -211,7 +212,7 @@ fn create(cluster: &mut Cluster, new: &NewTopic<'_>, if_not_exists: bool) -> Res
             print(format!("topic {name} exists already\n"))
         }
         Err(error) if error.code() == Some(ErrorCode::InvalidReplicationFactor) => {
-            // The broker's error message does not give the numbers.
+            // Build our own message: the broker's does not give the replica and broker counts.
             let replicas = new.replication_factor.map_or_else(
                 || "default.replication.factor replicas".to_owned(),
                 |count| units::count(count.unsigned_abs().into(), "replica"),
@@ -237,7 +238,8 @@ fn create(cluster: &mut Cluster, new: &NewTopic<'_>, if_not_exists: bool) -> Res
     }
 }
 
-/// Fails for an internal topic, which brokers would delete like any other.
+/// Fails if the topic is internal. The check is made here because brokers do not protect internal
+/// topics from deletion.
 fn spare_internal(topic: &TopicInfo) -> Result<(), CliError> {
     if !topic.is_internal {
         return Ok(());

@@ -194,7 +194,7 @@ fn show_all(args: &ListTransactionsArgs) -> Result<(), CliError> {
     if let Some(name) = &args.topic {
         cluster.topic(name, false)?;
         all.retain(|info| info.partitions.iter().any(|(topic, _)| topic == name));
-        // Coordinators do not know hanging transactions or their age, so query the partitions.
+        // Ask the partition leaders too, because coordinators do not know hanging transactions.
         if states.is_empty() || states.contains(&"Ongoing") {
             match hanging_in(&mut nodes::impatient(&cluster), name) {
                 Ok(found) => hanging = found,
@@ -220,7 +220,8 @@ fn show_all(args: &ListTransactionsArgs) -> Result<(), CliError> {
     print_hanging(&hanging, false)
 }
 
-/// Builds a hanging transaction's row: the fields of [`row`], plus the location that `abort` needs.
+/// Builds the output row of a hanging transaction. It has the fields of [`row`], plus the topic,
+/// partition and start offset that `transactions abort` needs.
 fn row_without_coordinator(open: &PartitionTransaction) -> Json {
     Json::object([
         ("transactional_id", Json::Null),
@@ -311,7 +312,7 @@ fn abort_at(args: &AbortArgs, topic: &str, index: i32, offset: i64) -> Result<()
     let place = format!("offset {offset} of {topic} partition {index}");
     let is_it =
         |it: &PartitionTransaction| (it.partition.1, it.start_offset.get()) == (index, offset);
-    // Confirm first, so that the lookup below is still current when the marker is written.
+    // Ask the user before the lookup, so that its result is still fresh when we abort.
     args.consent.ask(&format!("abort the transaction at {place}"))?;
     if let Some(open) = hanging_in(&mut cluster, topic)?.into_iter().find(is_it) {
         abort_hanging(&mut cluster, &open)?;

@@ -113,8 +113,8 @@ impl Measure {
     }
 }
 
-/// Returns the length of a time unit in milliseconds. `M` is rejected, because it could mean
-/// minutes or months.
+/// Returns the length of a time unit in milliseconds. Uppercase `M` is rejected, because it could
+/// mean minutes or months.
 fn unit_ms(unit: &str) -> Option<u128> {
     match unit.to_ascii_lowercase().as_str() {
         _ if unit == "M" => None,
@@ -128,8 +128,8 @@ fn unit_ms(unit: &str) -> Option<u128> {
     }
 }
 
-/// Returns the size of a unit in bytes. `m` is rejected, because `retention.bytes=30m` may be meant
-/// as minutes.
+/// Returns the number of bytes in a size unit. Lowercase `m` is rejected, because a user who writes
+/// `retention.bytes=30m` may mean minutes.
 fn unit_bytes(unit: &str) -> Option<u128> {
     match unit.to_ascii_lowercase().as_str() {
         _ if unit == "m" => None,
@@ -189,7 +189,8 @@ pub(super) fn with_units_resolved(name: &str, value: &str) -> Result<String, Str
         && !is_number(text);
     let takes_unit = match kind {
         None | Some(Kind::Short | Kind::Int | Kind::Long) => true,
-        // Java reads `0.5d` and `0.5f` as 0.5, so brokers do too. Quotas are sent as numbers.
+        // In a floating-point setting, `0.5d` and `0.5f` are Java's spelling of 0.5, not units.
+        // Quotas (names with `_`) are sent as numbers, so they have no such spelling.
         Some(Kind::Double) => {
             name.contains('_') || !text.strip_suffix(['d', 'D', 'f', 'F']).is_some_and(is_number)
         }

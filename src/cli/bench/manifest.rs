@@ -16,7 +16,8 @@ use crate::load::{Pace, Rate, Spacing, Workload};
 
 type Subject = BTreeMap<String, String>;
 
-/// Collects the manifest. Details that cannot be determined are omitted.
+/// Collects the manifest, which describes the run's machine, brokers, load and settings. Details
+/// that cannot be determined are omitted.
 pub(super) fn gather(
     cluster: &mut Cluster,
     topics: &[String],

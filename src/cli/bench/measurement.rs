@@ -1,4 +1,5 @@
-//! Runs the parts of a benchmark in sequence.
+//! Runs the parts of a benchmark in sequence. A part is one period of load, at a given rate or at
+//! full speed.
 
 use super::live::Live;
 use super::options::LoadOptions;
@@ -89,7 +90,8 @@ impl Course<'_> {
         self.part(format!("at {} records/s", rate.to.round()), Pace::Rate(rate))
     }
 
-    /// Runs one part at the given pace. Returns the acknowledged records per second.
+    /// Runs one part of the benchmark at `pace` and records its result. Returns the acknowledged
+    /// records per second.
     fn part(&mut self, name: String, pace: Pace) -> Result<f64, CliError> {
         if self.signals.asked_to_end() {
             return Ok(0.0);
@@ -103,7 +105,7 @@ impl Course<'_> {
             if self.signals.asked_to_end() { Flow::Stop } else { Flow::GoOn }
         })?;
         part.name = name;
-        // Latency objectives are meaningful only at a controlled rate.
+        // Only a part with a set rate is judged: at full speed, latency mostly measures queueing.
         if part.offered_per_second.is_some() {
             part.judgements = of.objectives.iter().map(|it| it.judge(&part)).collect();
         }

@@ -148,7 +148,7 @@ fn measure(args: &BenchArgs) -> Result<(), CliError> {
     let mut judgements = report.parts.iter().flat_map(|part| &part.judgements).peekable();
     let holds = match report.capacity {
         Some(capacity) => capacity.records_per_second.is_some(),
-        // If no part was judged, any given objective counts as missed.
+        // No part was judged, so the run passes only if the user gave no objectives.
         None if judgements.peek().is_none() => args.objectives.is_empty(),
         None => judgements.all(|it| it.holds),
     };

@@ -44,7 +44,8 @@ struct Workload {
     test_duration_minutes: Option<f64>,
 }
 
-/// The Kafka settings of a driver file. The `*_config` fields are in property file format.
+/// The Kafka settings in an OpenMessaging Benchmark driver file. The `*_config` fields hold text in
+/// Java properties format.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Driver {
@@ -93,8 +94,8 @@ pub(super) fn workload(path: &Path) -> Result<LoadOptions, CliError> {
     })
 }
 
-/// Returns the workload's payload. A payload file is looked up relative to the working directory,
-/// then relative to the parent of the workload's directory.
+/// Returns the content for record values that the workload asks for. A payload file is looked up
+/// relative to the working directory, then relative to the parent of the workload file's directory.
 fn payload(of: &Workload, workload: &Path) -> Option<Payload> {
     if of.use_randomized_payloads {
         return Some(Payload::Random(of.random_bytes_ratio));

@@ -174,7 +174,7 @@ fn payload(text: &str) -> Result<Payload, String> {
     }
 }
 
-/// Reads a file from which record values are cut.
+/// Reads a file whose content is used to fill record values.
 pub(super) fn payload_file(path: &PathBuf) -> Result<Payload, String> {
     match std::fs::read(path) {
         Ok(bytes) if bytes.is_empty() => Err(format!("{} is empty", path.display())),

@@ -3,7 +3,8 @@
 use crate::cli::table::Table;
 use crate::load::report::{Distribution, Part, Report};
 
-/// CPU steal below this fraction is not reported.
+/// The summary mentions CPU steal (time taken by other virtual machines) only from this fraction
+/// on.
 const STOLEN_SHARE_MIN: f64 = 0.01;
 /// The quantile columns of the latency table.
 const COLUMNS: [&str; 6] = ["p50", "p90", "p99", "p99.9", "p99.99", "max"];
@@ -71,7 +72,7 @@ fn of_part(part: &Part) -> String {
         latencies(&mut table, "EndTxn alone", &transactions.end_request);
     }
     latencies(&mut table, "end to end", &part.end_to_end);
-    // A closed-loop run has no schedule, so this row is empty and omitted.
+    // A run at full speed has no send schedule to fall behind, so it omits this row.
     latencies(&mut table, "generator delay", &part.schedule_lag);
     if !table.is_empty() {
         text += &table.render(2);

@@ -60,8 +60,8 @@ impl Mount {
         })
     }
 
-    /// Finds the mount that holds `place`: the longest matching mount point, and the last one on a
-    /// tie.
+    /// Finds the mount that holds the path `place`: the one with the longest matching mount point.
+    /// Of equal mount points, the one listed last wins.
     fn of(place: &Path, mounts: &str) -> Option<Self> {
         let above = mounts.lines().filter_map(Self::parse);
         let above = above.filter(|mount| place.starts_with(&mount.point));
@@ -110,8 +110,8 @@ pub(super) fn cache(place: &Path) -> Cache {
     disk(place).map_or(Cache::Unknown, |disk| cache_of(&disk))
 }
 
-/// Returns the `/sys` directory of the disk that holds `place`. A partition's directory is inside
-/// its disk's directory.
+/// Returns the `/sys` directory of the whole disk that holds `place`. If `place` is on a disk
+/// partition, this is the parent of the partition's directory.
 fn disk(place: &Path) -> Option<PathBuf> {
     let device = fs::metadata(place).ok()?.dev();
     let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
@@ -120,8 +120,9 @@ fn disk(place: &Path) -> Option<PathBuf> {
     if is_disk { Some(device) } else { device.parent().map(Path::to_owned) }
 }
 
-/// Compares the kernel's view with the device's. `queue/write_cache` can be overwritten without
-/// changing the device; SCSI and virtio disks report their real cache in `cache_type`.
+/// Determines the write cache type of `disk`. The kernel's setting in `queue/write_cache` can be
+/// overwritten without changing the device, so it is compared with `cache_type`, where SCSI and
+/// virtio disks report their real cache.
 fn cache_of(disk: &Path) -> Cache {
     let text = |path: &Path| fs::read_to_string(path).ok().map(|text| text.trim().to_owned());
     let believed = text(&disk.join("queue/write_cache"));

@@ -25,8 +25,8 @@ const LARGE_BYTES: usize = 1 << 20;
 const DEPTH: usize = 4;
 /// Time limit for each phase of the measurement.
 const PART: Duration = Duration::from_millis(800);
-/// Minimum plausible latency of a flash write. A device with a volatile cache that syncs faster is
-/// not flushing it.
+/// Minimum plausible latency of a write to flash. If a device with a volatile cache completes
+/// durable writes faster than this, it is not flushing its cache.
 const FLUSH_NANOS_MIN: u64 = 15_000;
 /// Durable writes are graded slow if their p99 latency exceeds this limit.
 const SYNC_NANOS_MAX: u64 = 10_000_000;

@@ -20,7 +20,7 @@ const DESCRIPTORS_WANTED: u64 = 65_536;
 const MEMORY_WANTED: u64 = 1 << 30;
 /// Clock sources that need a system call for each read.
 const SLOW_CLOCKS: [&str; 3] = ["hpet", "acpi_pm", "jiffies"];
-/// CPU frequency governors that leave a core slow when load arrives.
+/// CPU frequency governors that slow an idle core down, so that it responds late when load arrives.
 const SLOW_GOVERNORS: [&str; 3] = ["powersave", "conservative", "ondemand"];
 /// Duration of the busy loop that detects scheduling pauses.
 const LOOK_FOR_PAUSES: Duration = Duration::from_millis(500);
@@ -80,8 +80,8 @@ fn descriptors(limit: u64) -> Finding {
     )
 }
 
-/// Reports the limit without grading it. Rings adapt to the limit, and the `io_uring` check fails
-/// if it is too low.
+/// Reports the locked memory limit, always graded good. The io_uring rings shrink to fit the limit,
+/// and the separate `io_uring` check fails if the limit is too low even for that.
 fn locked_memory(limit: Option<u64>) -> Finding {
     let limit = limit.map_or_else(|| "unlimited".to_owned(), units::bytes);
     Finding::good("locked memory", limit)
@@ -152,8 +152,8 @@ fn clock(root: &Path) -> Finding {
     Finding::slow("clock", format!("{clock}: reading it takes a system call"), remedy)
 }
 
-/// Spins on the clock and grades the longest gap between two reads, which is time that the thread
-/// was not running.
+/// Checks for scheduling pauses: reads the clock in a busy loop and grades the longest gap between
+/// two reads, during which the thread was not running.
 pub(super) fn pauses() -> Finding {
     let begun = Instant::now();
     let (mut last, mut longest) = (begun, Duration::ZERO);

@@ -18,7 +18,8 @@ use super::{CliError, serve};
 
 /// Durable append throughput of one core when the disk is not the bottleneck.
 const CORE_BYTES_PER_SECOND: u64 = 600 << 20;
-/// Appended bytes go to the device twice: to the write-ahead log, and to their segment.
+/// Bytes written to the device per appended byte: each goes to the write-ahead log and to a
+/// segment.
 const DEVICE_BYTES_PER_BYTE: u64 = 2;
 
 /// Check this machine, estimate its performance, and suggest improvements
@@ -90,7 +91,7 @@ pub fn run(args: &CheckArgs) -> Result<(), CliError> {
     verdict
 }
 
-/// Runs the checks that need no measurement. `data` need not exist.
+/// Runs the checks that need no measurement. The data directory `data` does not have to exist.
 pub(super) fn look(data: &Path) -> Vec<Finding> {
     let place = existing(data);
     let mut findings = machine::look(Path::new("/"));
@@ -104,7 +105,7 @@ fn existing(data: &Path) -> PathBuf {
     data.ancestors().find(|place| place.is_dir()).unwrap_or(Path::new("/")).to_owned()
 }
 
-/// Estimates the latency and throughput that clients can expect from the disk measurements.
+/// Uses the disk measurements to estimate the latency and throughput that clients can expect.
 fn expectation(figures: &DiskFigures) -> String {
     let cores = u64::from(serve::cores());
     let by_disk = figures.write_bytes_per_second / DEVICE_BYTES_PER_BYTE;

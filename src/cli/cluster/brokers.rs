@@ -132,7 +132,7 @@ fn cordon(cluster: &mut Cluster, nodes: &[i32]) -> Result<(), CliError> {
         eprintln!("millstream: no broker was cordoned, since no other one could take new topics");
         return Ok(());
     }
-    // An unregistered id can hold replicas, but gets no new ones and needs no cordon.
+    // An unregistered broker may still hold replicas, but gets no new ones: skip it.
     for &node in nodes.iter().filter(|node| registered.contains_key(node)) {
         match set_cordon(cluster, node, Some("*")) {
             Ok(()) => print(format!(
@@ -182,8 +182,9 @@ pub(super) fn unregister(args: &UnregisterArgs) -> Result<(), CliError> {
     if cluster.brokers()?.contains_key(&node) {
         return Err(CliError::Message(format!("broker {node} is running: stop it first")));
     }
-    // Clear the cordon, or it would apply to a later node with this id. Kafka allows this only
-    // while the broker is registered. An id that is rejected here also fails below.
+    // Clear the cordon, or a later node with this id would inherit it. Kafka allows that only while
+    // the broker is registered. A refusal is ignored here, because `unregister` below reports an
+    // unknown id.
     match set_cordon(cluster, node, None) {
         Ok(()) | Err(ClientError::Refused { .. }) => {}
         Err(error) => return Err(error.into()),

@@ -104,7 +104,8 @@ pub(super) fn run(args: &DevArgs) -> Result<(), CliError> {
                 args.path(node, ".properties").display()
             ),
             None if is_ready => {}
-            // After `SLOW_START`, stop waiting for voters: a removed voter never rejoins.
+            // After `SLOW_START`, require only the brokers and not a full set of voters: a voter
+            // that the user has removed never rejoins.
             None if args.is_ready(!is_slow).unwrap_or(false) => {
                 is_ready = true;
                 print(args.greeting(&nodes, begun.elapsed()))?;
@@ -152,7 +153,7 @@ impl DevArgs {
                 units::count(self.nodes.into(), "node")
             )));
         }
-        // Another broker on these ports would be mistaken for a node of this cluster.
+        // Check that the ports are free: another broker there would pass for one of our nodes.
         for address in [DevPort::Clients, DevPort::Controller].map(|it| self.addresses(it)).concat()
         {
             TcpListener::bind(&address).map_err(|error| {
@@ -196,12 +197,13 @@ impl DevArgs {
         let log = File::options().create(true).append(true).open(self.path(node, ".log"))?;
         let mut command = Command::new(env::current_exe()?);
         command.args(["serve", "--strict", "--stop-with-parent", "--config"]).arg(file);
-        // In its own process group, a node gets only our SIGTERM and not also the Ctrl-C.
+        // Give the node its own process group, so that Ctrl-C reaches only this process, which then
+        // stops the node with SIGTERM.
         command.process_group(0).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()
     }
 
-    /// Returns true if every node sees all brokers and, with `awaits_voters`, all controllers are
-    /// voters.
+    /// Returns true if every node sees all brokers. If `awaits_voters` is set, all controllers must
+    /// also have become voters.
     fn is_ready(&self, awaits_voters: bool) -> Result<bool, ClientError> {
         for address in self.addresses(DevPort::Clients) {
             let mut cluster = Cluster::new(&address)?;

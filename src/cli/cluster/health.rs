@@ -106,7 +106,7 @@ fn report(verdict: Result<Verdict, ClientError>, json: bool) -> Result<(), CliEr
         Some(_) => print(format!("not healthy:\n  {}\n", problems.join("\n  "))),
         None => Ok(()),
     };
-    // Check the verdict before `printed`, because a closed stdout exits with success.
+    // Return a failed check before any print error: a closed stdout would give exit code 0.
     verdict?;
     if problems.is_empty() { printed } else { Err(CliError::Refuted) }
 }
@@ -153,8 +153,11 @@ fn await_catch_up(cluster: &mut Cluster, overview: &Overview) -> Result<(), Stri
     }
 }
 
-/// Requests every broker's metadata, and keeps the first view with an unhealthy partition. A
-/// restarted broker serves requests only once it knows which in-sync replica sets it has left.
+/// Requests every broker's own metadata. The first response that shows an unhealthy partition
+/// replaces the partitions in `overview`.
+///
+/// This detects a broker that has just restarted: it serves requests only after it has learned
+/// which in-sync replica sets it was dropped from.
 fn compare_views(timeout: Duration, overview: &mut Overview) -> Result<(), String> {
     for node in overview.status.nodes.iter().filter(|node| node.is_broker) {
         let topics = Cluster::new(&node.address).and_then(|mut broker| {

@@ -71,9 +71,9 @@ impl Overview {
         Ok(overview)
     }
 
-    /// Returns the unhealthy partitions in one broker's metadata, sorted. Replicas on nodes that
-    /// are down do not count, although the metadata lists them as leader or in sync until a
-    /// controller updates it.
+    /// Returns the unhealthy partitions among `partitions`, the most severe first. A replica on a
+    /// node that is down counts as neither leader nor in sync, even if the controller has not
+    /// updated the metadata yet.
     pub(super) fn ailing_among(
         &self,
         partitions: &BTreeMap<NamedPartition, PartitionInfo>,
@@ -81,7 +81,8 @@ impl Overview {
         let down = self.down_nodes();
         let moves: BTreeMap<_, _> = self.moves.iter().map(|it| (&it.partition, it)).collect();
         let ailing = partitions.iter().filter_map(|(name, info)| {
-            // As in Kafka, a replica that a move is still copying does not count as missing.
+            // As in Kafka, a new replica that a reassignment is still filling is not counted as
+            // missing.
             let replicas = moves.get(name).map_or(info.replicas.len(), |it| it.from.len());
             let minimum = self.minimums.get(&name.0).copied().unwrap_or(1);
             let ailment = match info.in_sync_replicas.iter().filter(|it| !down.contains(it)).count()
@@ -186,7 +187,8 @@ impl Overview {
             && self.lost_voters().next().is_none()
     }
 
-    /// Returns the voters that now run with a different directory id and therefore only observe.
+    /// Returns the voters that can no longer vote because their disk was replaced. Such a node has
+    /// a new directory id, so the quorum lists it as an observer.
     pub(super) fn lost_voters(&self) -> impl Iterator<Item = i32> {
         self.status.quorum.iter().flat_map(|quorum| {
             let silent = quorum.voters.iter().filter(|voter| !voter.is_running());

@@ -141,8 +141,9 @@ pub(super) fn run(args: &ResetArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Returns an error message if the target would skip all unread records, apparently by mistake.
-/// `extents` must contain every partition of `wanted`.
+/// Returns an error message if the requested offsets lie beyond the end of the log, apparently by
+/// mistake, so that the group would skip all unread records. `extents` must contain every partition
+/// of `wanted`.
 fn mistake(
     target: &TargetArgs,
     wanted: &BTreeMap<NamedPartition, i64>,
@@ -203,7 +204,8 @@ fn row(it: &Move) -> Json {
     ])
 }
 
-/// Resolves the target offset of each partition. The offsets may be out of range.
+/// Resolves the requested offset of each partition. The offsets are not yet clamped to the
+/// partition's range.
 fn wanted(
     args: &ResetArgs,
     cluster: &mut Cluster,
@@ -295,7 +297,8 @@ fn read_file(path: &Path) -> Result<BTreeMap<NamedPartition, i64>, CliError> {
     })
 }
 
-/// Parses an offsets file. An error holds the number of the first invalid line and the problem.
+/// Parses an offsets file with lines of `TOPIC,PARTITION,OFFSET`. On failure, returns the number of
+/// the first invalid line and a description of the problem.
 ///
 /// The parser accepts spreadsheet exports (semicolons or tabs, a heading, empty cells, a leading
 /// `sep=` line), `#` comments, and `5.0` for `5`.

@@ -10,8 +10,8 @@ use crate::client::groups::{Group, NamedPartition, committed, describe};
 use crate::client::{ClientError, Cluster, timestamps};
 use crate::types::Offset;
 
-/// A group, with its position in every partition that it is assigned or has committed an offset
-/// for.
+/// A consumer group and its position in each partition that is assigned to a member or has a
+/// committed offset.
 pub(super) struct Standing {
     pub(super) id: String,
     pub(super) group: Group,
@@ -122,8 +122,9 @@ impl Standing {
     }
 }
 
-/// With `read_committed`, corrects the lag to zero for a committed offset between the last stable
-/// offset and the high watermark. Such an offset is valid and needs no warning.
+/// Corrects negative lags that open transactions cause. With `read_committed`, a partition appears
+/// to end at its last stable offset. A committed offset between that and the high watermark is
+/// valid, so its lag becomes zero.
 fn pass_open_transactions(
     cluster: &Cluster,
     positions: &mut [Position],

@@ -5,7 +5,8 @@ use crate::cli::json::Json;
 use crate::store::PartitionRecord;
 use crate::types::Offset;
 
-/// Returns null if the topic is not configured for compaction and has never been compacted.
+/// Returns the compaction progress as JSON, or null if the topic is not configured for compaction
+/// and has never been compacted.
 pub(super) fn json(record: Option<&PartitionRecord>, is_wanted: bool, scans: &[Scan]) -> Json {
     let record = record.filter(|it| is_wanted || it.first_dirty_offset > Offset::ZERO);
     let Some(record) = record else { return Json::Null };

@@ -42,8 +42,8 @@ pub(super) struct Contents {
     logs: Vec<WriteAheadLog>,
     /// The entries of the write-ahead logs, grouped by partition.
     pub(super) sources: Sources,
-    /// Partitions whose files do not match the expected state, each with the error if it would fail
-    /// startup.
+    /// The partitions whose files do not match the metadata and the write-ahead logs. The string is
+    /// the error message, if the mismatch would make startup fail.
     pub(super) findings: BTreeMap<TopicPartition, (Finding, Option<String>)>,
     /// Warnings to print for the user.
     pub(super) warnings: Vec<String>,
@@ -86,7 +86,8 @@ impl Contents {
         let missing = contents.directories.missing();
         let missing = missing.map(|path| format!("the log directory {path} is missing"));
         contents.warnings.extend(missing.collect::<Vec<_>>());
-        // Skip the survey if a broker runs: its files are newer than the log read above.
+        // Check partition files only if no broker runs: they would be newer than the logs read
+        // above.
         if !is_running && contents.logs.iter().all(|log| log.summary.is_ok()) {
             contents.survey(root);
         }

@@ -21,17 +21,18 @@ pub(super) struct Directory {
     pub(super) has_kafka_run: bool,
 }
 
-/// The log directories by id, each with its path and, unless it is missing, its contents.
+/// The broker's log directories by id. Each entry holds the path, and the directory's listing or
+/// `None` if the directory is missing.
 #[derive(Debug, Default)]
 pub(super) struct Directories(BTreeMap<Uuid, (FileName, Option<Directory>)>);
 
 impl Directories {
-    /// Reads the directory at `root`, and the other directories at the paths recorded in the
-    /// metadata.
+    /// Reads the log directory at `root`, whose id is `own`, and the broker's other log
+    /// directories, whose paths are recorded in the metadata.
     pub(super) fn of(root: &FileName, own: Uuid, image: Option<&Image>) -> Self {
         let mut all = BTreeMap::from([(own, (root.clone(), read(root)))]);
         let brokers = image.iter().flat_map(|image| image.brokers.values());
-        // The directories of other nodes have no path.
+        // An empty path marks a directory of another node: skip those.
         for known in brokers.flat_map(|it| &it.log_directories).filter(|it| !it.path.is_empty()) {
             let path = FileName::new(&known.path);
             all.entry(known.id).or_insert_with(|| {

@@ -12,10 +12,11 @@ use crate::wal::{EntryKind, ReplayedEntry};
 /// The predicted recovery of one partition.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    /// True if a write-ahead log or the survey has information about the partition.
+    /// True if the partition appears in a write-ahead log, or if the check of its files found a
+    /// mismatch.
     known: bool,
     checkpoint: Option<(Place, Offset, Offset)>,
-    /// End of the trusted bytes.
+    /// Segment and byte position up to which recovery trusts the segment files.
     believed: Place,
     end_offset: Offset,
     replayed: usize,
@@ -29,7 +30,8 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// Builds the plan. `found` is the survey's finding, with the error if it would fail startup.
+    /// Builds the plan for one partition. `found` is the mismatch that the check of the partition's
+    /// files found, if any, with the error message if the mismatch would make startup fail.
     pub(super) fn of(
         source: Option<&PartitionSource>,
         files: &[((Offset, FileKind), u64)],
@@ -116,8 +118,9 @@ impl Plan {
         }
     }
 
-    /// Records a fault unless the entries reach `logged`. The checkpoint relies on all bytes before
-    /// that position, and a damaged last commit may have held some of them.
+    /// Records a fault if the write-ahead log entries end before `logged`, the segment position up
+    /// to which the checkpoint expects them. This can happen if the last write to the write-ahead
+    /// log is damaged.
     fn reach(&mut self, entries: &[&ReplayedEntry], logged: Place) {
         let ends = entries.iter().map(|ReplayedEntry { meta, payload, .. }| Place {
             segment_base_offset: meta.segment_base_offset,
@@ -131,13 +134,14 @@ impl Plan {
         }
     }
 
-    /// Counts the files and bytes beyond the trusted position, and records a fault if the active
-    /// segment is too short.
+    /// Counts the files and bytes that recovery would discard because they lie after the trusted
+    /// position. Records a fault if the active segment ends before that position.
     fn compare(&mut self, files: &[((Offset, FileKind), u64)]) {
         let Place { segment_base_offset: active, position } = self.believed;
         let mut active_len = 0;
         for ((base, kind), len) in files {
-            // Snapshots are named after the segment that follows.
+            // A producer snapshot is named after the next segment, so a higher base offset does not
+            // mean that recovery removes it.
             let later = *base > active && *kind != FileKind::ProducerSnapshot;
             self.removed_files += usize::from(later);
             if *kind == FileKind::Log && *base == active {
@@ -159,7 +163,8 @@ impl Plan {
         self.fault.get_or_insert(fault);
     }
 
-    /// Returns the trusted length of a segment file, or `None` if the whole file is trusted.
+    /// Returns how many bytes of the segment at `base` recovery would trust, or `None` if it would
+    /// trust the whole file.
     pub(super) fn believed(&self, base: Offset) -> Option<u64> {
         let Place { segment_base_offset: active, position } = self.believed;
         match base.cmp(&active) {

@@ -12,7 +12,7 @@ use crate::log::{FileKind, file_name};
 use crate::record::{Batch, Batches, BatchesEnd};
 use crate::types::{Offset, Timestamp};
 
-/// Size of each read. The window grows to fit a larger batch.
+/// Size of each read from a segment file. A read is enlarged if one batch does not fit.
 const WINDOW_BYTES: usize = 8 << 20;
 pub(super) const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 const OFFSET_ENTRY_BYTES: usize = 8;
@@ -71,7 +71,7 @@ impl Scan {
             let bytes = read_at(&file, position, len).map_err(failed)?;
             let taken = scan.take(&bytes, position, list_records, visit);
             position += taken.0;
-            // If no whole batch fits, grow the window, unless the trusted bytes end mid-batch.
+            // If the read held no whole batch, read more, unless the trusted bytes end mid-batch.
             window = if taken.0 == 0 { taken.1 } else { WINDOW_BYTES };
             if taken.0 == 0 && (taken.1 <= bytes.len() || len < window) {
                 break;
@@ -84,8 +84,8 @@ impl Scan {
         Ok(scan)
     }
 
-    /// Processes the whole batches of a window. Returns the bytes consumed, and the bytes needed
-    /// for the next batch.
+    /// Processes the whole batches in `bytes`, which were read at file position `at`. Returns the
+    /// number of bytes consumed and the number needed for the next batch.
     fn take(
         &mut self,
         bytes: &[u8],

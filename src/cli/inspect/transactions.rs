@@ -19,8 +19,8 @@ use crate::types::{Instant, Now, Offset, ProducerId, Timestamp};
 #[derive(Debug)]
 struct AbortMarker {
     producer: ProducerId,
-    /// Possible first offsets of the transaction. This is a range because its first records may
-    /// have been deleted.
+    /// The range in which the transaction's first offset must lie. The exact offset is unknown,
+    /// because the first records may have been deleted.
     first_offsets: RangeInclusive<Offset>,
     has_records: bool,
 }
@@ -81,7 +81,7 @@ impl TransactionScan {
         let (producer, offset) = (header.producer_id, header.base_offset);
         self.end_offset = header.next_offset();
         let Some(commits) = commits(batch) else {
-            // Compaction leaves empty batches of transactions that have ended.
+            // Ignore empty batches: compaction leaves them behind for transactions that have ended.
             if header.attributes.is_transactional() && header.record_count > 0 {
                 self.open.entry(producer).or_insert(offset);
             }
@@ -98,8 +98,9 @@ impl TransactionScan {
         }
     }
 
-    /// Compares the index entries with the abort markers. Markers from `unsealed` on need no entry
-    /// yet, because checkpoints hold the entries of the active segment.
+    /// Compares the transaction index entries with the abort markers and describes the result. A
+    /// marker at or after offset `unsealed` needs no entry yet, because the entries of the active
+    /// segment are kept in checkpoints.
     fn check_index(&self, unsealed: Offset) -> String {
         let mut unindexed: BTreeMap<_, _> = self.aborts.iter().collect();
         let (mut good, mut bad) = (0, 0);
@@ -119,7 +120,7 @@ impl TransactionScan {
         verdict
     }
 
-    /// Returns null for a partition without transactions.
+    /// Returns a JSON summary of the transactions, or null if the partition has none.
     pub(super) fn json(&self, unsealed: Offset) -> Json {
         let has_index = !self.indexed.is_empty() || !self.damaged_indexes.is_empty();
         if self.open.is_empty() && self.last_markers.is_empty() && !has_index {

@@ -19,8 +19,8 @@ const READ_BYTES: usize = 256 << 10;
 const READS_AHEAD: usize = 8;
 /// Idle time of the input after which buffered records are flushed.
 const LINGER: Duration = Duration::from_millis(20);
-/// Interval at which a continuing pause is reported again, so that the caller can check for
-/// signals.
+/// Interval at which `Piece::Pause` is repeated while no input arrives, so that the caller can
+/// check for signals.
 const IDLE: Duration = Duration::from_millis(200);
 
 /// How the input's bytes become records.
@@ -32,7 +32,7 @@ pub(super) enum ReadAs {
     Bytes,
 }
 
-/// A piece of the input.
+/// The result of waiting for input: a chunk of bytes, a pause, or the end.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Piece {
     Bytes(Vec<u8>),
@@ -136,7 +136,7 @@ impl Input {
         Ok(())
     }
 
-    /// Returns the next piece of the input.
+    /// Waits for the next chunk of input, and returns it or reports a pause or the end.
     ///
     /// # Errors
     ///
@@ -229,13 +229,15 @@ fn has_windows_lines(bytes: &[u8]) -> bool {
     bytes.contains(&b'\r') && is_text(bytes) && bytes.windows(2).any(|pair| pair == b"\r\n")
 }
 
-/// Returns true if the first 4 KiB have no control characters that indicate binary data.
+/// Returns true if the bytes look like text: their first 4 KiB contain no control characters that
+/// indicate binary data.
 pub(super) fn is_text(bytes: &[u8]) -> bool {
     let start = &bytes[..bytes.len().min(4 << 10)];
     start.iter().all(|byte| matches!(byte, b'\t' | b'\n' | b'\r' | 0x0c | 0x1b | b' '..))
 }
 
-/// Reads ahead while batches are in flight, until the input ends or the receiver is dropped.
+/// Body of the reader thread: sends chunks of `input` to `sender` until the input ends or fails, or
+/// the receiver is dropped.
 fn read(mut input: impl Read, sender: &SyncSender<io::Result<Vec<u8>>>) {
     loop {
         let mut bytes = vec![0; READ_BYTES];

@@ -1,16 +1,17 @@
 //! Detects text whose lines end in a bare `\r`, as written by classic Mac OS and some spreadsheets.
 //!
-//! A `\r` ends a line only if the text has no `\n` at all, so input is buffered until the first
-//! `\n`. This delays no record, because the separator contains a `\n`.
+//! A `\r` counts as a line ending only if the text has no `\n` at all, so input is buffered until
+//! the first `\n` arrives. The buffering delays no record: detection runs only if the record
+//! separator contains `\n`, so no record is complete before then.
 
-/// Maximum input buffered without a `\n`. Text with `\r` that is larger than this is not a single
-/// record.
+/// Maximum input buffered while waiting for a `\n`. Beyond this size the text cannot be a single
+/// record, so any `\r` in it is treated as a line ending.
 const HELD_BYTES_MAX: usize = 64 << 20;
 
 /// Converts bare `\r` line endings to `\n`, and passes any other input through unchanged.
 #[derive(Debug)]
 pub(super) enum BareReturns {
-    /// Buffers the input so far, which is text without a `\n`.
+    /// No `\n` has been seen yet. Holds all input received so far.
     Undecided(Vec<u8>),
     Unchanged,
     Converting {
@@ -47,7 +48,8 @@ impl BareReturns {
         }
     }
 
-    /// Decides on the line ending from the input so far, and returns the buffered bytes.
+    /// Stops buffering and returns the buffered bytes. If they contain a `\r`, it is converted to
+    /// `\n`, in these bytes and in all later input.
     pub(super) fn release(&mut self) -> Vec<u8> {
         let Self::Undecided(held) = self else { return Vec::new() };
         let held = core::mem::take(held);

@@ -40,8 +40,8 @@ impl ProduceTransactionArgs {
     }
 }
 
-/// Aborts the transaction after a failure, and adds the outcome and the number of committed records
-/// to the error.
+/// Aborts the transaction after `error`. Returns the error, extended with the transaction's outcome
+/// and the number of records committed earlier.
 pub(super) fn abort(producer: Producer, id: &str, error: &CliError) -> CliError {
     let committed = units::count(producer.sent().records, "record");
     let outcome = if producer.is_commit_in_doubt() {

@@ -30,7 +30,8 @@ pub(super) fn has_data(root: &Path) -> bool {
     is_standalone(root) || (has_run && root.join(META_PROPERTIES).exists())
 }
 
-/// Returns the node id from the first directory that has one. The broker validates the files later.
+/// Returns the node id stored in the first directory that has one. Unreadable files are skipped
+/// here; the broker validates them when it opens the directories.
 pub(super) fn node_id(directories: &[String]) -> Option<i32> {
     directories.iter().find_map(|directory| {
         let bytes = fs::read(Path::new(directory).join(META_PROPERTIES)).ok()?;

@@ -74,7 +74,7 @@ impl Voice {
         }
     }
 
-    /// Announces a stop during startup, before the broker has acknowledged anything.
+    /// Announces that the broker was stopped during startup, before it served any client.
     pub(super) fn early_end(self) {
         match self {
             Self::Sentences => {
@@ -154,12 +154,13 @@ fn cluster_lines(start: &Start, open: &OpenListeners) -> String {
     let mut command =
         format!("millstream serve --node-id N --join {}", listeners::address_of(endpoint));
     command.extend(shared_options(start, cluster, open).iter().map(|it| format!(" {it}")));
-    // A controller-only node does not know the brokers' listeners.
+    // A controller-only node cannot list the brokers' listener names, so the user must add them.
     let rest = if cluster.is_broker { "" } else { " and the --listener-names of the brokers" };
     format!("  roles        {roles}; add a node with `{command}`{rest}")
 }
 
-/// Returns the options that a joining node needs, because they must match on all nodes.
+/// Returns the command-line options for settings that must match on all nodes, to complete the
+/// suggested `--join` command.
 fn shared_options(start: &Start, cluster: &ClusterSettings, open: &OpenListeners) -> Vec<String> {
     let (settings, inter_broker) = (&start.settings, &cluster.inter_broker_listener);
     let mut names: Vec<&str> = open.identity.endpoints.iter().map(|it| it.name.as_str()).collect();

@@ -10,8 +10,9 @@ use crate::types::{Address, PartitionIndex, TopicPartition};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Fetches the offset ranges and then the record timestamps. Results that do not arrive within
-/// `limit` are omitted.
+/// Queries the partitions' leaders, first for start and end offsets, then for the timestamp of the
+/// first unread record at each committed offset. Results that do not arrive within `limit` are
+/// omitted.
 pub(super) fn ask(own: &Address, question: &RemoteQuestion<'_>, limit: Duration) -> RemoteLogs {
     let (mut logs, patience) = (RemoteLogs::default(), Patience::new(limit));
     let Ok(mut cluster) = Cluster::new(&own.to_string()) else { return logs };

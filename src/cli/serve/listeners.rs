@@ -49,8 +49,9 @@ pub(super) fn claim(start: &Start) -> Result<(Claim, OpenListeners), ServeError>
     Ok((claim, OpenListeners { for_clients, for_controller, identity, warnings }))
 }
 
-/// Returns a warning if a host name unexpectedly resolves only to loopback addresses. Debian's
-/// `/etc/hosts` maps the machine's own name that way.
+/// Returns a warning if a host name other than `localhost` resolves only to loopback addresses, so
+/// that other machines cannot connect. Debian's `/etc/hosts` maps the machine's own name to a
+/// loopback address.
 fn hidden_loopback(host: &str, bound: &[SocketAddr]) -> Option<String> {
     let name = host.to_lowercase();
     let is_meant =
@@ -120,7 +121,8 @@ impl fmt::Display for Open {
     }
 }
 
-/// Combines the listeners with their bound addresses, filling in wildcard hosts and port 0.
+/// Pairs each listener with its bound addresses. In the advertised endpoint, a wildcard host
+/// becomes the machine's name and port 0 becomes the bound port.
 fn opened(listeners: &[Listener], bound: &[Vec<SocketAddr>]) -> Vec<Open> {
     let mut own_name = None;
     let open = |(listener, bound): (&Listener, &Vec<SocketAddr>)| {
@@ -172,7 +174,8 @@ pub(super) fn lines(open: &[Open]) -> String {
     open.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// Returns the advertised address for example commands run on this machine, preferring loopback.
+/// Returns the address to show in the banner's example commands: an advertised loopback address if
+/// there is one, or else the first advertised address.
 pub(super) fn nearest(open: &[Open]) -> String {
     let told = || open.iter().filter_map(|open| open.advertised.as_ref());
     let is_own = |told: &&Endpoint| {

@@ -12,8 +12,8 @@ pub(super) fn begin(settings: &OperationSettings) {
     let filter = EnvFilter::try_from_default_env().unwrap_or(level);
     let lines = tracing_subscriber::fmt()
         .with_writer(io::stderr)
-        // Internal errors are printed with a macro that panics if stderr is not writable. After the
-        // terminal is closed, any log line would then stop the broker.
+        // The subscriber reports its own errors with a macro that panics if stderr is closed. Turn
+        // that off, or logging after the terminal has closed would stop the broker.
         .log_internal_errors(false)
         .with_env_filter(filter);
     match settings.log_format {

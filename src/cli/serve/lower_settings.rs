@@ -15,12 +15,14 @@ pub(super) struct LowerSettings {
     /// The `--default` settings that apply, as `name=value`.
     pub(super) defaults: Vec<String>,
     pub(super) stored_node: Option<i32>,
-    /// Warning for the operator if the file's log directories are unused or not writable.
+    /// A warning for the operator, set if the log directories in the configuration file are ignored
+    /// or not writable.
     pub(super) notice: Option<String>,
 }
 
 impl LowerSettings {
-    /// Determines the settings. `options` must have no defaults yet, and `sources` only the file.
+    /// Works out which `--default` values apply, and reads the stored node id. `options.defaults`
+    /// and `sources.overrides` must still be empty.
     pub(super) fn find(
         options: &ServeOptions<'_>,
         sources: &Sources<'_>,
@@ -47,7 +49,8 @@ impl LowerSettings {
             } else if !is_given {
                 lower.defaults.push(setting.clone());
             } else if !is_typed && value.split(',').map(str::trim).any(is_kept) {
-                // Older systemd units overrode the file, so an upgrade must keep this data.
+                // The default directory has data, so keep using it: older systemd units let it
+                // override the file's `log.dirs`.
                 lower.defaults.push(format!("log.dirs={value}"));
                 lower.notice = Some(format!(
                     "the file's log.dirs={} is not used, since {value} has this broker's data: to \
@@ -79,7 +82,8 @@ fn unwritable(directory: &String) -> String {
     )
 }
 
-/// Returns a warning if the command line's `log.dirs` omits a directory named in the file.
+/// Returns a warning if the command line overrides `log.dirs`, so that a directory named in the
+/// configuration file goes unused.
 fn overridden(sources: &Sources<'_>, used: &[String]) -> Option<String> {
     let file = sources.file?;
     let named = |name: &&str| file.counting().find(|property| property.name == *name);

@@ -23,8 +23,10 @@ pub(crate) fn memory_bytes() -> u64 {
 }
 
 /// Returns the lowest memory limit of a process's cgroups and their ancestors. `groups` is the
-/// content of `/proc/PID/cgroup`, and `root` is the cgroup mount point. Cgroup v1 reports "no
-/// limit" as a number larger than any memory.
+/// content of `/proc/PID/cgroup`, and `root` is the cgroup mount point.
+///
+/// For an unlimited group, cgroup v1 reports a number larger than any machine's memory, which is
+/// returned as it is.
 fn memory_limit(groups: &str, root: &Path) -> Option<u64> {
     let limits = groups.lines().flat_map(|line| {
         let mut fields = line.splitn(3, ':').skip(1);

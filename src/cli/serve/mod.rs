@@ -152,8 +152,9 @@ fn serve(mut start: Start, signals: Signals, begun: Instant) -> Result<(), Serve
     Ok(())
 }
 
-/// Binds the listeners. If that fails, a single node falls back to running standalone, because
-/// earlier releases started without opening the controller listener.
+/// Locks the data directory and binds the listeners. If that fails for a single-node cluster,
+/// retries as a standalone broker, which needs no controller listener. Earlier releases never
+/// opened that listener, and a setup that worked with them must still start.
 fn claim(start: &mut Start, voice: Voice) -> Result<(Claim, OpenListeners), ServeError> {
     match listeners::claim(start) {
         Err(error) if start.fall_back_to_standalone() => {

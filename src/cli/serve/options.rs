@@ -11,7 +11,7 @@ use crate::config::{Endpoint, Properties, parse_address};
 /// Kafka's default port.
 const PORT: u16 = 9092;
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
-/// Offset between the default ports of consecutive node ids.
+/// Distance between the default ports of consecutive node ids: node 1 uses 9092, node 2 uses 9192.
 pub(in crate::cli) const PORT_STEP: u16 = 100;
 
 /// The command-line options, together with the configuration file that they override.
@@ -24,8 +24,8 @@ pub(super) struct ServeOptions<'a> {
     pub(super) stored_node: Option<i32>,
 }
 
-/// Converts a unit in the value of `name=value`, such as `7d`. Malformed text is passed through and
-/// rejected later, when the settings are parsed.
+/// Converts a value with a unit in `name=value`, such as `7d`, to a plain number. Text without `=`
+/// is returned unchanged and rejected later, when the settings are parsed.
 pub(super) fn without_unit(option: &str, setting: &str) -> Result<String, ServeError> {
     let Some((name, value)) = setting.split_once('=') else { return Ok(setting.to_owned()) };
     let value = units::with_units_resolved(name.trim(), value);
@@ -55,7 +55,7 @@ impl ServeOptions<'_> {
             }
             overrides.push(format!("controller.quorum.bootstrap.servers={}", args.join.join(",")));
         }
-        // Do not set the default id 1 explicitly, so that DescribeConfigs reports it as a default.
+        // Leave a stored id of 1 unset, so that DescribeConfigs reports it as the default value.
         let stored = self.stored_node.filter(|node| !self.has_node_id() && *node != 1);
         overrides.extend(args.node_id.or(stored).map(|node| format!("node.id={node}")));
         if !args.listener_names.is_empty() && self.given(PROTOCOL_MAP).is_none() {
@@ -86,8 +86,8 @@ impl ServeOptions<'_> {
         self.args.node_id.or_else(|| given.map_or(self.stored_node, |id| id.parse().ok()))
     }
 
-    /// Returns the node id that selects the default ports and directory, so that nodes can share a
-    /// machine.
+    /// Returns the number from which the default ports and data directory are derived: the node id
+    /// in a cluster, otherwise 1. This lets several nodes share a machine.
     fn place(&self) -> i32 {
         self.node().filter(|_| self.args.asks_for_cluster()).unwrap_or(1)
     }
@@ -95,10 +95,12 @@ impl ServeOptions<'_> {
     fn data(&self) -> Result<Option<String>, ServeError> {
         let Some(data) = &self.args.data else {
             let is_given = self.given("log.dirs").or(self.given("log.dir")).is_some();
-            // Without `--join`, a standalone broker may be converting, and keeps its data.
+            // Only a joining node gets its own default directory. Any other node may be a former
+            // standalone broker, whose data is in the usual one.
             let is_apart = !is_given && !self.args.join.is_empty() && self.place() != 1;
             let apart = format!("millstream-data-{}", self.place());
-            // The first node of a cluster keeps the default directory, regardless of its id.
+            // A node that already has data in the usual directory stays there, regardless of its
+            // id.
             let is_first = self.stored_node == Some(self.place())
                 && !(self.has_node_id() && Path::new(&apart).exists());
             return Ok((is_apart && !is_first).then_some(apart));
@@ -155,7 +157,7 @@ impl ServeOptions<'_> {
         let first = chosen.as_deref().and_then(Endpoint::parse);
         let first =
             first.ok_or_else(|| refused("--listen HOST:PORT too, since listeners is set"))?;
-        // Skip the port after the first, which belongs to the controller.
+        // Port offsets are 0, 2, 3 and so on: offset 1 belongs to the controller listener.
         let listeners = names.iter().zip([0].into_iter().chain(2..)).map(|(name, step)| {
             let port = if first.port == 0 { 0 } else { first.port.saturating_add(step) };
             let is_name = !name.is_empty() && !name.contains([':', '/', ' ']);
@@ -165,8 +167,8 @@ impl ServeOptions<'_> {
         Ok(Some(listeners.ok_or_else(|| refused("names such as PLAINTEXT,INTERNAL"))?.join(",")))
     }
 
-    /// Returns loopback, unless `--join` names another machine. In that case returns the local
-    /// address that routes to that machine.
+    /// Returns the default address to listen on. This is loopback, unless `--join` names another
+    /// machine; then it is the local address from which that machine is reached.
     fn default_host(&self) -> Result<IpAddr, ServeError> {
         let loopback = IpAddr::from(Ipv4Addr::LOCALHOST);
         let Some(join) = self.args.join.first() else { return Ok(loopback) };

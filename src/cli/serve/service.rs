@@ -7,15 +7,15 @@ use sd_notify::NotifyState;
 
 use crate::runtime::Observer;
 
-/// Reports readiness. If the watchdog is enabled, starts a thread that pings it as long as every
-/// core responds.
+/// Tells the service manager that the broker is ready. If the manager's watchdog is enabled, starts
+/// a thread that pings the watchdog as long as every core responds.
 pub(super) fn ready(observer: Observer) {
     tell(&[NotifyState::Ready]);
     let Some(interval) = sd_notify::watchdog_enabled() else { return };
     let pause = interval / 3;
     let watch = move || {
         loop {
-            // If a core is late, only skip this ping: the manager has its own timeout.
+            // If a core does not respond, skip this ping. The manager decides when to give up.
             if observer.stage(pause).is_some() {
                 tell(&[NotifyState::Watchdog]);
             }

@@ -15,16 +15,19 @@ use crate::store::{CompactionLimits, StoreConfig};
 use crate::types::ShardId;
 use crate::wal::WalLimits;
 
-/// The first file of a write-ahead log is small, so that zeroing it does not delay startup.
+/// Default size of the first file of a write-ahead log. It is small, so that filling it with zeros
+/// does not delay startup.
 const FIRST_FILE_BYTES: u64 = 4 << 20;
-/// A partition's appends bypass the write-ahead log once they reach 1/16 of the maximum commit
-/// size, where a separate sync costs as much as logging them. With 128 KiB batches, a threshold of
-/// 64 KiB reached 274 MB/s and one of 256 KiB reached 206 MB/s.
+/// Divisor for the size from which a partition's pending appends bypass the write-ahead log: 1/16
+/// of the log's maximum commit size. At that size, syncing the segment directly costs as much as
+/// logging the appends. With 128 KiB batches, a threshold of 64 KiB reached 274 MB/s and one of 256
+/// KiB reached 206 MB/s.
 const COMMITS_PER_GROUP: usize = 16;
-/// Bytes of background writes that each commit allows. Smaller pieces did not reduce tail latency
-/// further (docs/decisions.md).
+/// Bytes of background writes that each write-ahead log commit permits, on top of an allowance for
+/// the commit's own size. Smaller values did not reduce tail latency further (docs/decisions.md).
 const BACKGROUND_PIECE_BYTES: usize = 256 << 10;
-/// Incomplete requests may use 1/4 of `memory.bytes`.
+/// Incomplete requests, unsent responses and batches in flight between cores may together use 1/4
+/// of `memory.bytes`.
 const REQUESTS_SHARE: usize = 4;
 
 /// Returns one shard configuration for each core.
@@ -77,15 +80,17 @@ fn absolute(path: &str) -> FileName {
     FileName::new(&path.to_string_lossy())
 }
 
-/// Returns the write-ahead log limits of one core. The log creates a larger file if a batch needs
-/// one.
+/// Returns the write-ahead log limits of one core. The log exceeds the file size limit if a single
+/// batch needs a larger file.
 fn wal_limits(storage: &StorageSettings, cores: usize, tail_bytes_max: usize) -> WalLimits {
     let commit_bytes_max = storage.wal_commit_bytes_max;
-    // A file holds at least two commits, which leaves room for carried blocks next to a full one.
+    // A file has room for two commits: one full commit, plus the partial last blocks of segments
+    // that are copied into the log with it.
     let first_file_bytes = FIRST_FILE_BYTES.max(2 * commit_bytes_max as u64);
     let share = storage.wal_bytes_max / cores as u64;
-    // Recovery holds a full log in memory twice: as read, and in the tails. Half the tail memory
-    // keeps both within that limit, unless the partitions' blocks alone exceed it.
+    // Recovery holds the log in memory twice: as read from disk, and in the partitions' in-memory
+    // tails. Capping the log at half the tail memory keeps both copies within that budget, unless
+    // the partitions' blocks alone exceed it.
     let bytes_max = share.min(tail_bytes_max as u64 / 2).max(4 * first_file_bytes);
     WalLimits {
         bytes_max,
@@ -95,8 +100,8 @@ fn wal_limits(storage: &StorageSettings, cores: usize, tail_bytes_max: usize) ->
     }
 }
 
-/// Starts a checkpoint at 1/8 of the log's capacity at the latest, so that it completes long before
-/// appends would wait for space.
+/// Returns the amount of write-ahead log data that triggers a checkpoint. It is at most 1/8 of the
+/// log's capacity, so that the checkpoint completes long before the log is full.
 fn checkpoint_bytes(storage: &StorageSettings, wal_bytes_max: u64) -> u64 {
     storage.checkpoint_bytes.min(wal_bytes_max / 8)
 }
@@ -126,7 +131,7 @@ mod tests {
         assert_eq!(limits(8192, 2), (512, 128));
         assert_eq!(limits(1024, 1), (512, 128));
         assert_eq!(limits(256, 2), (64, 32));
-        // The lower bound applies: a smaller log could not hold the files that a commit needs.
+        // Here the minimum log size of four files applies: a commit could not fit in a smaller log.
         assert_eq!(limits(64, 16), (16, 8));
     }
 }

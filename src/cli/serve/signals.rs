@@ -1,4 +1,4 @@
-//! Signal handling of the broker. None of the signals that operators commonly send loses
+//! Signal handling of the broker. No signal that operators commonly send causes the loss of
 //! acknowledged records.
 
 use std::ffi::c_int;

@@ -63,7 +63,8 @@ impl Start {
         let (root, others) = split(&settings.log_directories);
         let is_new = !settings.log_directories.iter().any(|path| has_data(Path::new(path)));
         if is_new && !args.cluster {
-            // `--controller-listen` explicitly asks for a one-node cluster, with any roles.
+            // With `--controller-listen` the user asks for a one-node cluster, so ignore settings
+            // that hint at other nodes.
             let sign = || settings.sign_of_other_nodes().filter(|_| !args.asks_for_cluster());
             if let Some(sign) = settings.misspelt_quorum().or_else(sign) {
                 return Err(not_alone(&notices, &sign));
@@ -102,8 +103,8 @@ impl Start {
             && Arc::make_mut(&mut self.settings).cluster.take().is_some()
     }
 
-    /// Fails startup of a new node that fell back to standalone mode for `reason`, if its settings
-    /// expect other nodes.
+    /// Called after a fallback to standalone mode, caused by `reason`. Fails if the node is new and
+    /// its settings suggest that it belongs to a cluster with other nodes.
     pub(super) fn refuse_solitude(&self, reason: &[String]) -> Result<(), ServeError> {
         let sign = self.settings.sign_of_other_nodes().filter(|_| self.is_new);
         sign.map_or(Ok(()), |sign| Err(not_alone(reason, &sign)))
@@ -120,9 +121,9 @@ impl Start {
     }
 }
 
-/// Keeps an existing standalone broker standalone if its cluster settings, which earlier releases
-/// ignored, cannot make it the first node of a cluster. Returns the standalone settings and a
-/// notice.
+/// Returns standalone settings and a notice if the data belongs to a standalone broker whose
+/// cluster settings are invalid or lack the controller role. Earlier releases ignored those
+/// settings, so such a broker must still start after an upgrade.
 fn keep_standalone(
     sources: &Sources<'_>,
     resolved: &Result<Resolved, SettingErrors>,
@@ -151,10 +152,11 @@ fn not_alone(notices: &[String], sign: &SettingError) -> ServeError {
     ServeError::Request(lines.join("\n"))
 }
 
-/// Reads `CLUSTER_ID`, as Kafka's container image does. Returns a notice if it is malformed.
+/// Takes the cluster id from the environment variable `CLUSTER_ID`, as Kafka's container image
+/// does. Returns a notice if the value is malformed.
 fn take_cluster_id(settings: &mut BrokerSettings, root: &Path) -> Option<String> {
     let text = std::env::var("CLUSTER_ID").ok().filter(|text| !text.is_empty())?;
-    // Earlier releases ignored the variable, so a single node's data may have a different id.
+    // A single node with data keeps its stored id: earlier releases ignored the variable.
     let keeps_id = !settings.needs_other_nodes && root.join("meta.properties").exists();
     let cluster = settings.cluster.as_mut().filter(|_| !keeps_id)?;
     cluster.cluster_id = ClusterId::parse(&text);
@@ -165,8 +167,8 @@ fn take_cluster_id(settings: &mut BrokerSettings, root: &Path) -> Option<String>
         .then(|| format!("CLUSTER_ID={text:?} is ignored: expected {expected}"))
 }
 
-/// Splits the log directories into the one with the write-ahead logs and the rest. A new broker
-/// uses the directory with its metadata log, or else the first one.
+/// Splits the log directories into the one with the write-ahead logs and the rest. If none has
+/// write-ahead logs yet, picks the directory with the metadata log, or else the first directory.
 fn split(directories: &[String]) -> (String, Vec<String>) {
     let has_logs = |path: &&String| Path::new(path).join("wal").is_dir();
     let has_metadata_log = |path: &&String| Path::new(path).join(METADATA_DIRECTORY).is_dir();
@@ -177,8 +179,9 @@ fn split(directories: &[String]) -> (String, Vec<String>) {
     (root, others)
 }
 
-/// Returns the latest modification time of the files in `root`, `metadata` and `wal`. These include
-/// checkpoints, metadata and the clean shutdown marker, but no segments.
+/// Estimates when a broker last ran: the latest modification time of the files in `root` and in its
+/// `metadata` and `wal` directories. These include checkpoints, metadata and the clean shutdown
+/// marker, but no segments.
 fn last_written(root: &Path) -> Option<Timestamp> {
     let files = |folder: &Path| {
         let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();

@@ -58,7 +58,7 @@ pub(super) struct ReassignArgs {
     bootstrap: Bootstrap,
 }
 
-/// The options that only apply to new moves.
+/// The options that describe new moves, and therefore conflict with `--wait` and `--cancel`.
 const PLANNING: [&str; 5] = ["to", "replication_factor", "replicas", "dry_run", "no_wait"];
 
 pub(super) fn run(args: &ReassignArgs) -> Result<(), CliError> {
@@ -107,8 +107,9 @@ pub(super) fn run(args: &ReassignArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Returns true if a broker that is down may be named because no data has to be copied to it. With
-/// `--replicas` it must already hold every partition, and with `--to` at least one.
+/// Returns true if `node`, a broker that is down, is acceptable as a target because no data has to
+/// be copied to it. With `--replicas` the broker must already hold every selected partition, and
+/// with `--to` at least one.
 fn may_keep(args: &ReassignArgs, topics: &[TopicInfo], node: i32) -> bool {
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     let mut holds = partitions.map(|info| info.replicas.contains(&node));

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::cli::CliError;
 use crate::verification::Written;
 
-/// The write progress of all producers of a run.
+/// The record of a `verify` run: how far each producer's writes were acknowledged.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Journal {
     pub(super) topic: String,
@@ -24,7 +24,8 @@ impl Journal {
         self.producers.values().map(|written| written.acknowledged).sum()
     }
 
-    /// Returns the first of the two producer numbers of each transactional writer.
+    /// Returns one producer number for each transactional writer. Such a writer has two numbers,
+    /// one per partition, and this is the lower one.
     pub(super) fn transactional(&self) -> impl Iterator<Item = u32> {
         self.producers.iter().filter_map(|(producer, written)| written.twin.map(|_| *producer))
     }

@@ -128,7 +128,7 @@ pub fn run(args: &VerifyArgs) -> Result<(), CliError> {
         None => write(args, &mut cluster, &mut verdicts)?,
     };
     let topic = cluster.await_topic(&journal.topic, false, Patience::new(timeout))?;
-    // Transactions that an interrupted run left open would hide committed records after them.
+    // Abort any transactions that an interrupted run left open: they would hide later records.
     for producer in journal.transactional() {
         cluster.set_read_committed(true);
         fence(&mut cluster, &transactions::options(journal.run, producer))?;
@@ -156,8 +156,8 @@ fn write(
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let run = since.as_nanos() as u64;
     if let Some(path) = &args.journal {
-        // Never overwrite: an earlier journal may still need checking, and as root the rename would
-        // replace a device such as /dev/null.
+        // Never replace an existing file. It may be a journal that still needs checking, or a
+        // device such as /dev/null, which root could replace by accident.
         if path.exists() {
             let path = path.display();
             return Err(CliError::Message(format!(
@@ -186,7 +186,7 @@ fn write(
         gaps: Mutex::default(),
     };
     let written = progress.write(cluster, shape, &pace, args.journal.as_deref());
-    // Join the readers first. They stop on their own, even if the writers failed.
+    // Join the readers before returning a write error. They stop on their own either way.
     let read = [Some(follower), members].into_iter().flatten().map(|it| it());
     let read: Vec<_> = read.collect();
     let journal = written?;
@@ -196,8 +196,8 @@ fn write(
     Ok((journal, pace.gaps.into_inner().unwrap_or_else(PoisonError::into_inner)))
 }
 
-/// Retries a deletion. The error `gone` counts as success, since an attempt whose response was lost
-/// may have succeeded.
+/// Calls `delete` until it succeeds or `timeout` passes. The error code `gone` ("not found") counts
+/// as success, since an earlier attempt whose response was lost may have succeeded.
 fn remove(
     timeout: Duration,
     gone: ErrorCode,

@@ -61,8 +61,9 @@ impl WritePace {
         self.per_record.map(|each| TICK.as_nanos().div_ceil(each.as_nanos().max(1)) as u64)
     }
 
-    /// Records the acknowledgement of `records` records sent at `since`, then sleeps until the next
-    /// ones are due. A writer does not catch up after a gap.
+    /// Records how long the writer waited for the acknowledgement of `records` records sent at
+    /// `since`, then sleeps until the next records are due. A writer that was delayed does not
+    /// speed up to make up for it.
     pub(super) fn acknowledged(&self, since: Instant, records: u64) {
         let waited = since.elapsed();
         self.gaps.lock().unwrap_or_else(PoisonError::into_inner).add(timestamp::now(), waited);

@@ -17,7 +17,8 @@ use crate::protocol::ErrorCode;
 use crate::verification::{Finding, Ledger, Repeats, Written};
 
 const WAIT: Duration = Duration::from_millis(200);
-/// Base time for which a transient group member stays before it leaves and rejoins.
+/// Base time that a group member stays before it leaves and rejoins. Each member adds a different
+/// extra time, and the first member never leaves.
 const STAY: Duration = Duration::from_secs(3);
 
 /// Waits for a background reader to finish and returns its verdict.
@@ -39,8 +40,8 @@ impl Reader {
         Self { cluster, topic, ..*self }
     }
 
-    /// Returns a span for each partition from its start offset. With `is_bounded`, it stops at the
-    /// current end offset.
+    /// Returns the offset range to read in each partition, beginning at the log start offset. With
+    /// `is_bounded` the range stops at the current end offset; otherwise it has no end.
     fn spans(&mut self, is_bounded: bool) -> Result<Vec<Span>, ClientError> {
         let partitions: Vec<i32> = self.topic.partitions.iter().map(|info| info.index).collect();
         let mut at = |at| {
@@ -165,8 +166,8 @@ impl Reader {
         })))
     }
 
-    /// Consumes as a group member until reading is over. With `stay`, leaves and rejoins at that
-    /// interval.
+    /// Consumes as a group member until no more records are expected. If `stay` is set, the member
+    /// leaves and rejoins the group at that interval.
     fn belong(
         &self,
         group: &str,
@@ -217,8 +218,8 @@ fn leave(member: Member) -> Result<(), ClientError> {
 
 /// Detects when a reader has no more records to wait for.
 struct Silence {
-    /// Time without new records, after the writers have finished, at which a reader gives up. A
-    /// broker may be down for up to this long.
+    /// Once the writers have finished, the reader gives up after this long without a new record.
+    /// The limit allows for a broker that is temporarily down.
     limit: Duration,
     records: u64,
     since: Instant,

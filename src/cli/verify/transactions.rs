@@ -13,8 +13,9 @@ use crate::verification::Identity;
 const RECORDS_MAX: u64 = 40;
 const ABORTS_ONE_IN: u64 = 4;
 
-/// Returns the transaction options of the writer whose first producer number is `producer`. Writers
-/// alternate between the two protocols.
+/// Returns the transaction options of the writer whose first producer number is `producer`.
+/// Even-numbered writers may use transaction protocol version 2, and odd-numbered ones use version
+/// 1.
 pub(super) fn options(run: u64, producer: u32) -> TransactionOptions {
     let writer = producer / 2;
     let protocol_max = [ProducerProtocol::V2, ProducerProtocol::V1][writer as usize % 2];
@@ -22,8 +23,9 @@ pub(super) fn options(run: u64, producer: u32) -> TransactionOptions {
     TransactionOptions { protocol_max, ..TransactionOptions::new(id) }
 }
 
-/// Writes two record sequences in transactions. Each transaction has the same number of records
-/// from both.
+/// Runs one transactional writer until the run ends. The writer has two numbered record sequences
+/// (`twins`), one for each of its partitions, and each transaction writes the same number of
+/// records to both.
 pub(super) fn transact(
     progress: &Progress,
     (cluster, topic): (&Cluster, &str),
@@ -41,8 +43,8 @@ pub(super) fn transact(
         match write_one(&mut producer, twins, shape, count, commits) {
             Ok(()) if commits => twins.iter_mut().for_each(|next| next.number += count),
             Ok(()) => {}
-            // The transaction timed out while a broker was down. Its numbers are reused, so any of
-            // its records that became visible would be reported as duplicates.
+            // The transaction timed out while a broker was down. The next one reuses its record
+            // numbers, so if its records did become visible, readers report them as duplicates.
             Err(error) if error.ends_transaction() => {
                 eprintln!("millstream: {error}; continuing with a new transaction");
                 producer = start()?;

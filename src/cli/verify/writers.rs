@@ -19,8 +19,8 @@ use crate::record::Compression;
 use crate::verification::{Identity, Written};
 
 const JOURNAL_EVERY: Duration = Duration::from_secs(1);
-/// Minimum journal interval. Near the end of a run the loop polls faster, to notice finished
-/// writers.
+/// Minimum interval between two saves of the journal file. The interval shrinks to this at the end
+/// of a run, so that finished writers are noticed quickly.
 const JOURNAL_EVERY_MIN: Duration = Duration::from_millis(50);
 
 /// Record and batch parameters of the producers.
@@ -155,7 +155,7 @@ impl Progress {
         let mut producer = Producer::new(cluster, topic, shape.options(next))?;
         while !pace.is_over() {
             let (since, first) = (Instant::now(), next.number);
-            // Append until the burst is complete or the producer has sent a full batch on its own.
+            // Append until this tick's records are all queued, or a full batch has been sent.
             while producer.sent().records == first && pace.burst() != Some(next.number - first) {
                 shape.append(&mut producer, next)?;
                 next.number += 1;

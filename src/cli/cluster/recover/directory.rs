@@ -1,4 +1,5 @@
-//! The log directory of a stopped node, locked so that the node cannot start.
+//! Access to the log directory of a stopped node. The directory is locked so that the node cannot
+//! start meanwhile.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -25,7 +26,8 @@ pub(super) struct StoppedNode {
     pub(super) directory_id: Uuid,
     /// Set if the operator has marked the directory as restored from a backup.
     pub(super) is_restored: bool,
-    /// The user and group of the directory. The command may run as root, and the node as another user.
+    /// The user and group that own the directory. New files are given to them, because the command
+    /// may run as root while the node does not.
     owner: (u32, u32),
     _lock: File,
 }
@@ -116,14 +118,16 @@ impl StoppedNode {
     }
 }
 
-/// Gives the file to the directory's owner. Only root is able to, and only root needs to.
+/// Changes the file's owner to `user` and `group` if this process runs as root. Other users are not
+/// allowed to change owners.
 fn hand_over(path: &str, (user, group): (u32, u32)) {
     if rustix::process::geteuid().is_root() {
         drop(chown(path, Some(user), Some(group)));
     }
 }
 
-/// Takes both kinds of lock on `.lock`: Millstream uses `flock`, and Kafka uses `fcntl`.
+/// Locks the directory's `.lock` file with both `flock`, which Millstream uses, and `fcntl`, which
+/// Kafka uses.
 fn lock_file(root: &FileName, owner: (u32, u32)) -> Result<File, CliError> {
     let path = root.join(LOCK);
     let is_new = !Path::new(&*path).exists();

@@ -50,7 +50,8 @@ impl RecoveryReport<'_> {
         self.image.topics().map(|topic| topic.partitions.len()).sum()
     }
 
-    /// Lists the partitions without a complete replica on the surviving node, user topics first.
+    /// Lists the partitions for which the surviving node may lack committed records, user topics
+    /// first.
     fn partitions_at_risk(&self, ids: fn(&[NodeId]) -> Json) -> Vec<Json> {
         let mut topics: Vec<_> = self.image.topics().collect();
         topics.sort_by_key(|topic| topic.name.starts_with("__"));
