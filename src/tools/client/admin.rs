@@ -157,8 +157,8 @@ pub(super) fn outcome(
     Err(ClientError::refused(what, code, message))
 }
 
-/// Retries `attempt` while the controller is changing. A lost connection is not retried, because
-/// the change may already have been applied.
+/// Runs `attempt`, retrying while the controller is changing. A request whose connection was lost
+/// is not retried, because the change may already have been applied.
 pub(super) fn persist(
     cluster: &mut Cluster,
     mut attempt: impl FnMut(&mut Cluster) -> Result<(), ClientError>,

@@ -20,10 +20,10 @@ const PORT: u16 = 9092;
 const RESPONSE_TIMEOUT_MAX: Duration = Duration::from_secs(40);
 /// Default time limit for an operation, including retries.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Time that one of several brokers gets to respond before the next is tried. It doubles with each
-/// round.
+/// Initial time limit for a broker to respond before the next broker is tried. The limit doubles
+/// after each pass over all brokers.
 const LOOKUP_TIMEOUT_FIRST: Duration = Duration::from_secs(1);
-/// Time for which a failed broker is tried only after all others.
+/// How long a broker that failed is put last in the order in which brokers are tried.
 const AVOIDED_FOR: Duration = Duration::from_secs(10);
 
 /// A topic's metadata.
@@ -59,8 +59,9 @@ impl TopicInfo {
         found.map_or(-1, |info| info.leader)
     }
 
-    /// Applies new metadata, except for partitions with an older leader epoch (KIP-320). A deposed
-    /// leader's shorter log would look like a truncation.
+    /// Replaces this metadata with `reported`, but keeps partitions for which `reported` has an
+    /// older leader epoch (KIP-320). Otherwise the client could go back to a deposed leader and
+    /// mistake its shorter log for a truncation.
     pub(super) fn update(&mut self, mut reported: Self) {
         let is_same_topic = self.id == reported.id && self.id != Uuid::ZERO;
         for (known, reported) in self.partitions.iter().zip(&mut reported.partitions) {
@@ -110,8 +111,8 @@ pub struct Cluster {
     /// `host:port` by node id.
     brokers: BTreeMap<i32, String>,
     controller: i32,
-    /// Whether brokers forward changes to the controller (KIP-590). Assumed true until a request
-    /// fails.
+    /// Whether brokers forward admin requests to the controller (KIP-590). Assumed true until such
+    /// a request fails.
     forwards: bool,
     /// Open connections, keyed by address so that a node and a bootstrap server can share one.
     connections: BTreeMap<String, Connection>,
@@ -189,8 +190,8 @@ impl Cluster {
         self.timeout
     }
 
-    /// Kafka's `isolation.level`: if set, partitions end at their last stable offset, and fetchers skip
-    /// aborted records.
+    /// Sets Kafka's `isolation.level`. With `read_committed`, partitions end at their last stable
+    /// offset, and fetchers skip aborted records.
     pub fn set_read_committed(&mut self, read_committed: bool) {
         self.read_committed = read_committed;
     }
@@ -199,13 +200,14 @@ impl Cluster {
         self.read_committed
     }
 
-    /// If set, prints one warning to stderr when several brokers advertise the same address. The
-    /// resulting errors would not reveal that cause.
+    /// Enables a one-time warning on stderr if several brokers advertise the same address. The
+    /// errors that this misconfiguration causes do not point to it.
     pub fn set_warns_of_shared_address(&mut self, warns: bool) {
         self.warns_of_shared_address = warns;
     }
 
-    /// If set, a topic lookup retries for the whole timeout even if no broker has ever responded.
+    /// Sets whether a topic lookup retries for the whole timeout even if no broker has ever
+    /// responded. By default, such a lookup fails immediately.
     pub fn set_awaits_first_broker(&mut self, awaits: bool) {
         self.awaits_first_broker = awaits;
     }
@@ -323,8 +325,8 @@ impl Cluster {
         }
     }
 
-    /// Switches to another broker after a failure, because a broker cut off from its cluster has
-    /// stale metadata.
+    /// Makes the next lookup start with a different broker. Called after a failure, because the
+    /// current broker may be cut off from its cluster and have stale metadata.
     pub(super) fn ask_elsewhere(&mut self) {
         self.addresses.rotate_left(self.has_several.into());
     }
@@ -334,8 +336,8 @@ impl Cluster {
         self.has_several
     }
 
-    /// Refreshes a topic's leaders. Errors are ignored, because the next request fails too and
-    /// reports the cause.
+    /// Refreshes a topic's leaders. A failed refresh is ignored: the caller's next request will
+    /// fail too and report the cause.
     pub(super) fn refresh(&mut self, topic: &mut TopicInfo) {
         self.ask_elsewhere();
         if let Ok(reported) = self.topic(&topic.name, false) {
@@ -343,8 +345,8 @@ impl Cluster {
         }
     }
 
-    /// Retries an idempotent `attempt` through leader changes. Losing the only broker fails
-    /// immediately.
+    /// Runs `attempt`, which must be idempotent, and retries it during leader changes. If only one
+    /// broker is known, a connection failure is returned without a retry.
     ///
     /// # Errors
     ///
@@ -392,7 +394,8 @@ impl Cluster {
         if self.brokers.is_empty() {
             self.metadata(Some(&[]), false)?;
         }
-        // Prefer the usual broker: it learns of the change first, and gets the next request.
+        // Prefer the broker that serves our lookups: having forwarded the change, it learns of it
+        // first, so our next lookup sees the change.
         let usual =
             self.addresses.first().filter(|it| self.forwards && self.connections.contains_key(*it));
         match usual.or(self.brokers.get(&self.controller)).cloned() {
@@ -468,7 +471,8 @@ impl Cluster {
         address: &str,
         lookup_timeout: Duration,
     ) -> Result<&mut Connection, ClientError> {
-        // Other brokers can confirm liveness only for an advertised address, not for an alias.
+        // Collect the addresses for checking on this broker if it falls silent. The check works
+        // only for an address that was advertised, so add this one if the metadata has dropped it.
         let brokers = match self.dropped.get(address) {
             Some(dropped) => self.listed.iter().chain([dropped]).cloned().collect(),
             None => Arc::clone(&self.listed),

@@ -86,7 +86,7 @@ impl Setting {
     pub fn is_own(&self, resource: &Resource) -> bool {
         match resource {
             Resource::Topic(_) => self.source == 1,
-            // Cluster-wide values and values from the broker's configuration file count too.
+            // For one broker, cluster-wide values and values from its configuration file count too.
             Resource::Broker(_) => matches!(self.source, 2..=4),
             Resource::Brokers => self.source == 3,
             Resource::ClientMetrics(_) => self.source == 7,

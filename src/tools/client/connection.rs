@@ -66,8 +66,8 @@ pub struct Connection {
     pub(super) transaction_version: i16,
     /// Timeout for requests that any other broker could also serve.
     pub(super) lookup_timeout: Duration,
-    /// Addresses of the cluster's brokers, used to check whether this broker is alive when it is
-    /// silent.
+    /// Addresses of the cluster's brokers. If this broker stops responding, the others are asked
+    /// whether it is still alive.
     pub(super) brokers: Arc<[String]>,
     link: Link,
     /// Buffer of the previous request, reused for the next one.
@@ -123,8 +123,8 @@ impl Connection {
         &self.address
     }
 
-    /// Returns the socket address that accepted this connection. The host's other addresses may
-    /// refuse connections.
+    /// Returns the resolved socket address of the broker. Unlike the host name's other addresses,
+    /// this one is known to accept connections.
     pub(super) fn peer(&self) -> io::Result<SocketAddr> {
         self.stream.peer_addr()
     }
@@ -221,7 +221,7 @@ impl Connection {
         let (correlation, mut frame) = (self.link.next_correlation(), mem::take(&mut self.spare));
         frame.clear();
         write_request(&mut frame, correlation, Some(CLIENT_ID), version, request)?;
-        // The socket enforces the timeouts, so `Link` gets a dummy time.
+        // `Link` gets a dummy timestamp, because the socket enforces the timeouts here.
         let (bytes, made_at) = (frame.len(), Instant::new(0));
         self.link.push(LinkRequest {
             frame,

@@ -35,7 +35,8 @@ pub(super) fn find_coordinator(
     if code != 0 {
         return Err(ClientError::refused(what, code, message));
     }
-    // The coordinator must be a listed broker: only the others can report that it was replaced.
+    // Require a coordinator that is listed in the metadata. If it later hangs, we can detect that
+    // only by seeing other brokers drop it from the list.
     if !cluster.known_brokers().contains_key(&node) && !cluster.brokers()?.contains_key(&node) {
         return Err(ClientError::refused(what, ErrorCode::CoordinatorNotAvailable.code(), None));
     }

@@ -17,16 +17,17 @@ const RESPONSE_BYTES_MAX: i32 = 52 << 20;
 const PARTITION_BYTES_MAX: i32 = 8 << 20;
 /// Limit on the decompressed size of a batch, as protection against decompression bombs.
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
-/// Maximum fetch wait with several leaders. A poll ends only when all have responded, so an idle
-/// leader must not delay the others for long.
+/// Upper limit on the fetch wait time when reading from several leaders. A poll ends only when all
+/// leaders have responded, so an idle leader must not delay the others for long.
 const SHARED_WAIT_MAX: Duration = Duration::from_millis(100);
 const BUSY_WAIT_MAX: Duration = Duration::from_millis(10);
 const LAST_VERSION_WITH_NAMES: i16 = 12;
-/// Sizes of the successive fetches that search past markers and aborted records for the first real
-/// record.
+/// Byte limits of the successive fetches in a search for the first data record after an offset,
+/// skipping transaction markers and aborted records.
 const SEARCH_FETCH_BYTES: [i32; 8] =
     [1, 4 << 10, 64 << 10, 1 << 20, 8 << 20, 8 << 20, 8 << 20, 8 << 20];
-/// Timestamp returned if no readable record follows the offset yet. It gives an age of zero.
+/// Placeholder timestamp for an offset with no readable record after it yet. It lies in the far
+/// future, so the computed record age is zero.
 const NOT_WRITTEN_YET: Timestamp = Timestamp::new(i64::MAX);
 
 /// The range of offsets to read from one partition.
@@ -158,7 +159,7 @@ impl Fetcher {
     }
 
     fn failed(&mut self, leader: i32, error: ClientError) -> ClientError {
-        // Unread responses may still arrive on this connection, so close it.
+        // After a transport error, close the connection: stale responses could still arrive on it.
         if error.code().is_none() {
             self.cluster.disconnect(leader);
         }
@@ -293,9 +294,9 @@ pub fn timestamps(
     Ok(found)
 }
 
-/// Searches with growing fetch sizes. The first fetch returns one batch, which suffices unless it
-/// is a marker or aborted. If all fetches are used up, returns the timestamp of the last skipped
-/// batch.
+/// Returns the timestamp of the first data batch in `span`, skipping transaction markers and
+/// aborted batches. The first fetch reads a single batch, and each further fetch reads more. If the
+/// search runs out of fetches, returns the timestamp of the last skipped batch.
 fn first_timestamp(
     cluster: &mut Cluster,
     topic: &TopicInfo,
@@ -327,8 +328,8 @@ fn first_timestamp(
     Ok(skipped)
 }
 
-/// Sends a Fetch for the spans to a leader. The response holds at most `bytes_max`, but at least
-/// one batch.
+/// Sends a Fetch for the spans to a leader. The response is limited to `bytes_max`, except that a
+/// larger first batch is still returned.
 fn send(
     cluster: &mut Cluster,
     topics: &[TopicInfo],

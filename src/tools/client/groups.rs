@@ -245,7 +245,8 @@ pub(super) fn by_topic<T>(
     topics
 }
 
-/// Commits offsets as the member `by`, or with `None` for a group that has no members.
+/// Commits offsets for group `id` on behalf of the member `by`. Pass `None` to commit for a group
+/// that has no members.
 ///
 /// # Errors
 ///

@@ -48,7 +48,8 @@ pub struct Replica {
     pub size_bytes: i64,
     /// Number of offsets by which the replica lags.
     pub lag: i64,
-    /// True for the copy made by a move, which replaces the current replica once it has caught up.
+    /// True for a future replica: the copy that a move between directories creates. It replaces the
+    /// current replica once it has caught up.
     pub is_future: bool,
 }
 

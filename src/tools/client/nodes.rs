@@ -62,8 +62,8 @@ pub struct NodeDetails {
     pub directories: Vec<LogDirectory>,
     /// The finalized level of each feature, such as `metadata.version`.
     pub features: BTreeMap<String, i16>,
-    /// Set while the node lacks memory for transactional ids: the counts of ids expired early and
-    /// of rejected requests.
+    /// Set while the node is short of memory for transactional ids. Holds the number of ids that
+    /// were expired early, and the number of requests for new ids that were rejected.
     pub id_shortage: Option<[u64; 2]>,
 }
 
@@ -155,8 +155,8 @@ pub fn status(cluster: &mut Cluster) -> Result<ClusterStatus, ClientError> {
     Ok(ClusterStatus { id, controller, quorum, nodes: nodes.into_values().collect() })
 }
 
-/// Builds the status of a controller-only node from the quorum leader's view, because clients often
-/// cannot reach controller listeners.
+/// Builds the status of a controller-only node from the quorum leader's description. The node is
+/// not queried directly, because clients often cannot reach controller listeners.
 fn controller_alone(quorum: &QuorumInfo, voter: &QuorumReplica) -> NodeStatus {
     let id = voter.node;
     let address = quorum.listeners.get(&id).map(|(_, it)| it.to_string()).unwrap_or_default();
@@ -199,8 +199,8 @@ fn details(cluster: &mut Cluster, node: i32, address: &str) -> Result<NodeDetail
     })
 }
 
-/// Reads the counters for `NodeDetails::id_shortage`. Returns `None` if both are zero, and for
-/// Kafka and earlier releases, which do not report them.
+/// Reads the two counters of `NodeDetails::id_shortage` from a broker. Returns `None` if both are
+/// zero or the broker does not report them (Kafka, and earlier Millstream releases).
 fn id_shortage(cluster: &mut Cluster, node: i32, address: &str) -> Option<[u64; 2]> {
     let name = node.to_string();
     let resources = [DescribeConfigsResource {

@@ -3,8 +3,9 @@
 use crate::prng::Prng;
 use crate::record::murmur2;
 
-/// Hashes keys as Kafka's clients do, so that all clients agree. Records without a key stick to one
-/// random partition until the batch ends (KIP-480).
+/// Chooses the partition for each record. Keys are hashed as in Kafka's clients, so that all
+/// clients put a key in the same partition. Records without a key stick to one random partition
+/// until the batch ends (KIP-480).
 #[derive(Debug)]
 pub struct Partitioner {
     partitions: u32,

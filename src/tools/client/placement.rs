@@ -46,7 +46,8 @@ impl BrokerCounts {
         *self.0.entry(node).or_default() += change;
     }
 
-    /// Moves one unit from `from` to `to` if that reduces their difference. Returns true if it did.
+    /// Moves one count from broker `from` to broker `to` if that brings their counts closer
+    /// together. Returns true if the count was moved.
     fn even_out(&mut self, from: i32, to: i32) -> bool {
         let helps = self.get(from) > self.get(to) + 1;
         self.add(from, -i64::from(helps));
@@ -84,7 +85,7 @@ impl PlacementGoal {
                         let (topic, available) = (topic.name.clone(), to.len());
                         return Err(TooFewBrokers { topic, needed, available });
                     };
-                    // Take a leaving replica's position, to keep preferred leaders spread.
+                    // Insert where a leaving replica was, so preferred leaders stay spread.
                     let is_vacant = |at: &usize| {
                         let old = info.replicas.get(*at);
                         old.is_some_and(|old| self.leaving.contains(old))

@@ -1,8 +1,8 @@
 //! A producer for one topic. With `acks=all` it is idempotent (KIP-98): a resent batch keeps its
-//! sequence numbers, so the broker stores it once.
+//! sequence numbers, so the broker stores the batch once.
 //!
-//! At most one batch per partition is in flight. This preserves the order through any failure
-//! without further rules, and batches are large enough that it costs little throughput.
+//! At most one batch per partition is in flight. That alone keeps the records in order through any
+//! failure. It costs little throughput, because batches are large.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -124,7 +124,8 @@ pub struct Producer {
 }
 
 impl Producer {
-    /// Looks up the topic, which brokers may auto-create, and obtains a producer id if `acks=all`.
+    /// Creates a producer for `topic`, which brokers may auto-create. With `acks=all`, also obtains
+    /// a producer id for idempotence.
     ///
     /// # Errors
     ///
@@ -252,7 +253,8 @@ impl Producer {
         self.append_to(self.options.partition, record)
     }
 
-    /// Like [`Producer::append`], but to `partition`. With `None`, the key selects the partition.
+    /// Like [`Producer::append`], but writes to the given partition. If `partition` is `None`, the
+    /// record's key selects one.
     ///
     /// # Errors
     ///
@@ -434,8 +436,8 @@ impl Producer {
         Ok(is_answered.then_some(pending))
     }
 
-    /// Handles the response to one request. If no valid response arrives, returns the batches with
-    /// the error.
+    /// Receives and handles the response to one Produce request. If no valid response arrives,
+    /// returns the error together with the batches, so that the caller can resend them.
     fn receive(
         &mut self,
         leader: i32,

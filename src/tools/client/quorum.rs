@@ -64,8 +64,8 @@ impl QuorumInfo {
         self.voters.iter().find(|voter| voter.node == node)
     }
 
-    /// Returns the running observer with this id. The leader may also list stale entries for the
-    /// node's previous disks.
+    /// Returns the running observer with this node id. Entries that have stopped fetching are
+    /// ignored: the leader may still list one for each disk that the node had before.
     pub fn observer(&self, node: i32) -> Option<&QuorumReplica> {
         let running = self.observers.iter().filter(|it| it.node == node && it.is_running());
         running.min_by_key(|observer| observer.silence)
@@ -94,7 +94,8 @@ pub fn describe(cluster: &mut Cluster) -> Result<QuorumInfo, ClientError> {
     let partition = response.topics.iter().flat_map(|topic| topic.partitions).next();
     let partition = partition.ok_or_else(|| ClientError::refused(what(), -1, None))?;
     ClientError::check(partition.error_code, what)?;
-    // The leader reports its current time as its own last fetch. Using that avoids clock skew.
+    // Take "now" from the leader's clock to avoid skew. The leader reports its current time as its
+    // own last fetch timestamp, which is therefore the largest.
     let now = partition.current_voters.iter().map(|it| it.last_fetch_timestamp).max().unwrap_or(0);
     let high_watermark = partition.high_watermark;
     let replica = |state: ReplicaState| {
@@ -125,8 +126,8 @@ pub fn describe(cluster: &mut Cluster) -> Result<QuorumInfo, ClientError> {
     })
 }
 
-/// Looks up the address that controller `node` has registered. Only a controller listener, here
-/// `asked`, provides it.
+/// Asks the controller listener at `asked` for the address that controller `node` has registered.
+/// Broker listeners do not provide this information.
 ///
 /// # Errors
 ///

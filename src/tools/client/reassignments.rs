@@ -180,8 +180,9 @@ pub fn throttle(
     Ok(())
 }
 
-/// Removes the throttle from each given topic that has no pending move, and the brokers' rate
-/// limits once no topic is throttled. Returns the topics whose throttle was removed.
+/// Removes the replication throttle from each given topic that has no pending move. If no throttled
+/// topic remains, also removes the brokers' rate limits. Returns the topics whose throttle was
+/// removed.
 ///
 /// # Errors
 ///

@@ -23,7 +23,8 @@ use crate::record::coordinator_partition;
 use crate::types::{CollectTree as _, Offset, Timestamp};
 
 const STATE_TOPIC: &str = "__transaction_state";
-/// Maximum number of ids per DescribeTransactions request, which is 4 MiB at the maximum id length.
+/// Maximum number of ids per DescribeTransactions request. This keeps a request within about 4 MiB
+/// even if every id has the maximum length.
 const DESCRIBED_MAX: usize = 128;
 
 /// A transactional id as its coordinator describes it.
@@ -102,10 +103,11 @@ fn list_at(
     describe_at(cluster, broker, &ids.collect::<Vec<_>>())
 }
 
-/// Like [`list`], but fails unless the listing covers every partition of `__transaction_state`.
+/// Like [`list`], but fails if the result may be incomplete because a partition of
+/// `__transaction_state` has no active coordinator.
 ///
-/// A broker silently omits the partitions that it does not coordinate. To detect that, each broker
-/// is probed with one id per partition before and after its listing.
+/// ListTransactions does not report such a partition. To detect one, a probe id that hashes to each
+/// partition is described at the partition's leader, before and after that broker's listing.
 fn list_completely(
     cluster: &mut Cluster,
     producer_ids: &[i64],
@@ -122,7 +124,8 @@ fn list_completely(
     }
     let mut all = Vec::new();
     for broker in cluster.brokers()?.clone() {
-        // Probe only the leader: a broker without the topic would report any id as not found.
+        // Probe each partition only at its leader. A broker that lacks the topic responds "not
+        // found" for every id, which would count as a successful probe.
         let led = partitions.iter().filter(|it| it.leader == broker.0);
         let probes: Vec<&str> = led.filter_map(|it| Some(&**missing.get(&it.index)?)).collect();
         let before = coordinated(cluster, &broker.1, &probes)?;
@@ -266,7 +269,7 @@ pub fn hanging_in(
     let producer_ids: Vec<i64> = suspects.iter().map(|open| open.producer_id).collect();
     let known = cluster.through_failover(|cluster| list_completely(cluster, &producer_ids))?;
     suspects.retain(|open| !known.iter().any(|info| info.covers(open)));
-    // Check again: a coordinator may have written a marker and dropped the partition meanwhile.
+    // Keep only suspects that are still open: the others ended normally while we were listing.
     let mut still_open = open_in(cluster, topic)?;
     let place = |open: &PartitionTransaction| (open.partition.1, open.start_offset);
     still_open.retain(|open| suspects.iter().any(|suspect| place(suspect) == place(open)));

@@ -1,4 +1,5 @@
-//! Waits for a silent broker only as long as the other brokers still list it.
+//! Socket I/O that waits for an unresponsive broker only as long as the other brokers' metadata
+//! still lists that broker.
 
 use core::time::Duration;
 use std::io;
@@ -11,8 +12,8 @@ use super::{ClientError, Connection};
 use crate::protocol::Array;
 use crate::protocol::messages::metadata::{MetadataRequest, MetadataResponse};
 
-/// A socket wrapper that checks on the broker after each second in which a read or write makes no
-/// progress.
+/// A socket wrapper for reads and writes with a time limit. After each second without progress, it
+/// asks another broker whether the peer is still in the cluster.
 pub(super) struct WatchedStream<'a> {
     pub(super) stream: &'a TcpStream,
     pub(super) address: &'a str,
@@ -35,7 +36,7 @@ impl WatchedStream<'_> {
             if left.is_zero() || !result.as_ref().is_err_and(is_silence) {
                 return result;
             }
-            // Give up if another broker no longer lists this one, which is then fenced.
+            // Give up early if another broker's metadata shows that this broker has been fenced.
             if others.next().is_some_and(|other| matches!(lists(other, address), Ok(false))) {
                 return result;
             }
@@ -90,8 +91,8 @@ mod tests {
 
     static METADATA_REQUESTS: AtomicUsize = AtomicUsize::new(0);
 
-    /// A mock broker whose first two Metadata responses list both ports. Later responses list only
-    /// the first.
+    /// A mock broker. Its first two Metadata responses list a broker on each of `ports`; later
+    /// responses list only the broker on `ports[0]`.
     fn serve(mut stream: TcpStream, ports: [u16; 2]) {
         let mut length = [0; 4];
         while stream.read_exact(&mut length).is_ok() {

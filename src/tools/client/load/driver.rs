@@ -1,4 +1,4 @@
-//! A thread that drives a generator's connections.
+//! The driver: a thread that runs a load `Generator` and performs its socket I/O.
 
 use core::num::NonZeroU64;
 use std::collections::BTreeMap;
@@ -39,7 +39,7 @@ pub(super) enum Command {
         partition: i32,
         position: Offset,
     },
-    /// The backlog has built up, so consumers may start.
+    /// The requested backlog of records has accumulated, so consumers may start.
     Consume,
     /// Stop generating records.
     Stop,
@@ -98,7 +98,8 @@ impl Driver {
         loop {
             let now = self.clock.now();
             let current = second_of(now, self.window);
-            // Report skipped seconds too, because the results wait for every driver's report.
+            // Report every elapsed second, even after a stall: a second's result is complete only
+            // when all drivers have reported it.
             for over in second.unwrap_or(current)..current {
                 self.report(over, &mut cpu);
             }
@@ -260,7 +261,8 @@ impl Io {
     }
 }
 
-/// Returns the second of `now` relative to the start of the window. Warm-up seconds are negative.
+/// Returns the number of whole seconds from the start of the measurement window to `now`. The
+/// result is negative during warm-up.
 fn second_of(now: Instant, window: Window) -> i64 {
     (now.get() as i64 - window.from.get() as i64).div_euclid(1_000_000_000)
 }

@@ -29,7 +29,8 @@ pub(super) struct Gathering {
     /// Seconds that some threads have not reported yet.
     seconds: BTreeMap<i64, Second>,
     brokers: BrokerProcesses,
-    /// The brokers' resource use at the latest sample, and at the start of the measurement window.
+    /// The brokers' resource use at the latest sample. The next field holds their use at the start
+    /// of the measurement window.
     brokers_used: Option<BrokerUse>,
     brokers_used_before: Option<BrokerUse>,
     total: Observed,
@@ -74,7 +75,8 @@ impl Gathering {
         gathered.count += 1;
     }
 
-    /// Completes the next second once all threads have reported it, or regardless if `is_over`.
+    /// Merges the oldest pending second into the totals and returns its figures. Returns `None`
+    /// while a thread has yet to report that second, unless the run `is_over`.
     pub(super) fn next(&mut self, is_over: bool) -> Option<&Moment> {
         let entry = self.seconds.first_entry()?;
         if entry.get().count < self.threads && !is_over {

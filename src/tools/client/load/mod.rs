@@ -53,8 +53,9 @@ pub enum Flow {
     Stop,
 }
 
-/// Runs a workload on existing topics. `watch` receives each completed second in order. Seconds
-/// after the workload's duration hold late responses.
+/// Runs a workload on existing topics. The callback `watch` receives the figures of each second, in
+/// order. It is also called for the seconds after the workload's duration, in which outstanding
+/// responses arrive.
 ///
 /// # Errors
 ///
@@ -214,7 +215,7 @@ impl Run<'_> {
             }
             if let Some(stopped_at) = stopped_at.filter(|_| !is_over) {
                 let is_silent = now.since(last_consumed_at.max(stopped_at)) > SILENCE;
-                // Without producers there are only older records, which are not waited for.
+                // Wait for consumers only if this run produced records for them to read.
                 let awaits = self.workload.groups > 0 && self.workload.producers > 0;
                 let has_all = !awaits || is_silent;
                 let has_backlog = self.workload.backlog_bytes > 0;
@@ -264,7 +265,8 @@ impl Run<'_> {
         Ok(part)
     }
 
-    /// If `is_there`, starts the consumers that are waiting for a backlog.
+    /// Starts the consumers that are waiting for a backlog, if `is_there` says that the backlog has
+    /// accumulated.
     fn consume_when(&mut self, is_there: bool) {
         if is_there && self.backlog > 0.0 {
             self.backlog = 0.0;

@@ -27,8 +27,8 @@ pub(super) struct Member {
     pub(super) partitions: Vec<(i32, Offset)>,
 }
 
-/// Assigns each topic's partitions to the consumers of each group. Also returns the number of
-/// existing records that the consumers will read.
+/// Assigns each topic's partitions to the consumers of each group. Returns the consumers and the
+/// total number of pre-existing records that they will read.
 pub(super) fn members(
     cluster: &mut Cluster,
     topics: &mut [TopicInfo],

@@ -20,8 +20,8 @@ pub struct BrokerProcesses {
 }
 
 impl BrokerProcesses {
-    /// Finds the processes that listen on these addresses. Brokers on other machines or of other
-    /// users are not found.
+    /// Finds the processes that listen on these addresses. Brokers that run on another machine or
+    /// under another user are not found.
     pub fn find<'a>(addresses: impl IntoIterator<Item = &'a SocketAddr>) -> Self {
         let is_here = |ip: IpAddr| TcpListener::bind((ip, 0)).is_ok();
         let here = addresses.into_iter().filter(|address| is_here(address.ip()));
@@ -65,8 +65,9 @@ impl CoreTime {
         Self::parse(&fs::read_to_string("/proc/stat").ok()?)
     }
 
-    /// Parses the aggregate `cpu` line: user, nice, system, idle, iowait, irq, softirq and steal.
-    /// Guest time is already included in the first two.
+    /// Parses the aggregate `cpu` line of `/proc/stat`: user, nice, system, idle, iowait, irq,
+    /// softirq and steal. The guest columns are left out, because user and nice already include
+    /// that time.
     fn parse(text: &str) -> Option<Self> {
         let fields = text.lines().next()?.strip_prefix("cpu ")?.split_whitespace().take(8);
         let ticks: Vec<u64> = fields.map_while(|field| field.parse().ok()).collect();

@@ -45,7 +45,8 @@ impl Socket {
         shared: &mut Vec<u8>,
         mut take: impl FnMut(&[u8]),
     ) -> io::Result<()> {
-        // A socket that has had a large or incomplete frame reads into its own buffer.
+        // Once a socket has received a large or incomplete frame, it uses its own buffer, not
+        // `shared`.
         let is_own = self.partial.capacity() >= READ_BYTES || !self.partial.is_empty();
         let buffer = if is_own { &mut self.partial } else { &mut *shared };
         if buffer.capacity() - buffer.len() < READ_BYTES {

@@ -54,7 +54,8 @@ fn beat(mut cluster: Cluster, group: &str, member: &Membership, end: &Receiver<(
                 code => Err(ClientError::refused("heartbeat", code, None)),
             }
         });
-        // Continue after a retriable error: the coordinator still knows the member when it returns.
+        // Keep sending after a retriable error: a coordinator that comes back still knows the
+        // member.
         if beat.is_err_and(|error| !error.is_retriable()) {
             return;
         }

@@ -30,10 +30,11 @@ use crate::record::Record;
 use crate::types::{CollectTree as _, Offset};
 
 const PROTOCOL_TYPE: &str = "consumer";
-/// Time until the group evicts this member after it is killed. Brokers require at least 6 s by
-/// default.
+/// Session timeout: how long the coordinator waits for a heartbeat before it evicts this member. By
+/// default, brokers require at least 6 s.
 const SESSION_TIMEOUT_MS: i32 = 10_000;
-/// Time that a rebalance waits for this member to rejoin before it continues without it.
+/// How long the coordinator waits for this member to rejoin in a rebalance before dropping the
+/// member.
 const REBALANCE_TIMEOUT_MS: i32 = 30_000;
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for the final commit when leaving.
@@ -45,10 +46,12 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Member {
     group: String,
     topics: Vec<String>,
-    /// Separate connections for the coordinator, because the fetcher's block in long polls.
+    /// The client for coordinator requests. It has its own connections, because the fetcher's
+    /// connections are blocked by long polls.
     cluster: Cluster,
     fetcher: Fetcher,
-    /// Each partition's end, and its start position if the group has no committed offset.
+    /// The offset range to read in each partition. The range's start is used only if the group has
+    /// no committed offset for the partition.
     places: BTreeMap<NamedPartition, Span>,
     membership: Membership,
     /// The heartbeat thread, or `None` while the member has to join.
@@ -60,9 +63,11 @@ pub struct Member {
 }
 
 impl Member {
-    /// Creates a member that has not joined yet. `places` has a span for every partition of the
-    /// topics, whose start applies only if the group has no committed offset. The member gives up
-    /// after `timeout` without success.
+    /// Creates a member that has not joined yet.
+    ///
+    /// `places` holds the offset range to read for every partition of `topics`. A range's start is
+    /// used only if the group has no committed offset. The member gives up after `timeout` without
+    /// a successful request.
     pub fn new(
         group: &str,
         cluster: Cluster,
@@ -89,8 +94,8 @@ impl Member {
         }
     }
 
-    /// Returns true while the member is in the group. Exiting without [`Member::leave`] then makes
-    /// the others wait for the session timeout.
+    /// Returns true while the member is in the group. If the process exits in this state without
+    /// calling [`Member::leave`], the other members must wait for the session timeout.
     pub fn has_joined(&self) -> bool {
         self.heart.is_some()
     }
@@ -116,7 +121,8 @@ impl Member {
         let wanted_again = self.heart.as_ref().is_some_and(Heart::has_stopped);
         if self.heart.is_some() && (wanted_again || self.next_commit <= Instant::now()) {
             self.next_commit = Instant::now() + COMMIT_INTERVAL;
-            // After a failed commit, the partition's next owner reads those records again.
+            // A failed commit is not fatal: at worst, the partition's next owner rereads those
+            // records.
             if self.commit().is_err_and(|error| !error.is_retriable()) || wanted_again {
                 self.heart = None;
             }
@@ -172,7 +178,8 @@ impl Member {
 
     /// Handles a failed join. Returns an error only if a retry cannot help or the time is up.
     fn failed(&mut self, error: ClientError) -> Result<(), ClientError> {
-        // The join may have succeeded before fetching the offsets failed, so stop the heartbeats.
+        // Stop the heartbeats, which are already running if only the offset fetch after the join
+        // failed.
         self.heart = None;
         match error.code() {
             Some(ErrorCode::UnknownMemberId) => self.membership.id.clear(),
@@ -341,7 +348,8 @@ fn versioned<'a>(message: &impl Message<'a>) -> Result<Vec<u8>, ClientError> {
     Ok([&0i16.to_be_bytes(), writer.bytes()].concat())
 }
 
-/// Decodes a member's subscribed topics. Returns none if the bytes are not in the consumer format.
+/// Decodes a member's subscribed topics. Returns an empty list if the bytes are not in the consumer
+/// protocol's format.
 fn topics_wanted(metadata: &[u8]) -> Vec<String> {
     let subscription = metadata.get(2..).unwrap_or_default();
     let decoded = ConsumerProtocolSubscription::decode(subscription, 0);
