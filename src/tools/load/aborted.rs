@@ -9,8 +9,8 @@ use crate::record::BatchHeader;
 /// The aborted transactions of one partition in one fetch response.
 #[derive(Debug)]
 pub struct AbortedFilter {
-    /// First offset and producer id of each aborted transaction not reached yet, in descending
-    /// order.
+    /// The aborted transactions that start after the batches seen so far, as (first offset,
+    /// producer id), sorted in descending order.
     ahead: Vec<(i64, i64)>,
     /// Producers whose batches are skipped until their next marker.
     aborting: BTreeSet<i64>,

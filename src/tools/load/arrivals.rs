@@ -49,8 +49,9 @@ impl Rate {
         Self { from: self.from * part, to: self.to * part, ..self }
     }
 
-    /// Returns the seconds until `count` records are due, by inverting the integral of the rate.
-    /// The result is infinite if the rate is zero from then on, and is never NaN.
+    /// Returns the time in seconds from the start until `count` records are due. This is the
+    /// inverse of the rate's integral over time. The result is infinite if the final rate is zero
+    /// and the count is never passed, and is never NaN.
     fn seconds_until(&self, count: f64) -> f64 {
         let ramp = self.ramp.as_secs_f64();
         let in_ramp = (self.from + self.to) / 2.0 * ramp;
@@ -73,8 +74,8 @@ impl Rate {
 pub struct Arrivals {
     rate: Rate,
     start: Instant,
-    /// Position of the next record in the schedule, in records. Fractional with a phase or Poisson
-    /// spacing.
+    /// Position of the next record in the schedule, counted in records. It can be fractional,
+    /// because of the initial phase shift or the random steps of Poisson spacing.
     count: f64,
     next: Instant,
     prng: Prng,

@@ -2,7 +2,7 @@
 
 /// The bisection stops once its bounds differ by no more than this fraction.
 const PRECISION: f64 = 0.05;
-/// The search gives up below this fraction of the ceiling.
+/// The search gives up if the rate falls below this fraction of the full-speed rate.
 const FLOOR: f64 = 1.0 / 256.0;
 
 /// The next step of the search.
@@ -27,7 +27,7 @@ pub struct CapacitySearch {
 }
 
 impl CapacitySearch {
-    /// Starts a search below `ceiling`, the rate reached in a closed loop.
+    /// Starts a search below `ceiling`, the rate that the cluster reached at full speed.
     pub fn new(ceiling: f64) -> Self {
         let trying = ceiling / 2.0;
         Self { ceiling, held: 0.0, failed: ceiling, trying, is_confirmed: false }
@@ -49,7 +49,7 @@ impl CapacitySearch {
         } else {
             self.failed = tried;
             if tried == self.held {
-                // The first pass was luck, so continue below this rate.
+                // The rate passed once but failed its confirmation run, so search below it.
                 (self.held, self.is_confirmed) = (0.0, false);
             }
         }

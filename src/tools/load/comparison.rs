@@ -41,7 +41,7 @@ pub enum Finding {
 /// The change of one measure between the two results.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Change {
-    /// Name of the benchmark part.
+    /// Name of the benchmark part (a run at one pace) that was compared.
     pub part: String,
     pub measure: &'static str,
     /// Geometric mean of the "before" samples.
@@ -226,7 +226,8 @@ fn offers_are_alike(before: &[Part], after: &[Part]) -> bool {
     (before - after).abs() <= before.max(after) * OFFERS_DIFFER_MAX
 }
 
-/// Returns the logarithms of the samples: one per run, or one per slice if there is only one run.
+/// Returns the logarithms of a measure's samples. Each run gives one sample. If there is only one
+/// run, it is split into time slices that give one sample each.
 fn samples(measure: &Measure, parts: &[Part]) -> Vec<f64> {
     let values: Vec<f64> = match (parts, measure.of_moment) {
         ([part], Some(of_moment)) => {

@@ -32,8 +32,8 @@ pub(super) struct ConsumerRules {
     /// them.
     pub(super) record_bytes: f64,
     pub(super) read_committed: bool,
-    /// If set, consumers restart from their first position at the end of the log. Used without
-    /// producers.
+    /// If set, a consumer that reaches the end of the log starts again from its initial position.
+    /// Used in runs without producers.
     pub(super) again: bool,
     pub(super) window: Window,
 }
@@ -180,7 +180,8 @@ impl Consumer {
         observed: &mut Observed,
     ) -> bool {
         if response.error_code != 0 {
-            // Brokers evict sessions when they have too many, so this does not count as an error.
+            // A lost session does not count as an error: brokers evict sessions when they have too
+            // many.
             let session_ended = matches!(
                 ErrorCode::from_code(response.error_code),
                 Some(ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch)
@@ -246,7 +247,7 @@ fn read(
     for batch in Batches::new(data.records.map_or(&[][..], |records| records.bytes())) {
         let header = batch.header();
         let is_hidden = aborted.hides(header);
-        // The first batch may start before the position, so compare its end.
+        // Skip batches already read. A batch may start before the position, so test where it ends.
         if header.next_offset() > reading.position {
             (reading.position, reading.is_news) = (header.next_offset(), true);
             if !is_hidden {
@@ -281,7 +282,7 @@ fn observe(batch: &Batch<'_>, now: Instant, rules: &ConsumerRules, observed: &mu
     }
     let Ok(records) = batch.records(0, &mut scratch) else { return };
     let mut amount = Amount::default();
-    // Record each run of equal due times with one histogram update.
+    // Consecutive records with the same due time share one histogram update.
     let (mut due, mut alike) = (of_header, 0);
     for record in records.map_while(Result::ok) {
         let value = record.value.unwrap_or_default();

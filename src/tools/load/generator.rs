@@ -23,16 +23,18 @@ use crate::types::{Instant, Offset};
 
 mod coordinators;
 
-/// Maximum number of records waiting to be batched. Further records stay in the schedule, which
-/// needs no memory and preserves their due times.
+/// Maximum number of generated records waiting to be batched. At this limit, generation pauses.
+/// Later records keep their scheduled due times, and use no memory until they are generated.
 const RECORDS_WAITING_MAX: usize = 4 << 20;
-/// With a linger time, due records are collected for up to this long, which saves wake-ups.
+/// How long the generator may delay a wake-up for a due record, so that one wake-up handles several
+/// records. The delay never exceeds the linger time.
 const GATHERING: Duration = Duration::from_micros(100);
 /// The default `request.timeout.ms` of Kafka's clients.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// A request from a generator to its driver.
+/// An I/O operation or cluster lookup that a generator asks its driver (the thread that runs it) to
+/// perform.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Action {
     /// Open a connection to the node.
@@ -93,7 +95,7 @@ pub struct Rules {
 pub struct Generator {
     rules: Arc<Rules>,
     topology: Arc<Topology>,
-    /// The schedule of records, or `None` in a closed loop.
+    /// The schedule of due times, or `None` in a closed loop (sending as fast as possible).
     arrivals: Option<Arrivals>,
     keys: KeyDrawer,
     prng: Prng,
@@ -120,8 +122,9 @@ pub struct Generator {
 }
 
 impl Generator {
-    /// Creates a generator without producers or consumers. It connects immediately and produces
-    /// from `start` on. Without `arrivals` it runs as a closed loop.
+    /// Creates a generator that has no producers or consumers yet. Once added, they connect
+    /// immediately, but producers send nothing before `start`. Without an `arrivals` schedule,
+    /// producers send as fast as possible.
     pub fn new(
         rules: Arc<Rules>,
         topology: Arc<Topology>,
@@ -160,7 +163,8 @@ impl Generator {
         self.lead_producer(self.producers.len() - 1);
     }
 
-    /// Returns true for a closed loop without transactions, which sends only full batches.
+    /// Returns true if producers send only full batches, which is the case when they run at full
+    /// speed without transactions.
     fn fills_batches(&self) -> bool {
         self.arrivals.is_none() && self.rules.transactions.is_none()
     }
@@ -218,7 +222,7 @@ impl Generator {
             && at <= now
         {
             self.timers.pop();
-            // Skip stale entries, which an earlier timer has replaced.
+            // Skip a heap entry that is stale because the link's timer has been rescheduled.
             if self.links[link].timer == Some(at) {
                 self.links[link].timer = None;
                 self.pump(link, now);
@@ -230,8 +234,9 @@ impl Generator {
         }
     }
 
-    /// Closes timed-out connections, and silent ones to nodes that no longer lead anything, so that
-    /// their requests go to the new leaders. Requests new metadata if any node looks unavailable.
+    /// Closes connections whose request has timed out. Also closes an unresponsive connection early
+    /// if its node is no longer a leader or coordinator, so that its requests can go to the new
+    /// one. Requests new metadata if any node looks unavailable.
     fn check_links(&mut self, now: Instant) {
         let mut is_in_doubt = self.topology.needs(-1);
         for (link, of) in self.links.iter().enumerate() {
@@ -287,7 +292,8 @@ impl Generator {
         timer.min(next).min(self.next_check)
     }
 
-    /// Schedules a `pump` of the link at `at`, unless one is already scheduled earlier.
+    /// Sets a timer to call `pump` for the connection `link` at time `at`, unless an earlier timer
+    /// is set.
     fn pump_at(&mut self, at: Instant, link: usize) {
         let timer = &mut self.links[link].timer;
         if timer.is_none_or(|earlier| at < earlier) {
@@ -296,7 +302,8 @@ impl Generator {
         }
     }
 
-    /// Advances a link: connects it if needed, or queues the requests that are ready.
+    /// Does the next work for the connection `link`: opens it if needed, or queues the requests
+    /// that are ready.
     fn pump(&mut self, link: usize, now: Instant) {
         let of = &mut self.links[link];
         if let Some(at) = of.wants_connection_at() {
@@ -330,8 +337,8 @@ impl Generator {
         }
     }
 
-    /// Queues Produce requests up to the in-flight limit. Returns when the next batch will be
-    /// ready.
+    /// Queues Produce requests up to the in-flight limit. Returns the time at which the next batch
+    /// will be ready, if there is room to send it.
     fn pump_producer(
         &mut self,
         link: usize,
@@ -529,7 +536,8 @@ impl Generator {
         let (producer, rules) = (&mut self.producers[index], &self.rules.producers);
         let mut moved = false;
         self.observed.requests += 1;
-        // Responses follow the request order, so after reversing, each match is the last batch.
+        // Responses are in request order. Reversing lets each matching batch be removed from the
+        // end.
         batches.reverse();
         for answer in response.responses.iter().flat_map(|topic| topic.partition_responses) {
             let found = batches.iter().rposition(|batch| batch.partition == answer.index);
@@ -589,8 +597,8 @@ impl Generator {
         self.next_arrival().is_none() && self.producers.iter().all(Producer::is_idle)
     }
 
-    /// Abandons all unacknowledged records. Their wait so far is recorded as their latency, since
-    /// it is a lower bound.
+    /// Abandons all unacknowledged records. The time that each has waited so far is recorded as its
+    /// latency, although the true latency would be higher.
     pub fn abandon(&mut self, now: Instant) {
         let rules = Arc::clone(&self.rules);
         while let Some(at) = self.next_arrival() {

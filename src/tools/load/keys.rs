@@ -18,8 +18,8 @@ pub enum Keys {
     RoundRobin(u32),
     /// Draws uniformly from the given number of keys.
     Random(u32),
-    /// Draws from the given number of keys, with a frequency that falls with the given power of the
-    /// rank.
+    /// Zipf distribution with the given key count and exponent `s`: the frequency of the key of
+    /// rank `n` is proportional to `1 / n^s`.
     Zipf(u32, f64),
 }
 
@@ -122,7 +122,7 @@ mod tests {
         assert_eq!(counts("round-robin:10"), [10_000; 10]);
         assert!(counts("random:10").iter().all(|count| (9_500..10_500).contains(count)));
         let zipf = counts("zipf:10:1");
-        // The sum of 1/1 to 1/10 is 2.929.
+        // The top key's share is 1 / (1/1 + ... + 1/10) = 1 / 2.929, or 34,142 of 100,000 draws.
         assert!((f64::from(zipf[0]) / 34_142.0 - 1.0).abs() < 0.03, "{zipf:?}");
         assert!((f64::from(zipf[0]) / f64::from(zipf[9]) / 10.0 - 1.0).abs() < 0.1, "{zipf:?}");
         assert_eq!(KeyDrawer::new(Keys::None, 1).draw(&mut Prng::new(1)), None);

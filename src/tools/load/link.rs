@@ -1,4 +1,4 @@
-//! The generator's requests on a [`crate::protocol::Link`].
+//! Connection and request types of the load generator, built on [`crate::protocol::Link`].
 
 use crate::types::Instant;
 
@@ -12,7 +12,8 @@ pub(super) struct Outgoing {
     /// Position of the batch among all batches of its producer.
     pub(super) number: u64,
     pub(super) bytes: Vec<u8>,
-    /// The template index and the record count that `bytes` currently holds.
+    /// Describes the current content of `bytes`: the index of the batch template it was copied
+    /// from, and the number of records. Lets a reused buffer skip the copy.
     pub(super) holds: Option<(usize, usize)>,
     /// The due time of each record.
     pub(super) due: Vec<Instant>,

@@ -120,7 +120,7 @@ pub struct Observed {
     pub transactions: u64,
     /// Latency from a transaction's last record to the acknowledgement of its commit.
     pub commit: Latencies,
-    /// The part of `commit` that starts with the first EndTxn request.
+    /// Latency from a transaction's first EndTxn request to the acknowledgement of its commit.
     pub end_request: Latencies,
     /// Number of errors by kind.
     pub faults: BTreeMap<Fault, u64>,

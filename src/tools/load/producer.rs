@@ -21,8 +21,8 @@ use crate::types::Instant;
 
 mod transaction;
 
-/// A request takes no further batch once it reaches this size, the default `max.request.size` of
-/// Kafka's producer.
+/// Size at which no more batches are added to a request. It matches the default `max.request.size`
+/// of Kafka's producer.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// The Produce request's `timeout_ms`: the time that the leader waits for replicas.
@@ -47,8 +47,8 @@ struct Lane {
     node: Option<usize>,
     /// Records that are not in a batch yet.
     records: VecDeque<Due>,
-    /// Failed batches to retry, in their original order. While any exist, only one batch is in
-    /// flight at a time.
+    /// Failed batches to retry, in their original order. While this queue is not empty, the
+    /// partition has at most one batch in flight.
     again: VecDeque<Outgoing>,
     again_at: Instant,
     /// True while batches are in flight to the previous leader. Later batches must not overtake
@@ -58,7 +58,8 @@ struct Lane {
     next_sequence: i32,
     /// Index of the template for the next batch, modulo the number of templates.
     template: usize,
-    /// The time under which this lane is queued in `Node::waiting`, if it is queued.
+    /// The send time with which this partition is entered in `Node::waiting`, or `None` if it is
+    /// not queued there.
     waits_until: Option<Instant>,
 }
 
@@ -68,7 +69,7 @@ struct Node {
     id: i32,
     link: usize,
     lanes: Vec<usize>,
-    /// Lanes with records to send, ordered by the time at which they may be sent.
+    /// The partitions that have records to send, as (earliest send time, lane index).
     waiting: BTreeSet<(Instant, usize)>,
     next: usize,
 }
@@ -79,24 +80,24 @@ pub(super) struct Producer {
     pub(super) topic: usize,
     /// The producer id and epoch, or [`Identity::NONE`] without idempotence.
     identity: Identity,
-    /// True if the sequence numbers no longer match the broker's. Sending pauses until a new
-    /// identity arrives.
+    /// True if the producer's sequence numbers no longer match the broker's. Sending pauses until
+    /// the producer gets a new id or epoch.
     lost_identity: bool,
-    /// True once a new identity has been requested from the driver.
+    /// True once a new producer id or epoch has been requested from the driver thread.
     asked_identity: bool,
     lanes: Vec<Lane>,
     nodes: Vec<Node>,
-    /// True in a closed loop: only full batches are sent, and their records count as due at send
-    /// time.
+    /// True when running at full speed. Only full batches are then sent, and a record's latency
+    /// counts from the moment its batch is sent.
     only_full: bool,
-    /// Index of the lane that receives records without a key.
+    /// Index of the partition that currently receives the records without a key.
     sticky: usize,
     next_number: u64,
     under_way: u32,
     /// Number of records that are not in a batch yet.
     pub(super) records_waiting: usize,
-    /// Set when a lane may start sending to its new leader, so that the generator pumps that
-    /// connection.
+    /// Set when a partition may start sending to its new leader. It tells the generator to check
+    /// the connections for requests to send.
     pub(super) has_resumed: bool,
     spare: Vec<Outgoing>,
     pub(super) transactional: Option<Transactional>,
@@ -148,8 +149,8 @@ impl Producer {
         self.nodes[node].link
     }
 
-    /// Updates the partition leaders. Returns the ids of the nodes not seen before, whose links are
-    /// numbered from `next_link`.
+    /// Updates the partition leaders. Returns the ids of the leaders not seen before. Their
+    /// connections get consecutive indexes, starting at `next_link`.
     pub(super) fn lead(
         &mut self,
         topic: &Topic,
@@ -188,7 +189,8 @@ impl Producer {
         new
     }
 
-    /// Accepts a record. Returns the link that may now have a request to send.
+    /// Queues a record that is due at `at`. Returns the index of the connection that may now have a
+    /// request to send.
     pub(super) fn accept(
         &mut self,
         at: Instant,
@@ -201,7 +203,8 @@ impl Producer {
         (!own.is_committing()).then_some(own.link)
     }
 
-    /// Puts a record into the lane of its partition.
+    /// Appends a record to its partition's queue. Returns the index of the connection to the leader
+    /// if the partition's send time may have changed.
     fn place(&mut self, at: Instant, key: Option<u32>, rules: &ProducerRules) -> Option<usize> {
         let index = match key {
             Some(key) => {
@@ -227,7 +230,8 @@ impl Producer {
         self.lanes[index].node.map(|node| self.nodes[node].link)
     }
 
-    /// Recomputes when a lane may send, and updates its entry in the node's `waiting` queue.
+    /// Recomputes when partition `index` may next send a batch, and updates the partition's entry
+    /// in its leader's `waiting` queue.
     fn refresh(&mut self, index: usize, rules: &ProducerRules) {
         let lane = &mut self.lanes[index];
         let Some(node) = lane.node else { return };
@@ -251,7 +255,8 @@ impl Producer {
         waiting.extend(wanted.map(|at| (at, index)));
     }
 
-    /// Ends the input. In a closed loop, drops the records left over in incomplete batches.
+    /// Tells the producer that no more records will come. If it sends only full batches, it drops
+    /// the records left over in incomplete ones.
     pub(super) fn stop(&mut self, rules: &ProducerRules) {
         if self.only_full {
             self.records_waiting = 0;
@@ -284,7 +289,7 @@ impl Producer {
             let batch = self.carry(lane, now, rules);
             bytes += batch.bytes.len();
             batches.push(batch);
-            // A request holds one batch per partition, so requeue the lane only after the loop.
+            // Requeue the partition after the loop: a request holds only one batch per partition.
             taken.push(lane);
         }
         for lane in taken {
@@ -377,7 +382,8 @@ impl Producer {
                 | ErrorCode::InvalidTxnState
                 | ErrorCode::TransactionAbortable,
             ) => {
-                // This is expected after a failed batch; otherwise the identity is invalid.
+                // These errors are expected if an earlier batch failed. Otherwise the producer
+                // needs a new id or epoch.
                 self.lost_identity |= !after_another;
                 self.failed(batch, now, rules, observed);
                 false
@@ -387,7 +393,7 @@ impl Producer {
                 code != ErrorCode::ConcurrentTransactions
             }
             _ => {
-                // These records are never stored, so charge them the full delivery timeout.
+                // These records will never be stored. Count the delivery timeout as their latency.
                 observed.give_up(&batch.due, now.after(rules.delivery_timeout), rules.window);
                 self.skip(&batch, rules);
                 false
@@ -431,8 +437,8 @@ impl Producer {
         self.settled(index, rules);
     }
 
-    /// Drops a batch for good. With idempotence, the gap in the sequence numbers requires a new
-    /// identity.
+    /// Drops a batch permanently. With idempotence this leaves a gap in the sequence numbers, so
+    /// the producer then needs a new id or epoch.
     fn skip(&mut self, batch: &Outgoing, rules: &ProducerRules) {
         self.lost_identity |= self.identity != Identity::NONE;
         self.settled(batch.partition as usize, rules);
@@ -449,14 +455,15 @@ impl Producer {
         }
     }
 
-    /// Returns true, only once, when the producer needs a new identity and has nothing in flight.
+    /// Returns true if a new producer id or epoch should be requested now: the current one is
+    /// unusable, nothing is in flight, and no request has been made yet.
     pub(super) fn asks_identity(&mut self) -> bool {
         let asks = self.lost_identity && self.under_way == 0 && !self.asked_identity;
         self.asked_identity |= asks;
         asks
     }
 
-    /// Switches to a new identity and restarts the sequence numbers at zero.
+    /// Switches to a new producer id and epoch, and restarts the sequence numbers at zero.
     pub(super) fn identify(&mut self, identity: Identity) {
         (self.lost_identity, self.asked_identity) = (false, false);
         self.restart_sequences(identity);

@@ -24,7 +24,8 @@ pub const QUANTILES: [(&str, f64); 8] = [
     ("max", 1.0),
 ];
 
-/// Lines in an `.hgrm` file for each halving of the distance to 100 %.
+/// Resolution of an `.hgrm` percentile file: the number of lines from 0 to 50 %, from 50 to 75 %,
+/// from 75 to 87.5 %, and so on.
 const HGRM_TICKS: u32 = 5;
 /// Cells of the heat map for each doubling of the latency.
 const CELLS_PER_OCTAVE: f64 = 4.0;
@@ -55,12 +56,12 @@ pub struct Capacity {
 /// "machine".
 pub type Manifest = BTreeMap<String, BTreeMap<String, String>>;
 
-/// A run of one workload at one pace.
+/// One part of a benchmark: the result of running a workload at one pace.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Part {
     /// Display name. Parts with the same name are repetitions.
     pub name: String,
-    /// The target rate in records per second, or `None` in a closed loop.
+    /// The target rate in records per second, or `None` if the part ran at full speed.
     pub offered_per_second: Option<f64>,
     /// Duration of the measurement, excluding the warm-up.
     pub seconds: f64,
@@ -86,7 +87,8 @@ pub struct Part {
     pub generator_cpu_seconds: f64,
     /// The brokers' resource use, if they run on this machine.
     pub brokers: Option<BrokerUse>,
-    /// CPU steal on the generator's machine, from 0 to 1. The measured latencies include this time.
+    /// Fraction of CPU time (0 to 1) that the hypervisor took from the generator's machine. The
+    /// measured latencies include such pauses.
     #[serde(default)]
     pub stolen_share: Option<f64>,
     /// The measurements of each second.
@@ -127,7 +129,8 @@ impl core::ops::AddAssign for BrokerUse {
 }
 
 impl BrokerUse {
-    /// Returns the use since `earlier`. `resident_bytes` keeps its current value.
+    /// Returns the resources used since the sample `earlier`. `resident_bytes` is not a counter, so
+    /// it keeps its current value.
     #[must_use]
     pub fn since(self, earlier: Self) -> Self {
         Self {
@@ -215,7 +218,8 @@ impl Distribution {
 
     /// Returns the latency in milliseconds at quantile `share`, from 0 to 1.
     pub fn quantile_ms(&self, share: f64) -> f64 {
-        // The epsilon keeps a product such as 0.999 * 1000 from rounding up past 999.
+        // Subtract an epsilon so that floating-point error cannot push 0.999 * 1000 up to rank
+        // 1000.
         let wanted = (share * self.count as f64 - 1e-6).ceil().max(1.0) as u64;
         let mut seen = 0;
         let found = self.buckets.iter().find(|(_, count)| {

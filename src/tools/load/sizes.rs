@@ -25,7 +25,7 @@ pub enum Sizes {
 
 impl Sizes {
     pub fn draw(&self, prng: &mut Prng) -> usize {
-        // Cap the tail at ten times the mean, so that a value still fits into a batch.
+        // Cap sizes at ten times the mean, so that a value still fits into a batch.
         let bounded = |size: f64, mean: usize| size.clamp(0.0, 10.0 * mean as f64) as usize;
         match self {
             Self::Fixed(size) => *size,

@@ -1,6 +1,6 @@
-//! Batches prebuilt before the load starts. Each batch sent is a copy of a template, cut to its
-//! record count and patched with due times and keys. That costs a few nanoseconds per record and
-//! one checksum per batch.
+//! Batch templates, built before the load starts. Each batch sent is a copy of a template,
+//! truncated to the needed number of records and patched with their due times and keys. That costs
+//! a few nanoseconds per record and one checksum per batch.
 
 use core::num::NonZeroU32;
 
@@ -110,11 +110,14 @@ impl Template {
         count.checked_sub(1).map_or(0, |last| u64::from(self.records[last].payload_end))
     }
 
-    /// Writes a batch of `records`, which must not outnumber the template's, to `out`. The copy is
-    /// skipped if `out` already holds enough of this template: its first `held` records. Returns
-    /// the number of records now in `out`, or `None` if they are compressed.
+    /// Writes a batch with the due times and keys of `records` to `out`. There must be no more
+    /// records than the template has.
     ///
-    /// Consumers take the due time of compressed records from the header, to the millisecond.
+    /// `held` is the number of this template's records that `out` already contains. If that is
+    /// enough, `out` is patched in place instead of being copied again. Returns the `held` value
+    /// for the next call, or `None` if the batch is compressed.
+    ///
+    /// For compressed batches, consumers take the due time from the header's millisecond timestamp.
     pub(super) fn write(
         &self,
         records: impl ExactSizeIterator<Item = Due> + Clone,

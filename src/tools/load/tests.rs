@@ -344,7 +344,8 @@ fn a_stall_counts_for_every_record_that_was_due_in_it() {
     world.broker.delay = Duration::from_millis(2);
     world.run(Duration::from_secs(1));
     world.finish();
-    // Both producers wait 500 ms for one response, during which 1,000 records become due.
+    // Both producers stall for 500 ms. About half of the 1,000 records due meanwhile wait 250 ms or
+    // more.
     let slow = world.observed.ack.histogram().count_between(250_000_000, u64::MAX);
     assert!((450..=600).contains(&slow), "{slow}");
 }
@@ -442,7 +443,7 @@ fn without_acknowledgements_what_is_written_is_done() {
     let mut workload = workload(constant(1_000.0));
     (workload.acks, workload.idempotent) = (0, false);
     let mut world = World::new(&workload);
-    // With `acks=0` the producer expects no responses, so drop the mock's.
+    // With `acks=0` the producer expects no responses, so discard those that the mock queues.
     for _ in 0..100 {
         world.run(Duration::from_millis(1));
         world.broker.answers.clear();

@@ -17,8 +17,8 @@ pub struct Topology {
 }
 
 impl Topology {
-    /// Returns true if the node leads a partition or coordinates a producer. With -1, returns true
-    /// if any partition has no leader.
+    /// Returns true if the node leads a partition or is a producer's transaction coordinator.
+    /// Passing -1 ("no leader") tests whether any partition lacks a leader.
     pub(super) fn needs(&self, node: i32) -> bool {
         self.topics.iter().any(|topic| topic.leaders.contains(&node))
             || self.coordinators.nodes.values().any(|coordinator| *coordinator == node)

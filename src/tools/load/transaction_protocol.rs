@@ -22,7 +22,7 @@ impl ProducerProtocol {
     /// protocol from the request version.
     pub fn version_max(self, api: ApiKey) -> i16 {
         match (self, api) {
-            // Later versions are only for requests between brokers.
+            // AddPartitionsToTxn versions above 3 are only for requests between brokers.
             (_, ApiKey::AddPartitionsToTxn) => 3,
             (Self::V1, ApiKey::Produce) => 11,
             (Self::V1, ApiKey::EndTxn) => 4,
@@ -58,8 +58,9 @@ pub fn end_request(id: &str, identity: Identity, committed: bool) -> EndTxnReque
     EndTxnRequest { transactional_id: id, producer_id, producer_epoch, committed }
 }
 
-/// Returns the identity for the next transaction, whose sequences start at zero. Returns `None` in
-/// the older protocol.
+/// Returns the producer id and epoch that an EndTxn response assigns for the next transaction, with
+/// sequence numbers starting at zero. Returns `None` in protocol version 1, where they do not
+/// change.
 pub fn next_identity(response: &EndTxnResponse) -> Option<Identity> {
     (response.producer_id >= 0).then(|| Identity {
         id: ProducerId::new(response.producer_id),

@@ -33,8 +33,8 @@ pub enum Finding {
     Damaged { partition: i32, offset: Offset },
     /// A record of an aborted transaction was read.
     Aborted { partition: i32, offset: Offset },
-    /// A transaction is not atomic: it wrote the same number of records to two partitions, but
-    /// different numbers were read.
+    /// A transaction is not atomic: it wrote equally many records to two partitions, but more were
+    /// read from one partition than from the other.
     Torn { producer: u32, partitions: [i32; 2], records: [u64; 2] },
     /// A transaction never ends: the last stable offset stays below the high watermark.
     Unstable { partition: i32, offset: Offset },

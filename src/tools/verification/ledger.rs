@@ -10,8 +10,8 @@ use crate::types::Offset;
 
 /// Maximum number of findings stored. Further findings are only counted.
 const FINDINGS_MAX: usize = 1_000;
-/// Maximum number of gaps tracked per producer. With more gaps than this, records have certainly
-/// been lost.
+/// Maximum number of gaps in the record numbers tracked per producer. More are not needed: with
+/// this many gaps, records have certainly been lost.
 const GAPS_MAX: usize = 100_000;
 
 /// A producer's write progress. Each producer writes to one partition.
@@ -22,8 +22,8 @@ pub struct Written {
     pub acknowledged: u64,
     /// No record with this number or a higher one was ever sent.
     pub end: u64,
-    /// The paired producer, which writes the same number of records in each transaction. Set only
-    /// on the first of the pair.
+    /// In a transactional run, the other producer of this one's pair. Each transaction writes the
+    /// same number of records for both. Set only on the first producer of the pair.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub twin: Option<u32>,
 }

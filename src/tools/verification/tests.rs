@@ -9,8 +9,8 @@ fn identity(number: u64) -> Identity {
     Identity { run: RUN, producer: 3, partition: 1, number }
 }
 
-/// Reads these record numbers at offsets from 0, and checks them against 12 sent records, of which
-/// 10 were acknowledged.
+/// Feeds records with these numbers to a ledger at consecutive offsets, and returns its findings.
+/// The producer is assumed to have sent 12 records, of which 10 were acknowledged.
 fn judged(numbers: impl IntoIterator<Item = u64>, repeats: Repeats) -> Vec<String> {
     let mut ledger = Ledger::new(RUN, repeats);
     for (offset, number) in (0..).zip(numbers) {

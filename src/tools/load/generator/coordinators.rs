@@ -32,8 +32,8 @@ impl Generator {
         }
     }
 
-    /// Fills the transaction and sends the next coordinator request. Returns the retry time after a
-    /// rejected request.
+    /// Moves records into the producer's current transaction and queues the next coordinator
+    /// request. If a rejected request is waiting to be retried, returns the time of that retry.
     pub(super) fn pump_coordinator(
         &mut self,
         link: usize,
@@ -44,8 +44,9 @@ impl Generator {
         let (producer, rules) = (&mut self.producers[index], &self.rules.producers);
         let own = producer.transactional.as_ref()?;
         let (room, retry_at) = (own.room(), own.retry_at);
-        // Generate all records of a transaction at once, so that one request carries the batches of
-        // all its partitions. Kafka handles the requests of a connection one at a time.
+        // Generate all records of a transaction at once, so that one request carries all its
+        // batches. Several requests would be slower: Kafka serves them one at a time per
+        // connection.
         if self.arrivals.is_none() && !is_last {
             for _ in 0..room {
                 producer.accept(now, self.keys.draw(&mut self.prng), rules);

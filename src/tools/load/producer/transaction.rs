@@ -40,8 +40,8 @@ pub(in crate::load) struct Transactional {
 struct CurrentTransaction {
     records: usize,
     lanes: BTreeSet<usize>,
-    /// Partitions that the coordinator has not confirmed yet. The first `adding` of them are in the
-    /// request in flight.
+    /// Partitions that the coordinator has not yet added to the transaction. The AddPartitionsToTxn
+    /// request in flight covers the first `adding` entries.
     unadded: Vec<i32>,
     adding: usize,
     /// Time at which the transaction took its last record and began to commit.
@@ -147,7 +147,8 @@ impl Producer {
             return None;
         };
         written.expect("names are far below the limits");
-        // Count the request as in flight, so that the identity cannot change before the response.
+        // Count the request as in flight, so the producer id and epoch stay fixed until the
+        // response.
         self.under_way += 1;
         Some(Request { frame, batches: Vec::new(), correlation, is_answered: true, made_at: now })
     }
@@ -157,8 +158,9 @@ impl Producer {
         self.under_way -= 1;
     }
 
-    /// Handles the coordinator's response. Returns whether the coordinator may have moved, and the
-    /// throttle time. Returns `None` if the response cannot be decoded.
+    /// Handles the coordinator's response. Returns a flag that is true if the coordinator may have
+    /// moved, and the throttle time in milliseconds. Returns `None` if the response cannot be
+    /// decoded.
     pub(in crate::load) fn coordinator_answered(
         &mut self,
         (body, version): (&[u8], i16),
@@ -209,8 +211,8 @@ impl Producer {
         }
     }
 
-    /// Starts a new transaction with the unacknowledged records of the one that a new identity has
-    /// aborted.
+    /// Starts a new transaction after the producer has obtained a new epoch, which aborted the old
+    /// transaction. The old transaction's unacknowledged records move into the new one.
     pub(super) fn restart_transaction(&mut self) {
         let Some(own) = &mut self.transactional else { return };
         for at in core::mem::take(&mut own.current).lanes {
