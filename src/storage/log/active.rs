@@ -29,8 +29,8 @@ pub struct LogSettings {
     pub index_bytes_max: u64,
 }
 
-/// Minimum number of index entries saved in one write. Bounds the data that a restart must scan to
-/// restore unsaved entries.
+/// Minimum number of new index entries before they are saved to the index file. Bounds the data
+/// that a restart must scan to restore unsaved entries.
 const SAVED_ENTRIES: usize = 128;
 
 /// The segment that is appended to.
@@ -44,11 +44,12 @@ pub(super) struct Active {
     saved_offsets: usize,
     saved_times: usize,
     pub(super) bytes_since_entry: u64,
-    /// The largest timestamp and its batch's last offset.
+    /// The segment's largest timestamp, and the last offset of the batch that contains it.
     largest: Option<(Timestamp, Offset)>,
     /// Largest timestamp of the first batch. The age for `segment.ms` is measured from it.
     first_timestamp: Option<Timestamp>,
-    /// Set if a previous run left a transaction index, which may list markers lost in a power cut.
+    /// Set if a previous run left a transaction index file for this segment. The file may list
+    /// abort markers that were lost in a power cut, so sealing must rewrite it.
     pub(super) has_transaction_index: bool,
 }
 
@@ -84,8 +85,8 @@ impl Active {
         self.writer.base_offset
     }
 
-    /// End of the bytes that are durable and will not be rewritten. Block-aligned, unless a clean
-    /// stop wrote everything and nothing was appended since.
+    /// End of the bytes that are durable and will not be rewritten. The position is block-aligned,
+    /// except after a clean stop with no append since: then it is the segment's size.
     pub(super) fn synced(&self) -> Position {
         let synced = Position::new(self.writer.synced());
         if synced >= self.size {
@@ -134,8 +135,8 @@ impl Active {
         self.size = self.size.plus(bytes);
     }
 
-    /// Restores the timestamps from a checkpoint, unless the index has a larger one. Checkpoints of
-    /// the earliest releases lack `first`.
+    /// Restores the largest and the first timestamp from a checkpoint. `largest` is ignored if the
+    /// time index has a larger timestamp. Checkpoints of the earliest releases lack `first`.
     pub(super) fn set_timestamps(
         &mut self,
         largest: Option<(Timestamp, Offset)>,
@@ -153,7 +154,7 @@ impl Active {
         self.first_timestamp
     }
 
-    /// The largest timestamp, and an offset at or after its record.
+    /// The segment's largest timestamp, and an offset at or after the record that has it.
     pub(super) fn largest(&self) -> Option<(Timestamp, Offset)> {
         self.largest
     }
@@ -233,11 +234,12 @@ enum SealingStage {
     LengthSync,
     /// Writing the indexes and the producer snapshot.
     Files,
-    /// Waiting until this number of names created in the directory is durable.
+    /// Waiting for a directory sync that covers this many file creations (see `Names`).
     Names(u32),
 }
 
-/// A rolled segment whose last bytes, exact length and companion files are still being written.
+/// A rolled segment that is not yet complete on disk: its last bytes, exact length, indexes and
+/// producer snapshot are still being written.
 #[derive(Debug)]
 pub(super) struct Sealing {
     pub(super) writer: SegmentWriter,
@@ -249,7 +251,7 @@ pub(super) struct Sealing {
     has_transaction_index: bool,
     files: VecDeque<(FileKind, Offset, Vec<u8>)>,
     stage: SealingStage,
-    /// Set if writing a companion file failed because the device was full.
+    /// Set if writing an index or the producer snapshot failed because the device was full.
     refused: bool,
 }
 
@@ -272,7 +274,8 @@ impl Sealing {
         }
     }
 
-    /// In the last stage, the number of created names that must be durable to complete the segment.
+    /// If sealing only waits for a directory sync, returns the number of file creations that the
+    /// sync must cover.
     pub(super) fn awaits_names(&self) -> Option<u32> {
         match self.stage {
             SealingStage::Names(count) => Some(count),
@@ -285,8 +288,8 @@ impl Sealing {
         Position::new(self.writer.synced().min(round_down_to_block(self.size.get())))
     }
 
-    /// Queues the next sealing step once the previous one has completed. `names` counts the names
-    /// created in the directory.
+    /// Queues the next sealing step once the previous one has completed. `names` is the running
+    /// count of file creations in the partition's directory.
     pub(super) fn advance(
         &mut self,
         directory: &FileName,
@@ -332,8 +335,8 @@ impl Sealing {
         queue.push(token.encode(), write);
     }
 
-    /// Handles a full device. Returns true if the failed write was a companion file, which can be
-    /// retried.
+    /// Handles a write that failed on a full device. Returns true if the write was of an index or
+    /// the producer snapshot, which can be retried.
     pub(super) fn refused(&mut self) -> bool {
         self.refused = self.stage == SealingStage::Files;
         self.refused

@@ -1,4 +1,5 @@
-//! Chunk pool for a shard's tails: reusable buffers of a few sizes, with a bounded total.
+//! A shard's pool of chunks, the buffers that hold each partition's newest records (its in-memory
+//! tail). Chunks come in a few sizes, are reused, and have a bounded total.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -9,11 +10,12 @@ use crate::types::Instant;
 /// Chunk sizes, each four times the previous one. A busy partition moves up to larger sizes.
 const SIZES: [usize; 5] = [BLOCK_BYTES, 16 << 10, 64 << 10, 256 << 10, 1 << 20];
 
-/// Initial allowance for tails, in bytes. Beyond it they grow at a limited rate and fast producers
-/// reuse chunks, because faulting in a page costs more than receiving and writing its bytes.
+/// Memory that a shard's in-memory tails may use right away, in bytes. Beyond that they grow at a
+/// limited rate, so fast producers reuse chunks: faulting in a new page costs more than receiving
+/// and writing its bytes.
 const FIRST_BYTES: usize = 64 << 20;
 const GROWTH_BYTES_PER_MILLISECOND: usize = 32 << 10;
-/// Unused growth allowance expires after this time.
+/// Longest time over which the in-memory tails can accumulate unused allowance for growth.
 const GROWTH_SAVED_MAX: Duration = Duration::from_secs(1);
 
 /// A chunk size class: an index into `SIZES`.
@@ -53,7 +55,8 @@ pub struct Chunks {
     free: [Vec<Buffer>; SIZES.len()],
     free_bytes: usize,
     retired: VecDeque<Buffer>,
-    /// Current growth allowance of the tails, last raised at `raised_at`.
+    /// Bytes that the in-memory tails may use at present. Grows over time; last raised at
+    /// `raised_at`.
     allowed_bytes: usize,
     raised_at: Instant,
 }
@@ -72,7 +75,7 @@ impl Chunks {
         }
     }
 
-    /// Bytes held by tails and by pending sends and writes.
+    /// Bytes held by in-memory tails and by pending sends and writes.
     pub fn bytes_used(&self) -> usize {
         self.bytes_used
     }
@@ -89,7 +92,7 @@ impl Chunks {
         self.bytes_used + bytes <= self.bytes_max
     }
 
-    /// Bytes in use above the growth allowance at `now`.
+    /// Bytes in use beyond `allowed_bytes`, after raising that allowance for the time up to `now`.
     pub fn excess_bytes(&mut self, now: Instant) -> usize {
         if self.bytes_used <= self.allowed_bytes {
             return 0;
@@ -127,12 +130,12 @@ impl Chunks {
         Buffer::with_capacity(size.bytes())
     }
 
-    /// Counts chunks that come from another shard.
+    /// Adds chunks that were transferred from another shard to this pool's usage.
     pub fn count(&mut self, bytes: usize) {
         self.bytes_used += bytes;
     }
 
-    /// Stops counting chunks that go to another shard.
+    /// Subtracts chunks that are transferred to another shard from this pool's usage.
     pub fn discount(&mut self, bytes: usize) {
         self.bytes_used -= bytes;
     }

@@ -22,7 +22,7 @@ pub enum TimestampTarget {
 pub struct FoundBatch {
     pub header: BatchHeader,
     pub bytes: Ranges,
-    /// The result is the batch's first record with this timestamp or a later one.
+    /// The record searched for is the batch's first one with this timestamp or a later one.
     pub timestamp: Timestamp,
     /// Records before this offset are deleted.
     pub log_start: Offset,
@@ -32,19 +32,20 @@ pub struct FoundBatch {
 #[derive(Debug)]
 pub struct TimestampSearch {
     target: TimestampTarget,
-    /// The log's layout version when the search began. The search restarts if it changes.
+    /// The log's layout version when the search began. The search restarts if the version changes.
     layout: Option<u64>,
     /// No segment before this base offset has a match.
     from: Offset,
     walk: Option<Walk>,
 }
 
-/// A walk through a segment.
+/// State of a batch-by-batch scan of one segment.
 #[derive(Debug)]
 struct Walk {
     cursor: Cursor,
     timestamp: Timestamp,
-    /// The last offset that the index promises for the first batch, until that batch is checked.
+    /// The last offset that the first batch scanned must have according to the index. Cleared once
+    /// that batch has been checked.
     landing: Option<Offset>,
 }
 
@@ -144,8 +145,8 @@ impl TimestampSearch {
                 Step::Load(load) => return Step::Load(load),
             };
             let Some((largest, offset)) = largest else {
-                // An unverified segment may just lack its index file. In a verified one, no record
-                // has a timestamp.
+                // The time index is empty. If the segment is unverified, its index file may be
+                // missing. If it is verified, none of its records has a timestamp.
                 let is_unknown = log.sealed_segment(base).is_some_and(|it| !it.is_verified);
                 match self.target {
                     TimestampTarget::AtOrAfter(wanted) if is_unknown => {
@@ -172,7 +173,7 @@ impl TimestampSearch {
 }
 
 impl Log {
-    /// The largest timestamp of a segment and an offset in its batch.
+    /// The largest timestamp of a segment, and an offset in the batch that contains it.
     fn largest_of(&self, base: Offset) -> Step<Option<(Timestamp, Offset)>> {
         if let Some(active) = self.active.as_ref().filter(|active| active.base() == base) {
             return Step::Done(active.largest());

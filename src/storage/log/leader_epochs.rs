@@ -37,9 +37,9 @@ impl LeaderEpochs {
         self.entries.push((epoch, offset));
     }
 
-    /// Returns the largest epoch not above `epoch` and the offset after its last record, in a log
-    /// that ends at `log_end`. `None` if `epoch` is newer than the leader's, or is older and the
-    /// log has no epochs.
+    /// Returns the largest known epoch not above `epoch` and the offset after its last record, in a
+    /// log that ends at `log_end`. Returns `None` if `epoch` is newer than `leader_epoch`, or if it
+    /// is older than `leader_epoch` and the log has no epochs.
     pub fn end_of(
         &self,
         epoch: LeaderEpoch,

@@ -72,7 +72,7 @@ pub(crate) use self::writer::RESERVATION_BYTES_MIN;
 
 /// Kafka's file that holds the topic id.
 pub const METADATA_FILE: &str = "partition.metadata";
-/// If a chunk fills within this time, the next chunk is one size larger.
+/// If a chunk of the in-memory tail fills within this time, the next chunk is one size larger.
 const BUSY: core::time::Duration = core::time::Duration::from_secs(1);
 
 /// A byte position in a log, identified by segment and position within the segment.
@@ -119,7 +119,8 @@ pub struct Log {
     /// older version are stale.
     layout: u64,
     removals: Removals,
-    /// Set while a compaction, move or truncation has exclusive use of the sealed segments.
+    /// Set while a compaction, a move to another log directory or a truncation has exclusive use of
+    /// the sealed segments.
     is_claimed: bool,
     /// Base offset of the segment that the durable checkpoint names. Recovery does not depend on
     /// earlier segments.
@@ -137,7 +138,7 @@ pub struct Log {
     starved: bool,
     /// Everything before this place is durable in the write-ahead log or in the segments.
     durable_end: Place,
-    /// Transactions aborted in the segment of [`Log::synced`] and in later ones.
+    /// Transactions aborted in the segment that contains [`Log::synced`] and in later segments.
     aborted: Vec<AbortedTransaction>,
     /// See [`Log::hold_until_first_commit`].
     awaits_first_commit: bool,
@@ -175,8 +176,9 @@ impl Log {
         }
     }
 
-    /// Defers segment writes until [`Log::release`] reports that the write-ahead log has the first
-    /// batch. Startup can then treat batches as foreign if it has no record of their partition.
+    /// Defers segment writes until [`Log::release`] reports that the first batch is durable in the
+    /// write-ahead log. So if startup finds segment data for a partition that the write-ahead log
+    /// has no record of, this broker did not write that data.
     pub fn hold_until_first_commit(&mut self) {
         self.awaits_first_commit = true;
     }
@@ -217,7 +219,7 @@ impl Log {
         self.active.as_ref().map(end_of).or(self.stopped).unwrap_or_default()
     }
 
-    /// Memory held by the tail.
+    /// Memory held by the in-memory tail, in bytes.
     pub fn tail_bytes(&self) -> usize {
         self.tail.capacity_bytes()
     }
@@ -229,8 +231,8 @@ impl Log {
             .map_or(0, |active| active.writer.allocated().saturating_sub(active.size.get()))
     }
 
-    /// Whether the active segment has reserved space for its bytes plus `more`. A closed file has
-    /// no reservation, since reopening truncates it.
+    /// Whether the disk space reserved for the active segment covers its current size plus `more`
+    /// bytes. False while the file is closed, since reopening truncates the reservation away.
     pub fn has_reserved(&self, more: u64) -> bool {
         self.active.as_ref().is_some_and(|Active { writer, size, .. }| {
             writer.file().is_some() && writer.allocated() >= size.get() + more
@@ -248,7 +250,7 @@ impl Log {
             .sum()
     }
 
-    /// Whether a reservation failed because the device is full.
+    /// Whether a disk space reservation or a file creation failed because the device is full.
     pub fn is_starved(&self) -> bool {
         self.starved
             || self.active.as_ref().is_some_and(|active| active.writer.is_starved())
@@ -282,7 +284,8 @@ impl Log {
                 self.end()
             }
             _ => {
-                // A new segment begins at the log end, unless the gap is too wide for its indexes.
+                // A new segment's base offset is the log end offset, unless the batch is so far
+                // past it that the indexes' relative offsets would overflow.
                 let is_near =
                     header.last_offset().get() - self.end_offset.get() <= i64::from(i32::MAX);
                 let segment_base_offset =
@@ -294,13 +297,13 @@ impl Log {
 
     /// Upper bound of the new chunk memory needed to append `bytes`.
     pub fn memory_needed(&self, bytes: usize) -> usize {
-        // Allow for extra chunks: filling one exactly opens the next.
+        // Add two spare chunks: an append that fills a chunk exactly also allocates the next one.
         self.tail.memory_needed(bytes) + 2 * self.tail.size().bytes()
     }
 
-    /// Appends a batch, `head` (its final header) followed by `body`, at `place`. If the log rolls,
-    /// `snapshot` supplies the producer snapshot in Kafka's format. Returns true if a chunk was
-    /// filled or the log rolled, so that there is something to write.
+    /// Appends a batch at `place`. The batch is `head` (its final header) followed by `body`. If
+    /// the log rolls, `snapshot` supplies the producer snapshot in Kafka's format. Returns true if
+    /// a chunk was filled or the log rolled, so that there is something to write.
     ///
     /// Offsets may skip ahead: a follower's log has the gaps that compaction left in its leader's.
     ///
@@ -337,7 +340,7 @@ impl Log {
         filled || rolls
     }
 
-    /// Returns true if a chunk was filled.
+    /// Appends a batch to the active segment in memory. Returns true if a chunk was filled.
     fn append_bytes(
         &mut self,
         header: &BatchHeader,
@@ -353,14 +356,14 @@ impl Log {
         filled
     }
 
-    /// Copies `bytes` bytes starting at `place`, if the tail has all of them.
+    /// Copies `bytes` bytes starting at `place`, if the in-memory tail has all of them.
     pub fn in_memory(&self, place: Place, bytes: usize) -> Option<Vec<u8>> {
         let ranges = self.tail.ranges(place.segment_base_offset, place.position, bytes as u64);
         let held = ranges.iter().map(|range| &**range).collect::<Vec<_>>().concat();
         (held.len() == bytes).then_some(held)
     }
 
-    /// Caps the size of the tail's next chunks at `size`.
+    /// Caps the size of the in-memory tail's next chunks at `size`.
     pub fn limit_chunks(&mut self, size: ChunkSize) {
         self.tail.set_size(self.tail.size().min(size));
     }
@@ -391,9 +394,9 @@ impl Log {
         serial
     }
 
-    /// The place before which everything is durable in the segments, so that a restart does not
-    /// need the write-ahead log for it. It moves back only on a truncation, or to the start of a
-    /// partial block that is appended to after a clean stop.
+    /// The place before which all bytes are durable in the segment files, so that a restart does
+    /// not need the write-ahead log for them. It moves back in two cases only: on a truncation, and
+    /// when the first append after a clean stop extends a partial block.
     pub fn synced(&self) -> Place {
         let (writer, position) = match (self.sealing.front(), &self.active) {
             (Some(first), _) => (&first.writer, first.synced()),
@@ -436,8 +439,8 @@ impl Log {
         LogCheckpoint { synced, logged: end, start_offset, end_offset, largest, first_timestamp }
     }
 
-    /// Notes that a durable checkpoint has [`Log::synced`] in the segment at `base`. Earlier
-    /// segments may now be replaced or removed.
+    /// Notes that a checkpoint is durable whose [`Log::synced`] place lies in the segment at
+    /// `base`. Earlier segments may now be replaced or removed.
     pub fn set_checkpointed(&mut self, base: Offset, queue: &mut DiskQueue<'_>) {
         self.checkpointed = base;
         self.remove_old(queue);
@@ -475,7 +478,7 @@ impl Log {
         self.synced() >= Place { position: whole, ..end }
     }
 
-    /// Evicts the oldest chunk of the tail if it is durable in its segment.
+    /// Evicts the oldest chunk of the in-memory tail, if its bytes are durable in the segment file.
     pub fn evict(&mut self, chunks: &mut Chunks) -> bool {
         let synced = self.synced();
         self.tail.evict(is_before(synced), chunks)
@@ -488,8 +491,8 @@ impl Log {
         self.close_if_clean();
     }
 
-    /// Like [`Log::rest`], but a tail with full chunks is kept for consumers until its memory is
-    /// needed.
+    /// Like [`Log::rest`], but an in-memory tail that has full chunks is not shrunk: consumers can
+    /// read from it until its memory is needed.
     pub fn rest_if_small(&mut self, chunks: &mut Chunks) {
         if self.full_chunks() > 0 {
             self.close_if_clean();
@@ -523,9 +526,9 @@ impl Log {
         self.pump(queue);
     }
 
-    /// Defers segment writes until [`Log::release`] reports that the write-ahead log has the
-    /// partial last block. Until then the segment has its only durable copy, which the next append
-    /// would overwrite.
+    /// Defers segment writes until [`Log::release`] reports that the write-ahead log has a copy of
+    /// the segment's partial last block. Until then the block's only durable copy is in the segment
+    /// file, and the next write would overwrite it.
     pub fn hold(&mut self) {
         self.active.as_mut().expect("a log with a block has a segment").writer.hold();
     }
@@ -558,9 +561,9 @@ impl Log {
 
     /// Queues all disk requests that are possible now. Call it when a chunk has been filled.
     ///
-    /// A segment is written only once everything before it is durable, in the write-ahead log or in
-    /// sealed segments. A crash therefore leaves no segment after a gap, and startup can treat such
-    /// a segment as foreign.
+    /// A segment is written only once all earlier bytes are durable, in the write-ahead log or in
+    /// sealed segments. A crash therefore never leaves a segment after a gap, so startup knows that
+    /// this broker did not write such a segment.
     pub fn pump(&mut self, queue: &mut DiskQueue<'_>) {
         if self.active.is_none() && self.sealing.is_empty() {
             return;
@@ -669,8 +672,8 @@ impl Log {
         Ok(())
     }
 
-    /// Handles a full device for the directory or a small file; [`Log::retry`] repeats the request.
-    /// Returns `false` for other steps, which the caller handles.
+    /// Handles a full device when creating the directory or writing a small file; [`Log::retry`]
+    /// repeats the request. Returns `false` for other requests, which the caller handles.
     fn refused(&mut self, token: Token) -> bool {
         match token.step {
             Step::CreateDirectory | Step::WriteFile => self.directory_state = Directory::Unfinished,
@@ -733,8 +736,8 @@ impl Log {
         sealing.writer.completed(token, result, queue)
     }
 
-    /// Takes the new name of a stray file that was renamed to make way for a new segment. Each is
-    /// returned once.
+    /// If an unexpected file was renamed because a new segment needed its name, returns the file's
+    /// new name. Each name is returned once.
     pub fn take_stray(&mut self) -> Option<FileName> {
         let sealing = self.sealing.iter_mut().map(|sealing| &mut sealing.writer);
         let active = self.active.iter_mut().map(|active| &mut active.writer);
@@ -751,7 +754,7 @@ impl Log {
         }
     }
 
-    /// Makes the next reservation a small one: other logs need the rest of a full device.
+    /// Makes the next disk space reservation small, to leave a nearly full device to other logs.
     pub fn limit_reservations(&mut self) {
         if let Some(active) = &mut self.active {
             active.writer.limit_reservation();

@@ -1,5 +1,5 @@
-//! The sparse offset index of a segment, in Kafka's format. An entry has a batch's last offset,
-//! relative to the segment's base offset, and its position: 8 bytes, big-endian.
+//! The sparse offset index of a segment, in Kafka's format. An entry is 8 bytes, big-endian: a
+//! batch's last offset relative to the segment's base offset, then the batch's position.
 
 use core::ops::Range;
 
@@ -7,7 +7,7 @@ use crate::types::{Offset, Position};
 
 pub(super) const ENTRY_BYTES: usize = 8;
 
-/// The entries of one segment, ascending in both numbers.
+/// The offset index of one segment. Entries ascend in both offset and position.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct OffsetIndex {
     entries: Vec<(u32, u32)>,
@@ -76,8 +76,9 @@ impl OffsetIndex {
         bytes
     }
 
-    /// Where to start scanning for `offset`: the position and last offset of the last indexed batch
-    /// that ends at or below it, or else the start of the segment.
+    /// Where to start scanning for `offset`. Returns the position and last offset of the last
+    /// indexed batch that ends at or below `offset`, or the start of the segment if there is no
+    /// such batch.
     pub fn floor(&self, base: Offset, offset: Offset) -> (Position, Option<Offset>) {
         let relative = offset.get() - base.get();
         let behind = self.entries.partition_point(|entry| i64::from(entry.0) <= relative);

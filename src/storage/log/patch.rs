@@ -23,7 +23,8 @@ pub(super) struct SegmentRest<'a> {
 }
 
 impl SegmentRest<'_> {
-    /// Whether a batch is intact, also in the fields that its checksum does not cover.
+    /// Whether `batch` may belong to this segment: its checksum is valid, and its offsets and
+    /// leader epoch, which the checksum does not cover, fit the segment.
     pub(super) fn may_hold(&self, batch: &Batch<'_>) -> bool {
         let header = batch.header();
         self.segment.contains(&header.base_offset)
@@ -33,10 +34,12 @@ impl SegmentRest<'_> {
     }
 }
 
-/// The range of `copy` that repairs the first damage in `own`. The bytes before it are equal.
+/// Returns the byte range of `copy` (another replica's batches) that repairs the first damage in
+/// `own`. Both are equal before that range.
 ///
-/// A batch of `copy` belongs at its position if `own` has the same offset and checksum there, if it
-/// ends exactly where the segment ends, or if neither replica has removed a record up to it.
+/// A batch of `copy` may overwrite the same position in `own` if `own` has the same base offset and
+/// checksum there, if the batch ends exactly where the segment ends, or if neither replica has
+/// removed any record up to that batch.
 pub(super) fn find(rest: &SegmentRest<'_>, own: &[u8], copy: &[u8]) -> Option<Range<usize>> {
     let first = (0..copy.len()).find(|at| own.get(*at) != copy.get(*at))?;
     let agree = |at: usize, field: Range<usize>| {
@@ -62,7 +65,8 @@ pub(super) fn find(rest: &SegmentRest<'_>, own: &[u8], copy: &[u8]) -> Option<Ra
         }
         (offset, start) = (header.next_offset(), end);
     }
-    // The topic may have been compacted under an earlier `cleanup.policy`.
+    // An intact but different batch in `own` shows that the replicas differ after all: the topic
+    // may have been compacted under an earlier `cleanup.policy`.
     let is_other_batch = |at: usize| {
         !agree(at, CHECKSUM) && Batch::first(&own[at..]).is_ok_and(|batch| rest.may_hold(&batch))
     };

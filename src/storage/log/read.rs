@@ -22,11 +22,11 @@ use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, HEADER_BYTES};
 use crate::types::{Offset, Position};
 
-/// Minimum bytes loaded to scan for a header. An index entry is at most this far before the wanted
-/// batch, unless batches are larger, in which case each has its own entry.
+/// Minimum bytes read from a segment file when scanning for a batch header. The wanted batch is
+/// usually within this distance of an index entry; larger batches each have their own entry.
 const WINDOW_BYTES: u64 = 8 << 10;
 
-/// A part of a log, ready to be sent.
+/// A range of a log's bytes, in memory or in a segment file, ready to be sent.
 #[derive(Clone, Debug)]
 pub enum Part {
     Memory(MemoryRange),
@@ -175,8 +175,8 @@ impl Cursor {
         self.place.position = self.place.position.plus(batch_bytes as u64);
     }
 
-    /// Returns `len` bytes at the cursor, from the tail, the loaded window, or both. Returns fewer
-    /// only at the end of the segment.
+    /// Returns `len` bytes at the cursor, from the in-memory tail, from the bytes loaded from the
+    /// file, or from both. Returns fewer only at the end of the segment.
     pub(super) fn bytes(&self, log: &Log, len: u64) -> Result<Step<Ranges>, ReadError> {
         let Place { segment_base_offset, position } = self.place;
         let size = log.segment_size(segment_base_offset).ok_or(ReadError::Corrupt(self.place))?;
@@ -238,7 +238,7 @@ pub struct ReadLimits {
 #[derive(Debug)]
 pub struct Read {
     limits: ReadLimits,
-    /// The log's layout version when the read began. The read restarts if it changes.
+    /// The log's layout version when the read began. The read restarts if the version changes.
     layout: Option<u64>,
     first: BatchSearch,
     /// Looks for the end of the read, once the first batch is found.
@@ -260,7 +260,8 @@ impl Read {
         self.limits.offset
     }
 
-    /// Takes the aborted transactions of a finished read. Some may begin after its last record.
+    /// Takes the aborted transactions that a finished read found. The list may include transactions
+    /// that begin after the last record read.
     pub fn take_aborted(&mut self) -> Vec<AbortedTransaction> {
         self.aborted.take().map(|search| search.found).unwrap_or_default()
     }
@@ -305,7 +306,8 @@ impl Read {
         if self.layout.replace(log.layout).is_some_and(|before| before != log.layout) {
             (self.first, self.end) = (BatchSearch::default(), None);
             self.aborted = self.aborted.take().map(|_| Box::default());
-            // Compaction moves batches, so only the end offset is still valid.
+            // Compaction changes the positions of batches, so the end place is stale. The end
+            // offset is still valid.
             self.limits.end.place = None;
             if self.limits.end.offset > log.end_offset {
                 return Err(ReadError::Truncated);
@@ -342,7 +344,8 @@ impl Read {
         }))
     }
 
-    /// Returns 0 if the first batch does not fit: a consumer cannot use a partial batch.
+    /// The number of bytes to read, given the first batch's size. Returns 0 if that batch does not
+    /// fit: a consumer cannot use a partial batch.
     fn bytes_wanted(&self, first_bytes: u64) -> u64 {
         match self.limits.bytes_max {
             bytes_max if self.limits.first_whole => bytes_max.max(first_bytes),
@@ -355,9 +358,10 @@ impl Read {
 /// Finds the batch that holds an offset, or the next one.
 #[derive(Debug, Default)]
 struct BatchSearch {
-    /// None if the tail has the batch.
+    /// `None` if the batch is in the in-memory tail.
     cursor: Option<Cursor>,
-    /// The last offset that the index promises for the first batch, until that batch is checked.
+    /// The last offset that the first batch scanned must have according to the index. Cleared once
+    /// that batch has been checked.
     landing: Option<Offset>,
     /// Set if the index was wrong, so the segment is scanned from its start.
     index_distrusted: bool,
@@ -365,7 +369,7 @@ struct BatchSearch {
 }
 
 impl BatchSearch {
-    /// The place and the length of the batch.
+    /// Advances the search. When done, returns the place and length of the batch for `offset`.
     #[inline]
     fn step(&mut self, log: &Log, offset: Offset) -> Result<Step<(Place, u64)>, ReadError> {
         if self.cursor.is_none()
@@ -472,8 +476,8 @@ impl Log {
             .or_else(|| self.sealed_segment(base).map(|segment| segment.size))
     }
 
-    /// Looks up `offset` in the indexes. Returns a place at or before its batch, and the last
-    /// offset of the batch expected there.
+    /// Looks up `offset` in the offset index. Returns a place at or before the batch that holds
+    /// `offset`, and the last offset that the batch at that place should have.
     pub(super) fn floor(&self, offset: Offset) -> Step<(Place, Option<Offset>)> {
         let segment = self.segment_of(offset);
         let base = segment.or_else(|| self.segment_bases().next()).unwrap_or_default();
@@ -494,8 +498,9 @@ impl Log {
         self.sealed_segment(base)?.offsets.as_deref()
     }
 
-    /// Shortens a range of a sealed segment to end at a batch boundary known to the index. The
-    /// first batch is never cut, since the index may be stale.
+    /// Shortens a range of a sealed segment so that it ends at an indexed batch boundary, and
+    /// returns the new length. Even a stale index never shortens the range to less than the first
+    /// batch.
     fn whole_batches(&self, place: Place, len: u64, first_bytes: u64) -> u64 {
         let Place { segment_base_offset: base, position } = place;
         let end = position.plus(len);
@@ -505,11 +510,12 @@ impl Log {
         boundary.map_or(len, |it| (it.get() - position.get()).max(first_bytes).min(len))
     }
 
-    /// Returns `len` bytes from `place`, from the tail where possible and otherwise from the file.
+    /// Returns `len` bytes from `place`, from the in-memory tail where possible and otherwise from
+    /// the file.
     ///
     /// # Errors
     ///
-    /// An earlier send of this file range failed because it is unreadable.
+    /// An earlier send of this file range failed because the range is unreadable.
     fn parts(&self, place: Place, len: u64) -> Result<Step<Parts>, ReadError> {
         let Place { segment_base_offset: base, position: mut at } = place;
         let end = at.plus(len);
@@ -538,8 +544,8 @@ impl Log {
         Ok(Step::Done(parts))
     }
 
-    /// End of the part of a segment's file that is never rewritten. After it the file may hold
-    /// anything, and the tail has the valid bytes.
+    /// End of the part of a segment's file that is never rewritten. Beyond this position the file
+    /// may hold garbage, and the valid bytes are in the in-memory tail.
     pub(super) fn unchanging(&self, base: Offset) -> Position {
         let writer = self.writer_of(base);
         let blocks = writer.map(|writer| Position::new(round_down_to_block(writer.synced())));
@@ -617,8 +623,8 @@ impl Log {
         self.layout += u64::from(generation) << 32;
     }
 
-    /// Lowers the limit of a read from memory so that it ends with a batch. The rest of a cut batch would
-    /// be sent twice.
+    /// Lowers `bytes_max` so that a read of the in-memory tail at `offset` ends at a batch
+    /// boundary. A partial last batch would have to be sent again by the next fetch.
     pub fn whole_batches_in_tail(&self, offset: Offset, bytes_max: u64) -> u64 {
         let Some(first) = self.tail.find(offset) else { return bytes_max };
         let (segment, end) = (first.segment_base_offset, first.position.plus(bytes_max));

@@ -1,9 +1,9 @@
-//! Recovers a partition's log at startup: from the segments up to the checkpoint, and from the
-//! write-ahead log after it.
+//! Recovers a partition's log at startup. Data up to the checkpoint comes from the segment files,
+//! and later data from the write-ahead log.
 //!
 //! Bytes of the active segment after the checkpointed position are never trusted, even if they look
-//! valid. They are truncated and rewritten from the write-ahead log. The survey (`survey.rs`) has
-//! already verified that this broker wrote them.
+//! valid. They are truncated and rewritten from the write-ahead log. An earlier check (`survey.rs`)
+//! has verified that this broker wrote them.
 
 use core::fmt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,15 +44,16 @@ pub struct LogCheckpoint {
     pub start_offset: Offset,
     /// The log end offset. Some bytes before it may be only in the write-ahead log.
     pub end_offset: Offset,
-    /// The largest timestamp in the segment of `synced`, and an offset in its batch.
+    /// The largest timestamp in the segment that contains `synced`, and an offset in the batch with
+    /// that timestamp.
     pub largest: Option<(Timestamp, Offset)>,
-    /// Largest timestamp of that segment's first batch, if known.
+    /// Largest timestamp of the first batch in the segment that contains `synced`, if known.
     pub first_timestamp: Option<Timestamp>,
 }
 
 impl LogCheckpoint {
-    /// Whether the checkpoint relies on a segment file. A follower's log may begin at any offset
-    /// before it has a segment.
+    /// Whether the checkpoint relies on a segment file. A nonzero offset alone does not imply that:
+    /// a follower's log may start at any offset before it has a segment.
     pub(super) fn needs_directory(&self) -> bool {
         self.synced.position > Position::ZERO || self.synced.segment_base_offset > self.start_offset
     }
@@ -63,7 +64,7 @@ impl LogCheckpoint {
 pub struct ReplayedBytes {
     pub place: Place,
     pub bytes: MemoryRange,
-    /// True for one whole batch, false for a carried partial block.
+    /// True for one whole batch, false for a copy of the segment's partial last block.
     pub is_batch: bool,
 }
 
@@ -133,7 +134,7 @@ pub struct LogRecovery {
     offsets: Option<OffsetIndex>,
     times: Option<TimeIndex>,
     opened: bool,
-    /// The last segment, while its last block is read.
+    /// The last segment's file, open while its last block is being read.
     file: Option<FileHandle>,
     /// Cleanup of an interrupted compaction.
     swap: Option<Swap>,
@@ -179,7 +180,8 @@ impl LogRecovery {
         queue.push(TOKEN_LIST, DiskOp::List { path: self.log.directory.clone() });
     }
 
-    /// The place from which the write-ahead log has everything.
+    /// The place up to which the segment files are trusted. The write-ahead log has all later
+    /// bytes.
     fn synced(&self) -> Place {
         let first = || self.entries.first().map(|entry| entry.place.segment_base_offset);
         self.checkpoint.map_or_else(
@@ -231,8 +233,9 @@ impl LogRecovery {
         self.ask(chunks, queue)
     }
 
-    /// Reads the partial last block, after completing any unfinished truncation of the file.
-    /// Otherwise a stop would rewrite that block, which the write-ahead log does not have.
+    /// Reads the segment's partial last block. If the file is too long, it is first truncated and
+    /// synced. Otherwise the next stop would rewrite that block, of which the write-ahead log has
+    /// no copy.
     fn read_last_block(&mut self, token: u32, done: DiskDone, queue: &mut DiskQueue<'_>) {
         if let DiskDone::Opened { file, .. } = done {
             self.file = Some(file);
@@ -319,7 +322,8 @@ impl LogRecovery {
         self.has_removed = true;
     }
 
-    /// Does nothing unless the planted bug is active, which trusts bytes after the checkpoint.
+    /// Does nothing unless the simulator has planted the bug of trusting bytes after the
+    /// checkpoint.
     fn believe(&mut self, len: u64) {
         if !planted(Bug::BelieveSegment) {
             return;
@@ -353,8 +357,8 @@ impl LogRecovery {
         }
     }
 
-    /// Batches that begin before [`Self::synced`] end before this offset. Index entries beyond it
-    /// are stale.
+    /// An upper bound for the offsets of the batches that begin before [`Self::synced`]. Index
+    /// entries at or beyond this offset are stale.
     fn synced_end_offset(&self) -> Offset {
         let synced = self.synced();
         let behind = self.entries.iter().find(|it| it.is_batch && it.place >= synced);
@@ -363,14 +367,16 @@ impl LogRecovery {
         next.map_or(end, |next| next.min(end))
     }
 
-    /// Removes untrusted entries from the index files. They refer to batches lost in a power cut,
-    /// and once other batches take their positions, a later restart could not detect that.
+    /// Removes untrusted entries from the index files. They refer to batches lost in a power cut.
+    /// Once new batches take the same positions, a later restart could not tell that the entries
+    /// are stale.
     fn shorten_indexes(&mut self, queue: &mut DiskQueue<'_>) {
         let base = self.synced().segment_base_offset;
         let (Some(offsets), Some(times)) = (&self.offsets, &mut self.times) else { return };
-        // Both indexes grow together.
+        // Both indexes get entries together, so the time index must not outrun the offset index.
         times.keep_to(offsets.entries().last().map(|entry| entry.0));
-        // The checkpoint is newer than all remaining entries, so a larger timestamp is stale.
+        // The checkpoint is newer than all remaining entries, so an index with a larger timestamp
+        // than the checkpoint's is stale.
         let largest = self.checkpoint.and_then(|checkpoint| checkpoint.largest);
         if times.last(base).map(|it| it.0) > largest.map(|it| it.0) {
             *times = TimeIndex::default();
@@ -409,7 +415,8 @@ impl LogRecovery {
             self.removing += 1;
             queue.push(TOKEN_NAMES, DiskOp::SyncDirectory { path: self.log.directory.clone() });
         }
-        // Remove newest first, each durably: a survey treats a segment after a gap as a stray.
+        // Remove stale segments newest first, and sync each removal. Otherwise a crash could leave
+        // a segment after a gap, which startup would take for a stray.
         if self.removing == 0
             && let Some(name) = self.stale_segments.pop()
         {
@@ -423,7 +430,7 @@ impl LogRecovery {
         if synced.get().is_multiple_of(BLOCK_BYTES as u64) {
             return self.rebuild(&[], chunks).map(Some);
         }
-        // A clean stop left a partial last block, whose bytes begin the tail.
+        // A clean stop left a partial last block. The in-memory tail must begin with its bytes.
         if let Some(block) = self.carried_block() {
             return self.rebuild(&block, chunks).map(Some);
         }
@@ -433,8 +440,9 @@ impl LogRecovery {
         Ok(None)
     }
 
-    /// The synced part of the last block, if a later run carried it in the write-ahead log. That
-    /// run rewrote the block, and a power cut may have torn the write.
+    /// The synced part of the segment's partial last block, if the write-ahead log has a copy of
+    /// it. The copy is preferred: the run that logged it then rewrote the block in the segment, and
+    /// a power cut may have torn that write.
     fn carried_block(&self) -> Option<MemoryRange> {
         let synced = self.synced();
         let start = Position::new(round_down_to_block(synced.position.get()));
@@ -455,7 +463,8 @@ impl LogRecovery {
         log.awaits_first_commit &= self.entries.is_empty()
             && self.checkpoint.is_none_or(|it| it.end_offset == Offset::ZERO);
         log.checkpointed = self.checkpoint.map_or(Offset::ZERO, |_| base);
-        // Entries of earlier segments do not begin a new one; the next append does.
+        // Replayed entries of earlier segments do not start an active segment; the next append
+        // does.
         let begun = self.entries.iter().any(|it| it.place.segment_base_offset >= base);
         if begun || (position > Position::ZERO && self.checkpoint.is_some()) {
             let offsets = self.offsets.take().expect("read");
@@ -479,12 +488,14 @@ impl LogRecovery {
         if log.active.is_none() && self.checkpoint.is_some() {
             log.stopped = Some(self.synced());
         }
-        // Appends whose predecessors are in recycled files. A carried block must cover them.
+        // Ends of entries that follow a gap, because earlier entries were in recycled write-ahead
+        // log files. A logged copy of the partial last block must cover them.
         let mut uncovered: Vec<Place> = Vec::new();
         for entry in std::mem::take(&mut self.entries) {
             log.replay(&entry, &self.settings, chunks, &mut uncovered)?;
         }
-        // Replay treats a corrupt last commit as torn, but the checkpoint has counted its offsets.
+        // Replay drops a corrupt last commit as a torn write. If the checkpoint includes that
+        // commit, data is lost, so the log must reach the checkpoint's end too.
         uncovered.extend(self.checkpoint.map(|checkpoint| checkpoint.logged));
         covered(&log, &uncovered)?;
         Ok(log)
@@ -587,7 +598,7 @@ mod tests {
     const TWO_BLOCKS: Place =
         Place { segment_base_offset: Offset::ZERO, position: Position::new(8192) };
 
-    /// Recovers a log whose first segment is a file of 64 KiB, with the given indexes.
+    /// Recovers a log with the given indexes. Its first segment file is 64 KiB long.
     fn recovered(
         disk: &mut AnsweringDisk,
         (checkpoint, entries): (LogCheckpoint, Vec<ReplayedBytes>),
@@ -680,7 +691,8 @@ mod tests {
         }
     }
 
-    /// The run after a clean stop logs the partial last block before it rewrites that block.
+    /// After a clean stop, the next run copies the partial last block into the write-ahead log
+    /// before it rewrites that block in the segment.
     #[test]
     fn the_last_block_of_a_clean_stop_is_taken_from_the_log_where_that_has_it_again() {
         let (mut disk, block) = (AnsweringDisk::new(1 << 30), [7; 100]);
@@ -688,7 +700,7 @@ mod tests {
         let end = Place { position: Position::new(8192 + 100), ..TWO_BLOCKS };
         let bytes = MemoryRange::copy_of(&block);
         let carried = ReplayedBytes { place: TWO_BLOCKS, bytes, is_batch: false };
-        // The file has zeros there.
+        // The segment file has zeros in that block, so the bytes must come from the logged copy.
         let log = recovered(&mut disk, (synced_to(end), vec![carried]), indexes);
         assert_eq!(log.partial_block(), Some((TWO_BLOCKS, block.to_vec())));
     }
@@ -719,7 +731,8 @@ mod tests {
             active.offsets.push(Offset::ZERO, Offset::new(10), Position::new(8192));
         }
     }
-    /// The write-ahead log still has batches of a segment that ended before the kill.
+    /// The write-ahead log still has batches of a segment that was sealed before the broker was
+    /// killed.
     #[test]
     fn entries_of_a_segment_that_has_ended_begin_none() {
         let synced = Place { segment_base_offset: Offset::new(10), ..Place::default() };

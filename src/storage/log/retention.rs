@@ -22,18 +22,18 @@ use crate::types::{Offset, Position, Timestamp};
 pub struct RetentionLimits {
     /// A segment expires once all its records are older than this. `None` means no limit.
     pub age_max: Option<Duration>,
-    /// The first segment expires as long as the log has at least this many bytes without it.
+    /// Size limit. The oldest segment expires if the rest of the log has at least this many bytes.
     pub bytes_max: Option<u64>,
 }
 
 /// Information about a segment that must be loaded before the segment can be evaluated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Lack {
-    /// Its time index.
+    /// The segment's time index.
     Times(Offset),
-    /// The largest timestamp of its batches.
+    /// The largest timestamp among the segment's batches, found by scanning them.
     Batches(Offset),
-    /// The timestamp of its first batch.
+    /// The timestamp of the segment's first batch.
     First(Offset),
 }
 
@@ -44,14 +44,14 @@ pub struct Expired {
     pub start_offset: Offset,
     /// Set if the whole active segment has expired, so it must be sealed.
     pub with_active: bool,
-    /// Missing information that might let more segments expire.
+    /// Information that must be loaded to decide whether further segments have expired.
     pub lack: Option<Lack>,
 }
 
 /// Totals removed by retention and compaction since startup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Removed {
-    /// Segments removed before the log start offset.
+    /// Number of segments removed because they lay below the log start offset.
     pub segments: u64,
     pub bytes: u64,
     /// Bytes removed by compaction.
@@ -73,7 +73,7 @@ impl Removals {
         self.durable_start = self.durable_start.max(start);
     }
 
-    /// A log that is reset may restart below its earlier start offset.
+    /// Lowers the durable log start offset: a log that is reset may start below its earlier start.
     pub(super) fn lower_start(&mut self, start: Offset) {
         self.durable_start = self.durable_start.min(start);
     }
@@ -113,7 +113,7 @@ impl SealedSegment {
     pub fn largest_timestamp(&self, horizon: Option<Timestamp>) -> Result<Option<Timestamp>, Lack> {
         let largest = self.largest.ok_or(Lack::Times(self.base_offset))?;
         let timestamp = largest.map(|(timestamp, _)| timestamp);
-        // Even an index that lost entries can prove that the segment is young enough.
+        // An index that lost entries can only understate the timestamp, so "young" needs no check.
         let young = timestamp.is_some_and(|timestamp| Some(timestamp) >= horizon);
         if young || self.is_verified { Ok(timestamp) } else { Err(Lack::Batches(self.base_offset)) }
     }
@@ -174,8 +174,8 @@ impl Log {
         Some(super::SegmentScan::new(path, base, segment.size))
     }
 
-    /// Records the result of a full scan: the segment's largest timestamp and the last offset of
-    /// its batch.
+    /// Records the result of a full scan: the segment's largest timestamp, and the last offset of
+    /// the batch that contains it.
     pub fn verified(&mut self, base: Offset, largest: Option<(Timestamp, Offset)>) {
         let at = self.sealed.binary_search_by_key(&base, |segment| segment.base_offset);
         if let Some(segment) = at.ok().and_then(|at| self.sealed.get_mut(at)) {
@@ -194,8 +194,8 @@ impl Log {
         self.start_offset = start;
     }
 
-    /// Seals the active segment; the next append starts a new one. An empty segment is kept,
-    /// because its successor would have the same base offset.
+    /// Seals the active segment; the next append starts a new one. An empty active segment is not
+    /// sealed, because its successor would have the same base offset.
     pub fn end_active(&mut self, snapshot: Option<Vec<u8>>, queue: &mut DiskQueue<'_>) {
         let has_batches = |active: &mut Active| active.size > Position::ZERO;
         let Some(active) = self.active.take_if(has_batches) else { return };

@@ -20,7 +20,7 @@ const WINDOW_BYTES: u64 = 256 << 10;
 pub struct ScrubTarget<'a> {
     pub log: &'a mut Log,
     pub epochs: &'a LeaderEpochs,
-    /// The high watermark: other replicas serve nothing after it.
+    /// The high watermark. The scrub stops here, since other replicas do not serve later offsets.
     pub end: Offset,
     /// Compaction may have removed records below this offset.
     pub compacted_end: Offset,
@@ -54,7 +54,8 @@ enum ScrubStage {
     Unrepaired,
 }
 
-/// A scrub of one log. It makes one request at a time, and none while the log is claimed.
+/// A scrub of one log: a check and repair of its stored batches. It makes one request at a time,
+/// and none while a compaction, move or truncation has claimed the log.
 #[derive(Debug, Default)]
 pub struct LogScrub {
     stage: ScrubStage,
@@ -63,22 +64,22 @@ pub struct LogScrub {
     /// Place of the next batch. `offset` is the offset after the previous batch.
     place: Place,
     offset: Offset,
-    /// Set until the batch at an index entry has been verified. Meanwhile `offset` is its expected
-    /// last offset.
+    /// Set while `place` comes from an index entry and the batch there is not yet verified.
+    /// Meanwhile `offset` is the last offset that this batch should have.
     is_from_index: bool,
-    /// Position and `offset` of the previous batch, if a gap precedes it. That batch may be the
-    /// damaged one, since no checksum covers its base offset.
+    /// The position and `offset` at the previous batch, if an offset gap precedes that batch. The
+    /// gap may be a damaged base offset, which no checksum covers.
     before_gap: Option<(Position, Offset)>,
     window_bytes: u64,
     /// The end of the bytes that the read in flight takes from the file.
     read_end: Position,
-    /// The blocks read so far while a read error is retried block by block. Unreadable blocks are
-    /// zeros.
+    /// After a read error, the read is retried block by block. Holds the blocks read so far, with
+    /// zeros for unreadable blocks.
     salvaged: Option<Vec<u8>>,
 }
 
 impl LogScrub {
-    /// Begins at `offset`, or a little before.
+    /// Creates a scrub that begins at `offset`, or at the index entry before it.
     pub fn new(offset: Offset) -> Self {
         Self { offset, ..Self::default() }
     }
@@ -151,8 +152,8 @@ impl LogScrub {
         DiskOp::Read { file, position, len }
     }
 
-    /// Moves to the next batch that is stored in a file. Returns an action if the next step is not
-    /// a read of that batch.
+    /// Moves to the next batch that is stored in a file. Returns `None` if the scrub can go on with
+    /// that batch, or else the action to take: load an index, or finish.
     fn seek(&mut self, target: &ScrubTarget<'_>) -> Option<ScrubWant> {
         let log = &*target.log;
         if matches!(self.stage, ScrubStage::Locating) {
@@ -255,7 +256,7 @@ impl LogScrub {
             salvaged.as_deref().unwrap_or(read).get(stored).unwrap_or_default().to_vec();
         let rest = (self.window_end(log).get() - self.read_end.get()) as usize;
         if rest > 0 && !bytes.is_empty() {
-            // If the tail lacks the rest, the file has grown meanwhile: read the window again.
+            // If the rest has left the in-memory tail, it is in the file now: read again.
             let place = Place { position: self.read_end, ..self.place };
             let Some(rest) = log.in_memory(place, rest) else { return };
             bytes.extend(rest);
@@ -309,7 +310,7 @@ impl LogScrub {
 
     fn damaged(&mut self, is_misplaced: bool) -> ScrubStage {
         if self.is_from_index {
-            // The entry itself may be wrong. An earlier one leads to the same batches.
+            // The index entry may be wrong instead of the batch: retry from an earlier entry.
             let base = self.place.segment_base_offset;
             if self.offset <= base {
                 self.enter(Place { position: Position::ZERO, ..self.place }, None);

@@ -102,10 +102,11 @@ pub struct SealedSegment {
     pub largest: Option<Option<(Timestamp, Offset)>>,
     /// The first batch's largest timestamp; `None` until that has been read.
     pub first_timestamp: Option<Option<Timestamp>>,
-    /// Set if `largest` comes from the batches themselves. Retention requires that, since an index
-    /// may have lost entries.
+    /// Set if `largest` was taken from the batches themselves. Retention deletes by age only then,
+    /// since an index may have lost entries.
     pub is_verified: bool,
-    /// Set while the files lack their final names, so the open file must be kept.
+    /// Set while the files still have compaction's temporary names. The log file cannot be reopened
+    /// by name then, so it must stay open.
     pub is_pinned: bool,
 }
 

@@ -1,9 +1,10 @@
 //! Read-only comparison of a partition's files with its checkpoint and the write-ahead log.
 //! Recovery truncates all data that those two do not account for, so startup must first verify that
-//! such data is only the torn tail of the previous run.
+//! such data is only the unacknowledged last writes of the previous run.
 //!
-//! Only a whole batch with a valid checksum counts as evidence. A crash also leaves such batches
-//! after the log end, but they continue the log without a gap: see [`Log::pump`](super::Log::pump).
+//! Only a whole batch with a valid checksum counts as evidence of another writer. A crash can also
+//! leave such batches after the log end, but they are recognizable because they continue the log
+//! without a gap: see [`Log::pump`](super::Log::pump).
 
 use core::fmt;
 use std::collections::{BTreeMap, VecDeque};
@@ -17,7 +18,8 @@ use crate::io::{
 use crate::record::{Batch, BatchHeader, Batches, BatchesEnd};
 use crate::types::{Offset, Position, Timestamp, Uuid};
 
-/// The operator creates this file in a partition's directory to give the partition up.
+/// Name of the file that an operator creates in a partition's directory to abandon its data.
+/// Startup then renames the directory and begins the partition empty.
 pub const SET_ASIDE_MARKER: &str = "set-aside";
 /// Size limit for `partition.metadata`, which has two short lines.
 pub const METADATA_BYTES_MAX: u64 = 1 << 10;
@@ -37,18 +39,18 @@ pub enum Leftovers {
     Nothing,
     /// Batches that were never acknowledged.
     Unacknowledged,
-    /// The files of an unfinished truncation, or of a replica that this node has given up.
+    /// Any data, left by an unfinished truncation or by a replica that this node has abandoned.
     Anything,
 }
 
 /// Why a partition's files cannot be used.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Misfit {
-    /// The checkpoint relies on bytes up to this place.
+    /// A segment is missing or too short: the checkpoint relies on bytes up to this place.
     Lost(Place),
     /// The segment at this offset has different batches than the broker wrote.
     Replaced(Offset),
-    /// The log ends at this place, and the segment has batches after it.
+    /// The log should end at this place, but the segment has batches after it.
     Extended(Place),
     /// `partition.metadata` names another topic.
     OtherTopic { found: Uuid, expected: Uuid },
@@ -96,7 +98,7 @@ enum SurveyStage {
     Walking,
 }
 
-/// The position in one segment.
+/// Progress of the scan of one segment file.
 #[derive(Debug)]
 struct Walk {
     place: Place,
@@ -105,7 +107,8 @@ struct Walk {
     window_bytes: usize,
 }
 
-/// State machine of a survey. It only reads, one request at a time.
+/// State machine that compares one partition's files with its checkpoint. It only reads, one
+/// request at a time.
 #[derive(Debug)]
 pub struct LogSurvey {
     directory: FileName,
@@ -118,15 +121,17 @@ pub struct LogSurvey {
     end_offset: Offset,
     stage: SurveyStage,
     names: Vec<String>,
-    /// The segments that recovery would cut or remove, oldest first.
+    /// The segments that recovery would truncate or remove, oldest first.
     walks: VecDeque<Walk>,
     /// The offset after the last unacknowledged batch that was seen.
     next_offset: Offset,
-    /// Set if a segment can only be explained by unacknowledged batches before it.
+    /// Set if a segment begins after the log end offset. Such a segment is this broker's own only
+    /// if unacknowledged batches lead up to it.
     follows_tail: bool,
-    /// Set once a batch of the checkpoint's segment has a timestamp that the checkpoint names.
+    /// Set once a batch in the checkpoint's segment matches the checkpoint's first or largest
+    /// timestamp, which identifies the segment as this broker's.
     is_recognized: bool,
-    /// Set if the first batch has a timestamp, which the checkpoint would then have noted.
+    /// Set if the segment's first batch has a timestamp, so the checkpoint should have one too.
     has_timestamps: bool,
     found_topic: Option<Uuid>,
     strays: Vec<Offset>,
@@ -134,7 +139,8 @@ pub struct LogSurvey {
 }
 
 impl LogSurvey {
-    /// `entries` are the partition's replayed write-ahead log entries, in any order.
+    /// Creates a survey of one partition's directory. `entries` are the partition's replayed
+    /// write-ahead log entries, in any order.
     pub fn new(
         (directory, topic): (FileName, Uuid),
         checkpoint: LogCheckpoint,
@@ -199,8 +205,8 @@ impl LogSurvey {
         })
     }
 
-    /// Handles a disk result. An unreadable file is not evidence; recovery reports the failing
-    /// disk.
+    /// Handles a disk result. An unreadable file is skipped here; recovery reports the failing disk
+    /// later.
     pub fn completed(&mut self, result: DiskResult) {
         match (self.stage, result) {
             (SurveyStage::Listing, Ok(DiskDone::Listed(entries))) => self.listed(entries),
@@ -238,7 +244,8 @@ impl LogSurvey {
     }
 
     pub fn finding(self) -> Finding {
-        // Earlier releases kept a deleted topic's file after a crash before the directory's rename.
+        // Ignore another topic id if the segment is recognized as this broker's: after a crash,
+        // earlier releases could keep a deleted topic's `partition.metadata`.
         let other = self.found_topic.filter(|_| !self.is_recognized);
         let is_stray = |name: &String| {
             parse_file_name(name).is_some_and(|(base, kind)| {
@@ -334,7 +341,8 @@ impl LogSurvey {
             self.is_recognized |= self.is_named_timestamp(header.max_timestamp);
             self.has_timestamps |= is_first && header.max_timestamp.get() >= 0;
         }
-        // Later in a segment, the unacknowledged batches of an earlier crash may differ from the log.
+        // After a crash only the first batch must match the write-ahead log: later ones may be
+        // unacknowledged leftovers of an earlier crash.
         let is_suspect = is_relied_on && self.is_unrecognized();
         let is_replaced = ((is_first || is_strict || is_suspect)
             && self.contradicts(at, batch.bytes()))
@@ -378,9 +386,9 @@ impl LogSurvey {
         first_timestamp == Some(timestamp) || largest.is_some_and(|(it, _)| it == timestamp)
     }
 
-    /// Whether the batches so far lack a timestamp that the checkpoint names. The first batch alone does not
-    /// decide: after a truncation or an upgrade, `first_timestamp` may be that of a later one, even of one
-    /// that only the write-ahead log has.
+    /// Whether no batch so far matches the checkpoint's first or largest timestamp. Checking only
+    /// the first batch is not enough: after a truncation or an upgrade, `first_timestamp` may come
+    /// from a later batch, even one that is only in the write-ahead log.
     fn is_unrecognized(&self) -> bool {
         self.has_timestamps && self.checkpoint.first_timestamp.is_some() && !self.is_recognized
     }

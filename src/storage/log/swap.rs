@@ -19,8 +19,9 @@ use crate::types::{CollectTree as _, Offset, Position};
 struct Whole {
     base: Offset,
     scan: SegmentScan,
-    /// The offset after its last batch. It replaces the segments that begin before this offset.
-    /// Later segments of its group hold only superseded records, which the next compaction removes.
+    /// The offset after the compacted segment's last batch. The segment replaces all old segments
+    /// that begin before this offset. Any later segments that were merged into it hold only
+    /// superseded records, which the next compaction removes.
     end: Offset,
 }
 
@@ -94,8 +95,8 @@ impl Swap {
         self.steps.pop_front()
     }
 
-    /// Uses the same order as compaction: the old files are durably removed before the new log file
-    /// gets its final name.
+    /// The disk requests that swap in one compacted segment. As in compaction, the old files are
+    /// durably removed before the new log file gets its final name.
     fn steps_for(&self, base: Offset, end: Offset) -> VecDeque<DiskOp> {
         let path = |name: &str| self.directory.join(name);
         let sync = || DiskOp::SyncDirectory { path: self.directory.clone() };
@@ -156,11 +157,12 @@ impl Log {
         assert!(replaced.iter().map(|segment| &segment.base_offset).eq(old));
         let bytes: u64 = replaced.iter().map(|segment| segment.size.get()).sum();
         self.removals.count.compacted_bytes += bytes.saturating_sub(new.size.get());
-        // The previous replacement has its final names by now, so it can be unpinned.
+        // The segment swapped in before this one has its final file names by now, so its file may
+        // be closed.
         at.checked_sub(1).into_iter().for_each(|before| self.sealed[before].let_go());
         self.sealed.insert(at, new);
         self.layout += 1;
-        // Positions in the tail refer to the old files, so evict their chunks, oldest first.
+        // Chunks of the in-memory tail refer to positions in the old files, so evict them.
         while self.tail.first_segment().is_some_and(|base| old.last() >= Some(&base)) {
             assert!(self.evict(chunks), "what is sealed is durable");
         }

@@ -11,13 +11,15 @@ use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, HEADER_BYTES};
 use crate::types::{Offset, Position};
 
-/// Minimum distance between marks of batch starts. Lookups scan the headers between two marks.
+/// Minimum distance between marks, the entries of the in-memory tail's sparse batch index. Lookups
+/// scan the batch headers between two marks.
 const MARK_DISTANCE_BYTES: u64 = 512;
 
 /// A few ranges of memory, in order.
 pub type Ranges = SmallVec<[MemoryRange; 4]>;
 
-/// A piece of one segment. Chunks follow each other without a gap within a segment.
+/// A buffer with a contiguous range of one segment's bytes. The chunks of a segment follow each
+/// other without a gap.
 #[derive(Debug)]
 struct Chunk {
     segment_base_offset: Offset,
@@ -48,7 +50,7 @@ pub(super) struct Found {
     pub(super) bytes: usize,
 }
 
-/// The tail of one partition.
+/// One partition's in-memory tail: its newest bytes, held in chunks.
 #[derive(Debug, Default)]
 pub(super) struct Tail {
     chunks: VecDeque<Chunk>,
@@ -71,7 +73,7 @@ impl Tail {
         next.map(|chunk| chunk.position)
     }
 
-    /// The memory held.
+    /// Total capacity of all chunks, in bytes.
     pub(super) fn capacity_bytes(&self) -> usize {
         self.chunks.iter().map(|chunk| chunk.buffer.capacity()).sum()
     }
@@ -96,7 +98,8 @@ impl Tail {
         }
     }
 
-    /// For recovery: starts at a block boundary within a segment, with the block's existing bytes.
+    /// Initializes the tail during recovery, at a block boundary within a segment. `block` holds
+    /// the bytes that this block already has.
     ///
     /// # Panics
     ///
@@ -118,8 +121,8 @@ impl Tail {
         self.chunks.push_back(Chunk { segment_base_offset, position, buffer });
     }
 
-    /// Appends a batch, `head` followed by `body`, that begins at `offset`. Returns whether a chunk
-    /// was filled.
+    /// Appends a batch with the base offset `offset`, given as `head` followed by `body`. Returns
+    /// whether a chunk was filled.
     pub(super) fn append(
         &mut self,
         offset: Offset,
@@ -156,8 +159,8 @@ impl Tail {
             if last.buffer.remaining() == 0 {
                 filled = true;
                 let position = last.end();
-                // One large chunk takes no more memory than many small ones, and needs only one
-                // write.
+                // Size the next chunk for the remaining bytes: one large chunk takes no more memory
+                // than many small ones, and needs only one write.
                 let size = self.size.max(ChunkSize::filled_by(bytes.len()));
                 let buffer = chunks.take(size);
                 self.chunks.push_back(Chunk { segment_base_offset: base, position, buffer });
@@ -253,7 +256,7 @@ impl Tail {
         }
     }
 
-    /// The batch that holds `offset`, when it starts in memory.
+    /// Finds the batch that holds `offset`, if that batch starts in memory.
     pub(super) fn find(&self, offset: Offset) -> Option<Found> {
         let behind = self.marks.partition_point(|mark| mark.offset <= offset);
         let mark = self.marks.get(behind.checked_sub(1)?)?;
@@ -270,13 +273,13 @@ impl Tail {
         }
     }
 
-    /// Position of the first marked batch at or after `position` in a segment.
+    /// Position of the first indexed batch (see `Mark`) at or after `position` in a segment.
     pub(super) fn first_batch(&self, segment: Offset, position: Position) -> Option<Position> {
         let mut marks = self.marks.iter().filter(|mark| mark.segment_base_offset == segment);
         marks.find(|mark| mark.position >= position).map(|mark| mark.position)
     }
 
-    /// Position of the last marked batch at or before `position` in a segment.
+    /// Position of the last indexed batch (see `Mark`) at or before `position` in a segment.
     pub(super) fn last_batch(&self, segment: Offset, position: Position) -> Option<Position> {
         let key = (segment, position);
         let after = self.marks.partition_point(|it| (it.segment_base_offset, it.position) <= key);
@@ -290,7 +293,7 @@ impl Tail {
         segment_base_offset: Offset,
         position: Position,
     ) -> Option<BatchHeader> {
-        // Zeros fill the last block of a segment.
+        // A zero length field is the padding of a segment's last block, not a batch.
         let decode = |bytes: &[u8; HEADER_BYTES]| {
             (bytes[8..12] != [0; 4])
                 .then(|| BatchHeader::decode(bytes).expect("only validated batches are appended"))

@@ -7,7 +7,7 @@ use crate::types::{Offset, Timestamp};
 
 pub(super) const ENTRY_BYTES: usize = 12;
 
-/// The entries of one segment, ascending in both numbers.
+/// The time index of one segment. Entries ascend in both timestamp and offset.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TimeIndex {
     entries: Vec<(i64, u32)>,

@@ -1,6 +1,6 @@
 //! The token that identifies a log's disk request.
 
-/// The step that a request belongs to.
+/// The kind of operation that a log's disk request performs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub(super) enum Step {
@@ -16,7 +16,7 @@ pub(super) enum Step {
     Write,
     /// Make blocks durable.
     Sync,
-    /// Seal a segment: set and sync its length, then write its companion files.
+    /// Seal a segment: set and sync its length, then write its indexes and producer snapshot.
     Finish,
     /// Write `partition.metadata`.
     WriteFile,
@@ -30,7 +30,7 @@ pub(super) enum Step {
     Load,
     /// Remove a file of a segment before the log start.
     Remove,
-    /// Rename a file that has the name of a new segment.
+    /// Rename an unexpected file that occupies the name of a new segment.
     SetAside,
 }
 
@@ -51,7 +51,7 @@ const STEPS: [Step; 14] = [
     Step::SetAside,
 ];
 
-/// Identifies a request by step, segment writer and request number.
+/// Identifies a log's disk request by its kind, segment writer and request number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Token {
     pub(super) step: Step,

@@ -1,5 +1,6 @@
-//! Aborted transactions, and Kafka's `.txnindex` file for them. An entry belongs to the segment that has its
-//! marker. The file is written when that segment is sealed; until then checkpoints carry the entries.
+//! Aborted transactions, and Kafka's `.txnindex` file for them. An entry belongs to the segment
+//! that contains its abort marker. The file is written when that segment is sealed; until then the
+//! entries are stored in checkpoints.
 
 use super::Log;
 use super::read::{Load, Step};
@@ -8,7 +9,8 @@ use crate::types::{Offset, ProducerId};
 
 /// Size of an entry: a 16-bit version, which is 0, and four 64-bit numbers, big-endian.
 const ENTRY_BYTES: usize = 34;
-/// A segment rolls at this number of entries, which bounds the size of a checkpoint.
+/// Maximum aborted transactions per segment. The segment rolls at this number, which bounds the
+/// size of a checkpoint.
 const SEGMENT_ENTRIES_MAX: usize = 4096;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -73,8 +75,9 @@ pub(super) struct AbortedSearch {
 }
 
 impl AbortedSearch {
-    /// The lower bound is exact: a client hides a listed producer's records until its next abort marker,
-    /// so an entry whose marker precedes `start` would hide committed records.
+    /// Advances the search for aborted transactions that overlap `start..end`. Entries whose marker
+    /// precedes `start` must be left out: a client drops a listed producer's records until it sees
+    /// an abort marker, so such an entry would hide committed records.
     pub(super) fn step(&mut self, log: &Log, start: Offset, end: Offset) -> Step<()> {
         self.searched = self.searched.max(start.plus(-i64::from(planted(Bug::AbortedOffByOne))));
         let first = log.sealed.partition_point(|segment| segment.end_offset <= self.searched);
@@ -91,7 +94,7 @@ impl AbortedSearch {
         Step::Done(())
     }
 
-    /// Returns `true` if no later entry can begin before `end`.
+    /// Collects the entries that begin before `end`. Returns `true` if no later entry can do so.
     fn take(&mut self, entries: &[AbortedTransaction], end: Offset) -> bool {
         for entry in from(entries, self.searched) {
             if entry.first_offset < end {
@@ -106,7 +109,7 @@ impl AbortedSearch {
 }
 
 impl Log {
-    /// Indexes the transaction that the last batch has aborted.
+    /// Records the transaction whose abort marker has just been appended.
     pub fn index_aborted(&mut self, aborted: AbortedTransaction) {
         assert_eq!(aborted.marker_offset.plus(1), self.end_offset);
         self.aborted.push(aborted);
@@ -138,7 +141,8 @@ impl Log {
             && self.recently_aborted(base).len() >= SEGMENT_ENTRIES_MAX
     }
 
-    /// Drops the entries that no checkpoint has to carry any more.
+    /// Drops the aborted transactions that are in a sealed segment's index file, which checkpoints
+    /// no longer need to store.
     pub(super) fn forget_sealed_aborted(&mut self) {
         let kept = self.recently_aborted(self.synced().segment_base_offset);
         if kept.len() < self.aborted.len() {

@@ -1,6 +1,6 @@
-//! Truncates a log whose segments are all sealed. The segment with the cut is never written again
-//! in this run, because its pages may be in flight to a socket. The next append begins a new
-//! segment.
+//! Truncates a log whose segments are all sealed. The segment that contains the truncation point is
+//! never written again in this run, because its pages may be in flight to a socket. The next append
+//! begins a new segment.
 
 use std::collections::VecDeque;
 
@@ -12,7 +12,7 @@ use crate::planted::{Bug, planted};
 use crate::record::BatchHeader;
 use crate::types::{Offset, Position};
 
-/// An earlier end of the active segment.
+/// A saved end of the active segment, with the index state needed to truncate back to it.
 #[derive(Clone, Copy, Debug)]
 pub struct SegmentMark {
     pub offset: Offset,
@@ -20,7 +20,7 @@ pub struct SegmentMark {
     indexes: IndexMark,
 }
 
-/// The batches that stay in the segment with the cut.
+/// Summary of the batches that remain in the segment that contains the truncation point.
 #[derive(Debug)]
 pub struct KeptBatches {
     base: Offset,
@@ -48,7 +48,7 @@ impl KeptBatches {
         self.aborted.len()
     }
 
-    /// Adds the next batch, with the transaction that it aborts.
+    /// Adds the next batch. If it is an abort marker, `aborted` is its transaction.
     pub fn add(
         &mut self,
         header: &BatchHeader,
@@ -68,7 +68,8 @@ impl Log {
         Some(SegmentMark { offset: self.end_offset, place: self.end(), indexes })
     }
 
-    /// The batches before a mark, without reading them; `None` if its segment is no longer the active one.
+    /// Summarizes the batches before `mark` without reading them. Returns `None` if the mark's
+    /// segment is no longer the active one.
     pub fn batches_before(&self, mark: &SegmentMark) -> Option<KeptBatches> {
         let Place { segment_base_offset: base, position: size } = mark.place;
         let active = self.active.as_ref().filter(|active| active.base() == base)?;
@@ -78,8 +79,8 @@ impl Log {
         Some(KeptBatches { base, end_offset: mark.offset, size, indexer, aborted })
     }
 
-    /// Truncates the log in memory. Until [`Log::shortened`], checkpoints record the cut as the
-    /// synced place, so that a restart ignores the rest of the files.
+    /// Truncates the log in memory. Until [`Log::shortened`] is called, checkpoints record the
+    /// truncation point as the synced place, so that a restart ignores the file contents after it.
     ///
     /// # Panics
     ///
@@ -127,8 +128,8 @@ impl Log {
         Shortening { directory: self.directory.clone(), cut, steps, file: None, removes_all: false }
     }
 
-    /// Drops all segments in memory and restarts the log at `start`. Recovery treats any remaining
-    /// files as segments before the log start offset, or as unsynced ones.
+    /// Drops all segments in memory and restarts the log at `start`. Files that a crash leaves
+    /// behind are harmless: recovery takes them for deleted or unsynced segments.
     ///
     /// # Panics
     ///
@@ -144,7 +145,7 @@ impl Log {
         shortening
     }
 
-    /// Notes that the files now durably end at the cut.
+    /// Notes that the files now durably end at the truncation point.
     pub fn shortened(&mut self) {
         self.stopped =
             Some(Place { segment_base_offset: self.end_offset, position: Position::ZERO });
@@ -164,7 +165,8 @@ enum FileStep {
     SyncNames,
 }
 
-/// Makes the files of a truncated log match it, one request at a time.
+/// State machine that shortens and removes a log's files after a truncation in memory. It makes one
+/// disk request at a time.
 #[derive(Debug)]
 pub struct Shortening {
     directory: FileName,

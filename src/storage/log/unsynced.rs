@@ -1,5 +1,5 @@
-//! The bytes of a log that are not yet durable in its segments. They must be archived elsewhere
-//! when its directory goes offline.
+//! The bytes of a log that are not yet durable in its segments. These bytes must be archived
+//! elsewhere when the log's directory goes offline.
 
 use super::tail::Ranges;
 use super::{Log, Place};
@@ -43,7 +43,7 @@ impl Log {
             let place = Place { segment_base_offset: base, position: from };
             all.push(Unsynced { place, bytes, is_batch });
         };
-        // Only whole blocks are synced, so the first batch may begin after `start`.
+        // Syncs cover whole blocks, so `start` may be in the middle of a batch.
         let first = self.tail.first_batch(base, start).unwrap_or(end);
         if start < first {
             push(start, first, false);

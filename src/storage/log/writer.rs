@@ -1,5 +1,5 @@
-//! Writes one segment from the tail to its file: open, reserve, write whole blocks, sync. Several
-//! writes may be in flight; only the contiguous completed prefix counts as written.
+//! Writes one segment from the in-memory tail to its file: open, reserve space, write whole blocks,
+//! sync. Several writes may be in flight; only the contiguous completed prefix counts as written.
 
 use std::collections::VecDeque;
 
@@ -18,14 +18,15 @@ const WRITES_MAX: usize = 4;
 /// Size of a segment's first space reservation. Later ones double, up to the maximum.
 pub(crate) const RESERVATION_BYTES_MIN: u64 = 64 << 10;
 const RESERVATION_BYTES_MAX: u64 = 64 << 20;
-/// Bytes between syncs of a segment that is written through the page cache. A single sync at the
-/// end would stall the device's commits until the whole segment is flushed.
+/// Maximum bytes between syncs of a segment that is written through the page cache. One large sync
+/// at the end would stall write-ahead log commits on that device until the whole segment is
+/// flushed.
 pub(super) const UNSYNCED_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Debug)]
 enum FileState {
     Closed,
-    /// A foreign file of this length has the new segment's name.
+    /// The new segment's name is taken by a file that this broker did not write, of this length.
     Occupied(u64),
     /// An open, rename or truncation is in flight. All other requests wait for it.
     Preparing,
@@ -42,7 +43,7 @@ struct InFlight {
     is_refused: bool,
 }
 
-/// How much of the tail to write. A checkpoint or a roll raises the goal.
+/// How much of the in-memory tail to write to the file. A checkpoint or a roll raises the goal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Goal {
     /// Write full chunks only.
@@ -56,14 +57,15 @@ pub(super) struct SegmentWriter {
     pub(super) base_offset: Offset,
     serial: u16,
     file: FileState,
-    /// A handle for reading bytes that have left the tail, opened on first use.
+    /// A handle for reading bytes that have left the in-memory tail, opened on first use.
     pub(super) reader: Option<FileHandle>,
     pending: Option<FileHandle>,
     allocated: u64,
     reserving: Option<u64>,
     /// Set if the last open, reservation or write found the device full.
     starved: bool,
-    /// Maximum bytes per reservation. Lowered on a full device, where other segments need the rest.
+    /// Maximum bytes per disk space reservation. Lowered when the device is full, to leave the
+    /// remaining space to other segments.
     step_max: u64,
     submitted: u64,
     in_flight: VecDeque<InFlight>,
@@ -80,11 +82,12 @@ pub(super) struct SegmentWriter {
     held: bool,
     /// Set until the segment's file has been created.
     is_new: bool,
-    /// The new name of the foreign file that had this segment's name.
+    /// If an unexpected file had this segment's name, the name that it was renamed to.
     stray: Option<FileName>,
     /// While unset, the file is opened and space is reserved, but nothing is written.
     may_write: bool,
-    /// The file's name is durable once this number of the directory's names is durable.
+    /// The number of files created in the directory up to and including this one. The file's name
+    /// is durable once a directory sync covers that many.
     named_at: Option<u32>,
 }
 
@@ -121,8 +124,8 @@ impl SegmentWriter {
         }
     }
 
-    /// Defers writes until [`SegmentWriter::release`]. The partial block left by a clean stop must
-    /// not be rewritten before the write-ahead log has its bytes.
+    /// Defers writes until [`SegmentWriter::release`]. The partial last block left by a clean stop
+    /// must not be rewritten before the write-ahead log has a copy of it.
     pub(super) fn hold(&mut self) {
         self.held = true;
         self.synced = round_down_to_block(self.synced);
@@ -147,12 +150,13 @@ impl SegmentWriter {
         self.is_longer
     }
 
-    /// Records the directory's name count at the file's creation.
+    /// Records how many files had been created in the directory when this file was created.
     pub(super) fn set_named_at(&mut self, count: u32) {
         self.named_at.get_or_insert(count);
     }
 
-    /// The number of the directory's names that must be durable for this file's name to be durable.
+    /// The number of file creations that a directory sync must cover to make this file's name
+    /// durable.
     pub(super) fn named_at(&self) -> Option<u32> {
         self.named_at
     }
@@ -207,7 +211,8 @@ impl SegmentWriter {
         Token { step, serial: self.serial, number: 0 }.encode()
     }
 
-    /// Queues all requests that are possible now. `end` is the segment's end in the tail.
+    /// Queues all requests that are possible now. `end` is the segment's size, including the bytes
+    /// that are only in memory.
     pub(super) fn pump(
         &mut self,
         directory: &FileName,
@@ -419,7 +424,8 @@ impl SegmentWriter {
         self.file = FileState::Preparing;
     }
 
-    /// Takes the new name of a foreign file that appeared in the partition's directory at run time.
+    /// Takes the new name of an unexpected file that was renamed because it had this segment's
+    /// name.
     pub(super) fn take_stray(&mut self) -> Option<FileName> {
         self.stray.take()
     }

@@ -17,7 +17,8 @@ pub(super) struct KeepRules {
     /// `delete.retention.ms`: how long tombstones are kept once a compaction has seen them.
     pub delete_retention: Duration,
     pub has_lagging_replica: bool,
-    /// Last offset of each active producer. That batch keeps its header, to preserve the sequence.
+    /// Last offset of each active producer. The batch at that offset keeps its header even if all
+    /// its records are removed, to preserve the producer's sequence number.
     pub last_of_producers: Arc<Map<ProducerId, Offset>>,
 }
 
@@ -27,8 +28,8 @@ impl KeepRules {
             && self.last_of_producers.get(&header.producer_id) == Some(&header.last_offset())
     }
 
-    /// Nothing expires while a replica lags: if it missed a tombstone or marker, it would keep the
-    /// key or the open transaction forever.
+    /// Whether the delete horizon has passed. Nothing expires while a replica lags: a replica that
+    /// missed a tombstone or marker would keep the key or the open transaction forever.
     fn has_expired(&self, horizon: Timestamp) -> bool {
         self.now >= horizon && !self.has_lagging_replica
     }
@@ -44,7 +45,7 @@ impl KeepRules {
         latest: &LatestOffsets,
         horizon: Option<Timestamp>,
     ) -> bool {
-        // A record beyond the key map may be the latest for its key.
+        // The key map does not cover this offset, so the record may be the latest for its key.
         if record.offset >= latest.end() {
             return !planted(Bug::ExpireUnseen) || record.value.is_some();
         }
@@ -105,8 +106,8 @@ pub(super) fn keep(
     rebuild(header, options, &kept, out).map_err(|_| damaged)
 }
 
-/// Keeps a marker while its transaction has a batch, and then for `delete.retention.ms`: a consumer
-/// or follower that has read the batch still needs the marker.
+/// Keeps a transaction marker while a batch of its transaction remains, and then for
+/// `delete.retention.ms`: a consumer or follower that has read such a batch still needs the marker.
 fn keep_marker(
     batch: &Batch<'_>,
     has_data: bool,

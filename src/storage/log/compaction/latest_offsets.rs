@@ -10,8 +10,8 @@ const ENTRY_BYTES: usize = 64;
 /// Maximum decompressed size of a batch's records.
 pub(super) const SECTION_BYTES_MAX: usize = 64 << 20;
 
-/// Maps each key to its latest offset. Unlike Kafka, it stores whole keys instead of hashes, so
-/// keys never collide. A full map only ends the pass earlier.
+/// Maps each key to its latest offset. Unlike Kafka's map, it stores whole keys instead of hashes,
+/// so keys never collide. If the map fills up, the compaction pass covers less of the log.
 #[derive(Clone, Debug)]
 pub(super) struct LatestOffsets {
     offsets: Map<Box<[u8]>, Offset>,
@@ -58,8 +58,8 @@ impl LatestOffsets {
         self.unread
     }
 
-    /// Adds the keys of the next batch. Returns `false` if the map is full; the first batch is
-    /// always accepted. Undecodable records supersede nothing.
+    /// Adds the keys of the next batch. Returns `false`, without adding them, if the map is full.
+    /// The first batch is always accepted. Records that cannot be decoded are skipped.
     pub(super) fn see(&mut self, batch: &Batch<'_>, scratch: &mut Vec<u8>) -> bool {
         let header = batch.header();
         let is_aborted = self.transactions.is_aborted(header) && !planted(Bug::AbortedKeysInMap);

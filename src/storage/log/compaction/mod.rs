@@ -71,7 +71,8 @@ impl CompactionPlan {
         self.segments.last().map_or(Offset::ZERO, |segment| segment.1)
     }
 
-    /// Free disk space needed, in bytes: a group's new segment coexists with the old ones.
+    /// Free disk space needed, in bytes: each merged segment is written before the segments that it
+    /// replaces are removed.
     pub fn room_needed(&self) -> u64 {
         let sizes = || self.segments.iter().map(|segment| segment.2.get());
         let group = sizes().max().unwrap_or(0).max(self.settings.segment_bytes);
@@ -118,8 +119,8 @@ pub enum CompactionWant {
     Disk(DiskOp),
     /// Run this step and pass the result to [`Compaction::computed`].
     Step(CompactionStep),
-    /// Replace the segments with these base offsets by the new one now, because their files are
-    /// removed next. Then call [`Compaction::ask`] again.
+    /// Replace the segments with these base offsets by the new segment now, because the old files
+    /// are removed next. Then call [`Compaction::ask`] again.
     Replace(Vec<Offset>, Box<SealedSegment>),
     /// The pass has finished and scanned all records before this offset.
     Done(Offset),
@@ -133,7 +134,7 @@ enum Phase {
     See,
     /// Rewriting a group of segments.
     Keep(Keep),
-    /// Swapping in a group's new segment.
+    /// Swapping in the new segment that replaces a group of segments.
     Place(Placing),
 }
 
@@ -345,7 +346,8 @@ impl Compaction {
         op.map(CompactionWant::Disk)
     }
 
-    /// Queues the steps that make a fully written group durable and rename its files to `.swap`.
+    /// Queues the disk requests that make a fully written new segment durable and rename its files
+    /// to `.swap`.
     fn begin_placing(&mut self) {
         let placeholder = Phase::See;
         let Phase::Keep(keep) = std::mem::replace(&mut self.phase, placeholder) else {
@@ -366,7 +368,8 @@ impl Compaction {
             let path = directory.join(&cleaned_name(base, kind));
             steps.push_back(DiskOp::WriteFile { path, bytes });
         }
-        // Startup completes the swap of a `.swap` log, so steps that may be refused run first.
+        // Once the log file is named `.swap`, startup completes the swap. So requests that may fail
+        // harmlessly, such as this open, run before the rename.
         let path = directory.join(&cleaned_name(base, FileKind::Log));
         steps.push_back(DiskOp::Open { path, mode: OpenMode::ReadOnly, create: false });
         // The log file is renamed last: its `.swap` name means that all files are complete.
@@ -380,8 +383,8 @@ impl Compaction {
             Phase::Place(Placing { group: keep.group, steps, replacement, replaced: false });
     }
 
-    /// The steps after the log has switched to the new segment: remove the old files, then give the
-    /// new ones their final names.
+    /// The disk requests that follow the log's switch to the new segment: remove the old files,
+    /// then give the new files their final names.
     fn steps_after(directory: &FileName, group: &Group) -> VecDeque<DiskOp> {
         let (base, ..) = group[0];
         let mut steps = VecDeque::new();
@@ -389,7 +392,7 @@ impl Compaction {
             let path = directory.join(&name);
             steps.push_back(DiskOp::Remove { path });
         };
-        // The rename of the new log file overwrites the first old one.
+        // The first segment's old log file is not removed: the rename of the new one overwrites it.
         REPLACED_INDEXES.into_iter().for_each(|kind| remove(file_name(base, kind)));
         for (other, ..) in &group[1..] {
             FileKind::ALL.into_iter().for_each(|kind| remove(file_name(*other, kind)));
@@ -459,8 +462,8 @@ impl Compaction {
                 }
                 Ok(_) => Ok(()),
                 Err(DiskError::NotFound) if placing.replaced => Ok(()),
-                // The last step before the replacement syncs the `.swap` name. If it fails, startup
-                // may or may not find that name.
+                // The last request before the replacement makes the `.swap` name durable. If that
+                // request fails, startup may or may not find the name.
                 Err(error) if placing.replaced || placing.steps.is_empty() => {
                     Err(CompactionError::Disk(error))
                 }

@@ -1,4 +1,4 @@
-//! A step of a compaction: a pure function of some batches, to be run off the core.
+//! The CPU-heavy part of a compaction: a pure function of some batches, run on a worker thread.
 
 use super::CompactionError;
 use super::filter::{KeepRules, keep};
