@@ -13,11 +13,12 @@ use crate::planted::{Bug, planted};
 use crate::record::Batches;
 use crate::types::{Now, Offset, Position};
 
-/// Read limit for a snapshot file; above the size for the maximum number of producers.
+/// Read limit for a producer snapshot file. Even a snapshot with the maximum number of producers is
+/// smaller.
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
 const BOOKMARKS_PER_SEGMENT: u64 = 1024;
-/// Minimum log bytes between bookmarks, per producer, so that snapshots cost little compared with
-/// the batches.
+/// Minimum log bytes between two bookmarks (in-memory producer snapshots), per producer. Keeps the
+/// cost of the snapshots small compared with the batches.
 const BOOKMARK_BYTES_PER_PRODUCER: u64 = 1 << 10;
 
 #[derive(Debug)]
@@ -26,7 +27,8 @@ pub(super) struct Bookmark {
     snapshot: Vec<u8>,
 }
 
-/// A partition's state at a bookmark.
+/// A partition's state from an in-memory snapshot, which saves a truncation from reading the
+/// segment from its start.
 #[derive(Debug)]
 pub struct CutShortcut {
     offset: Offset,
@@ -48,7 +50,8 @@ pub struct CutSearch {
 }
 
 impl CutSearch {
-    /// The partition's segments must be sealed and must not change during the search.
+    /// Starts reconstructing the partition's state at the truncation point `offset`. The
+    /// partition's segments must be sealed and must not change during the search.
     pub fn new(partition: &Partition, offset: Offset, shortcut: Option<CutShortcut>) -> Self {
         let log = &partition.log;
         let Some(CutShortcut { producers, kept, .. }) = shortcut.filter(|it| it.offset <= offset)
@@ -91,9 +94,9 @@ impl CutSearch {
         None
     }
 
-    /// A log must end with a batch. If nothing of this segment is kept, and compaction may have
-    /// left a gap at the end of the previous one, the search restarts there. Returns true if it
-    /// did.
+    /// Restarts the search in the previous segment if the truncation keeps nothing of this one and
+    /// compaction may have left a gap at the previous one's end: a log must end with a batch.
+    /// Returns true if the search was restarted.
     fn step_back(&mut self, partition: &Partition) -> bool {
         let (log, base) = (&partition.log, self.kept.segment());
         let may_follow_gap = self.kept.size() == Position::ZERO
@@ -103,7 +106,10 @@ impl CutSearch {
         earlier.map(|segment| *self = Self::in_segment(partition, self.offset, segment)).is_some()
     }
 
+    /// Handles the result of a disk request.
+    ///
     /// # Errors
+    ///
     /// A file cannot be read, or a segment is damaged.
     pub fn completed(
         &mut self,
@@ -156,8 +162,8 @@ impl CutSearch {
 }
 
 impl Partition {
-    /// Sets a bookmark at the log end if the previous one is far enough back and not above the high
-    /// watermark.
+    /// Sets a bookmark (an in-memory producer snapshot that speeds up truncation) at the log end,
+    /// if the previous bookmark is far enough back and not above the high watermark.
     pub fn set_bookmark(&mut self) {
         let end = self.end.place;
         self.bookmarks.retain(|it| it.mark.place.segment_base_offset == end.segment_base_offset);
@@ -174,8 +180,8 @@ impl Partition {
         self.bookmarks.extend(self.log.mark().map(bookmark));
     }
 
-    /// Drops all bookmarks and returns the state of the last one at or before `offset`. Call it
-    /// before the active segment is sealed.
+    /// Drops all bookmarks (in-memory producer snapshots) and returns the state of the last one at
+    /// or before `offset`. Call it before the active segment is sealed.
     pub fn take_shortcut(&mut self, offset: Offset, now: Now) -> Option<CutShortcut> {
         let Bookmark { mark, snapshot } =
             self.bookmarks.drain(..).rfind(|it| it.mark.offset <= offset)?;
@@ -187,7 +193,8 @@ impl Partition {
         })
     }
 
-    /// Truncates the partition in memory, using a finished search.
+    /// Truncates the partition in memory to the state that the finished search `found` has
+    /// reconstructed.
     pub fn truncate(&mut self, found: CutSearch, chunks: &mut Chunks, now: Now) -> Shortening {
         assert!(found.is_done && self.durable_end.offset == self.end.offset);
         if !planted(Bug::KeepTruncatedProducers) {

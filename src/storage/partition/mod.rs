@@ -20,10 +20,12 @@ pub use self::producers::{
 pub use self::replica::{LeaderTerms, Replica, ReplicaRole};
 pub use self::waiting::{Waiter, Waiting};
 
-/// Sequence bits per generation of a replica: enough for ten years of 100,000 batches a second.
+/// Number of low bits of a partition sequence number that count changes; the high bits hold the
+/// replica's generation. Enough for ten years of 100,000 batches a second.
 const GENERATION_BITS: u32 = 45;
 
-/// The sequence at which a generation of a replica begins. All earlier generations have lower ones.
+/// The first sequence number of a replica's generation (its count of removals from this node). All
+/// earlier generations have lower sequence numbers.
 pub fn first_sequence(generation: u32) -> PartitionSequence {
     PartitionSequence::new(u64::from(generation) << GENERATION_BITS)
 }
@@ -45,7 +47,8 @@ pub struct PartitionSettings {
     pub durability: Durability,
     /// Retention and compaction settings.
     pub cleanup: CleanupSettings,
-    /// Set for a coordinator's partition, whose appends may use the reserve of a full device.
+    /// Set for a partition of an internal topic, whose appends may use the disk reserve when the
+    /// device is full.
     pub is_internal: bool,
 }
 
@@ -84,7 +87,8 @@ pub struct Partition {
     /// The first offset that compaction has not scanned.
     pub first_dirty_offset: Offset,
     pub replica: Replica,
-    /// At most two. If there are two, the first is not above the high watermark.
+    /// In-memory producer snapshots that speed up truncation. There are at most two, and the older
+    /// of two is not above the high watermark.
     bookmarks: Vec<cut::Bookmark>,
     end: LogEnd,
     durable_end: LogEnd,
@@ -100,7 +104,7 @@ impl Partition {
         settings: PartitionSettings,
     ) -> Self {
         let (offset, start) = (log.end_offset(), log.start_offset());
-        // Recovered records count one byte each, so that fetches wake when they become visible.
+        // Count each recovered record as one byte, so that exposing them wakes waiting fetches.
         let end = LogEnd { offset, place: log.end(), bytes: offset.get().abs_diff(start.get()) };
         Self {
             id,
@@ -146,7 +150,8 @@ impl Partition {
         self.durable_end
     }
 
-    /// The end of the final records, which consumers see and cleanup may rely on.
+    /// The high watermark. Records below it are final: consumers see them, and retention and
+    /// compaction may rely on them.
     pub fn high_watermark(&self) -> ReadEnd {
         self.replica.high_watermark()
     }
@@ -166,13 +171,14 @@ impl Partition {
         }
     }
 
-    /// Whether a batch is acknowledged before it is durable. A crash must not tear a transaction.
+    /// Whether a batch is acknowledged before it is durable. Transactional batches never are, since
+    /// a crash could then lose part of a committed transaction.
     pub fn acknowledges_from_memory(&self, header: &BatchHeader) -> bool {
         self.settings.durability == Durability::Memory
             && (!header.attributes.is_transactional() || planted(Bug::TransactionFromMemory))
     }
 
-    /// Gives a validated batch its offsets and its place.
+    /// Assigns a validated batch its offsets, leader epoch and place in the log.
     pub fn prepare(&self, header: &BatchHeader, log_append_time: Option<Timestamp>) -> Prepared {
         let base_offset = self.log.end_offset();
         let leader_epoch = self.leader_epoch;

@@ -25,27 +25,29 @@ pub struct LeaderTerms {
     pub elected_at: Instant,
     /// Set if fewer replicas are in sync than `min.insync.replicas` requires.
     pub lacks_in_sync: bool,
-    /// Set if no follower would reveal that another leader was elected, so appends need a
-    /// controller session.
+    /// Set if no follower would reveal the election of another leader. Appends then require this
+    /// broker to have a live session with the controller.
     pub needs_session: bool,
-    /// Set if the broker has no session and cannot commit. Another leader has probably been
-    /// elected.
+    /// Set if the broker has lost its controller session and cannot commit records. Another leader
+    /// has probably been elected.
     pub is_stranded: bool,
 }
 
 #[derive(Debug, Default)]
 pub struct Replica {
     pub role: ReplicaRole,
-    /// Set if the broker is serving and its image lists all replicas of the partition as in sync.
+    /// Set if the broker is serving and its metadata lists all replicas of the partition as in
+    /// sync.
     pub are_all_in_sync: bool,
-    /// Set once the replica has been empty or in sync in this run. Until then it may come from an
-    /// old backup.
+    /// Set once the replica has been empty or in sync since startup. Until then its data may come
+    /// from an old backup.
     pub is_current: bool,
-    /// Set if the log directory is full, so this replica yields to others.
+    /// Set if the replica's log directory is full. A leader then hands the partition over, and a
+    /// follower reports the condition to its leader.
     pub lacks_space: bool,
     /// Set if, as leader, this replica refused an `acks=0` or `acks=1` batch for lack of space.
     pub has_refused_leader_only: bool,
-    /// Set while followers wait for the next change of the log.
+    /// Set while follower fetches wait for the next change of the log.
     pub is_followed: bool,
     /// Followers wait for the high watermark to pass this offset.
     pub followed_high_watermark: Option<Offset>,
@@ -54,7 +56,7 @@ pub struct Replica {
     visible_bytes: u64,
     /// All other in-sync replicas have the records before this offset; `None` without other replicas.
     replicated: Option<Offset>,
-    /// Waiting fetches, keyed by the visible bytes that they need.
+    /// Waiting fetches, keyed by the value of `visible_bytes` that wakes them.
     pub waiting: Waiting,
     /// Waiting `read_committed` fetches, keyed by the last stable offset that they need.
     pub waiting_stable: Waiting,
@@ -92,8 +94,8 @@ impl Replica {
         self.replicated = replicated;
     }
 
-    /// Raises the high watermark towards `local`, as far as the other in-sync replicas have the
-    /// log.
+    /// Raises the high watermark to the local log end `local`, or only to the offset that the other
+    /// in-sync replicas have reached if that is lower.
     #[inline]
     pub(super) fn advance(&mut self, local: LogEnd) {
         let before = self.high_watermark.offset;
@@ -103,7 +105,8 @@ impl Replica {
                 self.visible_bytes = local.bytes;
             }
             Some(offset) if offset > before => {
-                // An estimate is enough to wake fetches, and needs no list of unreplicated batches.
+                // Estimate the visible bytes by interpolation. That suffices to wake fetches, and
+                // needs no list of unreplicated batches.
                 let records = |end: Offset| u128::from(end.get().abs_diff(before.get()));
                 let bytes = u128::from(local.bytes - self.visible_bytes);
                 self.visible_bytes +=

@@ -10,8 +10,8 @@ pub struct Waiter {
     pub shard: ShardId,
     /// The fetch's id on that shard.
     pub fetch: u64,
-    /// Wake threshold: the partition's visible bytes or, for `read_committed`, its last stable
-    /// offset.
+    /// The fetch wakes when the partition's count of bytes below the high watermark reaches this
+    /// value. For `read_committed`, the value is a last stable offset instead.
     pub bytes: u64,
 }
 

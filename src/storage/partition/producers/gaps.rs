@@ -10,8 +10,8 @@ use super::is_after;
 use crate::record::BatchHeader;
 use crate::types::{Instant, Map, ProducerEpoch, ProducerId};
 
-/// How long a gap may stay open after a refusal. Batches in flight after the refused one arrive
-/// within the client's `request.timeout.ms`.
+/// How long a producer's sequence gap is expected to close after one of its batches was refused.
+/// Batches in flight after the refused one arrive within the client's `request.timeout.ms`.
 const AWAITS_RETRY_FOR: Duration = Duration::from_secs(30);
 /// How long a new leader waits for a batch that its predecessor may have refused or lost.
 const AWAITS_REDIRECTED_FOR: Duration = Duration::from_secs(5);
@@ -22,18 +22,19 @@ const GAPS_MAX: usize = 1024;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Gap {
     epoch: ProducerEpoch,
-    /// Base sequence of the first of these batches; `last` is that of the last.
+    /// Base sequence of the first expected batch; `last` is the base sequence of the last one.
     first: i32,
     last: i32,
     until: Instant,
-    /// When a new leader first found a batch missing that it had not refused itself.
+    /// When a new leader first noticed a missing batch that this broker had not refused.
     missed_at: Option<Instant>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Gaps {
     by_producer: Map<ProducerId, Gap>,
-    /// Set after a refusal found the table full: until this instant, every gap is assumed to close.
+    /// Set when a refusal could not be tracked because `by_producer` was full. Until this instant,
+    /// every sequence gap is assumed to be closed by a retry.
     overflows_until: Instant,
 }
 
@@ -124,8 +125,8 @@ impl Gaps {
         }
     }
 
-    /// Drops old gaps. A gap is kept past its deadline, so that a producer's retries do not restart
-    /// the wait.
+    /// Drops old gaps. A gap is kept for a while after its deadline, or the producer's next retry
+    /// would open a new gap and restart the wait.
     pub(super) fn expire(&mut self, now: Instant) {
         self.by_producer.retain(|_, gap| now < gap.until.after(AWAITS_RETRY_FOR));
     }

@@ -25,7 +25,7 @@ const BATCHES_MAX: usize = 5;
 /// Maximum producers tracked per partition. A client can invent a producer id for each batch, and
 /// Kafka keeps all of them until they expire.
 const PRODUCERS_MAX: usize = 1 << 16;
-/// Maximum unknown producers tracked for a refused batch.
+/// Maximum number of unknown producers whose refused batch is remembered.
 const REFUSED_MAX: usize = 256;
 /// How long a refused batch is tracked. By then the client has resent or abandoned it
 /// (`delivery.timeout.ms` is 2 minutes).
@@ -83,7 +83,8 @@ pub struct ProducerEntry {
     /// First offset of the open transaction, if any.
     pub transaction_first_offset: Option<Offset>,
     pub last_marker_offset: Option<Offset>,
-    /// Set if the partition saw this epoch begin, so its first batch must have sequence 0.
+    /// Set if this partition saw the producer's epoch change, so the new epoch's first batch must
+    /// have sequence 0.
     pub starts_at_zero: bool,
 }
 
@@ -93,8 +94,8 @@ impl ProducerEntry {
         self.batches.last().map(|batch| batch.last_offset).or(self.last_marker_offset)
     }
 
-    /// A producer with an open transaction must be kept, or the last stable offset would pass that
-    /// transaction.
+    /// Whether the producer may be expired or evicted. One with an open transaction must be kept,
+    /// or the last stable offset would pass that transaction.
     fn may_be_forgotten(&self) -> bool {
         self.transaction_first_offset.is_none() || planted(Bug::EvictOpenProducer)
     }
@@ -206,8 +207,8 @@ impl Producers {
         }
     }
 
-    /// Checks a producer whose sequence is unknown, as after expiry or retention. As in Kafka, any
-    /// sequence is accepted, except that no batch may overtake a refused one.
+    /// Checks a batch of a producer whose sequence is unknown, as after expiry or retention. As in
+    /// Kafka, any sequence is accepted, except that no batch may overtake a refused one.
     fn check_first(&self, header: &BatchHeader) -> SequenceCheck {
         let refused = self.refused.iter().find(|refused| refused.is_of(header));
         let overtakes = refused.is_some_and(|it| is_after(header.base_sequence, it.base_sequence));
@@ -229,8 +230,8 @@ impl Producers {
         self.entries[&id].epoch
     }
 
-    /// Whether an out-of-order batch follows one that its producer will resend. `terms` is set if
-    /// this leader had a predecessor.
+    /// Whether the batches missing before this out-of-order batch are expected to be resent.
+    /// `terms` is set if the partition had another leader before this one.
     pub fn awaits_earlier_batch(
         &mut self,
         header: &BatchHeader,
@@ -325,8 +326,8 @@ impl Producers {
         self.transactions.get_or_insert_default().appended(entry, header, body)
     }
 
-    /// Producers with an open transaction do not count against the limit; the coordinator bounds
-    /// their number.
+    /// The limit on tracked producers. Producers with an open transaction do not count against it;
+    /// the coordinator bounds their number.
     fn entries_max(&self) -> usize {
         PRODUCERS_MAX + self.open_transaction_count()
     }
@@ -363,8 +364,8 @@ impl Producers {
         Ok(())
     }
 
-    /// Rolls back to the state before `offset`. `rebuilt` is that state as read from the log's
-    /// files.
+    /// Rolls the producers back to their state before `offset`. `rebuilt` is that state as
+    /// reconstructed from the log's files.
     pub fn truncate(&mut self, offset: Offset, mut rebuilt: Self, now: Now) {
         let entries = std::mem::take(&mut self.entries);
         if let Some(transactions) = &mut self.transactions {
@@ -372,7 +373,7 @@ impl Producers {
         }
         for (id, mut entry) in entries {
             if entry.transaction_first_offset >= Some(offset) {
-                // The coordinator confirmed this transaction; later batches do not verify again.
+                // The coordinator confirmed this truncated transaction, so keep it verified.
                 let guard = self.begin_verification(id, entry.epoch);
                 self.verified(guard, false);
             }
@@ -389,7 +390,8 @@ impl Producers {
                 self.expect_first(Refused { id, epoch, base_sequence, at: now.instant });
             }
             if let Some(mut earlier) = rebuilt.entries.remove(&id) {
-                // A snapshot has one batch per producer, but a client may retry five.
+                // Prefer the batches in memory: a snapshot has only one, but a client may retry
+                // five.
                 if !entry.batches.is_empty() {
                     earlier.batches = entry.batches;
                 }
@@ -404,7 +406,8 @@ impl Producers {
             }
             self.restore(id, entry).expect("at most five batches");
         }
-        // A producer may have expired after its marker, which is now truncated.
+        // Restore expired producers whose transaction is open again because its marker is
+        // truncated.
         for (id, entry) in rebuilt.entries.into_iter().filter(|(_, it)| !it.may_be_forgotten()) {
             self.restore(id, entry).expect("at most five batches");
         }
@@ -430,7 +433,8 @@ impl Refused {
     }
 }
 
-/// Markers and the offsets that a group commits in a transaction have no sequence.
+/// Whether the batch has a sequence number. Transaction markers and transactional offset commits
+/// have none.
 fn has_sequence(header: &BatchHeader) -> bool {
     header.base_sequence >= 0 || !header.attributes.is_transactional()
 }
@@ -528,7 +532,8 @@ mod tests {
         assert!(producers.is_empty());
     }
 
-    /// The Java producer has five batches in flight; the second must not overtake the first.
+    /// The Java producer has up to five batches in flight. If its first batch is refused, the
+    /// second must not overtake it.
     #[test]
     fn what_follows_a_refused_first_batch_waits_for_it() {
         let mut producers = Producers::default();
@@ -555,7 +560,7 @@ mod tests {
         assert_eq!(producers.refused.len(), REFUSED_MAX);
     }
 
-    /// The records of these batches are from 1970.
+    /// The records have timestamps from 1970, which must not make their producer expire.
     #[test]
     fn a_producer_of_old_records_is_remembered_while_it_writes() {
         let mut producers = Producers::default();

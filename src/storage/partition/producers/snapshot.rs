@@ -1,5 +1,5 @@
-//! Kafka's `.snapshot` file: the producers at the start of a segment, each with its last batch. A version, a
-//! CRC-32C, the number of entries, then the entries; all big-endian.
+//! Kafka's `.snapshot` file: the producers at the start of a segment, each with its last batch. The
+//! file has a version, a CRC-32C, the number of entries, then the entries; all big-endian.
 
 use super::{ProducerBatch, ProducerEntry, Producers};
 use crate::record::crc32c;
@@ -27,7 +27,8 @@ impl Producers {
         [&VERSION.to_be_bytes()[..], &crc32c(&entries).to_be_bytes(), &entries].concat()
     }
 
-    /// Reads a snapshot file; `None` if it is damaged. Its producers count as seen `now`.
+    /// Parses a snapshot file; `None` if it is damaged. The producers' last write time is set to
+    /// `now`.
     pub fn from_snapshot(file: &[u8], now: Now) -> Option<Self> {
         let rest = &mut file.strip_prefix(&VERSION.to_be_bytes())?;
         if u32::from_be_bytes(take(rest)?) != crc32c(rest) {

@@ -20,7 +20,8 @@ pub struct Marker {
     pub producer_epoch: ProducerEpoch,
     pub committed: bool,
     pub coordinator_epoch: i32,
-    /// From version 2 on, a marker has the epoch of the producer's next transaction.
+    /// From transaction version 2 on, a marker has the bumped epoch, which the producer uses for
+    /// its next transaction.
     pub transaction_version: i8,
 }
 
@@ -53,16 +54,16 @@ pub enum MarkerFenced {
     Coordinator,
 }
 
-/// A transaction whose marker is not yet final, and which therefore holds back the last stable
-/// offset.
+/// An ended transaction whose marker is not yet durable and below the high watermark. Until then
+/// the transaction holds back the last stable offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EndedTransaction {
     pub first_offset: Offset,
     pub marker_offset: Offset,
 }
 
-/// Ties a coordinator's response to its verification request. A marker in between makes the
-/// response stale.
+/// Ties a coordinator's response to its verification request. If a marker is appended between
+/// request and response, the response is stale.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct VerificationGuard {
     producer: (ProducerId, ProducerEpoch),
@@ -76,7 +77,7 @@ struct Verification {
     pending: u32,
     is_confirmed: bool,
     starts_at_zero: bool,
-    /// Set by the first expiry pass that sees this entry.
+    /// When the verification expires. Set by the first expiry pass that sees it.
     expires: Option<Instant>,
 }
 
@@ -84,8 +85,9 @@ struct Verification {
 pub(super) struct PartitionTransactions {
     /// The open transactions, by first offset.
     pub(super) open: BTreeMap<Offset, ProducerId>,
-    /// Ascending in both offsets. A transaction nested in another is dropped, since it cannot
-    /// affect the last stable offset.
+    /// Ended transactions whose markers may still be lost, ascending in first offset and marker
+    /// offset. One that is nested in another is dropped, since it cannot affect the last stable
+    /// offset.
     ended: VecDeque<EndedTransaction>,
     verifications: BTreeMap<(ProducerId, ProducerEpoch), Verification>,
     guards: u64,
@@ -131,8 +133,8 @@ impl PartitionTransactions {
         }
     }
 
-    /// Clears the open transactions, which restoring the producers adds again, and drops markers
-    /// from `offset` on.
+    /// Drops the ended transactions whose markers are at or after `offset`, and all open ones. The
+    /// caller adds the open ones again as it restores the producers.
     pub(super) fn truncate(&mut self, offset: Offset) {
         self.open.clear();
         self.ended.retain(|ended| ended.marker_offset < offset);
@@ -152,7 +154,8 @@ impl Producers {
         transactions.open.keys().next().copied().into_iter().chain(ended).min()
     }
 
-    /// Notes that the markers before `offset` are final.
+    /// Notes that the markers before `offset` can no longer be lost, so the last stable offset may
+    /// pass their transactions.
     #[inline]
     pub fn settle_markers(&mut self, offset: Offset) {
         if let Some(transactions) = &mut self.transactions {
@@ -192,7 +195,8 @@ impl Producers {
     pub fn accept_marker(&mut self, marker: &Marker) -> Result<(), MarkerFenced> {
         let id = marker.producer_id;
         if let Some(entry) = self.entries.get(&id) {
-            // A coordinator repeats markers after a restart; they end nothing (KAFKA-19999).
+            // A coordinator resends markers after a restart. Accept these harmless repeats
+            // (KAFKA-19999).
             let is_repeated =
                 entry.epoch == marker.producer_epoch && entry.transaction_first_offset.is_none();
             if !marker.ends(entry.epoch) && !is_repeated && !planted(Bug::AcceptOldMarker) {
@@ -271,9 +275,9 @@ impl Producers {
         VerificationGuard { producer: (id, epoch), number: verification.number }
     }
 
-    /// Records that the coordinator has the partition in the transaction. With `starts_at_zero`, an
-    /// unknown producer must begin with sequence 0. Returns `false` if a marker has voided the
-    /// guard.
+    /// Records the coordinator's confirmation that the partition is in the transaction. With
+    /// `starts_at_zero`, an unknown producer must begin with sequence 0. Returns `false` if a
+    /// marker has made the verification stale.
     pub fn verified(&mut self, guard: VerificationGuard, starts_at_zero: bool) -> bool {
         let Some(verification) = self.answered(guard) else { return false };
         (verification.is_confirmed, verification.starts_at_zero) = (true, starts_at_zero);
