@@ -28,7 +28,8 @@ pub struct Appended {
     pub log_start_offset: Offset,
     /// When the batch was appended, and when it became durable. Zero for a duplicate.
     pub at: (Instant, Instant),
-    /// The latest instant, up to then, at which the shard was running a checkpoint.
+    /// The last instant, up to the batch's acknowledgement, at which the shard was running a
+    /// checkpoint.
     pub checkpoint_until: Instant,
 }
 
@@ -80,7 +81,7 @@ pub struct Batch<'a> {
     pub log_append_time: Option<Timestamp>,
 }
 
-/// Selects the checks of an append, and whether a full device refuses it.
+/// The kind of an append, which decides its checks and whether a full device refuses it.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum AppendClass {
     Ordinary,
@@ -89,16 +90,16 @@ pub(super) enum AppendClass {
     Decision,
     /// A batch fetched from the leader, which has already checked and stamped it.
     Follower {
-        /// The log end offset that the batch must follow. Offset gaps are valid, so this is the
-        /// only way to detect that an earlier batch was refused.
+        /// The log end offset expected before this batch. A mismatch shows that an earlier batch
+        /// was refused. The base offset cannot show that, since offset gaps are valid.
         after: Offset,
         /// Set if the fetch response is large enough to bypass the write-ahead log.
         is_bulk: bool,
     },
 }
 
-/// The room that an append of `bytes` needs in the write-ahead log, including a possible carried
-/// block.
+/// The room that an append of `bytes` needs in the write-ahead log, including a possible copy of
+/// the segment's partial last block.
 pub(super) const fn with_carried(bytes: usize) -> usize {
     bytes + 2 * BLOCK_BYTES
 }
@@ -121,13 +122,13 @@ pub(super) enum Lack {
     Commit,
     /// A checkpoint must free room in the write-ahead log or on the device.
     Checkpoint,
-    /// A checkpoint must sync tails so that their memory can be evicted.
+    /// A checkpoint must sync the segments, so that chunks of the in-memory tails can be evicted.
     Memory,
 }
 
 /// Allowance for the entry headers, blocks and chunks that appends need beyond their own bytes.
 const ROOM_SLACK_BYTES: usize = 64 << 10;
-/// Free room required before waiting appends are retried.
+/// Free bytes required in the write-ahead log and in memory before waiting appends are retried.
 const ROOM_BYTES: usize = 1 << 20;
 
 /// Work to do once the write-ahead log is durable up to `lsn`.
@@ -137,7 +138,8 @@ struct Commit {
     slot: u32,
     end: LogEnd,
     answer: Option<(Reply, Appended)>,
-    /// Set if the entry is a carried block that the partition's segment writes wait for.
+    /// Set if the entry is a copy of the segment's partial last block, and the partition's segment
+    /// writes wait until that copy is durable.
     releases: bool,
 }
 
@@ -160,8 +162,9 @@ pub(super) struct Commits {
     pub(super) woken: Vec<Waiter>,
     /// Appends that wait for room, in arrival order. New appends queue after them.
     queued: VecDeque<Queued>,
-    /// Appends to partitions that are finishing a move or have too many bypassed bytes pending.
-    /// They do not block appends to other partitions.
+    /// Appends held back because their partition is finishing a move to another log directory, or
+    /// has too many unsynced bytes that bypass the write-ahead log. These appends do not block
+    /// appends to other partitions.
     held_back: VecDeque<Queued>,
     /// Set if [`Store::has_room`] has deferred a request since the last [`StoreEvent::Room`].
     pub(super) requests_wait: bool,
@@ -180,7 +183,7 @@ impl Commits {
         self.queue.push_back(Commit { lsn, slot, end, answer, releases: false });
     }
 
-    /// The numbers of appends that are not yet durable, and that wait for room.
+    /// Returns the number of appends that are not yet durable, and the number that wait for room.
     pub(super) fn waiting(&self) -> (usize, usize) {
         (self.queue.len(), self.queued.len() + self.held_back.len())
     }
@@ -201,8 +204,8 @@ impl Commits {
 }
 
 impl Store {
-    /// Appends a batch to the partition in `slot`. Without a `reply`, no completion event is
-    /// emitted.
+    /// Appends a batch to the partition with the index `slot`. Without a `reply`, no completion
+    /// event is emitted.
     #[inline]
     pub fn append(
         &mut self,
@@ -333,7 +336,8 @@ impl Store {
         }
     }
 
-    /// Whether an append of `bytes` would wait for disk space, which the store cannot free itself.
+    /// Whether an append of `bytes` must be refused because it would wait for disk space, which the
+    /// store cannot free itself.
     pub(super) fn refuses(&mut self, slot: u32, bytes: usize) -> bool {
         let directory = self.partitions[slot as usize].log.log_directory();
         self.log_lacks_space
@@ -354,7 +358,8 @@ impl Store {
         (!has_room).then_some(lack)
     }
 
-    /// Notes that appends of `bytes` wait because of `lack`, until [`StoreEvent::Room`].
+    /// Notes that appends of `bytes` are waiting for the reason `lack`. [`StoreEvent::Room`] is
+    /// emitted when they can be retried.
     fn wait_for(&mut self, lack: Lack, bytes: usize) {
         self.room_wanted = self.room_wanted.max(Some(lack));
         self.room_wanted_bytes = self.room_wanted_bytes.max(bytes);
@@ -423,7 +428,7 @@ impl Store {
         self.commits.queued.push_back(queued);
     }
 
-    /// Whether appends to the partition in `slot` must wait for a reason that does not affect other
+    /// Whether appends to this partition must wait for a reason that does not affect other
     /// partitions.
     fn holds_back(&self, slot: u32) -> bool {
         (self.moves.hold_back(slot) || self.bypass_is_full(slot)) && !self.stopping
@@ -482,17 +487,17 @@ impl Store {
         self.commits.queued = queued;
     }
 
-    /// Whether a request with appends totalling `bytes` may proceed: they have room, are refused at
-    /// once, or join the queue. If not, [`StoreEvent::Room`] follows.
+    /// Whether a request with appends totalling `bytes` may proceed: its appends have room, will be
+    /// refused at once, or will join the queue. If not, [`StoreEvent::Room`] follows.
     ///
-    /// Requests are served in arrival order. Other cores may keep the queue filled forever, so a
-    /// request does not wait for it to drain. Freed room goes first to the requests that were
-    /// deferred.
+    /// Requests are served in arrival order. If appends are queued, the request joins them instead
+    /// of waiting for an empty queue, which other cores could keep filled forever. Freed room goes
+    /// first to the requests that were deferred.
     pub fn has_room(&mut self, bytes: usize) -> bool {
         if self.commits.has_queued() {
             return true;
         }
-        // Larger requests proceed when half the memory is free; their batches then wait one by one.
+        // Cap the need at half the memory; the batches of a larger request then wait one by one.
         let bytes = (bytes + ROOM_SLACK_BYTES).min(self.chunks.bytes_max() / 2);
         let lack = self.lacks(bytes).or(self.commits.requests_wait.then_some(Lack::Commit));
         if let Some(lack) = lack {
@@ -570,7 +575,7 @@ impl Store {
         let before = partition.log.unreserved_bytes();
         let full_chunks = partition.log.full_chunks();
         let (producers, header) = (&partition.producers, &prepared.header);
-        // Write one even without producers, or a truncation would search earlier segments.
+        // Write a snapshot even if it is empty, or a truncation would search earlier segments.
         let snapshot = || Some(producers.snapshot());
         let filled = partition.log.append(
             prepared.place,
@@ -584,7 +589,8 @@ impl Store {
         if header.attributes.is_transactional()
             && !producers.has_open_transaction(header.producer_id)
         {
-            // Reserve room for the marker until the next checkpoint counts the open transactions.
+            // Reserve write-ahead log room for the new transaction's marker. The next checkpoint
+            // recounts.
             self.wal.add_carried();
         }
         partition.appended(prepared, bytes.1, now);
@@ -659,18 +665,20 @@ impl Store {
         let reserved = partition.log.reserved_ahead() >= bytes as u64;
         let space = self.directories.space_of(partition.log.log_directory());
         if !reserved && !space.has_room(bytes as u64) {
-            // Reserve space in the segment, so that the append need not rely on the shared reserve.
+            // Reserve space in the segment file, so that the append need not use the device's
+            // reserve.
             let mut queue = DiskQueue::new(Owner::Log(slot).encode(), &mut self.requests);
             self.partitions[slot as usize].log.reserve(&mut queue);
-            // A log without a segment cannot reserve, and must wait for others to free the reserve.
+            // A log without a segment cannot do so, and waits for other logs to free that reserve.
             return Some(Lack::Checkpoint);
         }
         let lack = if bypasses { None } else { self.lacks_log(with_carried(bytes)) };
         lack.or_else(|| (!self.make_memory(slot, bytes)).then_some(Lack::Memory))
     }
 
-    /// Logs the partial last block in the newest file of the write-ahead log. Set `holds` if the
-    /// segment has the only durable copy: segment writes then wait until the entry is durable.
+    /// Copies the segment's partial last block into the newest file of the write-ahead log. Set
+    /// `holds` if the block's only durable copy is in the segment: segment writes then wait until
+    /// the new entry is durable.
     pub(super) fn carry(&mut self, slot: u32, holds: bool) -> Option<Logged> {
         // Without room, the next checkpoint tries again.
         if !self.wal.has_room(BLOCK_BYTES, Urgency::MakesRoom) {
@@ -724,15 +732,16 @@ impl Store {
         }
     }
 
-    /// Whether a metadata or log start entry of `bytes` can be logged now. If not, retry in a later
-    /// turn.
+    /// Whether the write-ahead log has room for a metadata entry or log start offset entry of
+    /// `bytes`. If not, retry in a later event loop turn.
     pub fn has_metadata_room(&mut self, bytes: usize) -> bool {
-        // On a full device the entry may be the deletion that frees space.
+        // On a full device the entry may use the log's reserve: it may be a deletion that frees
+        // space.
         let is_full =
             self.wal.is_starved() || self.checkpointer.is_in_vain() || self.directories.are_full();
         let has_room = self.wal.has_room(bytes, Urgency::MakesRoom)
             && (is_full || self.wal.can_carry_after(bytes));
-        // A shard without appends has no other reason for the checkpoint that frees its log.
+        // Request a checkpoint: on a shard without appends, nothing else would free log room.
         if !has_room && !self.waits_for_checkpoint() {
             self.wait_for(Lack::Checkpoint, bytes);
         }
@@ -775,7 +784,7 @@ impl Store {
         if let Some(lack) = lack
             && Some(lack) > self.room_wanted
         {
-            // The first shortage is resolved, but a more serious one remains.
+            // The shortage that appends waited for is resolved, but a more serious one remains.
             self.wait_for(lack, 0);
         }
         lack.is_none()

@@ -1,14 +1,15 @@
-//! Appends that bypass the write-ahead log. The log makes each byte be written twice, which halves
+//! Appends that bypass the write-ahead log. With that log, each byte is written twice, which halves
 //! the throughput when the disk is the bottleneck.
 //!
-//! A large batch therefore goes only to its partition's tail, as do a busy partition's batches
-//! while a commit is in flight. These batches are synced in their segment as one group. The log
-//! then gets the partition's state after the group, in checkpoint format, and the partial last
-//! block. Once that is durable, the batches are acknowledged. This costs an extra sync, so a small
-//! group is logged with the next commit instead.
+//! A large batch therefore goes only to its partition's in-memory tail, as do a busy partition's
+//! batches while a commit is in flight. These batches are synced in their segment together, as a
+//! *group*. The write-ahead log then gets the partition's state after the group, in checkpoint
+//! format, and a copy of the segment's partial last block. Once those are durable, the batches are
+//! acknowledged. This costs an extra sync, so a small group is written to the write-ahead log with
+//! the next commit instead.
 //!
-//! Invariant: the log has no entry of a partition that follows bytes missing from both the log and
-//! the synced segments. A restart would find a gap.
+//! Invariant: a partition's entry is added to the write-ahead log only if all of the partition's
+//! earlier bytes are in that log or in a synced segment. Otherwise a restart would find a gap.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,23 +23,27 @@ use crate::planted::{Bug, planted};
 use crate::types::{Instant, Offset, PartitionSequence};
 use crate::wal::{EntryKind, EntryMeta, Urgency};
 
-/// Limit of a partition's bytes waiting for the next group, in units of the largest commit. Further
-/// appends are held back.
+/// Limit on a partition's bytes that wait for the next segment sync, as a multiple of
+/// `commit_bytes_max`. Further appends are held back.
 const WAITING_COMMITS_MAX: usize = 4;
-/// Minimum load for bypassing the log, over all partitions, in units of `group_bytes_min`. At a
-/// lower load, such as a few clients with small batches, the extra wait costs more than the bypass
-/// saves.
+/// Minimum pending bytes over all partitions for bypassing the write-ahead log, as a multiple of
+/// `group_bytes_min`. At a lower load, such as a few clients with small batches, waiting for the
+/// extra sync costs more than the bypass saves.
 const GROUPS_LOGGED: usize = 4;
-/// While the log's disk is saturated, a partition on another disk needs only 1/8 of `group_bytes_min`. With
-/// less, the state and the carried block would load the log as much as the batches.
+/// While the write-ahead log's disk is saturated, a partition on another disk bypasses that log
+/// from 1/8 of `group_bytes_min` on. For fewer bytes, logging the partition's state and partial
+/// last block would cost as much as logging the batches.
 const RELIEVING_GROUP_SHARE: usize = 8;
-/// Minimum group size per producer. Each group logs the state of all producers, up to 170 bytes
-/// each, and must be far larger than that.
+/// Minimum bytes of bypassed appends per producer of the partition. Each segment sync logs the
+/// state of all producers, up to 170 bytes each, so the appends must be far larger to save
+/// anything.
 const BYTES_PER_PRODUCER_MIN: usize = 640;
-/// Minimum group size per aborted transaction, which takes 32 bytes of state.
+/// Minimum bytes of bypassed appends per aborted transaction, which adds 32 bytes to the logged
+/// state.
 const BYTES_PER_ABORTED_MIN: usize = 128;
 
-/// The group size from which logging the partition's state is cheaper than logging the batches.
+/// The total size of appends from which logging the partition's state is cheaper than logging the
+/// batches themselves.
 fn state_costs(partition: &Partition) -> usize {
     let aborted = partition.log.recently_aborted(Offset::ZERO).len();
     partition.producers.len() * BYTES_PER_PRODUCER_MIN + aborted * BYTES_PER_ABORTED_MIN
@@ -48,26 +53,28 @@ fn state_costs(partition: &Partition) -> usize {
 #[derive(Debug)]
 pub(super) struct Unlogged {
     pub(super) place: Place,
-    /// Zero for a duplicate that waits with the other appends.
+    /// Size of the batch. Zero for a duplicate batch, whose response only waits for the earlier
+    /// appends.
     pub(super) bytes: usize,
     pub(super) end: LogEnd,
     pub(super) answer: Option<(Reply, Appended)>,
 }
 
-/// Appends that are being synced in their segment.
+/// A group of appends that bypass the write-ahead log and are being synced in their segment
+/// together.
 #[derive(Debug)]
 struct Group {
     appends: VecDeque<Unlogged>,
     bytes: usize,
     /// End of the whole blocks that must be synced.
     synced: Place,
-    /// The partition's encoded state after the group. Valid only while the partition is still at
-    /// `sequence`.
+    /// The partition's encoded state after these appends. Valid only while the partition's sequence
+    /// number is still `sequence`.
     state: Vec<u8>,
     sequence: PartitionSequence,
-    /// The partial last block.
+    /// The place and bytes of the segment's partial last block, to be logged with the state.
     block: Option<(Place, Vec<u8>)>,
-    /// [`LogSaturation::slow_commits`] when its sync began.
+    /// The value of [`LogSaturation::slow_commits`] when the segment sync began.
     slow_commits: u64,
 }
 
@@ -83,18 +90,19 @@ struct LoggedState {
 #[derive(Debug, Default)]
 struct Bypassing {
     group: Option<Group>,
-    /// Appends that arrived after the current group.
+    /// Appends that arrived after the current segment sync began.
     waiting: VecDeque<Unlogged>,
     waiting_bytes: usize,
-    /// Set if a checkpoint needs a logged state, which forces a group regardless of its size.
+    /// Set if a checkpoint needs the partition's state in the write-ahead log. The waiting appends
+    /// are then synced in their segment however small they are.
     wants_state: bool,
 }
 
-/// Bypass state of all partitions, by slot.
+/// Tracks the partitions whose appends bypass the write-ahead log, by their index in the store.
 #[derive(Debug, Default)]
 pub(super) struct Bypass {
     busy: BTreeMap<u32, Bypassing>,
-    /// The latest logged states that no checkpoint has taken yet.
+    /// Each partition's latest state in the write-ahead log, until a checkpoint takes it over.
     logged: BTreeMap<u32, LoggedState>,
     saturation: LogSaturation,
 }
@@ -113,7 +121,8 @@ impl Bypass {
         self.busy.keys().copied()
     }
 
-    /// Whether the partition has no state for a checkpoint until its segment sync completes.
+    /// Whether a checkpoint must wait for the partition's segment sync, because no state of the
+    /// partition is available before that.
     pub(super) fn awaits_segment(&self, slot: u32, log: &Log) -> bool {
         let group = self.busy.get(&slot).and_then(|it| it.group.as_ref());
         group.is_some_and(|group| log.synced() < group.synced)
@@ -133,14 +142,16 @@ impl Bypass {
         self.busy.values().map(|it| it.waiting_bytes + grouped(it)).sum()
     }
 
-    /// Requests a logged state of the partition for a checkpoint, unless one exists.
+    /// Requests that the partition's state be written to the write-ahead log for a checkpoint to
+    /// use, unless such a state exists.
     pub(super) fn want_state(&mut self, slot: u32) {
         if let Some(it) = self.busy.get_mut(&slot) {
             it.wants_state |= !self.logged.contains_key(&slot);
         }
     }
 
-    /// Drops the logged state, because a checkpoint takes the partition's current state.
+    /// Drops the state from the write-ahead log, because a checkpoint records the partition's
+    /// current state instead.
     pub(super) fn recorded(&mut self, slot: u32) {
         self.logged.remove(&slot);
     }
@@ -153,8 +164,9 @@ impl Bypass {
 }
 
 impl Store {
-    /// Whether an append of `bytes` skips the write-ahead log for now. While a commit is in flight,
-    /// logging it gains nothing, and when the commit ends, the size of the group is known.
+    /// Whether an append of `bytes` bypasses the write-ahead log for now. While a commit is in
+    /// flight the append has to wait anyway, so a busy partition defers the choice until that
+    /// commit ends and the total size of its appends is known.
     pub(super) fn bypasses(&mut self, slot: u32, bytes: usize) -> bool {
         if self.bypass.has(slot) {
             return true;
@@ -174,9 +186,9 @@ impl Store {
             && !partition.must_carry()
     }
 
-    /// Whether a batch is large enough for its own sync, and the disk is busy enough to justify the
-    /// wait. On other disks the size alone decides, or the write-ahead log's disk would limit all
-    /// of them.
+    /// Whether a batch is large enough for its own segment sync, and the disk is busy enough to
+    /// justify the wait. For a partition on another disk than the write-ahead log's, the size alone
+    /// decides: otherwise that one disk would limit the throughput of all.
     fn is_worth_a_sync(&self, slot: u32, bytes: usize) -> bool {
         let logged_bytes = self.wal.staged().1 + self.wal.committing_bytes();
         let load_bytes = match self.is_beside_wal(slot) {
@@ -186,8 +198,9 @@ impl Store {
         self.is_bulk(slot, bytes, load_bytes) && self.may_begin_bypass(slot)
     }
 
-    /// Whether `bytes` of one partition, in a load of `response_bytes`, are synced in their
-    /// segment. A follower knows the load from its fetch response, without waiting for a commit.
+    /// Whether `bytes` of one partition are enough to bypass the write-ahead log, given a total
+    /// load of `response_bytes`. A follower uses the size of its fetch response as the load, and so
+    /// need not wait for a commit to measure it.
     pub(super) fn is_bulk(&self, slot: u32, bytes: usize, response_bytes: usize) -> bool {
         response_bytes >= self.config.group_bytes_min * GROUPS_LOGGED
             && bytes >= self.group_bytes_min(slot).max(state_costs(&self.partitions[slot as usize]))
@@ -196,7 +209,7 @@ impl Store {
     /// Notes that a commit of `bytes` is durable.
     pub(super) fn watch_saturation(&mut self, bytes: usize, now: Instant) {
         let load_bytes = bytes + self.wal.staged().1 + self.bypass.pending_bytes();
-        // During relief, a commit holds only the states of the groups that wait for it.
+        // While partitions bypass a saturated log, commits are small, so count waiting appends too.
         let is_loaded = load_bytes >= self.config.group_bytes_min * GROUPS_LOGGED
             || (self.bypass.saturation.wants_relief() && self.waiting_appends().0 >= GROUPS_LOGGED);
         self.bypass.saturation.committed(self.figures.last_commit_time, is_loaded, now);
@@ -209,26 +222,30 @@ impl Store {
         self.config.group_bytes_min / if relieves_log { RELIEVING_GROUP_SHARE } else { 1 }
     }
 
-    /// A partition's first batch is always logged, which reserves the room for its carried block.
+    /// Whether the partition may start to bypass the write-ahead log. Its first batch is always
+    /// logged, which reserves log room for copies of its partial last block.
     pub(super) fn may_begin_bypass(&self, slot: u32) -> bool {
         let partition = &self.partitions[slot as usize];
         partition.needed_generation().is_some() && !partition.must_carry()
     }
 
-    /// Whether so many bytes wait for the next group that further appends are held back.
+    /// Whether so many bytes wait for the partition's next segment sync that further appends are
+    /// held back.
     pub(super) fn bypass_is_full(&self, slot: u32) -> bool {
         self.bypass.busy.get(&slot).is_some_and(|it| self.is_full(slot, it))
     }
 
-    /// Held-back batches use memory that all requests share. Batches for another disk, which may be
-    /// slow on its own, therefore wait in their tail instead.
+    /// Whether too many bytes wait for the next segment sync. Held-back batches use memory that all
+    /// requests share, which one slow disk could exhaust. So a partition on another disk than the
+    /// write-ahead log's has no such limit, and its batches wait in the in-memory tail instead.
     fn is_full(&self, slot: u32, it: &Bypassing) -> bool {
         it.waiting_bytes >= self.config.wal.commit_bytes_max * WAITING_COMMITS_MAX
             && self.is_beside_wal(slot)
     }
 
-    /// Advances all partitions with bypassed appends. `has_begun` means that a commit has just
-    /// begun, so the next one is empty and has room for appends that did not fit before.
+    /// Advances all partitions with appends that bypass the write-ahead log. `has_begun` means that
+    /// a commit has just begun, so the next commit is empty and has room for appends that did not
+    /// fit before.
     pub(super) fn continue_bypass(&mut self, has_begun: bool) {
         if self.bypass.is_empty() {
             return;
@@ -238,7 +255,7 @@ impl Store {
         for (slot, it) in &mut busy {
             let was_full = self.is_full(*slot, it);
             self.end_group(*slot, it);
-            // An earlier sync may already cover the next group, and then no disk result follows.
+            // End the group at once if an earlier sync covers it: no disk result would follow.
             while it.group.is_none()
                 && !it.waiting.is_empty()
                 && self.begin_group(*slot, it, has_begun)
@@ -254,7 +271,8 @@ impl Store {
         }
     }
 
-    /// Logs the partition's state once its group is synced.
+    /// Writes the partition's state to the write-ahead log once its group of appends is synced in
+    /// the segment.
     fn end_group(&mut self, slot: u32, it: &mut Bypassing) {
         let partition = &mut self.partitions[slot as usize];
         let (synced, is_starved) = (partition.log.synced(), partition.log.is_starved());
@@ -262,7 +280,7 @@ impl Store {
             |group: &mut Group| synced >= group.synced || is_starved || planted(Bug::LogUnsynced);
         let Some(group) = it.group.take_if(is_due) else { return };
         let is_synced = synced >= group.synced || planted(Bug::LogUnsynced);
-        // The log start has moved, or the segment has no space: requeue the group's appends.
+        // Requeue the appends if the state is stale (the log start moved) or the disk is full.
         if group.sequence != partition.sequence || !is_synced {
             it.waiting_bytes += group.bytes;
             group.appends.into_iter().rev().for_each(|append| it.waiting.push_front(append));
@@ -309,9 +327,9 @@ impl Store {
         }
     }
 
-    /// Whether a state entry can be logged now. It waits like an append, unless a checkpoint needs
-    /// it. It then replaces the partition's carried block, and may use the room reserved for those
-    /// blocks.
+    /// Whether a partition's state of `bytes` can be written to the write-ahead log now. Normally
+    /// it waits for room like an append. If a checkpoint needs it (`is_wanted`), it may use the
+    /// room reserved for copies of partial last blocks, since it replaces the partition's copy.
     pub(super) fn has_state_room(&mut self, bytes: usize, is_wanted: bool) -> bool {
         let Some(lack) = self.lacks_log(bytes) else { return true };
         if lack > Lack::Commit {
@@ -320,9 +338,10 @@ impl Store {
         is_wanted && self.wal.has_room(bytes, Urgency::MakesRoom)
     }
 
-    /// Starts syncing the waiting appends as a group. Returns `false` if they are too small for
-    /// that, and are logged with the next commit or the one after it instead. If they do not fit
-    /// even when a commit `has_begun`, they are synced anyway.
+    /// Starts syncing the waiting appends in their segment, as one group. Returns `false` if they
+    /// are too small for that; they then go into the write-ahead log with one of the next two
+    /// commits. Small appends that do not fit even into an empty commit (`has_begun`) are synced
+    /// anyway.
     fn begin_group(&mut self, slot: u32, it: &mut Bypassing, has_begun: bool) -> bool {
         let partition = &self.partitions[slot as usize];
         let state_costs = state_costs(partition);
@@ -330,7 +349,7 @@ impl Store {
         let is_starved = partition.log.is_starved();
         if is_starved || !(is_worth_it || it.wants_state) {
             if self.wal.is_committing() && !has_begun {
-                // More appends may have arrived by the end of that commit.
+                // Decide when the commit in flight ends: more appends may have arrived by then.
                 return false;
             }
             let lack = self.log_waiting(slot, it);
@@ -355,7 +374,8 @@ impl Store {
         true
     }
 
-    /// Logs the waiting appends like new ones. If some remain, returns the reason.
+    /// Writes the waiting appends to the write-ahead log after all. If some do not fit, returns the
+    /// reason.
     fn log_waiting(&mut self, slot: u32, it: &mut Bypassing) -> Option<Lack> {
         while let Some(first) = it.waiting.front() {
             let (place, bytes) = (first.place, first.bytes);
@@ -366,7 +386,8 @@ impl Store {
                     }
                     return Some(lack);
                 }
-                // A sync may have let the tail evict the batch, and then only the segment has it.
+                // After a sync the batch may have been evicted from memory, and then cannot be
+                // logged.
                 let batch = self.partitions[slot as usize].log.in_memory(place, bytes);
                 let Some(batch) = batch else { return Some(Lack::Checkpoint) };
                 self.log_batch(slot, place, &batch, &[]);
@@ -378,8 +399,9 @@ impl Store {
         None
     }
 
-    /// Takes the last logged state of a bypassing partition for a checkpoint. If none was logged
-    /// since the previous checkpoint, requests one for the next.
+    /// For a checkpoint: takes the state that a partition which bypasses the write-ahead log last
+    /// wrote there. If it wrote none since the previous checkpoint, requests one for the next
+    /// checkpoint.
     pub(super) fn take_logged_state(&mut self, slot: u32) -> Option<Vec<u8>> {
         self.bypass.want_state(slot);
         let state = self.bypass.logged.remove(&slot)?;

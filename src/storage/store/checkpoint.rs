@@ -1,9 +1,9 @@
 //! Checkpoints. A checkpoint syncs the segments, records each partition's progress, and frees the
 //! write-ahead log files that recovery no longer needs.
 //!
-//! The order is: sync the changed segments and their names; take their partitions' state; wait
-//! until the write-ahead log is durable as far as that state relies on it; write the checkpoint
-//! slot durably; recycle files.
+//! The order is: sync the changed segments and their file names; capture their partitions' state;
+//! wait until the write-ahead log is durable as far as that state relies on it; durably write one
+//! of the two alternating checkpoint files (slots); recycle write-ahead log files.
 
 use core::fmt;
 use std::collections::VecDeque;
@@ -27,16 +27,18 @@ const TOKEN_NAME: u32 = 1;
 #[derive(Debug)]
 enum Phase {
     Idle,
-    /// Syncing segments. Holds the slots of the partitions that are queued and in flight.
+    /// Syncing segments. Holds the indexes of the partitions whose sync is queued or in flight.
     Syncing {
         waiting: VecDeque<u32>,
         under_way: Vec<u32>,
     },
-    /// Waiting for the write-ahead log entries up to `lsn`, on which the state relies.
+    /// Waiting until the write-ahead log is durable up to `lsn`, since the captured state relies on
+    /// those entries.
     AwaitingCommit {
         lsn: Lsn,
     },
-    /// Writing the checkpoint slot. Once it is durable, replay starts at `generation`.
+    /// Writing the checkpoint file. Once it is durable, replay starts at the write-ahead log file
+    /// `generation`.
     Writing {
         generation: u64,
         drains: bool,
@@ -45,22 +47,22 @@ enum Phase {
 
 pub(super) struct Checkpointer {
     phase: Phase,
-    /// Partitions with changes that no checkpoint has taken.
+    /// Partitions with changes that no checkpoint has recorded.
     changed: Vec<u32>,
-    /// The last checkpoint record of each partition, by slot.
+    /// The last checkpoint record of each partition, by the partition's index in the store.
     records: Vec<Option<Vec<u8>>>,
     builder: FlatBufferBuilder<'static>,
     number: u64,
     last_begin: Instant,
     last_end: Instant,
     last_bytes: u64,
-    /// The write-ahead log's newest generation when the last checkpoint began.
+    /// Generation number of the newest write-ahead log file when the last checkpoint began.
     last_generation: u64,
     /// Free bytes in the write-ahead log when the last checkpoint began.
     last_free_bytes: u64,
     hurried: bool,
-    /// Set if the last slot write found the device full. Size and hurry triggers are ignored
-    /// meanwhile.
+    /// Set if the last write of the checkpoint file found the device full. Meanwhile neither the
+    /// logged bytes nor `hurried` trigger a checkpoint.
     refused: bool,
     /// Set if the last checkpoint freed nothing for waiting appends, and the device has no room for
     /// more files.
@@ -69,9 +71,11 @@ pub(super) struct Checkpointer {
     drained: bool,
     /// Progress of the final checkpoint at shutdown.
     stop: StopPhase,
-    /// Slot and sequence of the partitions that the last checkpoint took, to detect idle ones.
+    /// Index and sequence number of each partition that the last checkpoint recorded. A partition
+    /// whose sequence number stays the same is idle.
     resting: Vec<(u32, PartitionSequence)>,
-    /// The oldest generation with metadata that no snapshot has.
+    /// Generation of the oldest write-ahead log file with metadata entries that are not in a
+    /// metadata snapshot yet.
     metadata_generation: Option<u64>,
 }
 
@@ -121,12 +125,12 @@ impl Checkpointer {
         self.changed.push(slot);
     }
 
-    /// Unregisters a partition. Returns its last record.
+    /// Unregisters a partition. Returns its last checkpoint record.
     pub(super) fn removed(&mut self, slot: u32) -> Option<Vec<u8>> {
         self.records[slot as usize].take()
     }
 
-    /// Stops syncing a partition's log, but keeps its last record.
+    /// Stops syncing a partition's log, but keeps its last checkpoint record.
     pub(super) fn set_aside(&mut self, slot: u32) {
         self.changed.retain(|changed| *changed != slot);
         if let Phase::Syncing { waiting, under_way } = &mut self.phase {
@@ -135,7 +139,7 @@ impl Checkpointer {
         }
     }
 
-    /// Marks a partition as changed since its state was last taken.
+    /// Marks a partition as changed since a checkpoint last recorded it.
     pub(super) fn changed(&mut self, slot: u32) {
         self.changed.push(slot);
     }
@@ -149,7 +153,8 @@ impl Checkpointer {
         self.changed.len()
     }
 
-    /// `now` while a checkpoint runs, else the end of the last one.
+    /// The last instant at which a checkpoint was running: `now` during one, else the end of the
+    /// last one.
     #[inline]
     pub(super) fn ran_until(&self, now: Instant) -> Instant {
         if matches!(self.phase, Phase::Idle) { self.last_end } else { now }
@@ -160,13 +165,14 @@ impl Checkpointer {
         self.hurried = true;
     }
 
-    /// Whether appends that wait for room are in effect waiting for disk space.
+    /// Whether checkpoints cannot free room because the device is full, so that waiting appends
+    /// need disk space first.
     pub(super) fn is_in_vain(&self) -> bool {
         self.in_vain
     }
 
-    /// Allows a new attempt now that the device may have space. If `waits` is set, it starts at
-    /// once.
+    /// Allows another checkpoint attempt now that the device may have space. If appends are waiting
+    /// (`waits`), the attempt starts at once.
     pub(super) fn retry(&mut self, waits: bool) {
         self.refused = false;
         self.in_vain = false;
@@ -201,12 +207,14 @@ impl Store {
             .then(|| last_begin.after(self.config.checkpoint_interval))
     }
 
-    /// Sets the oldest generation that holds metadata which no snapshot has.
+    /// Sets the generation of the oldest write-ahead log file with metadata entries that are not in
+    /// a metadata snapshot yet.
     pub fn set_metadata_generation(&mut self, generation: Option<u64>) {
         let freed = generation > self.checkpointer.metadata_generation || generation.is_none();
         self.checkpointer.metadata_generation = generation;
         if freed && self.waits_for_checkpoint() {
-            // The awaited checkpoint could not free the files that the metadata needed.
+            // The previous checkpoint had to keep the files with that metadata; the next can free
+            // them.
             self.checkpointer.hurry();
         }
     }
@@ -273,8 +281,9 @@ impl Store {
         checkpointer.last_free_bytes = self.wal.free_bytes();
         checkpointer.hurried = false;
         let mut changed = std::mem::take(&mut checkpointer.changed);
-        // Wait for a stalled disk. Otherwise checkpoints would repeat without freeing a file, and
-        // each would use up some of the write-ahead log's reserve.
+        // Also wait for partitions that bypass the write-ahead log and are still syncing. On a
+        // stalled disk, checkpoints would otherwise repeat, free nothing, and use up the log's
+        // reserve.
         let awaits_segment =
             |slot: &u32| self.bypass.awaits_segment(*slot, &self.partitions[*slot as usize].log);
         changed.extend(self.bypass.slots().filter(awaits_segment));
@@ -303,12 +312,12 @@ impl Store {
         self.checkpointer.changed = slots;
     }
 
-    /// The slots of all partitions that are online and not deleted.
+    /// The indexes of all partitions that are online and not deleted.
     fn slots_in_order(&self) -> Vec<u32> {
         let slots = self.partitions.iter().filter_map(|(slot, partition)| {
             let slot = u32::try_from(slot).expect("few");
             let is_online = self.directories.is_online(partition.log.log_directory());
-            // A deleted partition keeps its slot until its last commit completes.
+            // A deleted partition stays in `partitions` until its last commit completes.
             (is_online && self.slots.get(&partition.id) == Some(&slot)).then_some(slot)
         });
         slots.collect()
@@ -376,15 +385,16 @@ impl Store {
         record::encode(&mut self.checkpointer.builder, partition, &log, partition.sequence)
     }
 
-    /// Logs a partition's partial last block again if only that block keeps an old file in use.
+    /// Copies a segment's partial last block into the newest write-ahead log file, if only an
+    /// earlier copy of that block keeps an old file from being recycled.
     fn carry_old_block(&mut self, slot: u32) {
-        // Blocks carried by this checkpoint are not old, even if they span many files.
+        // Compare with the checkpoint's start, so that copies made since then never count as old.
         let Checkpointer { last_generation, drained, metadata_generation, .. } = self.checkpointer;
         let partition = &self.partitions[slot as usize];
         let needed =
             partition.needed_generation().filter(|needed| *needed < last_generation.max(1));
         let Some(needed) = needed else { return };
-        // Carrying frees nothing while previous runs, metadata or transfers need the oldest file.
+        // The copy frees nothing while previous runs, metadata or transfers need the oldest file.
         let oldest = self.wal.oldest_generation();
         let mut kept = metadata_generation.into_iter().chain(self.transfers.kept_generation());
         let frees = drained && kept.all(|generation| generation > oldest);
@@ -421,7 +431,7 @@ impl Store {
         }
         let departed = self.transfers.departed_generation();
         let needed = needed().chain(metadata).chain(departed).min().unwrap_or(newest);
-        // Generation 0 stands for previous runs.
+        // A partition that needs generation 0 still depends on a previous run's write-ahead log.
         let drains = needed > 0;
         let mut generation = needed.max(self.wal.oldest_generation());
         if planted(Bug::RecycleBeforeSync) {
@@ -449,7 +459,7 @@ impl Store {
     ) -> Result<(), StoreFault> {
         let refused = matches!(result, Err(DiskError::Full));
         if refused && self.checkpointer.stop == StopPhase::Running {
-            // The previous slot is still valid. This one is rewritten when there is space.
+            // The previous checkpoint is still valid. This one is rewritten when there is space.
             self.checkpointer.number -= 1;
             self.checkpointer.phase = Phase::Idle;
             self.checkpointer.refused = true;
@@ -471,7 +481,7 @@ impl Store {
         self.figures.checkpointed(self.checkpointer.last_begin, now.instant);
         self.checkpointer.last_end = now.instant;
         self.checkpointer.phase = Phase::Idle;
-        // Bypassing partitions may be about to release the room that they hold.
+        // Partitions that bypass the write-ahead log may still release log room that they hold.
         let is_last = self.bypass.is_empty() && self.wal.is_starved();
         // Another checkpoint helps if this one gained room or left changes behind.
         let has_gained = freed && self.wal.free_bytes() > self.checkpointer.last_free_bytes;
@@ -500,8 +510,8 @@ impl Store {
         Ok(())
     }
 
-    /// Passes the durable checkpoint's segment to each log: recovery no longer needs earlier
-    /// segments.
+    /// Tells each log which of its segments the durable checkpoint refers to. Recovery no longer
+    /// needs earlier segments.
     fn segments_recorded(&mut self) {
         for (slot, partition) in &mut self.partitions {
             if !self.directories.is_online(partition.log.log_directory()) {

@@ -16,7 +16,8 @@ use crate::trace::Event;
 use crate::types::{Instant, Now, Offset, Timestamp, TopicPartition};
 
 const NANOS: u64 = 1_000_000_000;
-/// The key map may use 1/8 of the tail memory, so that a small broker stays small.
+/// The compaction key map may use 1/8 of the memory for in-memory tails, so that a small broker
+/// stays small.
 const MAP_SHARE: usize = 8;
 /// Kafka's largest duration, which means that `max.compaction.lag.ms` is unlimited.
 const NO_LAG_MAX: Duration = Duration::from_millis(i64::MAX as u64);
@@ -66,7 +67,8 @@ struct UnderWay {
     /// Set once the compaction is abandoned: the temporary files still to remove.
     giving_up: Option<VecDeque<DiskOp>>,
     begun: Instant,
-    /// Set if the partition has left the store. A new replica may have its id and slot by now.
+    /// Set if the partition has been removed from the store. A new replica may have the same `id`
+    /// and `slot` by now.
     is_orphaned: bool,
 }
 
@@ -76,7 +78,7 @@ pub(super) struct Compactor {
     /// compaction.
     looked: Option<Instant>,
     under_way: Option<UnderWay>,
-    /// Partitions that have had their turn in this round.
+    /// Partitions that have been compacted in the current round.
     served: BTreeSet<TopicPartition>,
     /// Segments replaced since startup.
     replaced: u64,
@@ -133,8 +135,8 @@ fn before(now: Timestamp, lag: Duration) -> Timestamp {
 }
 
 impl Partition {
-    /// The next timestamp that must be loaded to check a dirty segment against the compaction lag
-    /// limits. Segments found at startup lack them.
+    /// The next segment timestamp that must be loaded to check the dirty segments against the
+    /// compaction lag limits. These timestamps are unknown for segments found at startup.
     pub(super) fn compaction_lack(&self, now: Timestamp) -> Option<Lack> {
         let cleanup = &self.settings.cleanup;
         let by_age =
@@ -173,8 +175,8 @@ impl Dirt {
         let lag_min = cleanup.compaction_lag_min;
         let (young, late) = (before(now, lag_min), before(now, cleanup.compaction_lag_max));
         let (mut dirt, mut all) = (Self::default(), Self::default());
-        // Only final records may replace others, and one has to follow the compacted segments: otherwise
-        // the last offsets might be left without a batch.
+        // Only stable, durable records may supersede others. At least one such record must follow
+        // the compacted segments, or the log's last offsets might be left without a batch.
         for segment in partition.log.compactable().take_while(|it| it.end_offset < visible) {
             let dirty = segment.end_offset > partition.first_dirty_offset;
             let largest = segment.largest_timestamp(Some(young));
@@ -267,8 +269,8 @@ impl Store {
         self.continue_compaction(now);
     }
 
-    /// Picks the first partition in turn whose device has room, so that a large one does not block
-    /// the others.
+    /// Picks the highest-priority partition whose device has room for its compaction, so that a
+    /// large partition does not block the others.
     fn next_compaction(&mut self, now: Now) -> Option<(u32, CompactionPlan)> {
         for slot in self.in_turn(now) {
             let plan = self.plan_compaction(slot, now);
@@ -292,9 +294,9 @@ impl Store {
         None
     }
 
-    /// The partitions that are dirty enough, in priority order: those without a turn in this round,
-    /// then overdue ones, then the dirtiest. Without rounds, partitions that get dirty quickly,
-    /// such as those of `__consumer_offsets`, would starve the others.
+    /// The partitions that are dirty enough, in priority order: those not yet compacted in this
+    /// round, then overdue ones, then the dirtiest. Without rounds, partitions that get dirty
+    /// quickly, such as those of `__consumer_offsets`, would starve the others.
     fn in_turn(&self, now: Now) -> Vec<u32> {
         let mut dirty: Vec<((bool, bool, f64), u32)> = Vec::new();
         for (slot, partition) in &self.partitions {

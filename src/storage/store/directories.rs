@@ -92,8 +92,8 @@ impl Directories {
         !self.0.is_empty() && self.online().all(|directory| directory.space.is_full())
     }
 
-    /// Whether no directory in the mask `bits` is full, and each has room for `unreserved_bytes`
-    /// more.
+    /// Whether no directory in the mask `bits` is full, and each has room for another
+    /// `unreserved_bytes`, if given.
     pub(super) fn all_have_room(&self, bits: u64, unreserved_bytes: Option<u64>) -> bool {
         let mut chosen = self.online().filter(|it| bits & directory_bit(&it.place) != 0);
         chosen.all(|it| {
@@ -101,7 +101,8 @@ impl Directories {
         })
     }
 
-    /// Updates the unreserved bytes of each directory in the mask `bits`.
+    /// For each directory in the mask `bits`, changes the count of appended bytes without reserved
+    /// disk space from `before` to `after`.
     pub(super) fn count_unreserved(&mut self, bits: u64, before: u64, after: u64) {
         let chosen = self.0.iter_mut().filter(|it| bits & directory_bit(&it.place) != 0);
         chosen.for_each(|it| it.space.reserved(before, after));

@@ -13,14 +13,15 @@ pub struct StoreFigures {
     pub truncations: u64,
     pub appended_bytes: u64,
     pub scrubbed_bytes: u64,
-    /// Damaged places that were overwritten with another replica's batches.
+    /// Number of damaged ranges that were overwritten with another replica's batches.
     pub repairs: u64,
     /// How often appends had to wait for a checkpoint to free memory or files.
     pub shortages: u64,
     pub last_commit_time: Duration,
     /// Time from submitting a commit until it is durable.
     pub commit_time: Histogram,
-    /// Time from starting a checkpoint until it is durable. Its count is the number of checkpoints.
+    /// Time from starting a checkpoint until it is durable. The histogram's count is the number of
+    /// checkpoints.
     pub checkpoint_time: Histogram,
     /// Duration of completed compactions.
     pub compaction_time: Histogram,
@@ -66,7 +67,7 @@ impl Store {
             && !self.directories().any(|directory| directory.is_full)
     }
 
-    /// The numbers of appends that are not yet durable, and that wait for room.
+    /// Returns the number of appends that are not yet durable, and the number that wait for room.
     pub fn waiting_appends(&self) -> (usize, usize) {
         let (committing, without_room) = self.commits.waiting();
         (committing + self.bypass.waiting(), without_room)

@@ -25,8 +25,8 @@ impl Store {
         self.append_as(&AppendClass::Follower { after, is_bulk: false }, slot, batch, None, now)
     }
 
-    /// Whether the partition is finishing a move. Fetched batches would wait for that, and block
-    /// all partitions of their fetcher.
+    /// Whether the partition is finishing a move to another log directory. Fetched batches would
+    /// have to wait until the move ends, and would block all other partitions of their fetcher.
     pub fn is_ending_move(&self, slot: u32) -> bool {
         self.moves.hold_back(slot)
     }

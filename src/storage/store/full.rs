@@ -9,8 +9,8 @@ use crate::io::DiskQueue;
 use crate::types::{Instant, Now, Uuid};
 use crate::wal::Urgency;
 
-/// How long the write-ahead log counts as full after it refused an append. Only another append
-/// shows whether it has room, and clients retry within this time.
+/// How long the write-ahead log counts as full after it refused an append. Only another append can
+/// show whether it has room again, and clients retry within this time.
 const LOG_FULL_FOR: Duration = Duration::from_secs(1);
 
 impl Store {
@@ -21,7 +21,8 @@ impl Store {
         self.directories().filter(move |it| it.is_full || is_log_full).map(|it| it.directory.id)
     }
 
-    /// Appends or refuses at once, since a batch that waited for space would block all others.
+    /// Handles an append while the device is full: it succeeds or is refused at once, since a batch
+    /// that waited for space would block all others.
     pub(super) fn append_to_full_device(
         &mut self,
         class: &AppendClass,
@@ -52,7 +53,7 @@ impl Store {
             }
             return Outcome::Answered(Err(AppendError::StorageFull));
         }
-        // The few bytes that end a transaction may exceed the bound, since checkpoints may be stuck.
+        // A transaction's end may exceed the memory limit: checkpoints may be unable to free any.
         self.make_memory(slot, bytes);
         let bypasses = self.bypass.has(slot);
         if !bypasses {
@@ -67,8 +68,8 @@ impl Store {
         outcome
     }
 
-    /// Tries to borrow `bytes` from the device's reserve. Leaves the write-ahead log's room for
-    /// markers untouched.
+    /// Tries to borrow `bytes` from the device's reserve. Does not use the write-ahead log room
+    /// that is reserved for transaction markers.
     fn borrow_reserve(&mut self, slot: u32, bytes: usize) -> bool {
         let lack = self.lacks_log(with_carried(bytes));
         let lack = lack.or_else(|| (!self.make_memory(slot, bytes)).then_some(Lack::Memory));

@@ -1,4 +1,5 @@
-//! Tail memory. An append makes room by evicting chunks that are durable in their segments.
+//! Memory for the in-memory tails (each partition's newest records). An append makes room by
+//! evicting chunks that are durable in their segments.
 
 use super::{Owner, Store};
 use crate::io::{BLOCK_BYTES, DiskQueue};
@@ -8,12 +9,12 @@ use crate::types::Instant;
 
 /// Maximum evictions that one append attempts.
 const EVICTIONS_MAX: usize = 64;
-/// Maximum evictions attempted per filled chunk while the tails grow too fast.
+/// Maximum evictions attempted per filled chunk while the in-memory tails grow faster than allowed.
 const GROWTH_EVICTIONS_MAX: usize = 8;
 
 impl Store {
-    /// Tries to free memory for `bytes` more, falling back to smaller chunks. Returns whether there
-    /// is enough.
+    /// Tries to free enough memory to append `bytes`, falling back to smaller chunks. Returns
+    /// whether the append may proceed.
     pub(super) fn make_memory(&mut self, slot: u32, bytes: usize) -> bool {
         let memory = self.partitions[slot as usize].log.memory_needed(bytes);
         let forced = planted(Bug::IgnoreMemory);
@@ -22,7 +23,8 @@ impl Store {
         }
         let log = &mut self.partitions[slot as usize].log;
         log.limit_chunks(ChunkSize::SMALLEST);
-        // A batch above half the limit may exceed the limit, but only one at a time.
+        // A huge batch needs only half the memory to be free, so one at a time may exceed the
+        // limit.
         let memory = log.memory_needed(bytes).min(self.chunks.bytes_max() / 2);
         self.chunks.has_room(memory) || self.memory_is_least()
     }
@@ -50,20 +52,22 @@ impl Store {
         self.chunks.has_room(bytes) || self.memory_is_least()
     }
 
-    /// Whether the tails are at their minimum of one block per partition. Enforcing the limit then
-    /// would block all appends forever.
+    /// Whether the in-memory tails are at their minimum of one block per partition. Nothing more
+    /// can be evicted then, so enforcing the limit would block all appends forever.
     fn memory_is_least(&self) -> bool {
         self.chunks.bytes_used() <= self.partitions.len() * BLOCK_BYTES
     }
 
-    /// Adds the partition's full chunks after the first `known` to the eviction queue.
+    /// Adds the partition's newly filled chunks to the eviction queue. `known` is the number of
+    /// full chunks that are queued already.
     pub(super) fn note_full_chunks(&mut self, slot: u32, known: usize) {
         let full = self.partitions[slot as usize].log.full_chunks();
         self.grown.extend(core::iter::repeat_n(slot, full.saturating_sub(known)));
     }
 
-    /// Gives up the oldest chunks for reuse while the tails grow faster than [`Chunks::excess_bytes`] allows.
-    /// Chunks that are not synced stay, so appends never wait for this.
+    /// Evicts the oldest chunks for reuse while the in-memory tails grow faster than
+    /// [`Chunks::excess_bytes`] allows. Unsynced chunks are skipped, so appends never wait for
+    /// this.
     ///
     /// [`Chunks::excess_bytes`]: crate::log::Chunks::excess_bytes
     fn limit_growth(&mut self, now: Instant) {
@@ -74,7 +78,7 @@ impl Store {
         }
     }
 
-    /// Returns `false` if no partition has a full chunk.
+    /// Tries to evict the oldest full chunk. Returns `false` if no partition has a full chunk.
     fn evict_oldest(&mut self) -> bool {
         let Some(slot) = self.grown.pop_front() else { return false };
         if let Some(partition) = self.partitions.get_mut(slot as usize)

@@ -91,7 +91,7 @@ pub use self::survey::{
 pub use self::transfers::{TransferRoom, TransferredPartition};
 pub use crate::partition::Marker;
 
-/// What a store is made with.
+/// The configuration of a store.
 #[derive(Clone, Debug)]
 pub struct StoreConfig {
     /// The parent directory of the write-ahead logs.
@@ -102,13 +102,13 @@ pub struct StoreConfig {
     pub shard: ShardId,
     /// Size limits of the write-ahead log.
     pub wal: WalLimits,
-    /// Minimum bytes of one partition's appends that justify their own sync, bypassing the
-    /// write-ahead log.
+    /// Minimum bytes of one partition's appends that bypass the write-ahead log and are synced
+    /// directly in their segment.
     pub group_bytes_min: usize,
-    /// Background write credit per commit, in addition to the credit for the commit's own bytes. 0
-    /// disables pacing.
+    /// Bytes of background writes allowed after each write-ahead log commit, in addition to an
+    /// allowance proportional to the commit's size. 0 disables pacing.
     pub background_piece_bytes: usize,
-    /// Memory limit of all tails together.
+    /// Memory limit of all partitions' in-memory tails together.
     pub tail_bytes_max: usize,
     /// A checkpoint begins once this many bytes have been logged since the previous one.
     pub checkpoint_bytes: u64,
@@ -130,7 +130,8 @@ pub enum StoreEvent {
     Appended(Reply, AppendAnswer),
     /// A deletion of records is durable. Carries the new log start offset.
     Deleted(Reply, Offset),
-    /// Run this compaction step off the core and pass the result to [`Store::compaction_computed`].
+    /// Run this compaction step on a worker thread and pass the result to
+    /// [`Store::compaction_computed`].
     Compact(TopicPartition, Box<CompactionStep>),
     /// A waiting fetch may complete.
     Readable(Waiter),
@@ -138,9 +139,10 @@ pub enum StoreEvent {
     Read(Reply, TopicPartition, ReadAnswer),
     /// Appends that found no room may be tried again.
     Room,
-    /// The data of earlier write-ahead logs is now in the segments or in the current log.
+    /// The write-ahead logs of previous runs are no longer needed: their data is in the segments or
+    /// in the current log.
     Drained,
-    /// Metadata without a snapshot prevents old write-ahead log files from being recycled.
+    /// Old write-ahead log files cannot be recycled until their metadata entries are in a snapshot.
     MetadataIsOld,
     /// The first log directory may have free space again.
     Plenty,
@@ -148,13 +150,13 @@ pub enum StoreEvent {
     Log(Event),
     /// The directory names of all deleted partitions can be reused.
     Removed,
-    /// A moving partition is completely copied to this log directory. Appends wait until
-    /// [`Store::end_move`].
+    /// A partition that moves between log directories is completely copied to the directory with
+    /// this id. Appends wait until [`Store::end_move`].
     Copied(TopicPartition, Uuid),
     /// A truncation is durable, and the partition takes appends again.
     Truncated(TopicPartition),
-    /// Recovery no longer needs the log of the shard that this partition came from. Notify that
-    /// shard.
+    /// The partition was transferred from this shard, and recovery no longer needs that shard's
+    /// write-ahead log for it. Notify that shard.
     TransferDurable(TopicPartition, ShardId),
     /// A batch is damaged. Fetch another replica's batches from `offset` on and pass them to
     /// [`Store::copy_arrived`].
@@ -192,16 +194,18 @@ pub struct Store {
     transfers: Transfers,
     usage: Usage,
     figures: StoreFigures,
-    /// The eviction queue: one slot entry per full chunk, in the order in which the chunks filled.
+    /// The eviction queue. Holds the partition's index for each full chunk, in the order in which
+    /// the chunks filled.
     grown: VecDeque<u32>,
     requests: Vec<DiskRequest>,
-    /// Number of disk requests in flight, by slot.
+    /// Number of disk requests in flight, by partition index.
     outstanding: Vec<u32>,
     events: Vec<StoreEvent>,
     stopping: bool,
     /// Set after the device refused a commit. Appends are refused until it has free space.
     log_lacks_space: bool,
-    /// Set once all partitions are recovered. An earlier checkpoint would omit some.
+    /// Set once all partitions are recovered. No checkpoint runs before that, since it would omit
+    /// some partitions.
     recovered: bool,
     /// Set if startup may not have found all acknowledged records of some partition.
     may_have_lost: bool,
@@ -327,13 +331,13 @@ impl Store {
         &self.wal
     }
 
-    /// Memory held by the tails.
+    /// Memory held by the in-memory tails, in bytes.
     pub fn tail_bytes(&self) -> usize {
         self.chunks.bytes_used()
     }
 
-    /// The memory limit of the tails. A large append that was admitted below the limit may exceed
-    /// it.
+    /// The memory limit of the in-memory tails. One large append may take the usage above this
+    /// limit.
     pub fn tail_bytes_max(&self) -> usize {
         self.chunks.bytes_max()
     }
@@ -346,7 +350,7 @@ impl Store {
     /// When [`Store::tick`] has something to do.
     pub fn deadline(&self) -> Option<Instant> {
         let checkpoint = self.checkpoint_deadline().filter(|_| self.recovered);
-        // During a removal, its completion resumes the moves.
+        // Moves wait for directory removals, whose completion resumes them without a timer.
         let moves = self.moves.deadline().filter(|_| !self.is_removing());
         let compaction = self.compactor.deadline(&self.config.compaction);
         let cleanup = [self.retention.deadline(), compaction, moves].into_iter().flatten().min();
@@ -379,8 +383,8 @@ impl Store {
         }
     }
 
-    /// Ends a turn by committing all of its entries together. The commit is delayed briefly if no
-    /// client waits for it.
+    /// Ends an event loop turn by committing all of the turn's write-ahead log entries together.
+    /// The commit is delayed briefly if no client waits for it.
     pub fn end_turn(&mut self, now: Now) {
         // An append may have run out of room since the last tick.
         self.continue_checkpoint(now);
@@ -527,7 +531,7 @@ impl Store {
             && index != FIRST
             && Space::is_look(token)
         {
-            // The directory may get no writes for long, so this check must detect its failure.
+            // An idle directory gets no writes, so a failed free space check takes it offline.
             return self.directory_failed(index, *error);
         }
         let (space, mut queue) = self.directories.space(index, &mut self.requests);
@@ -548,8 +552,8 @@ impl Store {
         Ok(())
     }
 
-    /// Retries the work that failed on a full log directory, including the write-ahead log's if it
-    /// is the first.
+    /// Retries the work that failed because this log directory was full. For the first log
+    /// directory, that includes the write-ahead log's work.
     fn space_is_back(&mut self, index: usize) {
         self.truncations.retry();
         let (space, _) = self.directories.space(index, &mut self.requests);
@@ -588,7 +592,7 @@ pub enum StoreFault {
     Wal(DiskError),
     /// A partition's files cannot be written.
     Log(FileName, DiskError),
-    /// A checkpoint slot cannot be written.
+    /// A checkpoint file cannot be written.
     Checkpoint(DiskError),
     /// The data directory's path now leads to a different directory.
     Replaced(FileName),

@@ -18,7 +18,7 @@ use crate::types::{Instant, Now, Offset, TopicPartition, Uuid};
 
 /// Suffix of the directory of an incomplete copy.
 pub const FUTURE_SUFFIX: &str = "-future";
-/// Maximum unsealed bytes at which appends pause for the rest of the copy.
+/// Once at most this many bytes are unsealed, a move pauses appends and copies the rest.
 const REST_BYTES_MAX: u64 = 4 << 20;
 /// Free space that a copy leaves on the target device, which may also hold the write-ahead log.
 const SPARE_BYTES_MIN: u64 = 4 << 20;
@@ -36,7 +36,7 @@ enum Stage {
     Ending,
     /// Renaming the copy to the partition's name.
     Naming,
-    /// The copy is complete. Waiting for the metadata to name the directory.
+    /// The copy is complete. Waiting for the metadata to assign the partition to the new directory.
     Deciding,
     /// Abandoned. The copy is removed once the request in flight completes.
     GivenUp,
@@ -65,7 +65,7 @@ pub(super) struct Moves {
     under_way: Option<UnderWay>,
     /// The last partition whose move was attempted. The next search starts after it.
     tried: TopicPartition,
-    /// When to continue, if no event does so earlier.
+    /// When to continue the current move or begin the next, unless a disk result does so earlier.
     next_turn: Instant,
     bytes_per_second: u64,
     /// Counter for unique directory names.
@@ -130,8 +130,8 @@ impl Moves {
         self.under_way.as_ref().is_some_and(|it| it.stage == Stage::GivenUp)
     }
 
-    /// Whether the partition in `slot` is complete in both directories and awaits the metadata's
-    /// decision.
+    /// Whether the partition in `slot` is complete in both log directories, and waits for the
+    /// metadata to record which one it continues in.
     pub(super) fn is_deciding(&self, slot: u32) -> bool {
         self.under_way.as_ref().is_some_and(|it| it.slot == slot && it.stage == Stage::Deciding)
     }
@@ -282,7 +282,7 @@ impl Store {
         }
         under_way.awaits_log = true;
         if log.is_starved() {
-            // Keep the copy: once the rest has its space, the move can still leave the full device.
+            // The source device is full. Keep the copy, and finish once the rest can be written.
             under_way.stage = Stage::Copying;
             self.release_appends();
             return false;
@@ -294,17 +294,18 @@ impl Store {
         false
     }
 
-    /// Starts sealing the active segment, unless one is being sealed. Without room, a later turn
-    /// tries again.
+    /// Starts sealing the active segment, unless a segment is already being sealed. Does nothing if
+    /// the write-ahead log lacks room for that; the caller tries again later.
     pub(super) fn seal_log(&mut self, slot: u32) {
         if !self.partitions[slot as usize].log.is_sealing() && self.may_end_active(slot) {
             self.end_active(slot);
-            // A checkpoint frees the block that may have been carried for this.
+            // Sealing may have logged the partial last block; a checkpoint frees that log room.
             self.checkpointer.changed(slot);
         }
     }
 
-    /// Drops the copy of a partition, unless the metadata may have chosen it. The move begins again later.
+    /// Abandons a partition's move and drops its copy, unless the metadata may already name the new
+    /// directory. The move begins again later.
     pub(super) fn interrupt_move(&mut self, slot: u32) {
         let under_way = self.moves.under_way.as_ref();
         if under_way.is_some_and(|it| it.slot == slot && it.stage < Stage::Deciding) {

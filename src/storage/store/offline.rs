@@ -1,9 +1,9 @@
-//! Failed log directories. Their partitions are offline for the rest of this run; all others
-//! continue.
+//! Failed log directories. Their partitions are offline for the rest of this run; all other
+//! partitions continue.
 //!
-//! Their data that is only in memory and in the write-ahead log is written to an archive, a
-//! separate write-ahead log that the next startup reads. A long outage therefore ties up neither
-//! memory nor this shard's log.
+//! An offline partition's data that is only in memory and in the write-ahead log is written to an
+//! archive, a separate write-ahead log that the next startup reads. A long outage therefore ties up
+//! neither memory nor this shard's log.
 
 use std::collections::VecDeque;
 
@@ -29,8 +29,8 @@ struct Kept {
 
 #[derive(Debug, Default)]
 pub(super) struct Offline {
-    /// Offline partitions that wait for their requests in flight, and for the write-ahead log to be
-    /// durable up to the LSN.
+    /// Offline partitions that cannot be archived until their requests in flight have completed and
+    /// the write-ahead log is durable up to the given LSN.
     closing: Vec<(u32, Lsn)>,
     /// Archives waiting to be written.
     waiting: VecDeque<Kept>,
@@ -53,15 +53,16 @@ impl Kept {
         payloads.map(|payload| payload.len() as u64).sum()
     }
 
-    /// Adds a partition's state and unsynced bytes from memory. Recovery needs no earlier entries.
+    /// Adds a partition's state and its unsynced bytes from memory to the archive. With these,
+    /// recovery needs none of the partition's earlier write-ahead log entries.
     fn take(&mut self, store: &mut Store, slot: u32) {
         self.slots.push(slot);
         self.records.push(store.record_of(slot));
         let partition = &store.partitions[slot as usize];
         let entry = |Unsynced { place, bytes, is_batch }| {
-            // Older logs may have some of these bytes under their original sequences, and recovery
-            // must not mistake a later part for the next. The record covers all changes, so these
-            // sequences only have to follow the last truncation.
+            // Use the lowest sequence numbers that the last truncation leaves valid. Older logs may
+            // have some of these bytes too, and recovery must not replay a later part first. The
+            // checkpoint record already covers all changes.
             let (kind, sequence) =
                 if is_batch { (EntryKind::Append, 1) } else { (EntryKind::Carry, 0) };
             let meta = EntryMeta {
@@ -76,8 +77,8 @@ impl Kept {
         self.entries.extend(partition.log.unsynced().into_iter().map(entry));
     }
 
-    /// Adds a partition's data from previous runs, unchanged. Duplicates are dropped: an
-    /// interrupted startup leaves an archive next to its sources.
+    /// Adds a partition's data from previous runs, unchanged. Duplicate entries are dropped: after
+    /// an interrupted startup, both an archive and the logs that it was made from exist.
     fn take_source(&mut self, mut source: PartitionSource) {
         let place = |it: &ReplayedEntry| {
             let EntryMeta { sequence, kind, segment_base_offset, position, .. } = it.meta;
@@ -131,7 +132,7 @@ impl Store {
     fn take_offline(&mut self, index: usize) {
         self.give_move_up_to(index);
         let inside = self.slots.values().copied().filter(|slot| {
-            // A partition with a complete copy elsewhere is left to `Store::end_move`.
+            // `Store::end_move` handles a partition that is complete in another directory too.
             let is_inside = self.partitions[*slot as usize].log.log_directory().index == index;
             is_inside && !self.moves.is_deciding(*slot)
         });
@@ -195,7 +196,7 @@ impl Store {
             (kept.records, kept.entries) = Default::default();
         }
         self.offline.archives += 1;
-        // Derived from the write-ahead log's random id, so no other shard's id is this close.
+        // The write-ahead log's id is random, so nearby ids do not collide with other shards'.
         let wal_id = self.wal.id().wrapping_add(self.offline.archives);
         let (records, entries) = (kept.records.clone(), kept.entries.clone());
         let archive = Archive::new(wal_id, &self.config.wal_parent, records, entries);
@@ -228,7 +229,7 @@ impl Store {
         let (archive, _) = self.offline.under_way.as_mut().expect("it asked");
         match archive.completed(result) {
             Ok(()) => self.continue_archive(),
-            // Fatal during startup, or the broker would wait forever without a message.
+            // Retry later. During startup this is fatal instead, or the broker would hang silently.
             Err(DiskError::Full) if self.recovered => {
                 let (archive, kept) = self.offline.under_way.take().expect("just seen");
                 self.offline.waiting.push_front(kept);

@@ -1,6 +1,6 @@
 //! Identifies the component that issued a disk request.
 
-/// Bits for the index within a component.
+/// Number of low bits of an encoded [`Owner`] that hold its index; the high bits hold its kind.
 const INDEX_BITS: u32 = 28;
 
 /// A component of the shard that issues disk requests.
@@ -9,7 +9,7 @@ pub enum Owner {
     /// The write-ahead log.
     Wal,
     Checkpoint,
-    /// The log of the partition in a slot.
+    /// The log of the partition with this index.
     Log(u32),
     /// A pending read or search.
     Read(u32),
@@ -21,17 +21,17 @@ pub enum Owner {
     Space(u32),
     /// The removal of a deleted partition's directory.
     Removal(u32),
-    /// Reads for the retention check of the partition in a slot.
+    /// Reads for the retention check of the partition with this index.
     Retention(u32),
-    /// The compaction of the partition in a slot.
+    /// The compaction of the partition with this index.
     Compaction(u32),
-    /// The archive of offline partitions.
+    /// The writing of an archive, which keeps the unsynced data of offline partitions.
     Archive,
-    /// The copy of the partition in a slot, in another log directory.
+    /// The move of the partition with this index to another log directory.
     Move(u32),
-    /// The truncation of the partition in a slot.
+    /// The truncation of the partition with this index.
     Truncation(u32),
-    /// The scrub of the partition in a slot.
+    /// The scrub of the partition with this index.
     Scrub(u32),
     /// Components outside the store: startup and metadata.
     Outside(u32),

@@ -8,10 +8,11 @@ use crate::types::{Instant, Now};
 
 /// Maximum delay before appends acknowledged from memory are committed.
 const DELAY: Duration = Duration::from_millis(5);
-/// Staged bytes at which the commit begins without further delay.
+/// A delayed commit begins at once when this many bytes are waiting for it.
 const STAGED_BYTES_MAX: usize = 256 << 10;
 
-/// Tracks the entries staged since the last commit began.
+/// Tracks the write-ahead log entries added since the last commit began, to decide whether the next
+/// commit can be delayed.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     /// Number of entries that no client waits for.
@@ -50,7 +51,7 @@ impl Store {
 
     /// When the delayed commit is due.
     pub(super) fn commit_deadline(&self) -> Option<Instant> {
-        // A commit in flight starts the next one when it completes.
+        // No timer is needed during a commit: its completion starts the next one.
         let waits = self.pace.unawaited > 0 && !self.wal.is_committing();
         waits.then(|| self.pace.since.after(DELAY))
     }

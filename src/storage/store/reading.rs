@@ -144,7 +144,8 @@ impl Store {
         self.start_job(slot, Kind::Search(TimestampSearch::new(target)), reply)
     }
 
-    /// Reads the header of the first batch, from the offset on, that is neither a marker nor aborted.
+    /// Reads the header of the first batch at or after `limits.offset` that is neither a
+    /// transaction marker nor aborted.
     pub fn read_header(&mut self, slot: u32, limits: ReadLimits, reply: Reply) -> ReadOutcome {
         let search = FirstRecordSearch::new(limits.offset, limits.end.offset);
         self.start_job(slot, Kind::Header(Box::new(search)), reply)

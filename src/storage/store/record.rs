@@ -14,7 +14,7 @@ use crate::types::{
 /// Maximum batches decoded per producer. Bounds the work for an invalid record, which is then
 /// rejected.
 const BATCHES_READ_MAX: usize = 16;
-/// Exclusive limit for decoded offsets, positions and sequences, so that counting on from them
+/// Exclusive limit for decoded offsets, positions and sequences, so that adding to them later
 /// cannot overflow.
 const NUMBERS_BELOW: u64 = 1 << 62;
 
@@ -26,7 +26,7 @@ pub struct PartitionRecord {
     pub log_directory: Uuid,
     /// Sequence of the last change that this state includes.
     pub sequence: PartitionSequence,
-    /// Write-ahead log entries before this sequence are void.
+    /// Sequence number of the last truncation. Recovery ignores write-ahead log entries before it.
     pub truncation_sequence: PartitionSequence,
     pub high_watermark: Offset,
     pub log: LogCheckpoint,
@@ -38,8 +38,8 @@ pub struct PartitionRecord {
     pub first_dirty_offset: Offset,
 }
 
-/// Encodes a partition's current state, with the progress in `log`, as the state after change
-/// `sequence`.
+/// Encodes a partition's current state as a checkpoint record. `log` supplies the progress of its
+/// log, and `sequence` the number of the last change included.
 pub(super) fn encode(
     builder: &mut FlatBufferBuilder<'_>,
     partition: &Partition,
@@ -103,8 +103,8 @@ pub(super) fn encode(
     builder.finished_data().to_vec()
 }
 
-/// An upper bound for the encoded size of a partition's state, with extra producers and aborted
-/// transactions.
+/// An upper bound for the encoded size of a partition's state, if it had `producers` more producers
+/// and `aborted` more aborted transactions.
 pub(super) fn bytes_max(partition: &Partition, producers: usize, aborted: usize) -> usize {
     const TABLE_BYTES_MAX: usize = 320;
     let tables = 1 + partition.producers.len() + producers;
@@ -154,10 +154,10 @@ fn encode_producer<'b>(
     )
 }
 
-/// Decodes a record; `None` if it is invalid. Producers without a time of last write count as seen
+/// Decodes a checkpoint record; `None` if it is invalid. A producer without a last write time gets
 /// `now`.
 pub(super) fn decode(bytes: &[u8], now: Now) -> Option<PartitionRecord> {
-    // Each producer is a table, and the FlatBuffers verifier allows at most a million tables.
+    // The FlatBuffers verifier's limit of a million tables also bounds the number of producers.
     let record = flatbuffers::root::<format::Partition<'_>>(bytes).ok()?;
     let topic = record.topic()?;
     let directory = record.log_directory()?;

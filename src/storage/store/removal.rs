@@ -9,7 +9,8 @@ use crate::partition::Partition;
 use crate::trace::Event;
 use crate::types::{Lsn, Now, TopicPartition, Uuid};
 
-/// Suffix of a deleted partition's directory until it is removed. It follows the topic id.
+/// Suffix of a deleted partition's directory until the directory is removed, as in
+/// `TOPIC-N.ID-delete`.
 pub const DELETED_SUFFIX: &str = "-delete";
 
 /// The longest file name that file systems accept.
@@ -20,8 +21,8 @@ const TOKEN_SYNC: u32 = 1;
 const TOKEN_REMOVE: u32 = 2;
 const TOKEN_REMOVE_IN_PLACE: u32 = 3;
 
-/// The name for a directory that no longer belongs to its partition: `name`, `unique` and `suffix`,
-/// with the topic shortened if necessary.
+/// Builds the name for a directory that no longer belongs to its partition by joining `name`,
+/// `unique` and `suffix`. The topic is shortened if the name would be too long.
 pub fn name_aside(name: &str, unique: &str, suffix: &str) -> String {
     let behind = format!(".{unique}{suffix}");
     let (topic, partition) = name.rsplit_once('-').unwrap_or((name, ""));
@@ -30,7 +31,8 @@ pub fn name_aside(name: &str, unique: &str, suffix: &str) -> String {
     format!("{}-{partition}{behind}", topic.get(..left).unwrap_or(topic))
 }
 
-/// Whether [`name_aside`] may have made this name. An operator's `backup-to-delete` is not one.
+/// Whether `name` has the form that [`name_aside`] produces. A directory that an operator named
+/// `backup-to-delete` does not.
 pub fn is_name_aside(name: &str, suffix: &str) -> bool {
     let parts = name.strip_suffix(suffix).and_then(|rest| rest.rsplit_once('.'));
     parts.is_some_and(|(original, unique)| {
@@ -47,16 +49,17 @@ struct Removal {
     renamed: FileName,
     /// Set once the original name is durably free.
     is_free: bool,
-    /// The index of the log directory, if the files are kept as a stray.
+    /// Set if the directory is renamed and kept instead of removed: the index of its log directory.
     stray_in: Option<usize>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Removals {
-    /// Partitions that keep their slots until their requests have completed and the write-ahead log
-    /// is durable up to the LSN. The flag is set for strays.
+    /// Deleted partitions that stay in the store until their disk requests have completed and the
+    /// write-ahead log is durable up to the LSN. The flag is set if the directory is to be kept
+    /// under another name.
     closing: Vec<(u32, Lsn, bool)>,
-    /// See [`Store::seal_stray`].
+    /// Replicas whose logs are being sealed before they are set aside; see [`Store::seal_stray`].
     pub(super) sealing: Vec<TopicPartition>,
     under_way: Slab<Removal>,
 }
@@ -72,7 +75,7 @@ impl Store {
         let mut queue = DiskQueue::new(Owner::Removal(key).encode(), &mut self.requests);
         let removal = &mut self.removals.under_way[key as usize];
         match (token, result, removal.stray_in) {
-            // A longer name may need space. Remove in place, so no successor finds old files.
+            // No space for the rename. Remove in place, so a new partition finds no old files.
             (TOKEN_RENAME, Err(DiskError::Full), None) => {
                 let path = removal.original.clone();
                 queue.push(TOKEN_REMOVE_IN_PLACE, DiskOp::RemoveDirectory { path });
@@ -93,7 +96,8 @@ impl Store {
                         let (from, to) = (original.to_string(), renamed.to_string());
                         self.events.push(StoreEvent::Log(Event::StrayDirectory { from, to }));
                     }
-                    // The next partition of this name would overwrite the files.
+                    // Without the rename, the next partition of this name would overwrite the
+                    // files.
                     (Err(error), Some(index)) => self.directory_failed(index, error)?,
                 }
             }
@@ -104,7 +108,7 @@ impl Store {
         Ok(())
     }
 
-    /// Whether names of deleted partitions are still taken.
+    /// Whether the directory name of any deleted partition is not yet free for reuse.
     pub fn is_removing(&self) -> bool {
         let renaming = self.removals.under_way.iter().any(|(_, removal)| !removal.is_free);
         let Removals { closing, sealing, .. } = &self.removals;
@@ -112,7 +116,7 @@ impl Store {
     }
 
     /// Deletes a partition. The metadata must already durably record that its topic is deleted or
-    /// its generation has ended.
+    /// that this replica is removed.
     pub fn remove(&mut self, id: TopicPartition, now: Now) {
         self.close(id, false, now);
     }

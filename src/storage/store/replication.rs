@@ -13,8 +13,8 @@ use crate::types::Offset;
 pub(super) struct Unreplicated {
     /// Set if new and recovered partitions must wait for other replicas.
     pub(super) has_peers: bool,
-    /// Pending acknowledgements by slot, base offset and arrival order. A batch and its retries
-    /// share an offset.
+    /// Pending acknowledgements, by partition index, base offset and arrival order. The arrival
+    /// order separates a batch from its retries, which have the same offset.
     answers: BTreeMap<(u32, Offset, u64), (Reply, Appended)>,
     arrivals: u64,
 }
@@ -37,8 +37,8 @@ impl Unreplicated {
 }
 
 impl Store {
-    /// Makes partitions added from now on wait for [`Store::set_replicated`] although they have no
-    /// role. For single-node simulation.
+    /// Makes partitions added from now on wait for [`Store::set_replicated`], even though the
+    /// broker is standalone. Used to simulate followers on a single node.
     pub fn expect_peers(&mut self) {
         self.unreplicated.has_peers = true;
     }
@@ -86,7 +86,8 @@ impl Store {
         Outcome::Pending
     }
 
-    /// Wakes a fetch once the partition's visible bytes reach its threshold, which may be at once.
+    /// Wakes a fetch once the partition's count of bytes below the high watermark reaches the
+    /// fetch's threshold, which may be at once.
     pub fn watch(&mut self, slot: u32, waiter: Waiter) {
         let partition = &mut self.partitions[slot as usize];
         if partition.replica.visible_bytes() >= waiter.bytes {
@@ -133,14 +134,15 @@ impl Store {
         self.wake_followers(slot);
     }
 
-    /// For [`Bug::KeepWaitingProducers`].
+    /// Acknowledges appends without waiting for followers. Used only by the planted
+    /// [`Bug::KeepWaitingProducers`].
     pub(super) fn acknowledge_unreplicated(&mut self, slot: u32) {
         let answers = self.unreplicated.take(slot).into_iter();
         self.events.extend(answers.map(|(reply, it)| StoreEvent::Appended(reply, Ok(it))));
     }
 
-    /// Fails the appends that wait for followers with `error`. Their batches may or may not become
-    /// final.
+    /// Fails the appends that wait for followers with `error`. Their batches stay in the log, and
+    /// may still be committed.
     pub(super) fn refuse_unreplicated(&mut self, slots: RangeInclusive<u32>, error: AppendError) {
         let all = (*slots.start(), Offset::ZERO, 0)..(*slots.end(), Offset::new(i64::MAX), 0);
         let answers = self.unreplicated.answers.extract_if(all, |_, _| true);

@@ -1,17 +1,20 @@
-//! The address of an answer. The store hands it back unchanged and reads only its [`Acks`].
+//! The return address of an asynchronous store operation. The store hands it back unchanged with
+//! the result, and reads only its [`Acks`].
 
 use crate::types::ShardId;
 
-/// The part of a shard that waits for an answer. It gives [`Reply::key`] its meaning.
+/// The component of a shard that waits for a result. The variant defines the meaning of
+/// [`Reply::key`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Destination {
     /// A waiting request. The key is the id of its operation.
     Request,
     /// A connection that counts its appends with `acks=0`. The key is the connection's id.
     Connection,
-    /// The host of coordinators. The key names one of its waits.
+    /// The group and transaction coordinators. The key identifies one of their pending operations.
     Coordinators,
-    /// The append order, which holds a batch back. The key names the batch's verification.
+    /// A batch that is held back until its transaction is verified. The key identifies the
+    /// verification.
     Verification,
     /// The timestamp lookups. One runs at a time, so there is no key.
     Lookup,
@@ -19,7 +22,7 @@ pub enum Destination {
     Compaction,
 }
 
-/// The replicas that must have a batch before its append is answered.
+/// The replicas that must have a batch before its append is acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Acks {
     /// All in-sync replicas: `acks=all`, markers and the records of coordinators.
@@ -28,20 +31,22 @@ pub enum Acks {
     Leader,
 }
 
-/// The address of an answer.
+/// Identifies where the result of an asynchronous operation is delivered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Reply {
-    /// The shard that asked.
+    /// The shard that started the operation.
     pub shard: ShardId,
     pub to: Destination,
     pub key: u64,
-    /// The index of the question within its request; 0 for other destinations.
+    /// The index of the item, such as a partition, within the waiting request; 0 for other
+    /// destinations.
     pub item: u32,
-    /// Only appends use it.
+    /// The replicas that an append waits for. Other operations ignore it.
     pub acks: Acks,
 }
 
-// Every append and read copies its reply several times. Keys inside `Destination` would add 8 bytes.
+// Keep `Reply` small: every append and read copies it several times. That is why `key` is not
+// inside `Destination`, which would add 8 bytes.
 const _: () = assert!(size_of::<Option<Reply>>() == 16);
 
 impl Reply {

@@ -62,7 +62,8 @@ impl Store {
         scheduler.release(out);
     }
 
-    /// `None` for requests that go to the disk at once.
+    /// The class under which the scheduler paces a request. `None` for requests that go to the disk
+    /// at once.
     fn background_class(&self, owner: Owner, request: &DiskRequest) -> Option<WorkClass> {
         if !self.scheduler.is_pacing() || !loads_device(&request.op) {
             return None;
@@ -73,7 +74,7 @@ impl Store {
             Owner::Compaction(slot) | Owner::Scrub(slot) if self.is_beside_wal(slot) => {
                 Some(WorkClass::Maintenance)
             }
-            // A read may ask for more than a small file has, so the next write pays for both.
+            // Charge only a move's writes: a read's length may far exceed a small file's size.
             Owner::Move(slot) if !matches!(request.op, DiskOp::Read { .. }) => {
                 let is_to_wal = |target| self.directories.share_device(target, FIRST);
                 (self.is_beside_wal(slot) || self.moves.target().is_some_and(is_to_wal))
@@ -99,8 +100,8 @@ impl Store {
         self.scheduler.deadline(self.awaits_commit())
     }
 
-    /// Whether background work should wait for a commit. A commit without space does not count,
-    /// since it may need that work to free some.
+    /// Whether background work should wait for the commit in flight. A commit that found the device
+    /// full does not count, since background work may be needed to free space for it.
     fn awaits_commit(&self) -> bool {
         self.wal.is_committing() && !self.wal.is_refused()
     }

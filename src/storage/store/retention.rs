@@ -12,7 +12,7 @@ use crate::trace::Event;
 use crate::types::{Instant, Lsn, Now, Offset, Timestamp, TopicPartition};
 use crate::wal::{EntryKind, EntryMeta, Urgency};
 
-/// Maximum partitions checked in one turn.
+/// Maximum partitions checked for retention in one event loop turn.
 const LOOKS_PER_TURN: usize = 1000;
 /// Maximum delay of the first check after startup, as in Kafka. Retention thus works even if the
 /// broker restarts more often than `log.retention.check.interval.ms`.
@@ -155,8 +155,9 @@ impl Store {
         }
     }
 
-    /// Logs the partial last block if sealing would overwrite its only durable copy. Returns
-    /// `false` if there is no room for it.
+    /// Prepares for sealing the active segment: copies its partial last block into the write-ahead
+    /// log if sealing would overwrite the block's only durable copy. Returns `false` if the log has
+    /// no room for that.
     pub(super) fn may_end_active(&mut self, slot: u32) -> bool {
         !self.partitions[slot as usize].must_carry() || self.carry(slot, true).is_some()
     }
@@ -274,7 +275,7 @@ impl Store {
         reply: Option<Reply>,
     ) -> bool {
         let payload = start.get().to_le_bytes();
-        // Bypassed records must be durable before they can be deleted.
+        // Records that bypass the write-ahead log must be durable before they can be deleted.
         let is_known = start <= self.partitions[slot as usize].durable_end().offset;
         if (self.bypass.has(slot) && !is_known)
             || self.is_truncating(slot)

@@ -9,15 +9,17 @@ use crate::planted::{Bug, planted};
 use crate::record::BatchHeader;
 use crate::types::{Instant, Now, Offset, TopicPartition};
 
-/// How long a new leader defers an unknown producer's batch with a sequence above 0. The first
-/// batch may have been refused or lost just before the election, and must not be overtaken
-/// (KAFKA-14312). After this time, such a producer is treated as expired.
+/// How long a new leader refuses, with a retriable error, an unknown producer's batch whose
+/// sequence is above 0. The producer's first batch may have been refused or lost just before the
+/// election, and must not be overtaken (KAFKA-14312). After this time the producer is assumed to
+/// have expired, and its batch is accepted.
 const AWAITS_FIRST_BATCHES_FOR: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Roles {
     pub(super) is_member: bool,
-    /// After this instant the controller may have elected other leaders.
+    /// End of the broker's controller session. After it the controller may have elected other
+    /// leaders.
     session_until: Instant,
     /// The write-ahead log counts as full until this instant, after it had no room for a batch.
     pub(super) log_is_full_until: Instant,
@@ -26,7 +28,8 @@ pub(super) struct Roles {
 }
 
 impl Store {
-    /// Partitions that are added from now on are followers until [`Store::lead`].
+    /// Puts the store in cluster mode: partitions added from now on are followers until
+    /// [`Store::lead`].
     pub fn join_cluster(&mut self) {
         self.roles.is_member = true;
     }
@@ -40,8 +43,9 @@ impl Store {
         !self.roles.is_member || now < self.roles.session_until
     }
 
-    /// Makes a refusal retriable if the batch follows one that will be resent, or if a leader
-    /// without a session may lack the producer's newer batches.
+    /// Turns a sequence or transaction error into a retriable one in two cases: the batch follows
+    /// one that the producer will resend, or this leader has no controller session, so a newer
+    /// leader may have the missing batches.
     #[cold]
     pub(super) fn soften_refusal(
         &mut self,
@@ -111,8 +115,8 @@ impl Store {
         self.wake_all(slot);
     }
 
-    /// Checks whether the partition's role allows an append. Also sets a bookmark for a later
-    /// truncation if one is due.
+    /// Checks whether the partition's role allows an append. Also takes an in-memory producer
+    /// snapshot for a later truncation, if one is due.
     #[inline(never)]
     pub(super) fn admit(
         &mut self,
@@ -141,7 +145,7 @@ impl Store {
             ReplicaRole::Leader(it) if it.lacks_in_sync && !is_leader_only => {
                 AppendError::NotEnoughReplicas
             }
-            // Too few followers fetch to show that no other leader was elected.
+            // No session and too few followers: another leader may have been elected unnoticed.
             ReplicaRole::Leader(it) if !has_session && it.lacks_in_sync => AppendError::NotHere,
             ReplicaRole::Leader(_)
                 if !has_session && is_leader_only && planted(Bug::RefuseWithoutSession) =>

@@ -1,25 +1,29 @@
-//! Detects that the disk of the write-ahead log limits the store, so that partitions on other disks
-//! bypass the log with smaller batches.
+//! Detects that the write-ahead log's disk is the store's bottleneck. Partitions on other disks
+//! then bypass that log even with smaller batches, to relieve it.
 
 use core::time::Duration;
 
 use crate::types::Instant;
 
-/// Commits from this duration on count as slow. A faster log is better than a sync for each partition, whatever
-/// the other disks are.
+/// A commit that takes at least this long counts as slow. With faster commits, logging a batch
+/// beats a separate sync for each partition, however fast the other disks are.
 const SLOW_COMMIT: Duration = Duration::from_millis(4);
-/// The level at which the log counts as saturated. A single stall of less than twice this does not reach it.
+/// The value of `LogSaturation::level` from which the write-ahead log counts as saturated. A single
+/// stall must last twice this long to reach it.
 const SATURATED: Duration = Duration::from_millis(200);
-/// A small group is late if the log has ended this many slow commits during its sync.
+/// The segment sync of a small group of appends counts as late if this many slow commits ended
+/// while it ran: the write-ahead log would have been faster.
 const LATE_COMMITS: u64 = 4;
-/// Relief pauses when this many more groups were late than in time: the other disks are worse at small syncs
-/// than the log is at taking their bytes.
+/// Bypassing with small batches pauses when this many more segment syncs were late than in time.
+/// The other disks are then slower at small syncs than the write-ahead log is at taking the same
+/// bytes.
 const LATE_GROUPS_MAX: u32 = 32;
 const PAUSE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct LogSaturation {
-    /// A leaky bucket. It rises while slow commits under load take more than half of the time.
+    /// The saturation level, a leaky bucket. It rises while slow commits under load take more than
+    /// half of the time.
     level: Duration,
     last_commit: Instant,
     slow_commits: u64,
@@ -28,8 +32,9 @@ pub(super) struct LogSaturation {
 }
 
 impl LogSaturation {
-    /// A disk with a long latency is slow at any load, so a commit counts only if many bytes are
-    /// pending (`is_loaded`).
+    /// Updates the saturation level for a commit that `took` this long. The commit counts only if
+    /// many bytes are pending (`is_loaded`), since a high-latency disk is slow even when it is not
+    /// saturated.
     pub(super) fn committed(&mut self, took: Duration, is_loaded: bool, now: Instant) {
         let elapsed = now.since(std::mem::replace(&mut self.last_commit, now));
         self.slow_commits += u64::from(took >= SLOW_COMMIT);
@@ -43,7 +48,8 @@ impl LogSaturation {
         self.slow_commits
     }
 
-    /// `slow_commits` is the count from when the group's sync began.
+    /// Notes that a small group of appends is synced in its segment. `slow_commits` is the count of
+    /// slow commits from when that sync began.
     pub(super) fn small_group_synced(&mut self, slow_commits: u64) {
         self.late_groups = match self.slow_commits - slow_commits >= LATE_COMMITS {
             true => self.late_groups + 1,

@@ -12,26 +12,29 @@ use std::collections::VecDeque;
 use crate::io::{BLOCK_BYTES, DiskOp, DiskRequest};
 use crate::types::Instant;
 
-/// Each logged byte is written to a segment, and a growing write-ahead log needs one byte of zeros for it.
+/// Background bytes allowed per committed byte. Each logged byte is also written to a segment, and
+/// a growing write-ahead log must zero one byte for it in advance.
 const LOG_CREDIT_PER_BYTE: usize = 2;
-/// Compaction reads each new byte twice and writes it at most once: with this share it keeps up with producers.
+/// Maintenance bytes allowed per byte appended to a compacted or moving partition. Compaction reads
+/// each new byte twice and writes it at most once, so this lets it keep up with producers.
 const MAINTENANCE_CREDIT_PER_BYTE: usize = 3;
-/// Appends to other partitions grant 1/4 of their bytes, so maintenance also ends beside few, large commits.
+/// Appends to partitions that are neither compacted nor moving earn maintenance 1/4 of their bytes
+/// as credit, so that maintenance also progresses when commits are few and large.
 const MAINTENANCE_OTHER_BYTES_SHARE: usize = 4;
-/// Maintenance has no deadline, so each grant gives it only 1/4 of a piece.
+/// Maintenance has no deadline, so its fixed credit per grant is only 1/4 of `piece_bytes`.
 const MAINTENANCE_PIECE_SHARE: usize = 4;
-/// Without a commit in flight, a piece is granted this often.
+/// While no commit is in flight, the fixed credit (`piece_bytes`) is granted at this interval.
 const GAP: Duration = Duration::from_millis(1);
 /// After this long without a commit, background requests run at full speed.
 const IDLE: Duration = Duration::from_millis(100);
-/// A sync costs 1/4 of a piece; a read or write costs at least 1/16.
+/// A sync costs 1/4 of `piece_bytes` in credit; a read or write costs at least 1/16.
 const SYNCS_PER_PIECE: usize = 4;
 const TRANSFERS_PER_PIECE: usize = 16;
 
 /// The kinds of background work.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum WorkClass {
-    /// Full chunks and checkpoints.
+    /// Segment writes and syncs, for full chunks and for checkpoints.
     Segments,
     /// Zeroing of new write-ahead log files. Alternates with segments and shares their credit.
     Zeros,
@@ -47,10 +50,11 @@ pub(super) struct DiskScheduler {
     /// Waiting requests, indexed by [`WorkClass`].
     queues: [VecDeque<DiskRequest>; 3],
     zeros_are_next: bool,
-    /// The remainder of each split write whose current piece is in flight. The owner gets one
-    /// result, after the last piece.
+    /// The unwritten remainder of each split write, while one part of that write is in flight. The
+    /// write's owner gets one result, after the last part.
     rests: Vec<(WorkClass, DiskRequest)>,
-    /// In bytes. Negative after a request that was larger than the credit.
+    /// Credit for segment writes and zeroing, in bytes. Negative after a request that was larger
+    /// than the credit.
     log_credit: i64,
     maintenance_credit: i64,
     /// The credit for maintenance that appends have earned since the last grant.
@@ -62,7 +66,8 @@ pub(super) struct DiskScheduler {
 }
 
 impl DiskScheduler {
-    /// With pieces of 0 bytes, no request is ever held back.
+    /// Creates a scheduler that grants a fixed credit of `piece_bytes` per commit. With 0, no
+    /// request is ever held back.
     pub(super) fn new(piece_bytes: usize) -> Self {
         assert!(piece_bytes.is_multiple_of(BLOCK_BYTES));
         Self {
@@ -98,7 +103,8 @@ impl DiskScheduler {
         self.busy_until = now.after(IDLE);
     }
 
-    /// Counts an append. If it `is_maintained`, compaction or a move must keep up with it.
+    /// Earns maintenance credit for an append. `is_maintained` means that the partition is
+    /// compacted or moving, so maintenance must keep up with it.
     #[inline]
     pub(super) fn appended(&mut self, bytes: usize, is_maintained: bool) {
         self.earned_bytes += match is_maintained {
@@ -107,7 +113,8 @@ impl DiskScheduler {
         };
     }
 
-    /// Unused credit expires: saving it up would allow the burst that pacing prevents.
+    /// Grants new credit. Unused credit expires: saving it up would allow the burst that pacing
+    /// prevents.
     fn grant(&mut self, committed_bytes: usize, now: Instant) {
         let log = self.piece_bytes + LOG_CREDIT_PER_BYTE * committed_bytes;
         let maintenance =
@@ -117,7 +124,8 @@ impl DiskScheduler {
         self.next_grant = now.after(GAP);
     }
 
-    /// Call at the end of each turn. While background work `is_late`, nothing is held back.
+    /// Updates the pacing state; call it at the end of each event loop turn. `is_late` means that
+    /// background work has fallen behind, so nothing is held back.
     pub(super) fn tick(&mut self, now: Instant, is_committing: bool, is_late: bool) {
         let is_busy = is_committing || now < self.busy_until;
         self.is_pacing = is_busy && !is_late && self.piece_bytes > 0;
@@ -144,7 +152,7 @@ impl DiskScheduler {
             self.log_credit -= self.cost(&request.op) as i64;
             out.push(request);
         }
-        // These writes go to the page cache, so smaller pieces would gain nothing.
+        // Maintenance writes go to the page cache, so splitting them would gain nothing.
         while self.maintenance_credit > 0
             && let Some(request) = self.queues[WorkClass::Maintenance as usize].pop_front()
         {
@@ -174,8 +182,9 @@ impl DiskScheduler {
         }
     }
 
-    /// Handles a completed request. Returns `true` if it was one piece of an unfinished write,
-    /// whose owner must not get a result yet. A failed piece fails the whole write.
+    /// Handles a completed request. Returns `true` if it was one part of a split write that is not
+    /// finished, so the write's owner must not get a result yet. A failed part fails the whole
+    /// write.
     #[inline]
     pub(super) fn continues(&mut self, owner: u32, token: u32, is_done: bool) -> bool {
         let is_rest =
@@ -209,7 +218,7 @@ pub(super) fn loads_device(op: &DiskOp) -> bool {
     )
 }
 
-/// Cuts a write to `bytes_max`, and returns the rest.
+/// Shortens a write to `bytes_max`, and returns a request for the remaining bytes.
 fn split(request: &mut DiskRequest, bytes_max: usize) -> Option<DiskRequest> {
     let DiskOp::Write { file, position, bytes } = &mut request.op else { return None };
     if bytes.len() <= bytes_max {

@@ -1,5 +1,6 @@
-//! Scrubbing in a cluster: one log at a time, at a limited rate. Places where a consumer is stuck
-//! come first, then unrepaired damage, then the regular pass over all partitions.
+//! Scrubbing in a cluster: checks stored batches and repairs them from other replicas, one log at a
+//! time and at a limited rate. Offsets at which a consumer is stuck come first, then unrepaired
+//! damage, then the regular pass over all partitions.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -19,7 +20,8 @@ const SUSPECTS_MAX: usize = 16;
 /// After this many consecutive reads of one offset, the consumer is probably rejecting the batch.
 const STUCK_READS: u8 = 3;
 const RETRY_MIN: Duration = Duration::from_millis(100);
-/// The retry pause doubles up to this attempt, at which a warning is logged for the operator.
+/// The pause between repair attempts doubles up to this attempt, at which a warning is logged for
+/// the operator.
 const PATIENT_ATTEMPTS: u32 = 9;
 
 #[derive(Debug)]
@@ -27,15 +29,15 @@ struct ScrubTask {
     id: TopicPartition,
     /// All batches from here to the scrub's offset are intact.
     from: Offset,
-    /// Remaining bytes for a suspected place. `None` for the regular pass, which runs to the log
-    /// end.
+    /// Bytes left to check at a suspected offset. `None` for the regular pass, which runs to the
+    /// log end.
     bytes_left: Option<u64>,
     scrub: LogScrub,
 }
 
 impl ScrubTask {
-    /// A scrub may stop only after making progress. Without an index it begins at the start of its
-    /// segment, and would begin there again.
+    /// Whether the scrub can be interrupted. It must have passed `from` first: without an index it
+    /// begins at the start of the segment, and would repeat the same work after each interruption.
     fn may_stop(&self) -> bool {
         self.scrub.is_between_windows() && self.scrub.offset() > self.from
     }
@@ -60,7 +62,7 @@ pub(super) struct Scrubber {
     suspects: VecDeque<(TopicPartition, Offset)>,
     damage: Vec<KnownDamage>,
     task: Option<ScrubTask>,
-    /// Set while a disk request or a request for a copy is in flight.
+    /// Set while a disk request or a fetch of another replica's batches is in flight.
     is_asking: bool,
     paused_until: Instant,
 }
@@ -112,7 +114,7 @@ impl Scrubber {
         }
     }
 
-    /// Chooses the task to run next. A suspected place interrupts the pass.
+    /// Chooses the task to run next. A check of suspected damage interrupts the regular pass.
     fn choose(&mut self, now: Instant) -> Option<ScrubTask> {
         if self.suspects.is_empty()
             && let Some(due) = self.damage.iter_mut().find(|it| it.retry_at <= now)
@@ -160,8 +162,9 @@ impl Store {
         self.scrubber.suspect(id, offset);
     }
 
-    /// Counts repeated disk reads of one offset. The broker sends files without checking them, so
-    /// only the consumer notices a wrong checksum.
+    /// Counts repeated disk reads of one offset, and schedules a scrub there if a consumer seems
+    /// stuck. The broker sends file contents unchecked, so such retries are its only sign of a
+    /// wrong checksum.
     pub(super) fn note_cold_read(&mut self, slot: u32, offset: Offset) {
         let partition = &mut self.partitions[slot as usize];
         let (last, count) = partition.cold_reads;
@@ -219,7 +222,8 @@ impl Store {
             }
             ScrubWant::Disk(op) => {
                 if let DiskOp::Read { len, .. } = op {
-                    // A damaged length must not delay its own repair.
+                    // Cap the pause: a damaged batch length may cause a huge read and delay the
+                    // repair.
                     let (bytes, rate) = (SUSPECT_BYTES.min(len as u64), scrubber.bytes_per_second);
                     scrubber.paused_until =
                         now.after(Duration::from_micros(bytes * 1_000_000 / rate));
@@ -288,7 +292,7 @@ impl Store {
             self.events.push(StoreEvent::Log(Event::ClusterProblem(text)));
             self.figures.repairs += 1;
             self.retry_compaction_of(task.id);
-            // Damage tends to come in runs.
+            // Damage tends to be clustered, so extend the check.
             task.bytes_left = task.bytes_left.map(|_| SUSPECT_BYTES);
             task.from = task.from.min(offset);
         }

@@ -17,8 +17,8 @@ pub const RESERVE_PREFIX: &str = "reserve.";
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The reserve takes at most 1/64 of the device.
 const RESERVE_SHARE: u64 = 64;
-/// Unreserved bytes may reach 1/256 of the free space. Even with every shard doing so, the rest
-/// should last until the next check.
+/// Appended bytes without reserved disk space may reach 1/256 of the free space. Even if every
+/// shard uses that much, the device should not fill up before the next check.
 const FREE_SHARE: u64 = 256;
 /// Groups and transactions may use 1/4 of the reserve on a full device.
 const LENT_SHARE: u64 = 4;
@@ -44,10 +44,11 @@ pub(super) struct Space {
     wanted_back: bool,
     /// Bytes in memory for which no segment has space reserved.
     unreserved: u64,
-    /// Bytes lent since the device became full. `borrowers` has the slots that got them.
+    /// Bytes of the reserve lent since the device became full. `borrowers` has the indexes of the
+    /// partitions that got them.
     lent: u64,
     borrowers: BTreeSet<u32>,
-    /// Slots of the logs whose reservation failed.
+    /// Indexes of the partitions whose disk space reservation failed.
     starved: Vec<u32>,
 }
 
@@ -133,7 +134,7 @@ impl Space {
         free.free_bytes.saturating_sub((2 + absent) * self.reserve_of(free))
     }
 
-    /// Whether `bytes` more may be in memory without space reserved for them.
+    /// Whether another `bytes` may be appended without reserving disk space for them first.
     pub(super) fn has_room(&self, bytes: u64) -> bool {
         let Some(free) = self.free else { return false };
         let most = self.reserve_of(free).max(free.free_bytes / FREE_SHARE);
@@ -205,8 +206,9 @@ impl Space {
         token == TOKEN_FREE
     }
 
-    /// Handles a disk result. Returns `true` if failed requests may find space now. Any free space
-    /// counts, since admitted appends need less than restoring the reserve does.
+    /// Handles a disk result. Returns `true` if requests that failed on a full device are worth
+    /// retrying. Any free space is enough for that, since admitted appends need far less than the
+    /// whole reserve.
     pub(super) fn completed(
         &mut self,
         token: u32,
@@ -237,7 +239,8 @@ impl Space {
                     self.release(queue);
                     return self.reserve == Reserve::Missing;
                 }
-                // The first check may be done already, and the device can fill up before the next.
+                // Allocate now if the free space is known: the device may fill before the next
+                // check.
                 self.restock(queue);
             }
             (TOKEN_RESERVE, Ok(_)) => self.reserve = Reserve::Held,
@@ -246,7 +249,7 @@ impl Space {
                 self.reserve = Reserve::Released;
                 return true;
             }
-            // Without a reserve, appends stop earlier; nothing else depends on it.
+            // Other errors only cost the reserve, without which appends are refused earlier.
             (_, _) => self.reserve = Reserve::Missing,
         }
         false

@@ -15,7 +15,7 @@ use crate::wal::{EntryKind, EntryMeta, Replayed, ReplayedEntry, Urgency};
 /// Maximum logs recovered concurrently.
 const RECOVERIES_AT_ONCE: usize = 64;
 
-/// The checkpoint record and entries that previous runs left of one partition.
+/// One partition's checkpoint record and write-ahead log entries from previous runs.
 #[derive(Clone, Debug, Default)]
 pub struct PartitionSource {
     /// The newest checkpoint's record.
@@ -24,14 +24,15 @@ pub struct PartitionSource {
     pub record_bytes: Option<Vec<u8>>,
     /// Entries of the write-ahead logs, unordered.
     pub entries: Vec<ReplayedEntry>,
-    /// Set by [`PartitionSource::keep_generation`].
+    /// The replica's generation (its count of removals from this node). Set by
+    /// [`PartitionSource::keep_generation`].
     pub generation: u32,
 }
 
 impl PartitionSource {
-    /// Drops the data of earlier generations, which belongs to removed replicas. A generation
-    /// without its own checkpoint gets an empty one, which makes recovery remove the earlier
-    /// generation's files.
+    /// Drops the data of generations before `generation`, which belongs to replicas that this node
+    /// has removed. If the current generation has no checkpoint record, it gets an empty one, which
+    /// makes recovery remove the earlier replica's files.
     pub fn keep_generation(&mut self, id: TopicPartition, generation: u32) {
         self.generation = generation;
         let sequence = first_sequence(generation);
@@ -46,11 +47,11 @@ impl PartitionSource {
     }
 }
 
-/// The data of previous runs, grouped by recipient.
+/// The contents of previous runs' write-ahead logs, split into partitions and metadata.
 #[derive(Debug, Default)]
 pub struct Sources {
     pub partitions: BTreeMap<TopicPartition, PartitionSource>,
-    /// Entries of the metadata log.
+    /// Entries of the journal (the node's local metadata log).
     pub metadata: Vec<ReplayedEntry>,
     /// The id of each write-ahead log, and the last LSN accepted from it.
     pub fences: Vec<(u64, Lsn)>,
@@ -73,8 +74,9 @@ impl fmt::Display for DamagedRecord {
 }
 
 impl Sources {
-    /// Merges all replayed write-ahead logs. Entries after a fence set by a later run are dropped:
-    /// they were never acknowledged, and that run reused their offsets.
+    /// Merges all replayed write-ahead logs. A later run may have logged a fence, the last LSN that
+    /// it accepted from an earlier log. Entries after a fence are dropped: they were never
+    /// acknowledged, and that run reused their offsets.
     ///
     /// # Errors
     ///
@@ -202,9 +204,9 @@ pub struct Recovery {
     next_key: u32,
     /// The data of partitions whose log directory has failed meanwhile.
     offline: Vec<PartitionSource>,
-    /// Bytes of earlier write-ahead logs charged to this shard: its partitions' payloads, or its
-    /// share of the logs' disk size if larger. Small commits take more space on disk than in
-    /// memory.
+    /// Bytes of previous runs' write-ahead logs that count against this shard's log size limit: its
+    /// partitions' payloads, or its share of the logs' disk size if larger. The disk size can be
+    /// larger because commits are padded to whole blocks.
     earlier_bytes: u64,
 }
 
@@ -346,7 +348,8 @@ fn partition_metadata(topic: Uuid) -> Vec<u8> {
     format!("version: 0\ntopic_id: {topic}").into_bytes()
 }
 
-/// Sorts by the partition's sequence. A carried block comes after the appends that it holds.
+/// Sorts entries by the partition's sequence number. A copy of a partial last block comes after the
+/// appends whose bytes it contains.
 fn sort(entries: &mut [ReplayedEntry]) {
     let last = if planted(Bug::SortCarriedFirst) { EntryKind::Append } else { EntryKind::Carry };
     entries.sort_by_key(|entry| (entry.meta.sequence, entry.meta.kind == last));

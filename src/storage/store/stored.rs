@@ -12,20 +12,22 @@ use crate::types::Offset;
 #[derive(Debug)]
 pub(super) struct StoredPartition {
     pub(super) partition: Partition,
-    /// Each live write-ahead log generation with bytes of this partition, and the place of its
-    /// first such byte.
+    /// For each live write-ahead log file with bytes of this partition: the file's generation
+    /// number, and the place of the first such byte in the partition's log.
     logged: SmallVec<[(u64, Place); 2]>,
-    /// The oldest generation needed to complete the last checkpoint's state.
+    /// Generation of the oldest write-ahead log file with bytes that were unsynced at the last
+    /// checkpoint.
     recorded_need: Option<u64>,
-    /// The generation of the first change since the last checkpoint.
+    /// Generation of the write-ahead log file with the first change since the last checkpoint.
     unrecorded: Option<u64>,
-    /// The segment of the last checkpoint's synced place.
+    /// Base offset of the segment up to which the last checkpoint found the log synced.
     recorded_segment: Offset,
-    /// The number of the last commit that an append saw in flight, and the partition's appended
-    /// bytes at that time.
+    /// The number of the last commit that was in flight during an append, and the partition's total
+    /// appended bytes at the first such append.
     commit_met: (u64, u64),
     pub(super) unsettled: Unsettled,
-    /// The offset of the last read that needed the disk, and its count of consecutive reads.
+    /// The offset of the last read that needed the disk, and how often in a row that offset was
+    /// read.
     pub(super) cold_reads: (Offset, u8),
 }
 
@@ -46,7 +48,8 @@ impl DerefMut for StoredPartition {
 }
 
 impl StoredPartition {
-    /// Unsynced bytes are in the write-ahead logs of previous runs or of other shards, which count as generation 0.
+    /// Wraps a partition that is added to the store. Its unsynced bytes, if any, are in the
+    /// write-ahead log of a previous run or of another shard; such logs count as generation 0.
     pub(super) fn new(partition: Partition) -> Self {
         let synced = partition.log.synced();
         let recorded_need = (synced < partition.end().place).then_some(0);
@@ -82,7 +85,8 @@ impl StoredPartition {
         self.end().bytes - self.commit_met.1
     }
 
-    /// Advances the log start offset, as logged by entry `sequence + 1` in `generation`.
+    /// Advances the log start offset, after that change was logged in the write-ahead log file
+    /// `generation`.
     pub(super) fn log_start_moved(&mut self, start: Offset, generation: u64) {
         self.sequence = self.sequence.next();
         self.log.advance_start(start);
@@ -90,7 +94,7 @@ impl StoredPartition {
         self.unrecorded.get_or_insert(generation);
     }
 
-    /// Notes that entry `sequence + 1` in the write-ahead log's `generation` has the batch at `place`.
+    /// Notes that the batch at `place` was logged in the write-ahead log file `generation`.
     pub(super) fn logged(&mut self, generation: u64, place: Place) {
         self.sequence = self.sequence.next();
         self.unrecorded.get_or_insert(generation);
@@ -101,8 +105,9 @@ impl StoredPartition {
         }
     }
 
-    /// Notes that entry `sequence + 1` in `generation` has the partition's state. All earlier bytes
-    /// are synced, except for the partial `block`, which is logged with it.
+    /// Notes that the partition's state was logged in the write-ahead log file `generation`. All
+    /// earlier bytes are synced in the segments, except for the partial last `block`, which was
+    /// logged with the state.
     pub(super) fn state_logged(&mut self, generation: u64, block: Option<Place>) {
         self.sequence = self.sequence.next();
         self.unrecorded.get_or_insert(generation);
@@ -110,35 +115,36 @@ impl StoredPartition {
         self.logged.extend(block.map(|place| (generation, place)));
     }
 
-    /// Notes that a checkpoint takes the state logged in `generation`, which is synced up to
-    /// `segment`. Later changes may exist.
+    /// Notes that a checkpoint records the state from the write-ahead log file `generation` instead
+    /// of the current state. That state is synced up to `segment`; later changes may exist.
     pub(super) fn recorded_as_logged(&mut self, generation: u64, segment: Offset) {
         self.unrecorded = Some(generation);
         self.recorded_need = None;
         self.recorded_segment = segment;
     }
 
-    /// Notes that a checkpoint takes the partition's state as it is now.
+    /// Notes that a checkpoint records the partition's current state.
     pub(super) fn recorded(&mut self) {
         self.unrecorded = None;
         self.recorded_need = self.unsynced_generation();
         self.recorded_segment = self.log.synced().segment_base_offset;
     }
 
-    /// The segment of the last checkpoint's synced place.
+    /// Base offset of the segment up to which the last checkpoint found the log synced.
     pub(super) fn recorded_segment(&self) -> Offset {
         self.recorded_segment
     }
 
-    /// Whether the partition is unchanged since a checkpoint last took its state.
+    /// Whether the partition is unchanged since a checkpoint last recorded it.
     pub(super) fn is_recorded(&self) -> bool {
         self.unrecorded.is_none()
     }
 
-    /// The oldest generation that holds bytes which are not synced in the segments.
+    /// Generation of the oldest write-ahead log file with bytes that are not synced in the
+    /// segments.
     fn unsynced_generation(&mut self) -> Option<u64> {
         let synced = self.log.synced();
-        // A generation is needed until the next one starts at or before the synced place.
+        // Drop a log file once all of the partition's bytes in that file are synced.
         while self.logged.get(1).is_some_and(|(_, start)| *start <= synced) {
             self.logged.remove(0);
         }
@@ -157,16 +163,16 @@ impl StoredPartition {
         }
     }
 
-    /// Notes that the partial last block was logged again in `generation`, so older generations are
-    /// no longer needed for it.
+    /// Notes that the segment's partial last block was copied into the write-ahead log file
+    /// `generation`, so older files are no longer needed for that block.
     pub(super) fn carried(&mut self, generation: u64, place: Place) {
         self.logged.clear();
         self.logged.push((generation, place));
         self.recorded_need = Some(generation);
     }
 
-    /// Whether the partial last block is only in the segment, and so must be logged before it is
-    /// rewritten.
+    /// Whether the segment's partial last block must be copied into the write-ahead log before it
+    /// is rewritten, because its only durable copy is in the segment.
     pub(super) fn must_carry(&self) -> bool {
         let is_synced = || self.log.synced() >= self.end().place;
         self.logged.is_empty() && self.log.has_partial_block() && is_synced()

@@ -1,5 +1,6 @@
-//! Replicas that leave this node without a known deletion. Their directories are kept under another
-//! name, so all records must be in the segments before the write-ahead log may drop them.
+//! Strays: replicas that leave this node without a known deletion. Their directories are kept under
+//! another name, so all of their records must be in the segments before the write-ahead log may
+//! drop them.
 
 use super::{Store, StoreEvent};
 use crate::types::{Now, TopicPartition};

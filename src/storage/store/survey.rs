@@ -19,15 +19,16 @@ pub fn has_kafka_run(entries: &[DirectoryEntry]) -> bool {
     kafka_checkpoints(entries).next().is_some()
 }
 
-/// The names of Kafka's non-empty checkpoint files. Startup renames them after a successful survey,
-/// or the broker's own torn writes would be attributed to Kafka from then on.
+/// The names of Kafka's non-empty checkpoint files. Startup renames them once it has accepted the
+/// directory. Otherwise later startups would attribute this broker's own torn writes to Kafka.
 pub fn kafka_checkpoints(entries: &[DirectoryEntry]) -> impl Iterator<Item = &str> {
     let filled = entries.iter().filter(|entry| entry.len > EMPTY_CHECKPOINT_BYTES);
     filled.map(|entry| &*entry.name).filter(|name| KAFKA_CHECKPOINTS.contains(name))
 }
 
-/// The startup error if `names` in the log `directory` include partitions that Kafka has added. As
-/// strays they would be served empty once the cluster assigns them to this node.
+/// The startup error if `names` in the log `directory` include partitions that Kafka has added. If
+/// startup only set them aside, they would be served empty once the cluster assigns them to this
+/// node.
 pub fn refuse_partitions_of_kafka<'a>(
     directory: &FileName,
     mut names: impl Iterator<Item = &'a str>,
@@ -41,7 +42,8 @@ pub fn refuse_partitions_of_kafka<'a>(
     last_use.refusal(&directory.join(added), &Finding::StrayDirectory)
 }
 
-/// The content of the file `clean-shutdown`. An offline directory may still have the torn tails of a crash.
+/// The content of the file `clean-shutdown`. It notes whether a log directory was offline, since
+/// that directory may still have torn writes from an earlier crash.
 pub fn clean_marker(node: NodeId, has_offline_directory: bool) -> Vec<u8> {
     let offline = if has_offline_directory { "log.dirs.offline=true\n" } else { "" };
     format!("node.id={node}\n{offline}").into_bytes()
@@ -86,13 +88,13 @@ impl LastUse {
 }
 
 impl PartitionSource {
-    /// Whether no checkpoint and no entry of the current generation exists.
+    /// Whether the current replica has neither a checkpoint record nor a write-ahead log entry.
     pub fn is_empty(&self) -> bool {
         self.record_bytes.is_none() && self.entries.is_empty()
     }
 
-    /// Creates the survey of the partition's `directory`. Call [`PartitionSource::keep_generation`]
-    /// first.
+    /// Creates the check of the files in the partition's `directory`. Call
+    /// [`PartitionSource::keep_generation`] first.
     pub fn survey(&self, directory: FileName, topic: Uuid, last_use: LastUse) -> LogSurvey {
         let entries = || self.entries.iter().filter_map(replayed_bytes);
         let (record, first) = (self.record.as_ref(), first_sequence(self.generation));

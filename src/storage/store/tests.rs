@@ -28,7 +28,8 @@ const WAL_BYTES_MAX: u64 = 1 << 20;
 /// A `group_bytes_min` that no batch reaches.
 const ALWAYS_LOGGED: usize = 1 << 30;
 
-/// Pairs `case` with a `group_bytes_min` that disables the bypass, and with one that favours it.
+/// Pairs `case` with two values of `group_bytes_min`: one at which all appends go through the
+/// write-ahead log, and one at which many bypass it.
 fn logged_and_bypassing<T: Copy>(case: T) -> [(T, usize); 2] {
     [(case, ALWAYS_LOGGED), (case, 512)]
 }
@@ -37,7 +38,7 @@ struct World {
     store: Store,
     disk: AnsweringDisk,
     now: Now,
-    /// The slots whose compaction requests the disk has refused. It refuses all of them.
+    /// The partition of each compaction request so far. The test disk refuses all such requests.
     refused: Vec<u32>,
     /// If set, write-ahead log commits fail for lack of space.
     refuses_commits: bool,
@@ -106,13 +107,13 @@ impl World {
         }
     }
 
-    /// Runs turns until the store makes no more disk requests.
+    /// Runs event loop turns until the store makes no more disk requests.
     fn settle(&mut self) {
         let rests = (0..1_000_000).any(|_| !self.turn());
         assert!(rests, "it never rests");
     }
 
-    /// Runs one turn and completes its disk requests. Returns whether there were any.
+    /// Runs one event loop turn and completes its disk requests. Returns whether there were any.
     fn turn(&mut self) -> bool {
         self.store.tick(self.now);
         self.store.end_turn(self.now);
@@ -182,8 +183,8 @@ impl World {
         (BatchHeader::decode(&bytes).unwrap(), MemoryRange::copy_of(&bytes[HEADER_BYTES..]))
     }
 
-    /// Appends a record of `len` bytes like a connection: without room, waits for the room event
-    /// and retries.
+    /// Appends a record of `len` bytes as a connection would: if there is no room, waits for
+    /// [`StoreEvent::Room`] and retries.
     fn append_with_patience(
         &mut self,
         slot: u32,
@@ -198,7 +199,7 @@ impl World {
                 Outcome::NoRoom => {}
             }
             self.store.events().clear();
-            // A broker queues a held-back batch, and the store resumes it without an event.
+            // No `Room` event follows for a held-back batch, so watch its cause instead.
             let was_held_back = self.store.bypass_is_full(slot);
             let is_told = (0..10_000).any(|_| {
                 self.turn();
@@ -280,7 +281,8 @@ fn appends_that_wait_in_the_store_are_refused_on_a_full_device_too() {
     assert!(is_refused);
 }
 
-/// Each partition has a block to carry, and together they exceed the log's capacity.
+/// Each partition has a partial last block that must be copied into the write-ahead log, and
+/// together these blocks exceed the log's capacity.
 #[test]
 fn a_log_that_cannot_grow_takes_no_more_than_it_can_carry() {
     let mut world = World::new();
@@ -469,7 +471,7 @@ fn what_is_acknowledged_from_memory_shares_a_commit_a_little_later() {
     world.now.instant = due;
     world.settle();
     assert_eq!(commits(&world), before + 1);
-    // A disk append's commit also covers the pending memory appends.
+    // The commit for a disk-durability append also covers pending memory-durability appends.
     assert!(matches!(world.append(memory, 3), Outcome::Answered(Ok(_))));
     assert_eq!(world.append(disk, 0), Outcome::Pending);
     world.settle();

@@ -6,7 +6,8 @@ use super::{Batch, Marker, Outcome, Reply, Store};
 use crate::io::MemoryRange;
 use crate::types::Now;
 
-/// Maximum markers with room reserved for a commit of their own. Further markers share commits.
+/// Maximum open transactions that each reserve write-ahead log room for a whole commit. The markers
+/// of further transactions are assumed to share commits.
 const LONE_MARKERS_MAX: usize = 256;
 const MARKERS_PER_BLOCK: usize = 16;
 
@@ -44,7 +45,8 @@ impl Store {
         )
     }
 
-    /// The room that the markers of all open transactions need, counted in carried blocks.
+    /// The write-ahead log room that the markers of all open transactions need, in units of a
+    /// commit with one block.
     pub(super) fn marker_reserve(&self) -> usize {
         let open: usize = self.partitions().map(|it| it.producers.open_transaction_count()).sum();
         open.min(LONE_MARKERS_MAX) + open / MARKERS_PER_BLOCK

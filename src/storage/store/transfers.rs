@@ -1,15 +1,16 @@
-//! Transfers a partition, with its tail and open files, from one shard's store to another's. The
-//! transfer itself writes nothing.
+//! Transfers a partition, with its in-memory tail and open files, from one shard's store to
+//! another's. The transfer itself writes nothing.
 //!
-//! Startup merges the records and entries of all write-ahead logs by the partition's sequence. Two
-//! rules keep that merge complete:
+//! Startup merges the checkpoint records and entries of all write-ahead logs by the partition's
+//! sequence number. Two rules keep that merge complete:
 //!
 //! - A partition leaves only when all its entries are durable, so the target never logs anything
 //!   after a gap.
-//! - The source keeps the partition's last record, and the files with its entries, until neither
-//!   checkpoint slot of the target needs them. Startup uses the older slot if the newer is damaged.
+//! - The source keeps the partition's last checkpoint record, and the log files with its entries,
+//!   until neither of the target's two checkpoint files needs them. Startup uses the older
+//!   checkpoint if the newer is damaged.
 //!
-//! The target treats the source's files as generation 0, like the logs of a previous run.
+//! The target treats the source's log files as generation 0, like the logs of a previous run.
 
 use super::directories::directory_bit;
 use super::usage::is_transferable;
@@ -20,8 +21,9 @@ use crate::planted::{Bug, planted};
 use crate::types::{Instant, Offset, ShardId, TopicPartition};
 use crate::wal::{SLOT_NAMES, Urgency};
 
-/// Maximum checkpoints run back to back after an arrival. A busy partition needs two, since the
-/// block begun on the source is complete only in the second, and one may already be running.
+/// Maximum checkpoints run back to back after a partition arrives from another shard. A busy
+/// partition needs two, because the segment block begun on the source shard is complete only by the
+/// second. Another checkpoint may already be running at the arrival.
 const PROMPT_CHECKPOINTS: u32 = 4;
 
 /// Maximum eviction rounds to make room for a transfer. An idle store's memory is full of evictable
@@ -32,7 +34,7 @@ const EVICTION_ROUNDS: usize = 16;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct TransferRoom {
     pub tail_bytes: usize,
-    /// Bytes for which the segments have no space reserved.
+    /// Appended bytes for which the segments have no disk space reserved.
     pub unreserved_bytes: u64,
     /// Mask of the log directories with unreserved bytes: one bit per index, modulo 64.
     pub directories: u64,
@@ -68,8 +70,8 @@ impl TransferredPartition {
     }
 }
 
-/// The record and log generation that recovery still needs from this store for a departed
-/// partition.
+/// A partition that has left for another shard, with the checkpoint record and the oldest
+/// write-ahead log file that recovery still needs from this store.
 #[derive(Debug)]
 struct Departure {
     id: TopicPartition,
@@ -78,15 +80,17 @@ struct Departure {
     generation: Option<u64>,
 }
 
-/// A partition for which a restart still needs the source's write-ahead log.
+/// A partition that came from another shard, and whose recovery still needs that shard's
+/// write-ahead log.
 #[derive(Debug)]
 struct Arrival {
     id: TopicPartition,
     slot: u32,
     source: ShardId,
-    /// Set if the checkpoint being written no longer needs the source's log.
+    /// Set if the checkpoint being written no longer needs the source shard's write-ahead log.
     is_covered: bool,
-    /// Number of checkpoint slots that durably no longer need the source's log.
+    /// How many of the two checkpoint files are durable and no longer need the source shard's
+    /// write-ahead log.
     covering_slots: usize,
     /// Checkpoints since the arrival.
     checkpoints: u32,
@@ -94,7 +98,8 @@ struct Arrival {
 
 #[derive(Debug, Default)]
 pub(super) struct Transfers {
-    /// Slots of departing partitions. Clients wait until their disk requests have completed.
+    /// Indexes of the partitions that are about to leave for another shard. Their disk requests are
+    /// not paced, since clients wait for the transfer.
     pub(super) leaving: Vec<u32>,
     /// Room set aside for the partitions that are about to arrive.
     expected: Option<TransferRoom>,
@@ -123,8 +128,8 @@ impl Transfers {
 }
 
 impl Store {
-    /// Whether a partition may be transferred: it will soon be at rest once it gets no more
-    /// requests.
+    /// Whether a partition may be transferred to another shard: no long-running work would keep it
+    /// busy once its requests are paused.
     pub fn may_transfer(&self, slot: u32) -> bool {
         let partition = &self.partitions[slot as usize];
         let (id, log) = (partition.id, &partition.log);
@@ -160,7 +165,7 @@ impl Store {
         self.transfers.leaving = slots;
     }
 
-    /// Whether all changes of a partition are durable, and no pending work refers to its slot.
+    /// Whether all changes of a partition are durable, and no pending work refers to it.
     pub fn is_at_rest(&self, slot: u32) -> bool {
         let id = self.partitions[slot as usize].id;
         self.outstanding(slot) == 0
@@ -235,7 +240,7 @@ impl Store {
             let id = partition.id;
             let is_online = self.directories.is_online(partition.log.log_directory());
             self.chunks.count(partition.log.tail_bytes());
-            // Reserve room for its last block, and for the marker of each open transaction.
+            // Reserve log room for its partial last block and for each open transaction's marker.
             (0..=partition.producers.open_transaction_count()).for_each(|_| self.wal.add_carried());
             let slot = self.insert(partition);
             self.partitions[slot as usize].arrived();
@@ -261,8 +266,9 @@ impl Store {
         self.continue_offline();
     }
 
-    /// Notes which arrivals the checkpoint about to be written covers. A deleted or archived
-    /// partition counts as covered.
+    /// Notes for each transferred-in partition whether the checkpoint about to be written no longer
+    /// needs the source shard's write-ahead log. That is also true of a deleted or archived
+    /// partition.
     pub(super) fn cover_arrivals(&mut self) {
         for arrival in &mut self.transfers.arrivals {
             let partition = self.partitions.get(arrival.slot as usize);
@@ -271,7 +277,8 @@ impl Store {
         }
     }
 
-    /// Called when a checkpoint is durable. Releases the sources of arrivals that both slots cover.
+    /// Called when a checkpoint is durable. Notifies the source shards of the transferred-in
+    /// partitions for which neither checkpoint file needs the source's write-ahead log any more.
     pub(super) fn release_sources(&mut self) {
         let arrivals = &mut self.transfers.arrivals;
         for arrival in arrivals.iter_mut() {
@@ -281,7 +288,7 @@ impl Store {
         let covered = arrivals.extract_if(.., |it| it.covering_slots == SLOT_NAMES.len());
         let count = self.events.len();
         self.events.extend(covered.map(|it| StoreEvent::TransferDurable(it.id, it.source)));
-        // This checkpoint could not free the files that those arrivals needed.
+        // The next checkpoint can free the files that were kept for the released partitions.
         let has_room_to_gain = self.events.len() > count && self.waits_for_checkpoint();
         let is_urgent = |it: &Arrival| it.is_covered || it.checkpoints < PROMPT_CHECKPOINTS;
         if has_room_to_gain || self.transfers.arrivals.iter().any(is_urgent) {
@@ -298,7 +305,7 @@ impl Store {
         }
     }
 
-    /// No checkpoint may follow the final one at shutdown.
+    /// Requests an early checkpoint, except at shutdown, where none may follow the final one.
     fn hurry_unless_stopping(&mut self) {
         if !self.stopping {
             self.checkpointer.hurry();

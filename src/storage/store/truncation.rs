@@ -1,11 +1,12 @@
 //! Truncation: a follower removes the records that its new leader does not have. There is no fast
 //! path.
 //!
-//! Appends are refused, and the whole log is sealed. The state at the cut is reconstructed and
-//! logged. Once that is durable, the files are shortened and synced. A second state then records
-//! that the log continues in a new segment. A restart between the two states ignores the files
-//! after the cut, like all unsynced bytes. Every restart ignores the write-ahead log entries before
-//! the first state.
+//! Appends are refused, and the whole log is sealed. The partition's state at the truncation point
+//! is reconstructed and written to the write-ahead log. Once that entry is durable, the files are
+//! shortened and synced. A second state entry then records that the log continues in a new segment.
+//! A restart between the two entries ignores the file contents after the truncation point, like all
+//! unsynced bytes. Every restart ignores the partition's write-ahead log entries before the first
+//! state entry.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,7 +19,7 @@ use crate::trace::Event;
 use crate::types::{Lsn, Now, Offset};
 use crate::wal::{EntryKind, EntryMeta, Urgency};
 
-/// Maximum concurrent truncations. Each holds a window of a segment and its indexes in memory.
+/// Maximum concurrent truncations. Each holds a read buffer and one segment's indexes in memory.
 const RUNNING_MAX: usize = 32;
 /// `EBADMSG`, which file systems report for damaged data.
 const DAMAGED: DiskError = DiskError::Other(74);
@@ -45,7 +46,7 @@ struct RunningTruncation {
 
 #[derive(Debug, Default)]
 pub(super) struct Truncations {
-    /// The truncation offset, by slot.
+    /// The offset to truncate to, by partition index.
     offsets: BTreeMap<u32, Offset>,
     /// The new start offset of each log that is reset instead of truncated.
     new_starts: BTreeMap<u32, Offset>,
@@ -125,7 +126,7 @@ impl Store {
         let offset = self.truncations.offsets[&slot];
         while !running.is_refused {
             let partition = &self.partitions[slot as usize];
-            // Pending requests and commits would complete with stale positions.
+            // Wait for pending requests and commits: truncation would make their positions stale.
             let is_durable = !self.bypass.has(slot) && !self.commits.has(slot);
             let is_quiet = is_durable && self.outstanding(slot) == 0;
             let new_start = self.truncations.new_starts.get(&slot).copied();
@@ -184,7 +185,7 @@ impl Store {
                         break;
                     }
                     self.shortened(slot);
-                    // `Claiming` finishes, unless a lower offset was requested meanwhile.
+                    // Back in `Claiming` the truncation ends, or repeats for a lower offset.
                     TruncationStage::Claiming
                 }
             };
@@ -214,8 +215,8 @@ impl Store {
         op.map(|op| queue.push(0, op)).is_some()
     }
 
-    /// Whether the write-ahead log can take the partition's state, with extra producers and aborted
-    /// transactions.
+    /// Whether the write-ahead log has room for the partition's state, if it had `producers` more
+    /// producers and `aborted` more aborted transactions.
     fn has_truncation_room(&mut self, slot: u32, (producers, aborted): (usize, usize)) -> bool {
         let bytes = record::bytes_max(&self.partitions[slot as usize], producers, aborted);
         self.has_state_room(bytes, false)

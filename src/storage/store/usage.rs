@@ -12,8 +12,8 @@ const BUSY_BYTES: u64 = 3 * OPERATION_BYTES;
 
 #[derive(Debug, Default)]
 pub(super) struct Usage {
-    /// Usage in bytes. Stored apart from the partitions, so that ageing does not touch each of
-    /// them.
+    /// Each partition's usage in bytes. Stored apart from the partitions, so that decaying all
+    /// values does not touch each partition's memory.
     by_slot: Vec<u64>,
     served_bytes: u64,
 }
@@ -32,7 +32,8 @@ impl Usage {
     }
 }
 
-/// Coordinators stay on their shard. So do compacted partitions, since a shard compacts one at a time.
+/// Whether a partition may move to another shard. Internal partitions stay with their coordinators.
+/// Compacted partitions stay spread out, since a shard compacts only one at a time.
 pub(super) fn is_transferable(partition: &Partition) -> bool {
     !partition.settings.is_internal && !partition.settings.cleanup.compact
 }

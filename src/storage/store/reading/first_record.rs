@@ -8,10 +8,12 @@ use crate::log::{AbortedTransaction, Load, Log, Read, ReadEnd, ReadError, ReadLi
 use crate::record::BatchHeader;
 use crate::types::Offset;
 
-/// Maximum batches that one search skips. The batch at which it stops counts as the first record.
+/// Maximum batches that one search skips. At this limit, the next batch is returned even if it has
+/// no records for consumers.
 const SKIPPED_MAX: usize = 4096;
 
-/// A search from an offset up to an end. It reads headers and transaction indexes, and no records.
+/// A search for the first batch in an offset range that has records for consumers. It reads only
+/// batch headers and transaction indexes.
 #[derive(Debug)]
 pub(super) struct FirstRecordSearch {
     end: Offset,
@@ -43,7 +45,7 @@ impl FirstRecordSearch {
     /// Advances as far as possible without I/O. The result is `None` if no batch before the end has
     /// records.
     pub(super) fn step(&mut self, log: &Log) -> Result<ReadStep<Option<BatchHeader>>, ReadError> {
-        // A read that begins after a truncation would report the missing end as damage.
+        // Detect a truncation here: a new read would report the missing batches as damage.
         if self.end > log.end_offset() {
             return Err(ReadError::Truncated);
         }

@@ -1,4 +1,5 @@
-//! Appends that bypass the write-ahead log, on a disk with a latency of one turn.
+//! Appends that bypass the write-ahead log, on a disk that completes requests one event loop turn
+//! later.
 
 use super::*;
 
@@ -17,12 +18,12 @@ impl Busy {
         let slot = world.add_partition();
         world.settle();
         world.store.config.checkpoint_bytes = WAL_BYTES_MAX / 8;
-        // Of six batches in a turn, one bypasses the log, and is too small for its own sync.
+        // Of six batches per turn, one skips the write-ahead log but is too small for its own sync.
         world.store.config.group_bytes_min = 1200;
         Self { world, slot, asked: Vec::new(), stalled: None }
     }
 
-    /// Completes the previous turn's disk requests, then runs a turn.
+    /// Completes the disk requests of the previous event loop turn, then runs the next turn.
     fn turn(&mut self) {
         let stalled = self.stalled.map(|slot| Owner::Log(slot).encode());
         let asked = std::mem::take(&mut self.asked).into_iter();
@@ -36,7 +37,7 @@ impl Busy {
         store.take_requests(&mut self.asked);
     }
 
-    /// Appends in the first turn in which there is room.
+    /// Appends a batch, running event loop turns until there is room for it.
     fn append(&mut self, producer: i64, sequence: i32, value: &[u8]) {
         let mut turns = 0;
         while self.world.append_of(producer, self.slot, sequence, value) == Outcome::NoRoom {
@@ -73,7 +74,7 @@ fn what_comes_during_a_commit_is_written_to_its_segment_only() {
 
 const OTHER_DISK: Uuid = Uuid::from_halves(0, 7);
 
-/// A store with two disks, in which 16 KiB justify a sync.
+/// A store with two disks, in which appends of 16 KiB bypass the write-ahead log.
 fn with_two_disks() -> Busy {
     let mut world = World::new_store();
     world.has_two_devices = true;
@@ -156,8 +157,9 @@ fn batches_for_a_stalled_second_disk_wait_in_their_tail() {
     busy.end(20);
 }
 
-/// Each checkpoint lets busy partitions log a state in the write-ahead log's reserve. Checkpoints
-/// that free nothing would exhaust it, and the stalled partition could never log its own state.
+/// Each checkpoint lets busy partitions log their state in the write-ahead log's reserve. Repeated
+/// checkpoints that free nothing would exhaust that reserve, and the stalled partition could never
+/// log its own state.
 #[test]
 fn checkpoints_wait_for_a_stalled_disk_instead_of_using_up_the_reserve() {
     let mut busy = with_two_disks();
@@ -201,8 +203,9 @@ fn partitions_that_share_the_load_go_past_the_log_too() {
     busy.end(2);
 }
 
-/// A commit is always in flight, and the bypassed appends never justify a sync, so no state is
-/// logged unless a checkpoint requests one.
+/// A commit is always in flight, and the appends that bypass the write-ahead log are never large
+/// enough for a segment sync. So the partition's state is logged only when a checkpoint requests
+/// it.
 #[test]
 fn a_partition_that_is_always_busy_does_not_fill_the_write_ahead_log() {
     let (mut busy, value) = (Busy::new(), [7; KIB]);
@@ -220,8 +223,8 @@ fn a_partition_that_is_always_busy_does_not_fill_the_write_ahead_log() {
     busy.end(6000);
 }
 
-/// Freeing the write-ahead log needs room in it: for the partial block of an idle partition, and
-/// for the state of a busy one.
+/// Freeing write-ahead log files first needs room in that log: for the partial last block of an
+/// idle partition, and for the state of a busy one.
 #[test]
 fn a_checkpoint_that_takes_long_costs_time_and_no_more() {
     let mut busy = Busy::new();

@@ -67,8 +67,8 @@ impl Follower {
         }
     }
 
-    /// Cuts the power and restarts. The last two write-ahead logs are replayed, though one is
-    /// drained.
+    /// Cuts the power and restarts. Replays the last two write-ahead logs, although the older one
+    /// is no longer needed.
     fn restart(&mut self) {
         self.disk.cut();
         self.in_flight.clear();
@@ -104,7 +104,8 @@ impl Follower {
         while self.step() {}
     }
 
-    /// Runs one turn and completes one random disk request. Returns `false` if none was pending.
+    /// Runs one event loop turn and completes one random disk request. Returns `false` if none was
+    /// pending.
     fn step(&mut self) -> bool {
         self.store.tick(self.now);
         self.store.end_turn(self.now);
@@ -171,7 +172,8 @@ impl Follower {
         (end.offset.get(), batches)
     }
 
-    /// Appends the batches of one response. Returns the content after each.
+    /// Appends the batches of one random fetch response. Returns the log's content after each
+    /// batch.
     fn fetch(&mut self, slot: u32, mut content: Content) -> Vec<Content> {
         let (mut bytes, mut contents) = (Vec::new(), vec![content.clone()]);
         let size_max = [100, 6000][self.prng.below(2) as usize];
@@ -322,8 +324,8 @@ fn a_restart_keeps_the_high_watermark_below_the_log_end() {
     assert!(!follower.store.has_recovered_all(), "the write-ahead logs are gone");
 }
 
-/// An unclean election may cut a log anywhere, and consumers could not get past a gap at the log
-/// end.
+/// An unclean election may truncate a log at any offset. The log must still end with a batch, since
+/// consumers could not get past a gap at its end.
 #[test]
 fn a_compacted_log_ends_with_a_batch_wherever_it_is_cut() {
     for seed in 0..4 {

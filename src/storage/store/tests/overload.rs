@@ -1,10 +1,11 @@
-//! Appends that arrive faster than the disk can write, or than the tails may grow.
+//! Appends that arrive faster than the disk can write, or faster than the in-memory tails may grow.
 
 use super::*;
 
 const MIB: usize = 1 << 20;
 
-/// A store whose staged commits are full, with its partition's slot and next sequence.
+/// A store whose pending commits have no room for another append. Also returns its partition's
+/// index and the next producer sequence.
 fn without_room() -> (World, u32, i32) {
     let mut world = World::starting(0);
     world.store.recovered(&[]);
@@ -48,7 +49,7 @@ fn a_request_gets_its_turn_although_other_cores_keep_the_queue_filled() {
 fn a_new_request_does_not_take_the_room_that_another_one_waits_for() {
     let (mut world, ..) = without_room();
     assert!(!world.store.has_room(KIB));
-    // Commits complete, and new requests arrive before the end of the turn wakes the waiting ones.
+    // Commits complete, and a new request arrives before the waiting ones are woken.
     while !world.store.wal.is_idle() {
         let mut requests = Vec::new();
         world.store.end_turn(world.now);
@@ -61,7 +62,7 @@ fn a_new_request_does_not_take_the_room_that_another_one_waits_for() {
     assert!(is_told_of_room(&mut world) && world.store.has_room(KIB));
 }
 
-/// The bytes in the tails after 256 batches of a megabyte, one in each `interval`.
+/// The size of the in-memory tails after 256 batches of one megabyte, appended `interval` apart.
 fn tail_bytes_after(partitions: i32, interval: Duration) -> usize {
     let mut world = World::new_store();
     let wal = WalLimits {

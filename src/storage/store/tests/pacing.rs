@@ -1,4 +1,4 @@
-//! Background work alongside commits, on a disk with a latency of one turn.
+//! Background work alongside commits, on a disk that completes requests one event loop turn later.
 
 use super::*;
 
@@ -60,7 +60,7 @@ impl Paced {
         store.take_requests(&mut self.asked);
     }
 
-    /// Appends one batch per turn, round-robin over the partitions.
+    /// Appends one batch per event loop turn, round-robin over the partitions.
     fn produce(&mut self, count: i32) {
         for number in self.appended..self.appended + count {
             let slot = self.slots[(number % PARTITIONS) as usize];
@@ -146,7 +146,7 @@ fn nothing_is_held_back_from_a_stop_or_from_appends_that_need_a_checkpoint() {
 #[test]
 fn a_failed_piece_fails_its_write() {
     let mut it = Paced::new(PIECE_BYTES);
-    // Zeros are written in larger units than a piece.
+    // Writes of zeros are larger than the scheduler's credit, so they get split.
     let is_zeros = |request: &DiskRequest| {
         Owner::decode(request.owner) == Owner::Wal && Wal::writes_zeros(request.token)
     };

@@ -53,7 +53,8 @@ fn the_source_keeps_its_log_until_a_checkpoint_of_the_target_has_the_partition()
     assert!(source.store.wal.oldest_generation() > oldest);
 }
 
-/// Startup uses the older slot if the newer one is damaged.
+/// The target has two alternating checkpoint files (slots), and startup uses the older one if the
+/// newer is damaged.
 #[test]
 fn the_source_is_released_only_when_both_slots_of_the_target_have_the_partition() {
     let (mut source, mut target) = (store(), store());
