@@ -1,25 +1,26 @@
-//! A checkpoint slot, from which replay starts (`schema/internal/checkpoint.fbs`). Two slot files
-//! are written alternately, so that a power cut always leaves one intact.
+//! The checkpoint files, called slots, from which replay starts (`schema/internal/checkpoint.fbs`).
+//! Two slots are written alternately, so that a power cut always leaves one intact.
 
 use crate::formats::checkpoint::SlotHeader;
 use crate::formats::{UnknownVersion, VERSION, is_readable};
 use crate::record::crc32c;
 
-/// The names of the two slots within a WAL's directory.
+/// The names of the two alternating checkpoint files within a WAL's directory.
 pub const SLOT_NAMES: [&str; 2] = ["checkpoint-0", "checkpoint-1"];
-/// Maximum size of a slot: a hundred times the size for 100,000 partitions.
+/// Maximum size of a checkpoint file: a hundred times the size for 100,000 partitions.
 pub(super) const SLOT_BYTES_MAX: u64 = 1 << 30;
 
 const MAGIC: u64 = u64::from_le_bytes(*b"msCKPslt");
 const CRC_BYTES: usize = 4;
 const HEADER_BYTES: usize = size_of::<SlotHeader>();
-/// Each record is preceded by its length.
+/// Size of the length prefix before each record.
 const PREFIX_BYTES: usize = 4;
 
-/// A slot that was read back intact.
+/// The contents of a checkpoint file that was read back intact.
 #[derive(Clone, Debug)]
 pub struct Slot {
-    /// The checkpoint's number. The slot with the higher number is used.
+    /// The checkpoint's number. Of the two checkpoint files, the one with the higher number is
+    /// used.
     pub number: u64,
     /// Replay starts with this generation of the WAL's files.
     pub replay_generation: u64,
@@ -49,7 +50,7 @@ impl Slot {
     }
 }
 
-/// Collects the records of a new slot.
+/// Builds the contents of a checkpoint file from the partitions' records.
 #[derive(Debug)]
 pub struct SlotWriter {
     bytes: Vec<u8>,
@@ -71,7 +72,7 @@ impl SlotWriter {
         self.partitions += 1;
     }
 
-    /// The content of the slot's file.
+    /// Returns the content of the checkpoint file.
     pub fn finish(mut self, wal_id: u64, number: u64, replay_generation: u64) -> Vec<u8> {
         let behind = (self.bytes.len() - HEADER_BYTES) as u64;
         let partitions = self.partitions;
@@ -94,11 +95,11 @@ impl SlotWriter {
     }
 }
 
-/// Parses a slot file; `None` if it is torn or damaged.
+/// Parses a checkpoint file; `None` if it is torn or damaged.
 ///
 /// # Errors
 ///
-/// The slot is intact, but this release does not read its version.
+/// The file is intact, but this release does not read its version.
 pub(super) fn parse_slot(bytes: &[u8]) -> Result<Option<Slot>, UnknownVersion> {
     let Some(header) = bytes.first_chunk().copied().map(SlotHeader) else { return Ok(None) };
     if header.magic() != MAGIC || header.crc() != crc32c(&bytes[CRC_BYTES..]) {
@@ -152,7 +153,7 @@ mod tests {
         assert!(whole(&[]).is_none());
     }
 
-    /// The slot has a valid CRC but invalid lengths.
+    /// The checkpoint file has a valid CRC but invalid lengths.
     #[test]
     fn records_that_reach_beyond_the_slot_make_it_no_slot() {
         let bytes = |lengths: &[u32], partitions| {

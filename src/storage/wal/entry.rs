@@ -19,7 +19,7 @@ const ENTRY_ALIGNMENT: usize = 8;
 /// includes the batch's own CRC.
 const BATCH_HEADER_BYTES: usize = 61;
 
-/// Exclusive limit for decoded numbers, so that counting on from them cannot overflow, even for
+/// Exclusive limit for decoded numbers, so that adding to them later cannot overflow, even for
 /// forged values with a valid CRC.
 const NUMBERS_BELOW: u64 = 1 << 62;
 /// Maximum size of a commit, which must fit in one memory range.
@@ -34,8 +34,9 @@ const CRC_BYTES: usize = 4;
 pub enum EntryKind {
     /// A record batch was appended at `position`.
     Append = 1,
-    /// A partial last block, from `position` on. It is logged again if the file with its original
-    /// entries is about to be recycled, or if only the segment had it.
+    /// A copy of a segment's partial last block, from `position` on. It is logged when the WAL file
+    /// with the block's original entries is about to be recycled, or when the block's only durable
+    /// copy is in the segment and is about to be rewritten.
     Carry = 2,
     /// The log was truncated to `position`; its files may still be longer. The payload is as for
     /// `State`.
@@ -44,10 +45,11 @@ pub enum EntryKind {
     LogStart = 4,
     /// Reserved; never written.
     Moved = 5,
-    /// An entry of the metadata log; it belongs to no partition.
+    /// An entry of the journal (the node's local metadata log); it belongs to no partition.
     Metadata = 6,
-    /// How far a previous run's WAL was accepted; the payload is its id and the last accepted LSN.
-    /// Later entries, from a write that was in flight at a crash, are ignored.
+    /// Records how far startup accepted a previous run's WAL; the payload is that WAL's id and the
+    /// last accepted LSN. Later startups ignore that WAL's later entries, which come from a write
+    /// that was in flight at a crash.
     Fence = 7,
     /// Appends that bypassed the WAL are synced in the segment up to `position`. The payload is the
     /// partition's state after them, in checkpoint format.

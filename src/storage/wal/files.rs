@@ -16,10 +16,10 @@ const ZEROS_BYTES_MAX: u64 = 1 << 20;
 /// A new file takes at most 1/4 of the device's spare space, so that the log never fills the
 /// device.
 const SPARE_SHARE: u64 = 4;
-/// Minimum number of free files: one for the next appends, and one reserved for carried blocks and
-/// metadata, which are needed to free other files.
+/// Minimum number of free files: one for the next appends, and one in reserve for the entries that
+/// must be logged before other files can be freed (copies of partial blocks, and metadata).
 const FREE_FILES_WANTED: usize = 2;
-/// A slot number that refers to no file.
+/// An index into `slots` that refers to no file.
 const NO_SLOT: u32 = u32::MAX;
 
 /// A file on disk, zeroed to its full length.
@@ -34,7 +34,7 @@ struct Slot {
 struct Live {
     generation: u64,
     slot: u32,
-    /// Where the next sealed commit goes.
+    /// File position at which the next commit is written.
     end: u64,
     /// Bytes after `end` that are reserved for staged commits.
     reserved: u64,
@@ -61,9 +61,10 @@ pub(super) struct Place {
 /// Whether an entry may use the reserve of free files.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Urgency {
-    /// Clients' appends, which wait instead.
+    /// Clients' appends, which wait for room instead of using the reserve.
     Ordinary,
-    /// Entries that free room or must not wait: carried blocks, metadata, log starts.
+    /// Entries that free room or must not wait: copies of partial blocks, metadata, and log start
+    /// offsets.
     MakesRoom,
 }
 
@@ -73,7 +74,7 @@ pub(super) struct Files {
     limits: WalLimits,
     slots: Vec<Option<Slot>>,
     free: VecDeque<u32>,
-    /// Bytes of the free files that carried blocks can use.
+    /// Bytes in the free files that are usable for copies of segments' partial last blocks.
     free_carries: u64,
     live: VecDeque<Live>,
     preparing: Option<Preparing>,
@@ -83,9 +84,10 @@ pub(super) struct Files {
     spare: u64,
     /// Bytes of previous runs' logs that startup would replay in addition to this one.
     earlier_bytes: u64,
-    /// Upper bound, as of the last checkpoint, of the bytes to carry before old files can be freed.
+    /// Upper bound, as of the last checkpoint, of the bytes to *carry*: the segments' partial last
+    /// blocks, which must be copied into a new file before old files can be freed.
     carried_bytes: u64,
-    /// Bytes to carry that were added since the last checkpoint.
+    /// Growth of `carried_bytes` since the last checkpoint.
     carried_since: u64,
     /// Set while an unfinished file is being removed, during which its name cannot be reused.
     removing: bool,
@@ -132,8 +134,7 @@ impl Files {
         self.live.iter().map(|live| live.end).sum()
     }
 
-    /// Bytes that can be written before a file must be recycled, including the reserve for carried
-    /// blocks.
+    /// Bytes that can be written before a file must be recycled, including the reserve.
     pub(super) fn free_bytes(&self) -> u64 {
         let current = self.live.back().map_or(0, |live| self.bytes_left(live));
         current + self.free.iter().map(|slot| self.slot(*slot).bytes).sum::<u64>()
@@ -178,15 +179,16 @@ impl Files {
         })
     }
 
-    /// Whether all carried blocks fit in the free files other than `taken`. If the device has no
-    /// space for more files, the `left` bytes of the newest file count too.
+    /// Whether copies of all partial segment blocks fit in the free files other than `taken`. If
+    /// the device has no space for more files, the `left` unused bytes of the newest file count
+    /// too.
     fn has_reserve(&self, taken: u32, left: u64) -> bool {
         let (mut others, mut room) = (self.free.len(), self.free_carries);
         if taken != NO_SLOT {
             (others, room) = (others - 1, room - self.carries(self.slot(taken).bytes));
         }
         if self.starved {
-            // Metadata entries are not counted, but need room until a snapshot has them.
+            // Keep a minimum for metadata entries, which the carried bytes do not include.
             let least = self.carries(self.limits.first_file_bytes) / 2;
             let carried = self.carried_bytes + self.carried_since;
             return room + self.carries(left) >= carried.max(least);
@@ -194,24 +196,27 @@ impl Files {
         others > 0 && room >= self.carried_bytes
     }
 
-    /// The part of `bytes` that carried blocks can use. The end of a file stays empty if no whole
-    /// commit fits.
+    /// How much of `bytes` of file space is usable for copies of partial segment blocks. The end of
+    /// a file stays empty if no whole commit fits there.
     fn carries(&self, bytes: u64) -> u64 {
         bytes.saturating_sub((self.limits.commit_bytes_max + 2 * BLOCK_BYTES) as u64)
     }
 
-    /// Sets the bytes that must be carried before old files can be freed.
+    /// Sets the bytes of partial segment blocks that must be copied into a new file before old
+    /// files can be freed.
     pub(super) fn set_carried_bytes(&mut self, bytes: u64) {
         (self.carried_bytes, self.carried_since) = (bytes, 0);
     }
 
-    /// Adds to the bytes that must be carried.
+    /// Adds to the bytes of partial segment blocks that must be copied before old files can be
+    /// freed.
     pub(super) fn add_carried_bytes(&mut self, bytes: u64) {
         self.carried_since += bytes;
     }
 
-    /// The size limit of all files together. Carried bytes are added three times, so that they take
-    /// no room from appends: for the last copy, for the next copy, and for unused file ends.
+    /// The size limit of all files together. Copies of partial segment blocks must not take room
+    /// from appends, so their size is added three times: for the previous copies, for the next
+    /// ones, and for unused file ends.
     fn bytes_max(&self) -> u64 {
         self.limits.bytes_max + 3 * self.carried_bytes
     }
@@ -226,28 +231,29 @@ impl Files {
             || self.free_slot(bytes, urgency).is_some()
     }
 
-    /// Whether the reserve for carried blocks is short, or would be after `bytes` more in the
-    /// newest file. Ordinary appends then wait, since more blocks may have to be carried.
+    /// Whether, after writing another `bytes` to the newest file, too little room would be left to
+    /// copy all partial segment blocks. Ordinary appends then wait, since they could add more such
+    /// blocks.
     pub(super) fn is_reserve_in_use(&self, bytes: u64) -> bool {
         let left = self.live.back().map_or(0, |live| self.bytes_left(live));
         self.live.len() > 1 && !self.has_reserve(NO_SLOT, left.saturating_sub(bytes))
     }
 
-    /// Whether all blocks can still be carried after a commit of `bytes`, in existing or future
-    /// files.
+    /// Whether, after a commit of `bytes`, existing or future files still have room to copy all
+    /// partial segment blocks.
     pub(super) fn can_carry_after(&self, bytes: u64) -> bool {
         let left = self.live.back().map_or(0, |live| self.bytes_left(live));
         let file_bytes = self.limits.file_bytes_max;
         let further = self.bytes_max().saturating_sub(self.total_bytes()) / file_bytes;
-        // A commit that does not fit into the current file ends it.
+        // If the commit does not fit in the current file, the rest of that file stays unused.
         let current = if left >= bytes { self.carries(left) } else { 0 };
         let room = current + self.free_carries + further * self.carries(file_bytes);
         let carried = self.carried_bytes + self.carried_since;
         carried == 0 || room >= carried + bytes || self.has_place(bytes, Urgency::Ordinary)
     }
 
-    /// Whether `bytes` more, plus the logs of previous runs, would exceed the size limit. Without
-    /// this check, frequent restarts would leave ever more to replay.
+    /// Whether writing another `bytes` would exceed the size limit, counting the logs of previous
+    /// runs too. Without this check, frequent restarts would leave ever more to replay.
     fn waits_for_earlier(&self, bytes: u64) -> bool {
         let reserved: u64 = self.live.iter().map(|live| live.reserved).sum();
         let taken = self.earlier_bytes + self.live_bytes() + reserved;
@@ -328,9 +334,9 @@ impl Files {
         self.spare = bytes.saturating_sub(left);
     }
 
-    /// Starts preparing another file if appends have none and the size limit allows it, or if fewer
-    /// than two files can hold a commit of `wanted` bytes. Consecutive commits of that size need
-    /// two, because the newest file is never recycled.
+    /// Starts preparing another file in two cases: no free file is available for appends and the
+    /// size limit allows one more, or fewer than two files can hold a commit of `wanted` bytes.
+    /// Consecutive commits of that size need two files, because the newest file is never recycled.
     pub(super) fn prepare(&mut self, wanted: u64, queue: &mut DiskQueue<'_>) {
         self.starved = false;
         self.prepare_more(wanted, queue);
@@ -354,7 +360,7 @@ impl Files {
         let mut bytes = grown.min(self.limits.file_bytes_max);
         let full = self.total_bytes() + bytes > self.bytes_max();
         if too_small && !self.slots.is_empty() {
-            // Above the limit, use large steps, or growing commits would each need a new file.
+            // Above the size limit, round up generously, or each larger commit needs a new file.
             let step = if full { self.limits.file_bytes_max } else { self.zeros.len() as u64 };
             bytes = needed.next_multiple_of(step).max(bytes);
         }

@@ -1,9 +1,10 @@
-//! The write-ahead log (WAL) of one shard. One write makes all entries of a turn durable. Its
-//! invariants are listed in `docs/storage.md`.
+//! The write-ahead log (WAL) of one shard. One write, a *commit*, makes all entries of an event
+//! loop turn durable. The WAL's invariants are listed in `docs/storage.md`.
 //!
-//! Appends fill the open stage. One commit is in flight at a time; when it completes, the next
-//! stage is sealed and written. The durable LSN in a commit's header was therefore durable before
-//! that commit began, which lets replay tell a torn tail from a corrupt block.
+//! Appends fill a buffer for the next commit, the open *stage*. One commit is in flight at a time;
+//! when it completes, the next stage is sealed and written. The durable LSN in a commit's header
+//! was therefore durable before that commit began, which lets replay tell a torn last write from a
+//! corrupt block.
 
 mod archive;
 mod checkpoint;
@@ -31,21 +32,21 @@ pub use self::replay::{Replay, ReplayError, Replayed, ReplayedEntry};
 
 /// Suffix of the directory of an unfinished write-ahead log.
 pub const UNFINISHED_SUFFIX: &str = ".tmp";
-/// Maximum commits staged after the one in flight, including the open one. More would only add
-/// latency.
+/// Maximum commits buffered after the one in flight, including the one being filled. More would
+/// only add latency.
 const STAGES_MAX: usize = 2;
-/// Size of a commit that holds a single carried block, including headers.
+/// Size of a commit that holds one copy of a segment's partial last block, including headers.
 const CARRIED_BYTES: u64 = 2 * BLOCK_BYTES as u64;
 
 /// Size limits of a WAL, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WalLimits {
-    /// Limit for all files together, including the shard's share of previous runs' logs until those
-    /// are drained. It is raised by 24 KiB for each partition that is written to, and exceeded if a
-    /// commit needs larger files.
+    /// Size limit for all files together. The shard's share of previous runs' logs counts too,
+    /// until those logs are no longer needed. The limit is raised by 24 KiB for each partition that
+    /// is written to, and is exceeded if a commit needs larger files.
     pub bytes_max: u64,
-    /// Size of the first file. Later files are larger, so that startup is fast and a busy broker
-    /// has few files.
+    /// Size of the first file. It is small so that startup is fast; later files are larger so that
+    /// a busy broker has few of them.
     pub first_file_bytes: u64,
     /// Maximum size of a file. Must exceed the largest entry that can be appended.
     pub file_bytes_max: u64,
@@ -100,7 +101,7 @@ pub struct Wal {
     /// The commit size that files must be able to hold: the usual maximum, or the largest commit
     /// that found no room.
     wanted_bytes: u64,
-    /// Set while the device has no block for the directory.
+    /// Set while the WAL's directory cannot be created because the device is full.
     lacks_directory: bool,
     commits: u64,
     device_bytes: u64,
@@ -192,12 +193,12 @@ impl Wal {
         self.files.total_bytes()
     }
 
-    /// The oldest generation that replay would read.
+    /// Generation number of the oldest file that replay would read.
     pub fn oldest_generation(&self) -> u64 {
         self.files.oldest_generation()
     }
 
-    /// The generation that new commits go to.
+    /// Generation number of the file that new commits go to.
     pub fn newest_generation(&self) -> u64 {
         self.files.newest_generation()
     }
@@ -239,13 +240,14 @@ impl Wal {
         self.files.set_earlier_bytes(bytes);
     }
 
-    /// Sets the number of blocks to keep room for. A partition that depends on the log has at least
-    /// a partial block, which must be carried before its file can be recycled.
+    /// Sets the number of partial segment blocks to keep room for. Each partition that depends on
+    /// the WAL may have such a block, which must be copied into a new file before the old file can
+    /// be recycled.
     pub fn set_carried(&mut self, count: usize) {
         self.files.set_carried_bytes(count as u64 * CARRIED_BYTES);
     }
 
-    /// Keeps room for one more carried block.
+    /// Keeps room for one more copy of a segment's partial last block.
     pub fn add_carried(&mut self) {
         self.files.add_carried_bytes(CARRIED_BYTES);
     }
@@ -270,7 +272,8 @@ impl Wal {
         room
     }
 
-    /// Whether an entry with a payload of `bytes` leaves the room that a checkpoint needs to free files.
+    /// Whether, after an entry with a payload of `bytes`, a checkpoint would still have the room
+    /// that it needs to free files.
     pub fn can_carry_after(&mut self, bytes: usize) -> bool {
         let commit = self.commit_bytes(entry_bytes(bytes));
         let can_carry = self.files.can_carry_after(commit);
@@ -280,8 +283,8 @@ impl Wal {
         can_carry
     }
 
-    /// Whether ordinary appends that do not fit in the open stage must wait for the commit in
-    /// flight.
+    /// Whether the maximum number of commits is buffered, so that ordinary appends which do not fit
+    /// in the last one must wait for the commit in flight.
     pub fn awaits_commit(&self) -> bool {
         self.stages.len() >= STAGES_MAX
     }
@@ -367,7 +370,7 @@ impl Wal {
     }
 
     /// Writes the next staged commit if none is in flight, and prepares files. Call it at the end
-    /// of each turn.
+    /// of each event loop turn.
     pub fn flush(&mut self, queue: &mut DiskQueue<'_>) {
         if self.files.has_files() {
             self.files.prepare_more(self.wanted_bytes, queue);

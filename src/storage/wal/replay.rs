@@ -64,7 +64,7 @@ pub enum ReplayError {
         /// The reason why this is damage and not a torn write.
         evidence: &'static str,
     },
-    /// Both checkpoint slots are damaged.
+    /// Both checkpoint files are damaged.
     NoCheckpoint {
         /// The directory of the WAL.
         directory: FileName,
@@ -122,8 +122,9 @@ enum Reading {
     Commits,
     /// No valid commit follows. Searching for a later one that marks the missing LSN as durable.
     SearchingBehind,
-    /// Searching the last file in `headless` for a commit that marks the file's first commit as
-    /// durable. `first` is that commit's first LSN, once found.
+    /// Searching a file without a valid header (the last in `headless`) for proof that its header
+    /// was once durable: a commit that marks the file's first commit as durable. `first` is the
+    /// first commit's first LSN, once found.
     Headless {
         first: Option<Lsn>,
     },
@@ -135,11 +136,11 @@ pub struct Replay {
     directory: FileName,
     slots_to_read: Vec<FileName>,
     slots_seen: usize,
-    /// Whether to sync the slot that was read. A killed run may have left it only in the page
-    /// cache. Startup sets its fence by this slot, so a power cut must not bring back an older one:
-    /// the entries in between would be lost.
+    /// Whether to sync the checkpoint file that was read, which a killed run may have left only in
+    /// the page cache. Startup marks how far this WAL is valid based on that checkpoint. If a power
+    /// cut brought back an older checkpoint, the entries between the two would be lost.
     syncs_slot: bool,
-    /// The remaining requests for syncing the slot, in reverse order.
+    /// The remaining requests for syncing the checkpoint file, in reverse order.
     syncs: Vec<DiskOp>,
     to_open: Vec<FileName>,
     opening: Option<(FileHandle, u64)>,
@@ -152,7 +153,7 @@ pub struct Replay {
     current: usize,
     position: u64,
     window: usize,
-    /// Length of the requested window.
+    /// Length of the read in flight.
     asked: usize,
     reading: Reading,
     expected: Lsn,
@@ -183,7 +184,7 @@ impl Replay {
         }
     }
 
-    /// A replay that does not sync the slot. Its result must not be used for recovery.
+    /// A replay that does not sync the checkpoint file. Its result must not be used for recovery.
     pub fn read_only(directory: FileName) -> Self {
         Self { syncs_slot: false, ..Self::new(directory) }
     }
@@ -318,7 +319,8 @@ impl Replay {
     /// Selects and orders the files to replay. Returns `false` if there is nothing to read.
     fn begin_reading(&mut self) -> Result<bool, ReplayError> {
         if self.slots_seen == checkpoint::SLOT_NAMES.len() && self.result.slot.is_none() {
-            // One slot may be half written, but a second one means that a checkpoint had completed.
+            // One checkpoint file may be torn, but the second exists only after the first was
+            // complete.
             return Err(ReplayError::NoCheckpoint { directory: self.directory.clone() });
         }
         let first = self.first_generation();
@@ -587,7 +589,8 @@ mod tests {
         }
     }
 
-    /// A later commit marks this one as durable, so any change is damage, not a torn tail.
+    /// A later commit marks the changed commit as durable, so the change is damage, not a torn
+    /// write.
     #[test]
     fn a_byte_that_changed_in_a_durable_commit_is_noticed() {
         let whole = written(&[1, 2, 1]);

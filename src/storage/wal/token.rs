@@ -1,6 +1,6 @@
 //! The token that identifies a WAL's disk request.
 
-/// The step that a request belongs to.
+/// The kind of operation that a WAL's disk request performs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub(super) enum TokenKind {
@@ -27,7 +27,7 @@ const KINDS: [TokenKind; 9] = [
     TokenKind::Commit,
 ];
 
-/// A step and the file slot that it concerns.
+/// Identifies a WAL's disk request by its kind and the index of the file that it concerns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Token(u32);
 
