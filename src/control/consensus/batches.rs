@@ -116,8 +116,8 @@ impl BatchSequence {
     }
 }
 
-/// Calls `visit` with the value of each record, and its kind if it is a control record. Returns
-/// `None` for a malformed batch, or if `visit` does.
+/// Calls `visit` for each record with its value and, for a control record, its kind. Returns `None`
+/// if the batch is malformed or `visit` returns `None`.
 fn visit_records(
     batch: &Batch<'_>,
     mut visit: impl FnMut(Option<ControlKind>, &[u8]) -> Option<()>,
@@ -131,7 +131,7 @@ fn visit_records(
     Some(())
 }
 
-/// The control records of an intact batch that the quorum acts on.
+/// The information that the quorum needs from a batch's control records.
 #[derive(Default)]
 pub(super) struct BatchControls {
     pub(super) voters: Option<VoterSet>,
@@ -166,7 +166,7 @@ pub(super) fn collect_values(batch: &Batch<'_>, values: &mut Vec<Vec<u8>>) {
 
 #[derive(Debug, Default)]
 pub(super) struct SnapshotContent {
-    /// `None` in a static quorum.
+    /// The voter set. `None` in a static quorum, whose voters come from the settings.
     pub(super) voters: Option<VoterSet>,
     pub(super) records: Vec<Vec<u8>>,
 }

@@ -59,8 +59,8 @@ impl CallPurpose {
 pub(super) struct SentCall {
     pub(super) purpose: CallPurpose,
     pub(super) address: Address,
-    /// Cleared when this node's role changes. Only the epoch and leader in the response are used
-    /// then.
+    /// False if this node's role has changed since the call was sent. Only the epoch and leader in
+    /// the response are then used.
     pub(super) is_current: bool,
 }
 
@@ -77,7 +77,8 @@ pub(super) struct QuorumCalls {
     last_token: u64,
     in_flight: BTreeMap<u64, SentCall>,
     backoffs: Vec<CallBackoff>,
-    /// For each controller, the reason why it could not provide the leader.
+    /// For each controller, why the last attempt to find the leader through it failed. Used in
+    /// warnings.
     pub(super) problems: BTreeMap<Address, String>,
 }
 
@@ -111,7 +112,8 @@ pub(super) fn millis(duration: Duration) -> i32 {
 }
 
 impl Quorum {
-    /// A voter's address in the log, and the configured one if that differs.
+    /// Returns the voter's address from its entry, and also its address in
+    /// `controller.quorum.voters` if the two differ.
     pub(super) fn addresses_of(&self, voter: &QuorumVoter) -> Vec<Address> {
         let entries = [Some(voter), self.static_voters.get(voter.key.node)].into_iter().flatten();
         let mut addresses: Vec<_> =
@@ -120,7 +122,8 @@ impl Quorum {
         addresses
     }
 
-    /// The other voters for which `is_wanted` holds, once for each of their addresses.
+    /// Returns the other voters for which `is_wanted` holds. A voter with several addresses appears
+    /// once per address.
     pub(super) fn other_voters(
         &self,
         is_wanted: impl Fn(ReplicaKey) -> bool,
@@ -173,8 +176,9 @@ impl Quorum {
         self.settings.retry_backoff.max(Duration::from_millis(1))
     }
 
-    /// Applies the default back-off after a call; the call's handler may override it. A closed
-    /// connection is first retried immediately, to find out whether the peer is dead.
+    /// Applies the default back-off after a call; the call's handler may override it. After a
+    /// closed connection, the first retry is immediate, to find out quickly whether the peer is
+    /// dead.
     fn back_off(&mut self, call: &SentCall, is_closed: bool) {
         let backoff = self.calls.backoff_of(call.purpose, &call.address);
         let attempts = backoff.map_or(0, |index| self.calls.backoffs[index].attempts);

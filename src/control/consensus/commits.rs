@@ -1,4 +1,5 @@
-//! Delivers committed records to the host, and bounds the log's size with snapshots.
+//! Emits committed records to the node that runs this quorum, and bounds the log's size with
+//! snapshots.
 
 use core::time::Duration;
 
@@ -10,7 +11,8 @@ use crate::planted::{Bug, planted};
 use crate::record::Batch;
 use crate::types::{Instant, Now, Offset};
 
-/// Size up to which batches are merged into one event, because the host builds an image per event.
+/// Committed batches are merged into one event up to this size, because each event makes the node
+/// build a new metadata image.
 const EVENT_BYTES: usize = 1 << 20;
 const MARK_INTERVAL: Duration = Duration::from_millis(250);
 const SNAPSHOT_REMINDER: Duration = Duration::from_secs(1);
@@ -27,11 +29,11 @@ pub(super) struct SnapshotFile {
 #[derive(Debug, Default)]
 pub(super) struct CommitProgress {
     pub(super) high_watermark: Option<i64>,
-    /// End offset of the records delivered to the host, including those waiting in `loaded`.
+    /// End offset of the records already emitted in events, or waiting in `loaded` to be emitted.
     pub(super) delivered: i64,
     /// The records of the snapshot at the log's start, held back until that snapshot is durable.
     loaded: Option<Vec<Vec<u8>>>,
-    /// The offset in the file `metadata-committed-offset`.
+    /// The committed offset last recorded in the file `metadata-committed-offset`.
     pub(super) marked: i64,
     mark_at: Instant,
     /// The latest snapshot. Excludes the snapshot at offset 0, which is never replicated.
@@ -97,7 +99,8 @@ impl Quorum {
             self.events.push_back(QuorumEvent::Committed { end: Offset::new(end), epoch, records });
         }
         drop(batches);
-        // Mark voter changes at once: one mistaken for a torn write would revive the old majority.
+        // Record a voter change's commit at once. Otherwise startup could discard a damaged change
+        // as a torn write, and bring back the old voter set.
         let unmarked = self.commits.marked + 1..=self.commits.delivered;
         let has_voters = self.log.voter_sets().iter().any(|(end, _)| unmarked.contains(end));
         if has_voters || !unmarked.is_empty() && self.is_due(self.commits.mark_at) {
@@ -137,8 +140,8 @@ impl Quorum {
         self.commits.bytes_since_snapshot = since.map(|logged| logged.bytes.len() as u64).sum();
     }
 
-    /// Writes a snapshot of the host's state at `end`, the end offset of a delivered event. The
-    /// epoch is taken from the log.
+    /// Writes `records` as the snapshot of the metadata at `end`, which must be the end offset of
+    /// an emitted event. The epoch is taken from the log.
     ///
     /// # Panics
     ///

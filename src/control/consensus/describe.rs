@@ -87,10 +87,12 @@ impl Quorum {
         self.registered_controllers = located.collect();
     }
 
-    /// Serves `DescribeCluster`. A node without a cluster responds with an empty cluster id and
-    /// lists only itself. It puts its directory id in the rack field, so that two nodes with the
-    /// same id can be distinguished. If it has data, it also sets an error, so that no other node
-    /// founds the cluster.
+    /// Serves `DescribeCluster`.
+    ///
+    /// A node that has no cluster yet responds with an empty cluster id and lists only itself, with
+    /// its directory id in the rack field, so that two nodes with the same node id can be told
+    /// apart. If that node already has data, the response also carries an error, so that no other
+    /// node founds the cluster.
     pub(super) fn describe_cluster(&mut self, to: QuorumRequest, request: DescribeClusterRequest) {
         let is_new = matches!(self.phase, QuorumPhase::Discovering(_));
         let admitted = match request.endpoint_type {

@@ -14,7 +14,8 @@ use crate::protocol::messages::vote::{self, VoteRequest, VoteResponse};
 use crate::protocol::{Array, Call, CallResult, ErrorCode};
 use crate::types::{Address, CollectTree as _, Instant, NodeId};
 
-/// Retry back-off steps for which a voter delays its own candidacy after granting a pre-vote.
+/// How long a voter delays its own candidacy after granting a pre-vote, in multiples of the retry
+/// back-off.
 const DEFERENCE_TURNS: u32 = 5;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -69,7 +70,8 @@ impl Quorum {
         self.after(timeout + extra)
     }
 
-    /// This node's position, by node id, among the voters that may succeed the leader.
+    /// This node's position among the voters other than the leader, ordered by node id. Determines
+    /// how soon it runs for election.
     pub(super) fn rank(&self) -> u32 {
         let nodes = self.voters().keys().map(|key| key.node);
         nodes
@@ -77,8 +79,8 @@ impl Quorum {
             .count() as u32
     }
 
-    /// The election time for the given position. Voters that lose their leader at the same moment
-    /// are staggered, so that they do not split the vote.
+    /// When the voter at position `turn` should run for election. Each position adds a delay, so
+    /// that voters that lose their leader at the same moment do not split the vote.
     pub(super) fn turn_at(&self, turn: u32) -> Instant {
         let delay = self.retry_step() * turn;
         self.now.instant.after(delay.min(self.settings.election_backoff_max))
@@ -88,8 +90,9 @@ impl Quorum {
         self.enter(QuorumRole::Unattached(self.turn_at(self.rank())));
     }
 
-    /// Adopts the epoch and leader that a peer reports, if they are new to this node. After losing
-    /// contact with a leader, this node follows it again only when that leader itself responds.
+    /// Adopts the epoch and leader that a peer reports, if they are new to this node. A peer's
+    /// report does not make this node follow a leader that it has lost contact with: that takes a
+    /// response from the leader itself.
     pub(super) fn observe(&mut self, epoch: i32, leader: i32, address: Option<Address>) {
         if epoch < self.election.epoch {
             return;
@@ -118,9 +121,10 @@ impl Quorum {
         }
     }
 
-    /// Whether this node may run for election. A voter whose removal may be uncommitted still runs,
-    /// because its log may be the only one that can win. A node with an empty log does not run,
-    /// because it cannot know yet whether the quorum is static.
+    /// Whether this node may run for election. A removed voter still runs while its removal may be
+    /// uncommitted, because it may be the only node whose log is recent enough to win. A node with
+    /// an empty log does not run, because it cannot know yet whether the voters come from the
+    /// settings or the log.
     fn may_stand(&self) -> bool {
         let own = self.own.key;
         let is_voter = match self.log.voter_sets() {

@@ -16,8 +16,8 @@ use crate::protocol::{Array, ErrorCode, Records};
 use crate::types::Instant;
 
 const RESPONSE_BYTES_MAX: i32 = 8 << 20;
-/// Maximum lead of a fetcher's epoch that the leader catches up with. A voter cannot plausibly lose
-/// more elections than this before it is removed.
+/// The leader adopts a fetcher's epoch only if that is at most this far ahead of its own. A voter
+/// cannot plausibly lose more elections than this before it is removed.
 const EPOCH_LEAD_MAX: i32 = 1000;
 
 #[derive(Debug)]
@@ -81,10 +81,12 @@ impl Quorum {
         }
     }
 
-    /// Adopts a fetcher's higher epoch, which triggers an election above it. An observer can have
-    /// the epoch of an election that no current voter knows of, and could otherwise never follow
-    /// again. A replica with records that this leader wrongly lacks is from another history and is
-    /// ignored.
+    /// Makes the leader adopt a fetcher's higher epoch, which triggers a new election in a still
+    /// higher one. Without this, an observer whose epoch comes from an election that no current
+    /// voter knows of could never follow a leader again.
+    ///
+    /// A fetcher whose log is ahead of the leader's is ignored: its log comes from a different
+    /// history of the cluster.
     fn catch_up_with_epoch(&mut self, fetch: &ReplicaFetch, high_watermark: i64) {
         let is_ahead = (1..=EPOCH_LEAD_MAX).contains(&(fetch.epoch - self.election.epoch));
         let is_of_history = fetch.from <= self.log.last() && high_watermark <= self.log.end();

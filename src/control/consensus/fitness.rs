@@ -1,12 +1,12 @@
-//! Whether the committed metadata allows this node to vote and lead. The quorum does not decode
-//! metadata records, so the host supplies these facts.
+//! Decides from the committed metadata whether this node may vote and lead. The quorum does not
+//! decode metadata records, so its caller supplies the facts in a [`VoterFitness`].
 
 use std::collections::BTreeMap;
 
 use super::Quorum;
 use crate::types::{NodeId, Offset};
 
-/// Facts from the committed metadata.
+/// The facts from the committed metadata that decide whether this node may become a voter or lead.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct VoterFitness {
     /// End offset of the records that these facts are based on.
@@ -14,13 +14,14 @@ pub struct VoterFitness {
     /// A feature level of the cluster that this release does not support, such as
     /// `share.version=1`.
     pub lacking_feature: Option<(String, i16)>,
-    /// Whether each registered controller is a Millstream node. `None` if this node may add itself
-    /// as a voter under any leader.
+    /// For each registered controller, whether it runs Millstream rather than Kafka. `None` turns
+    /// off the check that keeps this node from becoming a voter under a Kafka leader.
     pub is_millstream: Option<BTreeMap<NodeId, bool>>,
 }
 
 impl Quorum {
-    /// Call this before any input, and after each event with committed records.
+    /// Updates the facts from the committed metadata. Call this before any other input, and after
+    /// each event with committed records.
     pub fn set_fitness(&mut self, fitness: VoterFitness) {
         let known = self.fitness.as_ref().and_then(|it| it.lacking_feature.as_ref());
         let lacking = fitness.lacking_feature.as_ref().filter(|it| Some(*it) != known);
@@ -36,14 +37,16 @@ impl Quorum {
         self.changed();
     }
 
-    /// Whether this node supports every feature level that it has seen committed. After a restart
-    /// it may discover an unsupported level only once it leads; it then resigns.
+    /// Whether this node supports all feature levels in the committed metadata that it has seen.
+    /// After a restart, it may see an unsupported level only after winning an election, and then
+    /// resigns.
     pub fn is_fit_to_lead(&self) -> bool {
         self.fitness.as_ref().is_none_or(|it| it.lacking_feature.is_none())
     }
 
-    /// Whether this node may add itself to the voters. By default it does not join a quorum led by
-    /// Kafka: that quorum could lose its majority when a node that was only being tried out stops.
+    /// Whether this node may add itself to the voters. By default it does not if a Kafka controller
+    /// leads: the operator may just be trying Millstream out, and stopping this node could then
+    /// cost the quorum its majority.
     pub(super) fn may_add_itself(&mut self) -> bool {
         let Some(fitness) = &self.fitness else { return true };
         if fitness.end.get() < self.commits.delivered || !self.is_fit_to_lead() {

@@ -53,8 +53,8 @@ impl Quorum {
         self.enter(QuorumRole::Follower(contact));
     }
 
-    /// Whether a fetch may be sent. Its offset acknowledges all earlier records, so they must be
-    /// durable.
+    /// Whether a fetch may be sent. The fetch offset acknowledges all earlier records to the
+    /// leader, so those records must be durable first.
     fn may_fetch(&self) -> bool {
         (self.storage.is_settled() || planted(Bug::QuorumFetchesUnsynced))
             && !self.standing.may_be_copy
@@ -78,7 +78,8 @@ impl Quorum {
         }
     }
 
-    /// Asks all known controllers for the leader in parallel, so that a silent one causes no delay.
+    /// Asks all known controllers in parallel which node leads, so that an unresponsive controller
+    /// causes no delay.
     pub(super) fn seek_leader(&mut self) {
         if self.leader_id() >= 0 {
             return;
@@ -92,7 +93,8 @@ impl Quorum {
         let mut addresses = self.configured_addresses();
         addresses.extend(self.other_voters(|_| true).into_iter().map(|(_, address)| address));
         addresses.extend(self.standing.last_leader.clone());
-        // Rivals are tracked by name, so only a call to that name, not to its IPs, clears one.
+        // `possible_rivals` holds host names, and a call to a resolved IP address would not clear
+        // an entry, so call the names too.
         addresses.extend(self.standing.possible_rivals.iter().cloned());
         for address in addresses {
             if self.can_call(CallPurpose::Seek, &address) {
@@ -158,8 +160,8 @@ impl Quorum {
         Call::new(17..=18, &request)
     }
 
-    /// Records a failed fetch. `is_final` means that the peer certainly does not lead: it said so,
-    /// or it refused the connection.
+    /// Records a failed fetch. `is_final` means that the peer is certainly not the leader, because
+    /// it responded with an error or refused the connection.
     fn fetch_failed(&mut self, call: &SentCall, problem: String, is_final: bool) {
         self.calls.problems.insert(call.address.clone(), problem);
         self.standing.possible_rivals.retain(|at| *at != call.address);
@@ -246,8 +248,9 @@ impl Quorum {
         (epoch >= 0).then(|| self.log.end_of_epoch(epoch).end.min(end_offset))
     }
 
-    /// Whether the response contradicts this node's committed records or its known leader. Only a
-    /// controller that was emptied or restored, and then led alone, can respond like this.
+    /// Whether the response contradicts this node's committed records, or names a different leader
+    /// for the current epoch. That happens only if the responding controller's directory was
+    /// emptied or restored from a backup, and it then led a quorum of its own.
     fn contradicts_history(&self, leader: NodeId, partition: &fetch::PartitionData<'_>) -> bool {
         let snapshot = Some(partition.snapshot_id.end_offset).filter(|end| *end >= 0);
         let end = self.divergence(partition).or(snapshot);
@@ -270,7 +273,7 @@ impl Quorum {
             }
             download = Some(SnapshotFile { id: LogPoint { epoch, end }, bytes: Vec::new() });
         } else {
-            // Kafka truncates the last batch of a response at the size limit.
+            // Kafka cuts a response off at the size limit, so the last batch may be incomplete.
             let mut batches = Batches::new(partition.records.unwrap_or_default().bytes());
             batches.clone().take(1).for_each(|first| self.compare_clocks(&first));
             if !batches.all(|batch| self.append_batch(&batch)) {
@@ -287,8 +290,9 @@ impl Quorum {
         true
     }
 
-    /// Warns of clock skew. A caught-up follower receives each batch right after the leader
-    /// timestamps it, so the timestamp shows the leader's clock.
+    /// Warns if this node's clock differs from the leader's. A caught-up follower receives each
+    /// batch right after the leader timestamps it, so the batch's timestamp is about the leader's
+    /// current time.
     fn compare_clocks(&mut self, batch: &Batch<'_>) {
         let QuorumRole::Follower(contact) = &self.role else { return };
         let (header, epoch) = (batch.header(), self.election.epoch);

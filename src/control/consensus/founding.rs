@@ -1,8 +1,9 @@
-//! Lets a node with an empty directory join or found its cluster, without a format step.
+//! Lets a node with an empty directory join an existing cluster or found a new one, without a
+//! `storage format` step.
 //!
-//! A node founds a cluster only if its settings list it, all other listed controllers report that
-//! they are empty, and none has a lower id. A majority is not enough: nodes with emptied disks
-//! could found a second cluster.
+//! A node founds a cluster only if it is among the configured controllers, all the others report an
+//! empty directory, and none of them has a lower node id. A majority is not enough: a majority with
+//! wiped disks could found a second cluster.
 
 mod names;
 
@@ -36,7 +37,7 @@ enum Introduction {
     /// The node is starting or stopping.
     Busy,
     Member(ClusterId),
-    /// A member of another cluster, with that cluster's id if it is known.
+    /// The node belongs to another cluster. Holds that cluster's id, if known.
     Stranger(Option<ClusterId>),
     /// The call has failed.
     Absent(CallFailure),
@@ -66,8 +67,9 @@ impl FoundingState {
 }
 
 impl Quorum {
-    /// Declares that the node already has data of a cluster. If its metadata log is missing, it
-    /// fetches the log or fails, but never founds an empty cluster. Call this before any input.
+    /// Declares that the node already has data of a cluster. If the metadata log is missing, the
+    /// node then fetches it or fails, but never founds a new cluster. Call this before any other
+    /// input.
     pub fn forbid_founding(&mut self) {
         self.founding.is_forbidden = true;
     }
@@ -97,8 +99,8 @@ impl Quorum {
             || self.founding.answers.values().any(|answer| own.contains(answer))
     }
 
-    /// Whether the only bootstrap server may be this node, under a name that does not reach it.
-    /// Earlier releases accepted such a configuration.
+    /// Whether the only bootstrap server may be this node itself, configured under a name that the
+    /// node cannot connect to. Earlier releases accepted such a configuration.
     fn may_be_only_server(&self) -> bool {
         let [server] = &self.settings.bootstrap_servers[..] else { return false };
         let bound = self.settings.controller_listeners.iter().map(|listener| &listener.endpoint);
@@ -145,7 +147,8 @@ impl Quorum {
         if !response.cluster_id.is_empty() {
             let id = ClusterId::parse(response.cluster_id)
                 .ok_or_else(|| format!("its cluster id does not have {}", ClusterId::EXPECTED))?;
-            // Earlier releases ignored a non-UUID `CLUSTER_ID`, so their clusters have another id.
+            // Compare only a UUID: earlier releases ignored any other `CLUSTER_ID` and generated an
+            // id instead.
             let wanted = self.settings.cluster_id.filter(ClusterId::is_uuid);
             let is_own = self.cluster_id.or(wanted).is_none_or(|own| own == id);
             return Ok(if is_own {
@@ -244,7 +247,8 @@ impl Quorum {
                      cluster, start with an empty directory"
                 ));
             }
-            // The broker has clients to serve, so do not wait for controllers that are down.
+            // The standalone broker has clients to serve, so do not wait for controllers that are
+            // down.
             let are_asked = answers.iter().all(|it| it.is_some_and(|it| *it != Introduction::Busy));
             if are_asked && (self.is_named_in_settings() || self.may_be_only_server()) {
                 return self.settle_on(None);
@@ -305,14 +309,16 @@ impl Quorum {
         ));
     }
 
-    /// Joins the cluster `existing`, or founds one if it is `None`. The cluster id is stored first:
-    /// a crash after that leaves an empty node with an id, which repeats the decision.
+    /// Joins the cluster `existing`, or founds a new one if `existing` is `None`. The cluster id is
+    /// stored before the log is created. After a crash in between, the node still counts as empty
+    /// and decides again.
     fn settle_on(&mut self, existing: Option<ClusterId>) {
         let QuorumPhase::Discovering(found) = &mut self.phase else { return };
         let (found, is_founder) = (core::mem::take(found), existing.is_none());
         if self.cluster_id.is_some() {
             self.begin_log(*found, is_founder);
-            // The log may have been deleted while this directory id is still a voter.
+            // The log may have been deleted while this node is still a voter, so do not vote until
+            // caught up.
             if !is_founder && self.settings.is_controller {
                 self.begin_repair();
             }
@@ -325,7 +331,8 @@ impl Quorum {
         self.events.push_back(QuorumEvent::ClusterId(id));
     }
 
-    /// Call once the id from [`QuorumEvent::ClusterId`] and the directory id are durable.
+    /// Continues startup. Call once the id from [`QuorumEvent::ClusterId`] and the directory id are
+    /// durable.
     pub fn cluster_id_stored(&mut self, now: Now) {
         self.begin_input(now);
         if let QuorumPhase::StoringClusterId { found, is_founder } = &mut self.phase {
@@ -334,8 +341,8 @@ impl Quorum {
         }
     }
 
-    /// Opens the log. A founder also writes the first snapshot; renaming that file creates the
-    /// cluster.
+    /// Opens the metadata log. A node that founds the cluster also writes the first snapshot; the
+    /// cluster exists once that file has been renamed to its final name.
     fn begin_log(&mut self, found: QuorumRecovery, is_founder: bool) {
         self.adopt(found);
         let (node, cluster) = (self.own.key.node, self.cluster_text());

@@ -1,18 +1,18 @@
-//! Keeps a recovered quorum apart from the one that it replaces.
+//! Separates a quorum created by `millstream cluster recover` from the old quorum that it replaces.
 //!
 //! A recovery raises the epoch by [`EPOCH_LEAP`], so the new quorum fences every request of the old
 //! one. An old controller sees the jump in a response and exits. A broker follows the new leader,
-//! whose snapshot replaces its log.
+//! and replaces its log with that leader's snapshot.
 
 use super::Quorum;
 use super::recovery::QuorumRecovery;
 use crate::types::{Address, Offset};
 
-/// The amount by which a recovery raises the epoch. Elections raise it by one, so no quorum
-/// advances by even half of this while one of its nodes is down.
+/// The amount by which `millstream cluster recover` raises the epoch. An election raises the epoch
+/// by only one, so a jump of even half this size can only come from a recovery.
 pub(super) const EPOCH_LEAP: i32 = 1 << 23;
-/// A recovery continues the log at the next multiple of this offset, which ordinary appends never
-/// reach.
+/// `millstream cluster recover` continues the log at the next multiple of this offset, which
+/// ordinary appends never reach.
 const OFFSET_LEAP: i64 = 1 << 40;
 
 const REJOIN: &str = "millstream cluster recover --rejoin --execute --data";
@@ -31,12 +31,14 @@ pub fn has_recovery_between(earlier: Offset, later: Offset) -> bool {
 }
 
 impl Quorum {
-    /// Whether this node was recovered, and has not led since.
+    /// Whether `millstream cluster recover` made this node the only voter, and the node has not led
+    /// since.
     pub(super) fn is_just_recovered(&self) -> bool {
         is_recovery_point(self.log.end()) && self.voters().is_only(self.own.key)
     }
 
-    /// The error message if this node was recovered but its settings do not allow it to start.
+    /// Returns an error message if `millstream cluster recover` made this node the only voter, but
+    /// it lacks the controller role.
     pub(super) fn objection_to_recovery(&self, found: &QuorumRecovery) -> Option<String> {
         let is_only = found.log.voters_at(i64::MAX).is_some_and(|it| it.is_only(self.own.key));
         (is_only && is_recovery_point(found.log.end()) && !self.settings.is_controller).then(|| {
@@ -66,9 +68,9 @@ impl Quorum {
         is_superseded
     }
 
-    /// Fails this node, and returns true, if a response shows a leader in a similar epoch: another
-    /// node was recovered too. A recovered node asks each configured controller once before it
-    /// first leads.
+    /// Fails this node, and returns true, if a response shows that `millstream cluster recover` was
+    /// also run on another node, which now leads. To detect this, a recovered node asks each
+    /// configured controller once before it first leads.
     pub(super) fn ends_as_rival(&mut self, peer: &Address, epoch: i32, leader: i32) -> bool {
         let is_rival = self.standing.possible_rivals.contains(peer)
             && self.election.epoch.saturating_sub(epoch) < EPOCH_LEAP / 2

@@ -1,4 +1,4 @@
-//! The inputs and outputs of the quorum, for its host.
+//! The quorum's public interface: its configuration, inputs and output events.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -39,7 +39,7 @@ pub struct QuorumConfig {
     pub node: NodeId,
     /// The id of the log directory `root`.
     pub directory_id: Uuid,
-    /// From `meta.properties`.
+    /// The cluster id from `meta.properties`, if there is one.
     pub cluster_id: Option<ClusterId>,
     /// The log directory that holds `__cluster_metadata-0`.
     pub root: FileName,
@@ -47,13 +47,15 @@ pub struct QuorumConfig {
     /// The advertised controller listeners.
     pub endpoints: Vec<Endpoint>,
     pub seed: u64,
-    /// Ignored if the metadata log exists.
+    /// A standalone broker's metadata to found the cluster with. Ignored if the metadata log
+    /// exists.
     pub inherited: Option<InheritedImage>,
 }
 
 #[derive(Debug)]
 pub enum QuorumEvent {
-    /// Each pair of lane and address is one connection, with at most one call in flight.
+    /// Send a request to another node. Each pair of `lane` and `address` is one connection, with at
+    /// most one call in flight.
     Call {
         lane: u8,
         token: u64,
@@ -76,7 +78,7 @@ pub enum QuorumEvent {
     /// Store this id, then call [`Quorum::cluster_id_stored`]. The quorum writes nothing until
     /// then.
     ClusterId(ClusterId),
-    /// Replaces all records delivered so far.
+    /// The records of a snapshot, which replace all records emitted so far.
     Snapshot {
         end: Offset,
         epoch: i32,
@@ -88,7 +90,7 @@ pub enum QuorumEvent {
         epoch: i32,
         records: Vec<Vec<u8>>,
     },
-    /// This node is the leader, and its whole log has been delivered as committed.
+    /// This node has become the leader, and all records in its log have been emitted as committed.
     Elected,
     /// This node no longer leads. Its uncommitted records may or may not be committed later.
     Resigned,
@@ -151,7 +153,7 @@ impl Quorum {
         self.events.pop_front()
     }
 
-    /// When to call [`Quorum::tick`] next. After any input, the deadline is immediate.
+    /// When to call [`Quorum::tick`] next. A tick is due immediately after any input.
     pub fn deadline(&self) -> Option<Instant> {
         self.wake_at
     }
@@ -175,8 +177,8 @@ impl Quorum {
         (self.log.end() > 0 || self.kraft_version() > 0) && self.voters().contains(self.own.key)
     }
 
-    /// Whether all records up to the leader's last reported high watermark have been delivered to
-    /// the host.
+    /// Whether all records up to the leader's last reported high watermark have been emitted in
+    /// events.
     pub fn is_caught_up(&self) -> bool {
         let follows = matches!(&self.role, QuorumRole::Follower(contact) if contact.is_caught_up);
         self.is_leader() || (follows && self.commits.high_watermark <= Some(self.commits.delivered))
@@ -199,7 +201,8 @@ impl Quorum {
         i16::from(!self.log.voter_sets().is_empty())
     }
 
-    /// Unknown until a leader has committed a record of its epoch.
+    /// The metadata log's high watermark. `None` until a leader has committed a record of its own
+    /// epoch.
     pub fn high_watermark(&self) -> Option<Offset> {
         self.commits.high_watermark.map(Offset::new)
     }
@@ -328,8 +331,8 @@ impl Quorum {
         }
     }
 
-    /// Emits a call or response. Holds it while the election state is being stored, so that no peer
-    /// learns of an epoch or vote that a power cut could undo.
+    /// Emits a call or response. While the election state is being written to disk, the message is
+    /// held back, so that no peer learns of an epoch or vote that a power cut could undo.
     pub(super) fn send(&mut self, message: QuorumEvent) {
         if self.storage.is_storing_election() && !planted(Bug::QuorumVoteNotStored) {
             self.held.push(message);

@@ -22,27 +22,29 @@ use crate::types::{Address, Uuid};
 
 #[derive(Debug, Default)]
 pub(super) struct VoterStanding {
-    /// This node has been a voter. If it is not one now, it was removed on purpose and does not add
-    /// itself again.
+    /// True if this node has ever been a voter. A former voter was removed on purpose, so it does
+    /// not add itself again.
     pub(super) was_voter: bool,
     /// Set while the log may lack records that this node has acknowledged. The node must not vote
     /// then, because it could elect a leader without those records.
     pub(super) needs_repair: bool,
     pub(super) is_restored: bool,
     is_held: bool,
-    /// Set until it is known that no other process runs on a copy of this directory.
+    /// True while this node's directory may be a copy of another running voter's directory.
     pub(super) may_be_copy: bool,
-    /// A voter entry with this node's id that did not respond at its address.
+    /// The voter entry with this node's id, if a probe of its address did not reach that voter.
     absent_namesake: Option<ReplicaKey>,
-    /// Identifies this process's probes, so that it recognizes one that reaches it under another
-    /// name.
+    /// Random id sent in this process's probes, so that the process recognizes its own probe if the
+    /// probed address leads back to itself.
     pub(super) probe_id: Uuid,
-    /// The last reported address of the leader, which need not be a voter that this node knows.
+    /// The leader's last reported address. Kept because the leader may be missing from this node's
+    /// voter set.
     pub(super) last_leader: Option<Address>,
     pub(super) reported_epoch: Option<i32>,
     pub(super) clock_warning_epoch: Option<i32>,
     pub(super) has_reported_observer: bool,
-    /// The controllers that a recovered node has yet to ask before it leads.
+    /// After `millstream cluster recover`: the controllers that this node must still ask, before it
+    /// leads, whether they were recovered too.
     pub(super) possible_rivals: Vec<Address>,
 }
 
@@ -69,15 +71,16 @@ impl Quorum {
         self.standing.is_restored = true;
     }
 
-    /// While held, the node does not add itself as a new voter. Otherwise a node that exits because
-    /// its broker is rejected would leave the quorum with an absent voter.
+    /// While `is_held` is set, the node does not add itself as a new voter. Without this, a node
+    /// that exits because its broker registration is rejected would leave a dead voter in the
+    /// quorum.
     pub fn hold_joining(&mut self, is_held: bool) {
         self.standing.is_held = is_held;
     }
 
-    /// Makes a restored controller abstain until it has caught up, if the other voters have a
-    /// majority without it. With two voters it must vote, or no leader could be elected; this is
-    /// safe because the other voter has every commit.
+    /// Keeps a controller that was restored from a backup from voting until it has caught up,
+    /// provided that the other voters form a majority. In a quorum of two it must vote, or no
+    /// leader could be elected; that is safe because the other voter has every committed record.
     pub(super) fn repair_restored_log(&mut self) {
         let peers = self.configured_peers();
         let others_have_majority = match self.voters().others(self.own.key).count() {
@@ -93,8 +96,8 @@ impl Quorum {
         }
     }
 
-    /// Accepts the log after a recovery: the operator has declared it authoritative, even if
-    /// records are missing.
+    /// Accepts the log after `millstream cluster recover`: the operator has declared it
+    /// authoritative, even if records are missing.
     pub(super) fn trust_recovered_log(&mut self) {
         if core::mem::take(&mut self.standing.needs_repair) {
             self.storage.set_flag(REPAIR_FILE, false);
@@ -109,8 +112,8 @@ impl Quorum {
         self.settings.is_controller && !needs_repair && !may_be_copy && possible_rivals.is_empty()
     }
 
-    /// Builds a probe: a pre-vote in epoch 0, which changes no state and which only `voter`
-    /// accepts.
+    /// Builds a request that checks whether `voter` runs at an address. It is a pre-vote in epoch
+    /// 0, which changes no state and which any other node rejects.
     pub(super) fn probe_call(&self, voter: ReplicaKey) -> Call {
         let replica_directory_id = self.standing.probe_id;
         let probe =
@@ -123,8 +126,8 @@ impl Quorum {
         self.storage.set_flag(REPAIR_FILE, true);
     }
 
-    /// Sets `may_be_copy` if this voter starts at an address other than its recorded one. It has
-    /// either moved or runs on a copy of a voter's disk.
+    /// Sets `may_be_copy` if this voter starts at an address other than the one in the voter set.
+    /// The node has then either moved, or runs on a copy of another running voter's disk.
     pub(super) fn suspect_copy(&mut self) {
         let (voters, own) = (self.voters(), self.own.key);
         let listed = voters.get(own.node).filter(|voter| voter.key == own && !voters.is_only(own));
@@ -288,7 +291,7 @@ impl Quorum {
             _ => decoded::<UpdateRaftVoterResponse<'_>>(result)
                 .map(|response| (response.error_code, unreachable)),
         };
-        // Probe again before the next attempt: the voter with this id may be back by then.
+        // Probe again before the next attempt: another voter with this node id may be back by then.
         self.standing.absent_namesake = None;
         let Ok((code, message)) = outcome else { return };
         match error_of(code) {

@@ -10,18 +10,19 @@ pub const METADATA_TOPIC: &str = "__cluster_metadata";
 pub const METADATA_DIRECTORY: &str = "__cluster_metadata-0";
 pub(super) const METADATA_TOPIC_ID: Uuid = Uuid::from_halves(0, 1);
 
-/// Written by Kafka's `storage format`, next to the directory of the metadata log.
+/// File with the cluster's initial records. Kafka's `storage format` writes it next to the
+/// directory of the metadata log.
 pub(super) const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
 pub(super) const ELECTION_FILE: &str = "quorum-state";
-/// Holds an offset that was committed and synced on this node, to distinguish damage from a torn
-/// write. The file is outside the metadata directory, so it also detects a directory restored from
-/// an old copy.
+/// File with an offset that was committed and synced on this node. If the log ends before that
+/// offset, it is damaged, rather than torn by a power cut. The file is outside the metadata
+/// directory, so it also reveals if that directory was restored from an old copy.
 pub(super) const COMMITTED_FILE: &str = "metadata-committed-offset";
-/// Reserved space that is released when the disk is full.
+/// File that reserves disk space, to be released for the metadata log when the disk is full.
 pub(super) const RESERVE_FILE: &str = "reserve";
-/// Exists while this node may lack records that it has acknowledged.
+/// Marker file that exists while this node may lack records that it has acknowledged.
 pub(super) const REPAIR_FILE: &str = "needs-repair";
-/// Exists once this node has been a voter.
+/// Marker file that exists once this node has been a voter.
 pub(super) const VOTER_FILE: &str = "was-voter";
 pub(super) const PARTIAL_SUFFIX: &str = ".part";
 pub(super) const DAMAGED_SUFFIX: &str = ".damaged";
@@ -52,8 +53,8 @@ pub(super) fn parse_snapshot_name(name: &str) -> Option<LogPoint> {
     (id.epoch >= 0 && snapshot_name(id) == name).then_some(id)
 }
 
-/// Whether a file is unfinished or is one of Kafka's indexes, which Millstream's writes would make
-/// stale. Kafka rebuilds its indexes.
+/// Whether startup should delete this file: an unfinished file, or one of Kafka's indexes.
+/// Millstream does not update those indexes, and Kafka rebuilds them if they are missing.
 pub(super) fn is_leftover(name: &str) -> bool {
     let endings = [PARTIAL_SUFFIX, ".deleted", "index", ".snapshot", "leader-epoch-checkpoint"];
     endings.iter().any(|ending| name.ends_with(ending))
@@ -63,8 +64,8 @@ pub(super) fn encode_committed(offset: i64) -> Vec<u8> {
     format!("{offset:020} {:08x}\n", crc32c(&offset.to_be_bytes())).into_bytes()
 }
 
-/// Returns `None` if the content is invalid. The file is overwritten in place, so it may hold
-/// anything after a power cut.
+/// Parses the file `metadata-committed-offset`, or returns `None` if it is invalid. The file is
+/// overwritten in place, so it may hold anything after a power cut.
 pub(super) fn decode_committed(bytes: &[u8]) -> Option<i64> {
     let offset = str::from_utf8(bytes.get(..20)?).ok()?.parse().ok()?;
     (encode_committed(offset) == bytes).then_some(offset)
@@ -74,7 +75,7 @@ pub(super) fn decode_committed(bytes: &[u8]) -> Option<i64> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct ElectionState {
     pub(super) epoch: i32,
-    /// The winner of the epoch, which may have resigned or died since.
+    /// The node elected in this epoch. It may have resigned or died since.
     pub(super) leader: Option<NodeId>,
     pub(super) voted: Option<ReplicaKey>,
 }
@@ -95,8 +96,9 @@ impl ElectionState {
         text.into_bytes()
     }
 
-    /// Reads version 1, and version 0 of static quorums. The JSON object holds numbers and ids
-    /// only, so no value that is read here has a comma or an escape.
+    /// Parses `quorum-state` in format version 1, or in version 0, which static quorums use.
+    /// Splitting at commas is enough: the JSON values read here are numbers and ids, which contain
+    /// no comma or escape.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let members = str::from_utf8(bytes).ok()?.trim().strip_prefix('{')?.strip_suffix('}')?;
         let value = |name: &str| {

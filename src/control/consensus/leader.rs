@@ -16,7 +16,8 @@ use crate::types::{Instant, NodeId};
 
 /// An observer is forgotten after this time without a fetch, as in Kafka.
 pub(super) const OBSERVER_TIMEOUT: Duration = Duration::from_secs(300);
-/// Maximum replicas that the leader tracks. Further observers are served but not listed.
+/// Maximum number of replicas that the leader tracks. Further observers can fetch, but
+/// `DescribeQuorum` does not list them.
 const OBSERVERS_MAX: usize = 4096;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,7 +28,8 @@ pub(super) struct QuorumReplica {
     pub(super) caught_up_at: Option<Instant>,
     /// The time of the replica's previous fetch, and the leader's log end at that time.
     previous_fetch: Option<(Instant, i64)>,
-    /// False for a replica that is repairing its log: it reports no high watermark and cannot vote.
+    /// Whether the replica's last fetch reported a high watermark. A replica that is repairing its
+    /// log reports none, and cannot vote.
     pub(super) knows_high_watermark: bool,
 }
 
@@ -38,7 +40,7 @@ pub(super) struct QuorumLeadership {
     since: Instant,
     /// Known once a record of this epoch is committed.
     pub(super) high_watermark: Option<i64>,
-    /// Set once `Elected` has been emitted to the host.
+    /// Set once `QuorumEvent::Elected` has been emitted.
     pub(super) is_announced: bool,
     pub(super) replicas: BTreeMap<ReplicaKey, QuorumReplica>,
     pub(super) parked: Vec<ReplicaFetch>,
@@ -84,7 +86,8 @@ impl Quorum {
         assert!(is_appended, "the leader's own batch continues its log");
     }
 
-    /// Responds to the requests that were waiting on this leader. Call after the role has changed.
+    /// Ends a leadership: responds to the fetches and voter changes that were waiting on it. Call
+    /// after the role has changed.
     pub(super) fn leave_office(&mut self, leadership: QuorumLeadership) {
         if leadership.is_announced {
             self.events.push_back(QuorumEvent::Resigned);
@@ -97,7 +100,8 @@ impl Quorum {
         }
     }
 
-    /// Records a fetch in this epoch. `end` is the fetch offset if it matches the leader's log.
+    /// Records a replica's fetch in this epoch. `end` is the fetch offset, or `None` if the
+    /// replica's log is not known to match the leader's up to there.
     pub(super) fn heard_from(&mut self, key: ReplicaKey, end: Option<i64>, high_watermark: i64) {
         let (now, log_end) = (self.now.instant, self.log.end());
         let voter = self.voters().keys().find(|voter| voter.names(key));
@@ -120,8 +124,8 @@ impl Quorum {
         };
     }
 
-    /// Advances the high watermark to the offset that a majority has synced, but only once that
-    /// includes a record of this epoch (Raft, 5.4.2).
+    /// Advances the high watermark to the offset that a majority has synced, but only once the
+    /// majority has synced a record of the current epoch (Raft, 5.4.2).
     pub(super) fn update_high_watermark(&mut self) {
         let Some(leadership) = self.leadership() else { return };
         let own_end = if planted(Bug::QuorumCommitsUnsynced) {

@@ -6,8 +6,8 @@ use super::voters::VoterSet;
 use crate::planted::{Bug, planted};
 use crate::record::Batch;
 
-/// An end offset and the epoch of the batch that ends there. The log with the greater point is the
-/// more recent one. Also serves as a snapshot's id.
+/// A position in the metadata log: an end offset and the epoch of the batch that ends there. Of two
+/// logs, the one that ends at the greater point is more recent. Also serves as a snapshot's id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(super) struct LogPoint {
     pub(super) epoch: i32,
@@ -36,7 +36,7 @@ impl LoggedBatch {
 
 #[derive(Debug, Default)]
 pub(super) struct MetadataLog {
-    /// The end of a snapshot, or zero.
+    /// Where the batches begin: at the end of a snapshot, or at offset zero.
     start: LogPoint,
     batches: VecDeque<LoggedBatch>,
     /// Each voter set with the end offset of its batch or snapshot, oldest first.
@@ -86,7 +86,8 @@ impl MetadataLog {
         bytes
     }
 
-    /// The end of the highest epoch that is not above `epoch`, or the start of the log.
+    /// Where the last batch with an epoch of at most `epoch` ends; the log's start if there is no
+    /// such batch.
     pub(super) fn end_of_epoch(&self, epoch: i32) -> LogPoint {
         self.point_before(self.batches.partition_point(|batch| batch.point.epoch <= epoch))
     }

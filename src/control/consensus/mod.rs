@@ -68,7 +68,8 @@ enum QuorumPhase {
 
 #[derive(Debug)]
 enum QuorumRole {
-    /// The node looks for a leader. A voter starts a pre-vote at the given time.
+    /// The node has no leader and looks for one. If it is a voter, it starts a pre-vote at the
+    /// given time.
     Unattached(Instant),
     Prospective(election::Ballot),
     Candidate(election::Ballot),
@@ -101,7 +102,8 @@ pub struct Quorum {
     calls: calls::QuorumCalls,
     founding: founding::FoundingState,
     standing: joining::VoterStanding,
-    /// `None` if the host does not decode the metadata records.
+    /// `None` until [`Quorum::set_fitness`] is called; the node then counts as fit to vote and
+    /// lead.
     fitness: Option<VoterFitness>,
     voter_list: voter_list::VoterListWatch,
     events: VecDeque<QuorumEvent>,
@@ -148,8 +150,8 @@ impl Quorum {
         self.now.instant >= at
     }
 
-    /// Schedules a wake-up after `duration` and returns its time. The time is always in the future,
-    /// so that each tick terminates.
+    /// Schedules a wake-up after `duration`, and returns its time. The delay is at least 1 ms,
+    /// because `tick` loops for as long as a wake-up is due.
     fn after(&mut self, duration: Duration) -> Instant {
         let at = self.now.instant.after(duration.max(Duration::from_millis(1)));
         self.wake(at);

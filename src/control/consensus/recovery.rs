@@ -37,12 +37,13 @@ pub(super) struct QuorumRecovery {
     damaged_segment: Option<String>,
     pub(super) names: Vec<String>,
     pub(super) segments: Vec<i64>,
-    /// Excludes the snapshots that were found damaged.
+    /// The ids of the snapshot files, except those found damaged.
     pub(super) snapshots: Vec<LogPoint>,
     /// The file content and the records of the snapshot at the start of the log.
     pub(super) snapshot: Option<(Vec<u8>, Vec<Vec<u8>>)>,
     pub(super) log: MetadataLog,
-    /// The position of the log's end in its segment, if the segments continue the snapshot.
+    /// The byte position of the log's end in its segment. `None` if no segment continues the
+    /// snapshot.
     pub(super) end_position: Option<u64>,
     pub(super) election: Option<ElectionState>,
     pub(super) committed: i64,
@@ -220,8 +221,9 @@ impl QuorumRecovery {
         if position == bytes.len() as u64 { SegmentScan::Intact } else { SegmentScan::Ended }
     }
 
-    /// Checks a batch's offset and epoch, which the checksum does not cover. Each epoch starts with
-    /// a control batch, and is stored in `quorum-state` before it appears in the log.
+    /// Checks a batch's offset and epoch, which the checksum does not cover. The epoch may rise
+    /// only at a control batch, and never above the epoch in `quorum-state`, which is written
+    /// before the log.
     fn is_plausible(&self, batch: &Batch<'_>, offset: i64, previous_epoch: Option<i32>) -> bool {
         let (header, epoch) = (batch.header(), batch.header().leader_epoch.get());
         let is_control = header.attributes.is_control();

@@ -1,4 +1,5 @@
-//! Dispatches requests from other nodes and from admin tools, and holds their common checks.
+//! Dispatches requests from other nodes and from admin tools, and defines the checks that these
+//! requests share.
 
 use core::cmp::Ordering;
 use core::ops::RangeInclusive;
@@ -163,8 +164,8 @@ impl Quorum {
         Ok(())
     }
 
-    /// Whether this node is the `voter` that a request is addressed to. Old versions name no voter
-    /// and always match.
+    /// Whether this node is the `voter` that a request is addressed to. Always true for old request
+    /// versions, which name no voter.
     pub(super) fn is_addressed(&self, voter: ReplicaKey) -> bool {
         voter.node.get() < 0 || voter.names(self.own.key)
     }

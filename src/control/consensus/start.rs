@@ -116,9 +116,9 @@ impl Quorum {
         self.changed();
     }
 
-    /// Starts the node without a leader. A former leader does not resume its epoch: it may have
-    /// lost records that its followers have, and would write different ones at the same offset and
-    /// epoch.
+    /// Enters the running phase, with no known leader. A former leader does not resume leading in
+    /// its old epoch: it may have lost records that its followers have, and would write different
+    /// records at the same offset and epoch.
     pub(super) fn begin_running(&mut self) {
         self.phase = QuorumPhase::Running;
         if self.election.epoch < self.log.last().epoch {

@@ -12,7 +12,8 @@ use crate::planted::{Bug, planted};
 use crate::types::Instant;
 
 const RETRY_AFTER: Duration = Duration::from_millis(100);
-/// The reserve is released in eight steps, because other writers compete for the freed space.
+/// When the disk is full, the reserve file is shrunk in this many steps rather than at once,
+/// because other writers compete for the freed space.
 const RESERVE_PARTS: u64 = 8;
 
 #[derive(Debug)]
@@ -39,7 +40,7 @@ enum JobPurpose {
     Election,
     /// Makes the log durable up to the given offset.
     Log(i64),
-    /// Retried until it succeeds, like `Election` and `Log`.
+    /// Any other job that must succeed. Like `Election` and `Log` jobs, it is retried.
     Required,
     /// Writes a snapshot that this node has made. Abandoned on an error.
     Snapshot,
@@ -89,7 +90,8 @@ pub(super) struct QuorumStorage {
     reserve: Option<FileHandle>,
     reserve_bytes: u64,
     reserve_parts_left: u64,
-    /// Set while a part of the reserve is being released so that the current step can be retried.
+    /// Set while the reserve file is being shrunk to free disk space, so that the failed step can
+    /// be retried.
     is_making_room: bool,
 }
 
@@ -157,8 +159,8 @@ impl QuorumStorage {
         self.queue.push_back(StorageJob { purpose, steps });
     }
 
-    /// Queues the first jobs after startup. They sync the directories, because the previous run may
-    /// have been killed before doing so.
+    /// Queues the first jobs after startup. These jobs sync the directories, because the previous
+    /// process may have been killed before it synced them.
     pub(super) fn open(&mut self, segments: Vec<i64>, snapshots: Vec<LogPoint>) {
         use StorageStep::{CreateDirectory, FillReserve, OpenReserve, SyncDirectory, SyncRoot};
         (self.segments, self.snapshots) = (segments, snapshots);
@@ -219,7 +221,8 @@ impl QuorumStorage {
         position
     }
 
-    /// Removes the segments from last to first, each durably, so that a power cut leaves no gap.
+    /// Returns the steps that remove the segments starting after `offset`. They go from last to
+    /// first, with a sync after each, so that a power cut leaves no gap in the log.
     fn remove_segments_after(&mut self, offset: i64) -> Vec<StorageStep> {
         let mut steps = Vec::new();
         while let Some(base) = self.segments.pop_if(|base| *base > offset) {
@@ -352,7 +355,8 @@ impl QuorumStorage {
         let (job, step) = self.current.take().expect("a request was in flight");
         match (&job.steps[step], result) {
             (StorageStep::OpenReserve, Ok(DiskDone::Opened { file, .. })) => {
-                // Count the reserve as full now: even a failed allocation may take space.
+                // Count the reserve as fully allocated already: even a failed allocation may take
+                // space.
                 (self.reserve, self.reserve_parts_left) = (Some(file), RESERVE_PARTS);
             }
             (StorageStep::OpenMark, Ok(DiskDone::Opened { file, .. })) => self.mark = Some(file),
@@ -369,8 +373,9 @@ impl QuorumStorage {
         None
     }
 
-    /// Whether a job may use the reserve although it is not required. A snapshot may use half of
-    /// the remaining reserve, because it frees the log before it.
+    /// Whether an optional job may take disk space from the reserve file. Only a snapshot may,
+    /// because it lets older segments be deleted, and only if it needs less than half of the
+    /// remaining reserve.
     fn may_borrow(&self, job: &StorageJob) -> bool {
         let fits = matches!(&job.steps[0], StorageStep::WriteFile(_, bytes) if (bytes.len() as u64) < self.reserve_left() / 2);
         fits && job.purpose == JobPurpose::Snapshot

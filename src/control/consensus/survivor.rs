@@ -88,7 +88,7 @@ impl SurvivingLog {
         self.found.damage().or_else(repair)
     }
 
-    /// Whether the node was recovered, and has not led since.
+    /// Whether [`Self::recover`] was run on this log, and the node has not led since.
     pub fn is_just_recovered(&self) -> bool {
         is_recovery_point(self.found.log.end()) && self.has_only_own_voter()
     }
@@ -127,7 +127,8 @@ impl SurvivingLog {
     ) -> Result<(), String> {
         let highest = self.epoch().max(self.found.election.map_or(0, |state| state.epoch));
         let epoch = highest.checked_add(EPOCH_LEAP).filter(|it| *it < i32::MAX - EPOCH_LEAP);
-        // Go past corrupt snapshots too: a higher one would count as damage at the next startup.
+        // Choose an offset above the corrupt snapshots too. Otherwise the next startup would find a
+        // corrupt newest snapshot and report damage.
         let names = self.found.names.iter().filter_map(|name| layout::parse_snapshot_name(name));
         let ends = names.map(|id| id.end).chain([self.found.log.end(), self.found.committed]);
         let (Some(epoch), Some(end)) = (epoch, ends.max().and_then(next_recovery_point)) else {
@@ -135,7 +136,7 @@ impl SurvivingLog {
                 "the quorum's epoch {highest} or its offset is too high to be raised"
             ));
         };
-        // The endpoints are unknown if the node was not a voter; it corrects them as leader.
+        // The endpoints are unknown if the node was not a voter; it fills them in once it leads.
         let listed = self.voter_set().and_then(|voters| voters.get(self.own.node));
         let endpoints = listed.map(|voter| voter.endpoints.clone()).unwrap_or_default();
         let own = QuorumVoter { key: self.own, endpoints, kraft_versions: KRAFT_VERSIONS };

@@ -1,6 +1,6 @@
-//! The leader adds, removes and updates voters (KIP-853), one at a time. A voter set takes effect
-//! as soon as it is appended, so the leader appends one only if a majority of the new set is
-//! fetching.
+//! The leader adds, removes and updates voters (KIP-853), one change at a time. A voter set takes
+//! effect as soon as it is appended, so the leader appends it only if a majority of the new voters
+//! is fetching and could commit it.
 
 use core::time::Duration;
 
@@ -87,7 +87,7 @@ fn check_entry(voter: &QuorumVoter) -> Result<(), ChangeObstacle> {
 
 impl Quorum {
     pub(super) fn serve_add(&mut self, to: QuorumRequest, request: &AddRaftVoterRequest<'_>) {
-        // A replica that fetches with a directory id supports `kraft.version` 1.
+        // Assume `kraft.version` 1: any replica that fetches with a directory id supports it.
         let change = VoterChange::Add(QuorumVoter {
             key: ReplicaKey::new(request.voter_id, request.voter_directory_id),
             endpoints: owned_endpoints!(request.listeners),
@@ -115,7 +115,7 @@ impl Quorum {
             endpoints: owned_endpoints!(request.listeners),
             kraft_versions: (versions.min_supported_version, versions.max_supported_version),
         });
-        // Kafka's voters do not fetch while they wait for this response.
+        // Respond before the commit: a Kafka voter does not fetch until it has this response.
         let pending =
             PendingVoterChange { waits_for_commit: false, ..self.pending_change(to, change) };
         self.queue_change(request.cluster_id, request.current_leader_epoch, pending);
@@ -152,7 +152,8 @@ impl Quorum {
         match self.leadership_mut() {
             Some(leadership) if checked.is_ok() => {
                 leadership.changes.push(pending);
-                // Make live replicas fetch again now: `check_available` waits for new fetches.
+                // Complete the parked fetches, so that live replicas send the new fetches that
+                // `check_available` waits for.
                 for fetch in core::mem::take(&mut leadership.parked) {
                     self.answer_fetch(&fetch);
                 }
@@ -188,8 +189,9 @@ impl Quorum {
         }
     }
 
-    /// Whether a voter change may start. The previous change and a record of this epoch must be
-    /// committed; otherwise the leader may be unaware of a competing change.
+    /// Whether a voter change may start. The previous change and a record of this epoch must both
+    /// be committed; otherwise an earlier leader's change, unknown to this leader, could still take
+    /// effect.
     fn may_change_voters(&self) -> bool {
         self.is_leader()
             && (self.are_voters_committed() || planted(Bug::QuorumOverlapsVoterChanges))
@@ -199,7 +201,8 @@ impl Quorum {
         self.inform(format!("the voters of the metadata quorum are now {voters}"));
 
         self.append_own(&self.next_batches().control(&[voters_record(voters)]));
-        // The founder's address has never been probed.
+        // Joining voters have their address probed, but the voter that founded the cluster never
+        // did.
         if let Some(own) = self.own_address().filter(is_loopback)
             && self.other_voters(|_| true).iter().any(|(_, at)| !is_loopback(at))
         {
@@ -278,8 +281,8 @@ impl Quorum {
         }
     }
 
-    /// Probes the voter at its address. Without this check, a voter that fetches but cannot be
-    /// called would go unnoticed until the next election.
+    /// Checks with a probe that the leader can reach the voter at its address. Otherwise a voter
+    /// that can fetch but cannot be connected to would go unnoticed until the next election.
     fn check_reachable(
         &mut self,
         voter: &QuorumVoter,

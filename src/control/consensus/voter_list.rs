@@ -11,8 +11,8 @@ pub(super) struct VoterListWatch {
     voters: Vec<NodeId>,
     /// When to compare the voters with the settings; `None` once they have been compared.
     compare_at: Option<Instant>,
-    /// Set if the quorum is new or its voters have changed since startup, so that more may be about
-    /// to join.
+    /// Set if the quorum is new or its voters have changed since startup. More voters may then be
+    /// about to join, so the warning is delayed.
     is_changing: bool,
 }
 

@@ -14,7 +14,7 @@ pub(super) const KRAFT_VERSIONS: (i16, i16) = (0, 1);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct ReplicaKey {
     pub(super) node: NodeId,
-    /// Zero for the voters of a static quorum.
+    /// The log directory's id. Zero for the voters of a static quorum.
     pub(super) directory: Uuid,
 }
 
@@ -92,7 +92,7 @@ impl VoterSet {
         self.keys().filter(|key| counts(*key)).count() >= self.majority()
     }
 
-    /// The highest value that a majority has reached.
+    /// The highest `value` that a majority of the voters has reached or exceeded.
     pub(super) fn reached<T: Ord>(&self, value: impl Fn(ReplicaKey) -> T) -> Option<T> {
         let mut values: Vec<T> = self.keys().map(value).collect();
         values.sort_unstable();
@@ -129,8 +129,8 @@ pub(super) fn is_loopback(address: &Address) -> bool {
     matches!(address.host.as_str(), "localhost" | "127.0.0.1" | "::1")
 }
 
-/// Converts endpoints to a message's own struct `$kind`. Each message has a separate type with the
-/// same three fields.
+/// Converts endpoints to `$kind`, the endpoint struct of one protocol message. A macro, because
+/// each message has its own type with the same three fields.
 macro_rules! wire_endpoints {
     ($kind:ident, $endpoints:expr) => {
         $endpoints
@@ -141,7 +141,8 @@ macro_rules! wire_endpoints {
 }
 pub(super) use wire_endpoints;
 
-/// The reverse of `wire_endpoints`.
+/// Converts the endpoints in a protocol message to owned `Endpoint`s; the reverse of
+/// `wire_endpoints`.
 macro_rules! owned_endpoints {
     ($array:expr) => {
         $array

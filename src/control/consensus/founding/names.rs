@@ -1,7 +1,8 @@
-//! Bootstrap server names that resolve to several controllers, such as a headless service.
+//! Handles bootstrap server names that resolve to several controllers, such as a Kubernetes
+//! headless service.
 //!
-//! The node asks each address of such a name. Nothing proves that the DNS records are complete, so
-//! it founds a cluster only after the addresses have been stable for a while.
+//! The node contacts every address of such a name. DNS may not list all controllers yet, so the
+//! node founds a cluster only after the addresses have been stable for a while.
 
 use core::net::IpAddr;
 use core::time::Duration;
@@ -12,16 +13,16 @@ use crate::consensus::Quorum;
 use crate::consensus::voters::is_loopback;
 use crate::types::{Address, CollectTree as _, Instant, NodeId, Now};
 
-/// How long a name's addresses must be stable, in multiples of
-/// `controller.quorum.fetch.timeout.ms`. The default of 6 s outlasts a 5 s DNS cache.
+/// How long a name's addresses must be stable before a cluster is founded, in multiples of
+/// `controller.quorum.fetch.timeout.ms`. That is 6 s by default, which outlasts a 5 s DNS cache.
 const STEADY_TIMEOUTS: u32 = 3;
-/// The longer wait (36 s by default) of a node that finds fewer nodes than its settings suggest.
-/// Some DNS caches last 30 s.
+/// Replaces `STEADY_TIMEOUTS` if fewer nodes were found than the settings suggest. That is 36 s by
+/// default, which outlasts a 30 s DNS cache.
 const DOUBTFUL_TIMEOUTS: u32 = 18;
 
 #[derive(Debug)]
 struct NameRecords {
-    /// Sorted.
+    /// The name's addresses, sorted.
     ips: Vec<IpAddr>,
     changed_at: Instant,
     confirmed_at: Instant,
@@ -31,20 +32,22 @@ struct NameRecords {
 #[derive(Debug, Default)]
 pub(super) struct ServerNames {
     by_host: BTreeMap<String, NameRecords>,
-    /// When a node with a better claim to found the cluster last responded. Remembered because
-    /// behind a load balancer the next response from the same address may come from another node.
+    /// When a node that takes precedence in founding the cluster last responded. Kept apart from
+    /// the latest responses, because a load balancer may route the next call to a different node.
     rival_at: Option<Instant>,
     replication_factor: usize,
 }
 
 impl ServerNames {
-    /// The addresses of the server's name if it has several, otherwise the server itself.
+    /// Returns the IP addresses that `server` resolves to if there are several, otherwise `server`
+    /// itself.
     pub(super) fn addresses(&self, server: &Address) -> Vec<Address> {
         let all = self.families(server).concat();
         if all.is_empty() { vec![server.clone()] } else { all }
     }
 
-    /// The IPv4 and the IPv6 addresses of a name that has several.
+    /// Returns the IPv4 and the IPv6 addresses of `server`. Both lists are empty unless its name
+    /// resolves to several addresses.
     pub(super) fn families(&self, server: &Address) -> [Vec<Address>; 2] {
         let records = self.by_host.get(&server.host).filter(|it| it.ips.len() > 1);
         [true, false].map(|is_v4| {
@@ -55,8 +58,8 @@ impl ServerNames {
 }
 
 impl Quorum {
-    /// Records the result of a DNS lookup. The host calls this before it uses the addresses for a
-    /// call, and resolves the configured names regularly while there is no leader.
+    /// Records the result of a DNS lookup. The caller must report the addresses before connecting
+    /// to them, and must resolve the configured names regularly while there is no leader.
     pub fn resolved(&mut self, now: Now, host: &str, mut ips: Vec<IpAddr>) {
         let servers = self.settings.bootstrap_servers.iter().filter(|at| at.host == host);
         let servers: Vec<Address> = servers.cloned().collect();
@@ -93,8 +96,9 @@ impl Quorum {
         })
     }
 
-    /// Whether each call should open a new connection. True if this node knows only one name with
-    /// one address, which may belong to a load balancer.
+    /// Whether each call should open a new connection. True if the only known controller is a name
+    /// with a single address: that may be a load balancer, and new connections reach the different
+    /// nodes behind it.
     pub fn is_sampling_names(&self) -> bool {
         self.leader_id() < 0
             && self.voters().is_empty()
@@ -122,8 +126,8 @@ impl Quorum {
     }
 
     /// The addresses that must respond before this node founds a cluster. Dual-stack nodes often
-    /// listen on only one IP family, so a silent family is ignored if the other one has at least as
-    /// many addresses and all have responded.
+    /// listen on only one IP family. Unreachable addresses of one family are therefore left out if
+    /// the other family has at least as many addresses, all of them reachable.
     pub(super) fn awaited_addresses(&self) -> Vec<Address> {
         let answer = |at: &Address| self.founding.answers.get(at);
         let is_absent = |at: &Address| matches!(answer(at), Some(Introduction::Absent(_)));
@@ -166,9 +170,9 @@ impl Quorum {
         nodes.collect_tree()
     }
 
-    /// Finds a name that may stand for more nodes than it has shown so far, and returns it with the
-    /// time for which its addresses must be stable. In a list of several nodes, names that each
-    /// lead to one node are trusted.
+    /// Finds a bootstrap server name that may yet resolve to more controllers. Returns the name and
+    /// how long its addresses must be stable. If the settings list several nodes and each name
+    /// leads to a different one, there is no such name.
     fn unsteady_name(&self) -> Option<(Address, Duration)> {
         let mut nodes = self.empty_nodes(&self.configured_addresses());
         nodes.insert(self.own.key.node);
@@ -191,8 +195,8 @@ impl Quorum {
         server.filter(|_| self.settings.voters.is_empty()).map(|server| (server, wait))
     }
 
-    /// Founds the cluster once the names' addresses are stable. Call when all addresses have
-    /// responded and no node has a better claim.
+    /// Founds the cluster once the addresses of the bootstrap server names are stable. Call when
+    /// all addresses have responded and no other node takes precedence as founder.
     pub(super) fn found_when_sure(&mut self) {
         let Some((server, wait)) = self.unsteady_name() else { return self.settle_on(None) };
         self.introduce();

@@ -21,7 +21,7 @@ use crate::types::{ClusterId, Instant, NodeId, Offset, Uuid};
 pub(super) struct QuorumLedger {
     cluster_id: Option<ClusterId>,
     leaders: BTreeMap<i32, NodeId>,
-    /// The leader of each epoch, and the run of its process (`life`) in which it led.
+    /// For each epoch, the leader and the number of the process run (`life`) in which it led.
     lives: BTreeMap<i32, (ReplicaKey, u64)>,
     votes: BTreeMap<(i32, ReplicaKey), NodeId>,
     acknowledged: BTreeMap<(i32, ReplicaKey), i64>,
@@ -30,7 +30,8 @@ pub(super) struct QuorumLedger {
     /// The high watermark that the leader of each epoch has reached.
     commits: BTreeMap<i32, i64>,
     pub(super) voter_sets: BTreeMap<i64, VoterSet>,
-    /// The checksum of the hosts' state at each offset.
+    /// For each offset, the checksum of all records up to it. Every node must compute the same
+    /// value.
     checksums: BTreeMap<i64, u32>,
 }
 
@@ -111,7 +112,8 @@ impl QuorumLedger {
         node.promises.epoch = node.promises.epoch.max(epoch);
     }
 
-    /// Checks an event, and applies it to the node's host.
+    /// Checks an event from the quorum against the invariants, and applies it to the simulated
+    /// node.
     pub(super) fn check_event(&mut self, node: &mut QuorumNode, event: &QuorumEvent) {
         let (quorum, run) = (node.quorum.as_ref().unwrap(), &mut node.run);
         match event {
@@ -248,7 +250,7 @@ impl QuorumLedger {
         if is_recovery_point(file.id.end) {
             return;
         }
-        // An inherited snapshot precedes all batches.
+        // A snapshot inherited from a standalone broker has no batch before it to compare with.
         if let Some((end, (epoch, _))) = self.batches.range(..=file.id.end).next_back() {
             assert_eq!(file.id, LogPoint { epoch: *epoch, end: *end }, "snapshots are committed");
         }

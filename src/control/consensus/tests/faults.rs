@@ -15,7 +15,7 @@ pub(super) fn run_history(seed: u64) {
     let controllers = [3, 5, 3, 2, 4, 3, 1][(seed % 7) as usize];
     let mut world = QuorumWorld::new(seed, controllers, usize::from(seed.is_multiple_of(3)));
     world.vary();
-    // Change voters or lose disks, not both: together they could cost the majority.
+    // A history either changes voters or loses disks: both together could destroy the majority.
     let changes_voters = world.prng.percent(55);
     for _ in 0..120 {
         for index in 0..world.nodes.len() {
@@ -175,7 +175,8 @@ impl QuorumWorld {
             .collect();
         if !lengths.is_empty() {
             let start: usize = lengths[..prng.below(lengths.len() as u64) as usize].iter().sum();
-            // Byte positions in the offset, length, magic byte, checksum and first record.
+            // One byte position each in the batch's offset, length, magic byte, checksum and first
+            // record.
             let field = [7, 10, 16, 18, HEADER_BYTES][prng.below(5) as usize];
             node.flip(&name, start + field);
         }

@@ -172,8 +172,8 @@ fn a_member_without_its_log_founds_nothing() {
     world.expect_failure(0, "has data of a cluster");
 }
 
-/// Covers a static quorum, `--standalone` with `--no-initial-controllers`, and
-/// `--initial-controllers`.
+/// Tests directories formatted by Kafka's `storage format`: for a static quorum, with
+/// `--standalone` and `--no-initial-controllers`, and with `--initial-controllers`.
 #[test]
 fn formatted_directories_are_accepted() {
     for (seed, initial) in [(1, 0..0), (0, 1..2), (0, 0..3)] {

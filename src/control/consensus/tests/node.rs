@@ -1,4 +1,5 @@
-//! A simulated node: its disk, its settings, and a host whose whole state is one checksum.
+//! A simulated node: its disk, its settings, and a checksum of the committed records that stands in
+//! for the metadata.
 
 use core::time::Duration;
 
@@ -28,7 +29,7 @@ pub(super) fn path_of(name: &str) -> FileName {
     if name == COMMITTED_FILE { root.join(name) } else { root.join(METADATA_DIRECTORY).join(name) }
 }
 
-/// Kafka's default timers, and sizes at which snapshots are frequent.
+/// Test settings: Kafka's default timeouts, and size limits small enough for frequent snapshots.
 pub(super) fn settings() -> ClusterSettings {
     ClusterSettings {
         is_broker: true,
@@ -58,7 +59,7 @@ pub(super) fn settings() -> ClusterSettings {
     }
 }
 
-/// The state that the host and the checks keep for one run of a node.
+/// Test state for one process run of a node; reset when the process ends.
 #[derive(Debug, Default)]
 pub(super) struct NodeRun {
     pub(super) applied: LogPoint,
@@ -72,11 +73,11 @@ pub(super) struct NodeRun {
     /// The last time that the node received a fetch or was not the leader.
     pub(super) needed_at: Instant,
     pub(super) paused_until: Instant,
-    /// The number of events left until the node crashes.
+    /// The number of events left until the test crashes the node, if a crash is scheduled.
     pub(super) fuse: Option<u64>,
 }
 
-/// The state that the checks keep for one disk, across restarts.
+/// Test state about one node's disk. Unlike `NodeRun`, it survives restarts.
 #[derive(Debug, Default)]
 pub(super) struct DiskPromises {
     pub(super) epoch: i32,
@@ -101,7 +102,8 @@ pub(super) struct QuorumNode {
     pub(super) promises: DiskPromises,
     pub(super) quorum: Option<Quorum>,
     pub(super) run: NodeRun,
-    /// Increases at each start and exit, so that no event of one run reaches the next.
+    /// Number of the process run. Increases at each start and exit, so that events meant for an
+    /// earlier run can be dropped.
     pub(super) life: u64,
     /// The machine has no power, so connections to it time out instead of being refused.
     pub(super) is_off: bool,
@@ -165,8 +167,8 @@ impl QuorumNode {
         self.perform(DiskOp::SyncDirectory { path: FileName::new(ROOT) }).unwrap();
     }
 
-    /// Flips a bit in a file. Also makes the committed offset durable, because bit rot takes longer
-    /// than the kernel's writeback.
+    /// Simulates bit rot by flipping a bit in a file. Also syncs the committed-offset file, because
+    /// the kernel would have written it back long before real bit rot occurs.
     pub(super) fn flip(&mut self, name: &str, position: usize) {
         let mut bytes = self.read(name);
         bytes[position] ^= 1 << (position % 8);

@@ -37,8 +37,8 @@ impl QuorumWorld {
         self.tool_responses.remove(&id).unwrap().unwrap()
     }
 
-    /// Requests a voter change and checks the error. `AddRaftVoter` and `RemoveRaftVoter` responses
-    /// have the same format.
+    /// Requests a voter change and checks the response's error. Also works for `AddRaftVoter`,
+    /// whose response has the same format as `RemoveRaftVoter`'s.
     #[track_caller]
     pub(super) fn change(&mut self, call: Call, error: ErrorCode, text: &str) {
         let body = self.ask(self.leader().unwrap(), call);

@@ -1,4 +1,4 @@
-//! A majority of the voters is lost, and a survivor is recovered.
+//! Tests of recovering the quorum from one surviving node after a majority of the voters is lost.
 
 use super::node::{ROOT, ms};
 use super::scenarios::cluster;
@@ -20,14 +20,14 @@ impl QuorumWorld {
         SurvivingLog::read(&FileName::new(ROOT), key.node, key.directory, disk).unwrap()
     }
 
-    /// Runs the recovery command, failing its disk requests after the first `requests`. Returns
-    /// true if it completed.
+    /// Runs the recovery command. The first `requests` disk requests succeed, and all later ones
+    /// fail. Returns true if the command completed.
     fn try_recovery(&mut self, index: usize, mut requests: usize) -> bool {
         let (log, now) = (self.surviving_log(index), self.clock(index));
         if log.is_whole_quorum() {
             return true;
         }
-        // A host's state is one checksum, stored as a snapshot's first record.
+        // A test snapshot has a single record: the checksum of all records so far.
         let checksum = log.records().iter().fold(0, |sum: u32, it| sum.rotate_left(5) ^ crc32c(it));
         let node = &mut self.nodes[index];
         let disk = &mut |op| {
@@ -37,7 +37,8 @@ impl QuorumWorld {
         log.recover(vec![checksum.to_be_bytes().to_vec()], now.timestamp, disk).is_ok()
     }
 
-    /// Stops a node, and recovers it. The command is interrupted a few times.
+    /// Kills a node and runs the recovery command on it, with random interruptions, until the
+    /// command completes.
     pub(super) fn recover(&mut self, index: usize) {
         self.kill(index);
         let before = self.surviving_log(index).end();
@@ -63,7 +64,8 @@ impl QuorumWorld {
         self.start(index);
     }
 
-    /// Ends a random history: one node survives, and each other node returns in a random way.
+    /// Last phase of a random test: all controllers lose power, one is recovered as the only voter,
+    /// and each of the others rejoins in a randomly chosen way.
     pub(super) fn lose_majority(&mut self) {
         let count = self.nodes.iter().filter(|node| node.settings.is_controller).count();
         let survivor = self.prng.below(count as u64) as usize;
@@ -82,7 +84,8 @@ impl QuorumWorld {
             match self.prng.below(3) {
                 0 => self.replace_disk(index),
                 way => {
-                    // An old sole voter contacts no other node, so it misses the recovery.
+                    // A node that was the only voter contacts no other node, so it cannot detect
+                    // the recovery.
                     if way == 1 && !self.surviving_log(index).is_whole_quorum() {
                         self.expect_failure(index, SUPERSEDED);
                     }

@@ -46,7 +46,7 @@ pub(super) struct QuorumWorld {
     pub(super) ambush_percent: u64,
     pub(super) tool_responses: BTreeMap<u64, Result<Vec<u8>, CallFailure>>,
     pub(super) ticks: u64,
-    /// The first call of each API.
+    /// The first call seen for each API, which tests use as a sample request.
     pub(super) samples: BTreeMap<ApiKey, Call>,
     agenda: BTreeMap<(Instant, u64), (usize, u64, Delivery)>,
     calls: BTreeMap<u64, OpenCall>,
@@ -130,7 +130,7 @@ impl QuorumWorld {
         }
     }
 
-    /// The process ends, and the kernel closes its connections.
+    /// Kills the node's process. Its connections are closed, as the kernel would close them.
     pub(super) fn kill(&mut self, index: usize) {
         let node = &mut self.nodes[index];
         (node.quorum, node.run) = (None, NodeRun::default());
@@ -341,7 +341,8 @@ impl QuorumWorld {
     /// Runs the next event. Returns false if no event is due by `limit`.
     fn step(&mut self, limit: Instant) -> bool {
         let deadlines = self.nodes.iter().enumerate().filter_map(|(index, node)| {
-            // A turn takes a moment, so that several inputs may share one tick.
+            // Delay each tick slightly, as a real event loop does, so that several inputs may share
+            // one tick.
             let at = node.quorum.as_ref()?.deadline()?.after(Duration::from_micros(20));
             Some((at.max(node.run.paused_until), Some(index)))
         });

@@ -6,7 +6,8 @@ use crate::io::FileName;
 use crate::protocol::{CallFailure, CallResponse, Message as _, ResponseHeader};
 use crate::types::{Timestamp, Uuid};
 
-/// Empty controllers 1, 2, ... on a network without delay. Node `n` listens at `10.0.0.n`.
+/// Test cluster of controllers 1, 2, ... with empty directories, on a network without delay. Node
+/// `n` listens at `10.0.0.n`.
 struct NewControllers {
     nodes: Vec<Quorum>,
     millis: u64,
@@ -55,7 +56,8 @@ impl NewControllers {
         Self { nodes, millis: 0, records, route: by_last_digit, founders: Vec::new() }
     }
 
-    /// Returns the nodes that have founded a cluster so far.
+    /// Runs the nodes for `seconds`, and returns the ids of the nodes that have founded a cluster
+    /// so far.
     fn run(&mut self, seconds: u64) -> &[usize] {
         for _ in 0..seconds * 5 {
             let now = Now::new(Instant::new(self.millis * 1_000_000), Timestamp::new(0));
