@@ -61,9 +61,9 @@ impl fmt::Display for AlterSettingsError {
 
 type Settings = BTreeMap<String, String>;
 
-/// Maximum resources per request. Validation resolves all settings of each resource, so an 8 MiB
-/// request could otherwise stall other clients. Kafka allows the same number of changes per
-/// request.
+/// Maximum number of resources in one request. Validation resolves all settings of each resource,
+/// so without this limit an 8 MiB request could stall other clients. Kafka likewise allows 10,000
+/// changes per request.
 const RESOURCES_MAX: usize = 10_000;
 /// Maximum length of a value, as in Kafka: a response could not encode a longer string.
 const VALUE_BYTES_MAX: usize = i16::MAX as usize;
@@ -238,7 +238,7 @@ fn value_after(
         Operation::Set => return Ok(Some(value)),
         Operation::Append | Operation::Subtract => {}
     }
-    // As in Kafka, other resources do not support append and subtract, even for lists.
+    // As in Kafka, only topic and broker settings support append and subtract.
     let has_lists = matches!(resource_type, resource_type::TOPIC | resource_type::BROKER);
     let definition = definition(resource_type, &change.name).filter(|_| has_lists);
     let list = altered_list(definition, current.map(String::as_str), operation, &value);

@@ -34,14 +34,15 @@ pub enum CreatePartitionsError {
         given: usize,
     },
     Assignment(InvalidAssignment),
-    /// The topic is `__consumer_offsets`, whose partition count maps groups to coordinators.
+    /// The topic is `__consumer_offsets`. Its partition count determines each group's coordinator,
+    /// so it must not change.
     Groups,
-    /// The topic is `__transaction_state`, whose partition count maps transactional ids to
-    /// coordinators.
+    /// The topic is `__transaction_state`. Its partition count determines each transactional id's
+    /// coordinator, so it must not change.
     Transactions,
     /// No log directory accepts new partitions.
     AllCordoned,
-    /// The request exceeds the partition limit of one command.
+    /// The request would create more than `PARTITIONS_MAX` partitions.
     TooMany,
     /// The client has exceeded its mutation quota.
     Exhausted(Exhausted),
@@ -125,7 +126,8 @@ pub(super) fn decide(
     Decision { records, answer: Answer::PartitionsCreated(results) }
 }
 
-/// Chooses the replicas of each new partition. Fails if more than `left` partitions are new.
+/// Chooses the replicas of each new partition. Fails if there are more than `left` new partitions,
+/// the number that this request may still create.
 fn plan(
     image: &Image,
     policy: &Policy<'_>,

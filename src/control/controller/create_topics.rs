@@ -21,7 +21,7 @@ pub struct NewTopic {
     pub name: String,
     /// Partition count; -1 for the default, or if `assignments` are given.
     pub partitions: i32,
-    /// -1 for the default, or if `assignments` are given.
+    /// Replicas per partition; -1 for the default, or if `assignments` are given.
     pub replication_factor: i16,
     /// The replicas of each partition; empty to let the controller choose.
     pub assignments: Vec<(i32, Vec<NodeId>)>,
@@ -68,7 +68,7 @@ pub enum CreateTopicError {
     Numbering,
     /// A topic setting is invalid.
     Setting(String),
-    /// The request exceeds the partition limit of one command.
+    /// The request would create more than `PARTITIONS_MAX` partitions.
     TooMany,
     /// The request's records exceed the size limit of one command.
     TooLarge,
@@ -195,14 +195,15 @@ fn check_name(
     }
 }
 
-/// Deducts the plan's partitions from the command's limit, which mirrors Kafka's limit per batch.
+/// Deducts the topic's partitions from the number that the request may still create. The limit
+/// mirrors Kafka's limit per batch.
 fn within(partitions_left: &mut usize, plan: Plan) -> Result<Plan, CreateTopicError> {
     let left = partitions_left.checked_sub(plan.replicas.len());
     *partitions_left = left.ok_or(CreateTopicError::TooMany)?;
     Ok(plan)
 }
 
-/// The replicas of each partition, and the settings.
+/// A validated new topic: the replicas of each partition, and the topic's settings.
 struct Plan {
     replicas: Vec<Vec<NodeId>>,
     settings: BTreeMap<String, String>,

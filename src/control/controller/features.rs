@@ -55,8 +55,9 @@ impl fmt::Display for FeatureUpdateError {
     }
 }
 
-/// Records that enable the features for which a standalone broker has no level yet. A cluster gets
-/// its levels at bootstrap, and afterwards only through `UpdateFeatures`.
+/// Returns records that set each feature without a level to its highest level, at the startup of a
+/// standalone broker. A cluster instead gets its levels at bootstrap, and afterwards only through
+/// `UpdateFeatures`.
 pub(super) fn missing(image: &Image, starting: NodeId) -> impl Iterator<Item = MetadataRecord> {
     let is_supported = image.brokers.keys().all(|broker| *broker == starting);
     let missing =
@@ -67,7 +68,8 @@ pub(super) fn missing(image: &Image, starting: NodeId) -> impl Iterator<Item = M
     })
 }
 
-/// Accepts all updates, or none if any is invalid. `voters` are the other controllers.
+/// Decides an `UpdateFeatures` request: applies all updates, or none if any is invalid. `voters`
+/// are the other controllers, which must support the new levels too.
 pub(super) fn decide(
     image: &Image,
     voters: &[NodeId],
@@ -125,7 +127,8 @@ fn check(image: &Image, update: &FeatureUpdate) -> Result<(), FeatureUpdateError
     Ok(())
 }
 
-/// Returns the reason, if any, why the cluster cannot use a level that this node supports.
+/// Checks a feature level that this node supports against the rest of the cluster. Returns the
+/// reason if the level cannot be set.
 fn obstacle_in_cluster(
     image: &Image,
     voters: &[NodeId],

@@ -1,5 +1,6 @@
-//! Decides metadata changes: turns a command and the current image into records and a response.
-//! This module changes no state; the records take effect once they are committed and applied.
+//! Decides metadata changes: turns a command and the current metadata image into records and a
+//! response. This module changes no state; the records take effect once they are committed and
+//! applied.
 //!
 //! A standalone broker calls [`decide`] directly. In a cluster, [`ActiveController`] calls it.
 
@@ -40,11 +41,12 @@ pub use self::placement::{Candidate, DirectoryChooser, InvalidAssignment};
 pub use self::reachability::Reachability;
 pub use crate::metadata::{FEATURES, Feature, GROUP_VERSION, STREAMS_VERSION, supported_features};
 
-/// Number of producer ids allocated to a shard at a time, as Kafka allocates them to brokers.
+/// Number of producer ids that a shard is given at a time. Kafka gives its brokers blocks of the
+/// same size.
 pub const PRODUCER_IDS_PER_BLOCK: i64 = 1000;
 
-/// The number of partitions that a client may still create or delete (KIP-599). An operation that
-/// starts within the allowance completes even if it exceeds it.
+/// The number of partitions that a client may still create or delete (KIP-599). An operation is
+/// accepted as long as this is not negative, even if the operation then overdraws it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Allowance(i64);
 
@@ -107,7 +109,7 @@ pub enum Command {
         /// Validate the request without applying it.
         validate_only: bool,
     },
-    /// Changes feature levels, either all or none.
+    /// Changes feature levels. Either all updates are applied or none.
     UpdateFeatures {
         updates: Vec<FeatureUpdate>,
         /// Validate the request without applying it.
@@ -121,7 +123,8 @@ pub enum Command {
     EndMove {
         id: TopicPartition,
         log_directory: Uuid,
-        /// The partition's move epoch when the copy finished. Another move may have begun since.
+        /// The partition's `move_epoch` when the copy finished. If it has changed since, the copy
+        /// belongs to an outdated move.
         move_epoch: i32,
     },
     /// Allocates a block of producer ids.
@@ -175,11 +178,11 @@ pub struct Decision {
     pub answer: Answer,
 }
 
-/// The inputs that the controller needs in addition to the image.
+/// The inputs that the controller's decisions need besides the metadata image.
 pub struct Policy<'a> {
-    /// The broker's settings, which supply the defaults for all other settings.
+    /// The broker's settings, which supply the defaults for topics and groups.
     pub settings: &'a BrokerSettings,
-    /// This node. A standalone broker gets all partitions.
+    /// This node's id. On a standalone broker, all partitions are placed here.
     pub broker: NodeId,
     /// This node's log directories that accept new partitions, in configuration order.
     pub log_directories: Vec<Candidate>,
@@ -193,8 +196,8 @@ struct Batch {
     bytes_left: usize,
 }
 
-/// Maximum size of one command's records, the same as a batch of Kafka's metadata log. Creating
-/// 10,000 topics with one partition each takes half of this size.
+/// Maximum size of one command's records, the same as Kafka's limit for a batch of its metadata
+/// log. Creating 10,000 topics with one partition each takes half of this size.
 const ENTRY_BYTES_MAX: usize = 8 << 20;
 /// Error message for a request that exceeds [`ENTRY_BYTES_MAX`].
 const TOO_LARGE: &str = "the request changes more than one entry of the metadata log can hold: use \

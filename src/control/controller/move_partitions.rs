@@ -1,6 +1,6 @@
 //! Moves partitions between the log directories of a broker. The target directory is stored in the
-//! image, so a move resumes after a restart. The partition's shard copies the data and reports when
-//! the copy is complete.
+//! metadata, so a move resumes after a restart. The partition's shard copies the data and reports
+//! when the copy is complete.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ pub enum MovePartitionError {
     /// The target log directory accepts no new partitions.
     Cordoned,
     UnknownPartition,
-    /// The request exceeds the partition limit of one command.
+    /// The request would move more than `PARTITIONS_MAX` partitions.
     TooMany,
 }
 
@@ -104,8 +104,8 @@ pub(super) fn end(
 ) -> Option<MetadataRecord> {
     let state = image.partition(id)?;
     let is_wanted = state.next_log_directory == Some(log_directory);
-    // The shard relies on this: if the new directory is offline, the partition stays in the old
-    // one. If the old one is offline, the partition continues in the new one.
+    // The shard relies on only the target being checked: if the target is offline, the partition
+    // stays where it is, but an offline source does not prevent the switch.
     let mut directories = directories(image, broker).iter();
     let is_there = directories.any(|it| it.id == log_directory && it.is_online);
     (is_wanted && is_there && state.move_epoch == move_epoch).then(|| {

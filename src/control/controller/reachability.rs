@@ -1,7 +1,9 @@
-//! Tracks which broker addresses have responded to this controller. Only at such an address does a
-//! refused connection prove that the broker has stopped: a firewall, or an address that resolves to
-//! a different machine here, always refuses. Standby controllers probe too, because the broker that
-//! fails may also be the active controller.
+//! Tracks which broker addresses have ever responded to this controller.
+//!
+//! A refused connection proves that a broker has stopped only if its address responded before. An
+//! address that is firewalled, or that resolves to a different machine on this node, refuses even
+//! while the broker runs. Standby controllers probe too, because one of them takes over if the
+//! failing broker is also the active controller.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -21,7 +23,7 @@ const FAILURES_REPORTED: u32 = 9;
 
 /// The addresses at which a controller probes a broker.
 pub(super) fn probed_addresses(broker: &Broker, settings: &ClusterSettings) -> Vec<Address> {
-    // A listener for clients may have an address, such as localhost, that is wrong here.
+    // Prefer the inter-broker listener: a client listener may advertise `localhost`, for example.
     let named = broker.endpoint(&settings.inter_broker_listener);
     let named = named.filter(|_| settings.knows_inter_broker_listener);
     let endpoints = named.map_or(&broker.endpoints[..], core::slice::from_ref);
@@ -48,7 +50,7 @@ struct KnownAddress {
 #[derive(Debug, Default)]
 pub struct Reachability {
     brokers: BTreeMap<NodeId, Vec<KnownAddress>>,
-    /// Index of the image that `brokers` was last updated from.
+    /// Log index of the metadata image that `brokers` was last updated from.
     index: u64,
     tokens_used: u64,
 }
@@ -113,7 +115,8 @@ impl Reachability {
         let pause = FIRST_PAUSE * (1 << known.failures.min(16));
         known.trial = Trial::DueAt(now.after(pause.min(PAUSE_MAX)));
         known.failures = known.failures.saturating_add(1);
-        // Make `follow` run again: the broker may have been fenced while the probe was in flight.
+        // Make the next `follow` rescan: the broker may have been fenced while the probe was in
+        // flight.
         self.index = 0;
         (known.failures == FAILURES_REPORTED && !is_reached).then(|| {
             Event::ClusterProblem(format!(

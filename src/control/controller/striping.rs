@@ -20,9 +20,9 @@ fn shuffle<T>(items: &mut [T], prng: &mut Prng) {
     }
 }
 
-/// Whether the metadata cordons all of the broker's directories. Unlike the directories that a
-/// broker reports in its heartbeats, this setting also applies while the broker is down or
-/// restarting.
+/// Whether the broker's dynamic setting `cordoned.log.dirs` is `*`, which cordons all its
+/// directories. Checked in addition to the cordoned directories reported in heartbeats, because the
+/// setting also holds while the broker is down or restarting.
 fn is_cordoned_by_setting(image: &Image, broker: NodeId) -> bool {
     let settings = image.settings(resource_type::BROKER, &broker.to_string());
     let cordoned = settings.and_then(|settings| settings.get("cordoned.log.dirs"));
@@ -79,7 +79,8 @@ impl<'a> Striping<'a> {
         }
         for replicas in &mut placed {
             self.fill(prng, replicas, factor);
-            // The second replica leads after a failure: spread that load over all brokers.
+            // Shuffle the followers: the first one takes over if the leader fails, so spread that
+            // load.
             shuffle(&mut replicas[1..], prng);
         }
         Ok(placed)

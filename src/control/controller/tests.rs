@@ -621,7 +621,7 @@ fn a_partition_moves_when_its_copy_is_whole_and_nothing_has_changed_meanwhile() 
     assert_eq!(to(&mut cluster, "t", 1, "/2"), Ok(0), "it is on its way");
     let first = state(&cluster);
     assert_eq!(first, (1, Some(2), 1));
-    // Retarget and move back: the earlier move's finished copy must not complete the new move.
+    // Change the target and change it back: the first move's copy must not complete the new move.
     assert_eq!([to(&mut cluster, "t", 1, "/3"), to(&mut cluster, "t", 1, "/2")], [Ok(1); 2]);
     let end = |cluster: &mut Cluster, low, move_epoch| {
         let partition = TopicPartition {

@@ -61,7 +61,8 @@ impl<'a> PartitionRules<'a> {
         })
     }
 
-    /// False only if [`Self::settle`] would change nothing. Avoids cloning healthy partitions.
+    /// Whether [`Self::settle`] might change the partition. A cheap check that saves cloning the
+    /// state of healthy partitions.
     pub(super) fn may_change(&self, state: &PartitionState) -> bool {
         state.leader == NO_LEADER
             || state.is_reassigning()
@@ -92,8 +93,9 @@ impl<'a> PartitionRules<'a> {
         state.replicas = replicas;
     }
 
-    /// Completes the requested state `next` into a valid successor of `before`. Keeps `next.leader`
-    /// if possible.
+    /// Turns the requested state `next` into a valid successor of `before`: drops offline replicas
+    /// from the ISR, elects a leader if needed, and sets the leader epoch. Keeps `next.leader` if
+    /// possible.
     pub(super) fn settle(
         &self,
         before: &PartitionState,
@@ -151,9 +153,10 @@ impl<'a> PartitionRules<'a> {
         }
     }
 
-    /// Updates the eligible leaders (KIP-966). Below `min.insync.replicas` the high watermark
-    /// cannot advance, so a replica that leaves the ISR has every committed record.
-    /// [`Self::settle`] clears the list if the ISR is large enough.
+    /// Updates the eligible leader replicas (KIP-966). While the ISR is smaller than
+    /// `min.insync.replicas`, the high watermark cannot advance, so a replica that leaves the ISR
+    /// still has every committed record and may be elected. [`Self::settle`] clears the list if the
+    /// ISR is large enough.
     fn note_eligible(&self, before: &PartitionState, next: &mut PartitionState) {
         let lossy = self.lossy.filter(|_| self.tracks_eligible);
         let mut eligible = without(&next.replicas, &next.in_sync_replicas);
@@ -194,14 +197,15 @@ impl<'a> PartitionRules<'a> {
         }
     }
 
-    /// Records which replica a partition without a leader waits for.
+    /// For a partition that has lost its leader, records the replica to elect when it returns.
     fn remember_last_leader(&self, before: &PartitionState, next: &mut PartitionState) {
         if next.last_known_eligible.is_empty() {
             let mut candidates = [&before.leader].into_iter().chain(&before.in_sync_replicas);
             next.last_known_eligible.extend(candidates.find(|it| next.replicas.contains(it)));
         }
         if !self.tracks_eligible {
-            // Without KIP-966 the last complete replica stays in sync although it is offline.
+            // Without KIP-966, the last replica with all committed records stays in the ISR while
+            // offline.
             let last = core::mem::take(&mut next.last_known_eligible);
             next.in_sync_replicas = next.eligible_leaders.first().map_or(last, |it| vec![*it]);
         }

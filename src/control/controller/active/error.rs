@@ -9,8 +9,8 @@ pub const NOT_CONTROLLER: &str = "the request has not reached an active controll
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ControlError {
-    /// This node is not the active controller, or the sender has seen records of a newer
-    /// controller.
+    /// This node is not the active controller, or the request has an epoch that only a newer
+    /// controller can have assigned.
     NotController,
     OtherCluster(String),
     DuplicateBroker,
@@ -25,14 +25,16 @@ pub enum ControlError {
     StaleLeaderEpoch,
     StalePartitionEpoch,
     IneligibleReplica,
-    /// The change was applied and completed a reassignment that removed the sender.
+    /// The ISR change was applied, and it completed a reassignment that moved the leadership away
+    /// from the sender.
     NewLeaderElected,
     InvalidRequest(&'static str),
     ElectionNotNeeded,
     PreferredUnavailable,
     NoReplicaAvailable,
     Assignment(InvalidAssignment),
-    /// The request forbids changing the replication factor. Holds the current factor.
+    /// The reassignment would change the replication factor, but the request forbids that. Holds
+    /// the current factor.
     FactorChanged(usize),
     NoReassignment,
     UncleanCancel,

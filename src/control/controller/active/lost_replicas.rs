@@ -1,5 +1,5 @@
-//! Keeps replicas from being elected if their disk was emptied or restored from a backup. As
-//! leaders they would make intact replicas truncate the records that they lack.
+//! Keeps a replica from being elected if its disk was emptied or restored from a backup. If it
+//! became leader, the intact replicas would truncate the records that it has lost.
 
 use super::ActiveController;
 use super::election::{PartitionRules, without};
@@ -8,8 +8,9 @@ use crate::trace::Event;
 use crate::types::NodeId;
 
 impl PartitionRules<'_> {
-    /// Removes the broker from all lists of election candidates, unless it has the only replica.
-    /// Returns true if no candidate is left, so that only an unclean election is possible.
+    /// Removes the broker from the partition's ISR and other lists of election candidates, unless
+    /// it holds the only replica. Returns true if no candidate is left, so that only an unclean
+    /// election is possible.
     pub(super) fn distrust(&self, state: &mut PartitionState, broker: NodeId) -> bool {
         let is_lost = Self::strike_off(state, broker);
         if is_lost || state.leader == NO_LEADER {
@@ -40,8 +41,8 @@ impl PartitionRules<'_> {
 }
 
 impl ActiveController {
-    /// Removes a restored broker from the election candidates of its partitions. Call while the
-    /// broker is fenced.
+    /// Removes a broker that was restored from a backup from the election candidates of all its
+    /// partitions. Call while the broker is fenced.
     pub(super) fn distrust_restored(&mut self, broker: NodeId) {
         let image = self.head();
         let (mut changes, mut lost) = (Vec::new(), Vec::new());

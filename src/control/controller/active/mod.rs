@@ -1,8 +1,9 @@
 //! The active controller, which runs on the leader of the metadata quorum. It performs no I/O.
 //!
-//! Each decision produces records, which are applied immediately to the *head*: the committed image
-//! plus this controller's uncommitted decisions. The host appends the records and holds each
-//! response until they are committed. It drops the controller when the node loses leadership.
+//! Each decision produces records, which are applied immediately to the *head*: the committed
+//! metadata image plus this controller's uncommitted records. The caller appends the records to the
+//! metadata log, holds each response until they are committed, and drops the controller when the
+//! node loses leadership.
 
 mod election;
 mod error;
@@ -37,12 +38,13 @@ use crate::types::{
     Address, BrokerEpoch, CollectTree as _, Instant, NodeId, Now, Offset, ProducerId, Uuid,
 };
 
-/// Size up to which several decisions share a batch. One command's records are never split.
+/// The records of several decisions share a batch up to this size. One command's records are never
+/// split across batches.
 const BATCH_BYTES: usize = 1 << 20;
 /// Delay between rounds of preferred leader elections while more elections are due.
 const REBALANCE_PAUSE: Duration = Duration::from_millis(100);
-/// How long after the last change `NoOp` records are written. Writing them forever would use up the
-/// reserved space of a full disk.
+/// For how long after the last metadata change the controller keeps writing `NoOp` records. Writing
+/// them forever would use up the reserved space of a full disk.
 const NO_OPS_FOR: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
@@ -57,12 +59,12 @@ pub struct ActiveController {
     own_incarnation: Option<Uuid>,
     /// The offset that the next record will get.
     next_offset: Offset,
-    /// End offset of the committed records, once the host has reported it.
+    /// End offset of the committed records; `None` until the caller first reports a commit.
     committed: Option<Offset>,
     batches: Vec<Vec<Vec<u8>>>,
     last_batch_bytes: usize,
     events: Vec<Event>,
-    /// Every unfenced broker has a session.
+    /// The heartbeat sessions by broker id. Every unfenced broker has one.
     sessions: BTreeMap<NodeId, BrokerSession>,
     probes: Vec<(u64, Address)>,
     last_tick: Instant,
@@ -129,8 +131,8 @@ impl ActiveController {
         voters.clone_into(&mut self.voters);
     }
 
-    /// Sets the incarnation of the broker in this process. Any other incarnation registered for
-    /// this node must have stopped, so its session ends.
+    /// Sets the incarnation id of the broker that runs in this process. If a different incarnation
+    /// is registered under this node id, that process must have stopped, so its session is ended.
     pub fn set_own_incarnation(&mut self, incarnation: Uuid) {
         self.own_incarnation = Some(incarnation);
         if self.head().brokers.get(&self.node).is_some_and(|it| it.incarnation != incarnation) {
@@ -172,13 +174,14 @@ impl ActiveController {
         [self.sessions_deadline(), self.rebalance_at, self.no_op_at()].into_iter().flatten().min()
     }
 
-    /// When the next `NoOp` record is due. These records advance an idle log, so that lag reveals a
-    /// stuck node (KIP-835). A single node cannot lag and writes none.
+    /// When the next `NoOp` record is due. These records keep an idle log growing, so that a stuck
+    /// node shows up as lagging (KIP-835). A single-node cluster writes none.
     fn no_op_at(&self) -> Option<Instant> {
         let interval = self.settings.idle_interval;
         let is_alone =
             self.voters.iter().chain(self.head().brokers.keys()).all(|id| *id == self.node);
-        // Kafka's brokers report the age of the last record as their lag.
+        // Kafka brokers report the last record's age as their lag, so never stop while one is
+        // registered.
         let mut brokers = self.head().brokers.values();
         let is_wanted = self.idle_since.1 < self.changed_at.after(NO_OPS_FOR)
             || brokers.any(|it| !it.features.contains_key(MILLSTREAM_REPLICATION));
@@ -233,7 +236,8 @@ impl ActiveController {
         RecordEncoder::of(self.head())
     }
 
-    /// Adds records that must be committed together.
+    /// Applies records to the uncommitted metadata image, and queues them for the log in one batch,
+    /// so that they commit together.
     fn write(&mut self, records: Vec<Vec<u8>>) {
         if records.is_empty() {
             return;
@@ -257,8 +261,9 @@ impl ActiveController {
         self.write(records.iter().filter_map(|record| encoder.record(record)).collect());
     }
 
-    /// Writes the initial feature levels: the `formatted` levels, clamped to the supported range,
-    /// or the highest supported levels if the storage was not formatted.
+    /// Writes the cluster's initial feature levels. They come from `formatted`, the records of
+    /// Kafka's `storage format`, clamped to the supported range. Without such records, the highest
+    /// supported levels are used.
     fn bootstrap(&mut self, formatted: &[Vec<u8>]) {
         let mut loader = Loader::new(self.head().cluster_id);
         if let Err(problem) = loader.load_snapshot(Offset::ZERO, 0, formatted) {

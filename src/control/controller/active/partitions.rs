@@ -7,12 +7,12 @@ use crate::planted::{Bug, planted};
 use crate::trace::Event;
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicPartition, Uuid};
 
-/// Maximum preferred elections per round, as in Kafka. Limits how many partitions' clients look for
-/// a new leader at once.
+/// Maximum preferred leader elections per round, as in Kafka. Limits the number of partitions whose
+/// clients must find a new leader at the same time.
 const PREFERRED_ELECTIONS_MAX: usize = 1000;
 
-/// The in-sync replicas that a leader proposes. A leader that omits itself hands the partition over
-/// to them; Kafka's controller rejects such a proposal.
+/// A partition leader's request to change the in-sync replicas. A leader may leave itself out, to
+/// hand the partition over to one of the others; Kafka's own controller rejects that.
 #[derive(Clone, Debug)]
 pub struct InSyncProposal {
     pub leader: NodeId,
@@ -85,8 +85,8 @@ impl ActiveController {
         self.write(vec![self.encoder().partition_change(id, before, next)]);
     }
 
-    /// Brings all partitions in line with the brokers and settings of the head. `lossy` names a
-    /// broker that may have lost committed records.
+    /// Updates the leaders and in-sync replicas of all partitions to match the current brokers and
+    /// settings. `lossy` names a broker that may have lost committed records.
     pub(super) fn settle_partitions(&mut self, lossy: Option<NodeId>) {
         let image = self.head();
         let (mut changes, mut offline) = (Vec::new(), Vec::new());
@@ -118,8 +118,8 @@ impl ActiveController {
     ///
     /// # Errors
     ///
-    /// The proposal is stale or invalid, and nothing changed. Only
-    /// [`ControlError::NewLeaderElected`] means that the change was applied.
+    /// The proposal is stale or invalid, and nothing has changed. The exception is
+    /// [`ControlError::NewLeaderElected`], which means that the change was applied.
     pub fn alter_in_sync(
         &mut self,
         id: TopicPartition,
@@ -143,7 +143,8 @@ impl ActiveController {
         if !next.in_sync_replicas.contains(&state.leader)
             && next.in_sync_replicas.len() < in_sync_min
         {
-            // Without the old leader the high watermark would stall, so keep it in the ISR.
+            // Hand over, but keep the old ISR: the proposed one is too small for the high watermark
+            // to advance.
             next.leader = next.in_sync_replicas[0];
             next.in_sync_replicas.clone_from(&state.in_sync_replicas);
         }

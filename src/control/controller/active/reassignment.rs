@@ -46,7 +46,8 @@ fn started(
     target: &[NodeId],
 ) -> PartitionState {
     let original = without(&state.replicas, &state.adding_replicas);
-    // Unfinished copies for an earlier target are dropped at once.
+    // Replicas that an earlier reassignment was still copying are dropped at once, unless in
+    // `target`.
     let unfinished = without(&state.adding_replicas, &electable(state));
     let mut next = state.clone();
     next.adding_replicas = without(target, &original);

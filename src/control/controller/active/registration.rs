@@ -69,7 +69,10 @@ fn check_features(image: &Image, broker: &Broker) -> Result<(), ControlError> {
 }
 
 impl ActiveController {
+    /// Returns the broker's registration if it has this epoch.
+    ///
     /// # Errors
+    ///
     /// The broker is not registered with this epoch.
     pub fn check_epoch(&self, id: NodeId, epoch: BrokerEpoch) -> Result<&Broker, ControlError> {
         let broker = self.head().brokers.get(&id).filter(|broker| broker.epoch == epoch);
@@ -81,13 +84,16 @@ impl ActiveController {
         (self.level() >= level).then_some(()).ok_or_else(too_low)
     }
 
-    /// Registers a broker and returns its new epoch. On input, `broker.epoch` is the epoch of its
-    /// previous run if it has lost no records since, [`RESTORED_EPOCH`] if it was restored from a
-    /// backup, and -1 otherwise.
+    /// Registers a broker and returns its new epoch.
+    ///
+    /// On input, `broker.epoch` describes the broker's data: it is the epoch of the previous run if
+    /// no records were lost since, [`RESTORED_EPOCH`] if the data was restored from a backup, and
+    /// -1 otherwise.
     ///
     /// # Errors
     ///
-    /// The broker may not join. After [`ControlError::DuplicateBroker`] a retry can succeed.
+    /// The broker is not allowed to join. After [`ControlError::DuplicateBroker`] a retry can
+    /// succeed.
     pub fn register_broker(
         &mut self,
         now: Now,
@@ -124,7 +130,8 @@ impl ActiveController {
                 {
                     self.settle_partitions(Some(id));
                 }
-                // The epoch is the record's offset, so heartbeats show when the broker applied it.
+                // Use the record's offset as epoch: heartbeats then show if the broker has applied
+                // the record.
                 let kept = old_epoch.filter(|_| planted(Bug::ControllerKeepsBrokerEpoch));
                 broker.epoch = kept.unwrap_or(BrokerEpoch::new(self.next_offset.get()));
                 broker.is_fenced = true;
@@ -191,8 +198,11 @@ impl ActiveController {
         self.events.extend(shared.into_iter().chain(lacking).map(Event::ClusterProblem));
     }
 
+    /// Registers a controller.
+    ///
     /// # Errors
-    /// The registration is invalid, or `metadata.version` has no record for it.
+    ///
+    /// The registration is invalid, or `metadata.version` is too low for controller registrations.
     pub fn register_controller(&mut self, node: &ControllerNode) -> Result<(), ControlError> {
         self.require_level(metadata_level::CONTROLLERS)?;
         let record = RecordEncoder::controller(node);

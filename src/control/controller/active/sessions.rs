@@ -1,8 +1,10 @@
-//! Heartbeats, fencing and controlled shutdown. Sessions exist only in the active controller.
+//! Broker heartbeats, fencing and controlled shutdown. Sessions exist only in the active
+//! controller.
 //!
-//! The controller probes brokers that have no heartbeat connection. Fencing a running broker by
-//! mistake causes elections but loses no committed record, so a refused connection is sufficient
-//! evidence if the address has responded before.
+//! When a broker has no heartbeat connection, the controller probes its listener. If an address
+//! that responded earlier now refuses the connection, the broker is fenced at once. That evidence
+//! is enough, because fencing a running broker by mistake causes elections but loses no committed
+//! record.
 
 use core::time::Duration;
 
@@ -14,8 +16,8 @@ use crate::planted::{Bug, planted};
 use crate::trace::Event;
 use crate::types::{Address, BrokerEpoch, ConnectionId, Instant, NodeId, Now, Offset, Uuid};
 
-/// Delay between probes. Probes repeat because a dying process may close its listener later than
-/// its connections.
+/// Delay between probes of a broker. One probe is not enough: a dying process may still accept
+/// connections after its heartbeat connection has closed.
 const PROBE_PAUSE: Duration = Duration::from_millis(100);
 
 /// Outcome of an `ApiVersions` request on a new connection to a broker, ordered from the weakest to
@@ -84,30 +86,35 @@ impl BrokerContact {
 #[derive(Debug)]
 pub(super) struct BrokerSession {
     expires: Instant,
-    /// The response to the broker's latest request is held until the log is committed up to here.
+    /// The response to the broker's latest request is held until the metadata log is committed up
+    /// to this offset.
     response_at: Offset,
     contact: BrokerContact,
-    /// Set if another incarnation has tried to register this id since the last sign of life.
+    /// Set if another process has tried to register under this broker id since the registered one
+    /// last showed a sign of life.
     is_challenged: bool,
-    /// The last other incarnation that tried to register this id, and whether the registered
-    /// incarnation has been heard from since.
+    /// The incarnation id of the last other process that tried to register under this broker id.
+    /// The flag is true if the registered process has been heard from since.
     rival: Option<(Uuid, bool)>,
-    /// Until this time a new controller waits for the first heartbeat and ignores refused probes.
+    /// End of the grace period in which a newly elected controller waits for the broker's first
+    /// heartbeat, and does not fence it for refusing a probe.
     awaited_until: Option<Instant>,
     last_applied: Offset,
-    /// Offset of the last record that moved leaderships away for the broker's shutdown.
+    /// Offset of the last record that moved partition leaderships off this broker for its
+    /// controlled shutdown.
     handed_over: Option<Offset>,
 }
 
 impl BrokerSession {
-    /// Whether the broker's response is waiting for a commit. The broker sends no heartbeat
-    /// meanwhile, and a slow quorum must not get it fenced.
+    /// Whether the response to the broker's last request is still waiting for a commit. The broker
+    /// sends no heartbeat until it has that response, so its session must not expire meanwhile.
     fn is_waiting(&self, committed: Option<Offset>) -> bool {
         committed.is_some_and(|end| end < self.response_at)
     }
 
-    /// Whether to ignore a refused probe: an address that once responded may now be firewalled.
-    /// Voters get no such grace period, since their failure may have caused the election.
+    /// Whether the broker is in the grace period after a controller election, in which refused
+    /// probes are ignored: an address that once responded may now be firewalled. Voters get no
+    /// grace period, since a voter's failure may have caused the election.
     fn is_awaited(&self, now: Instant, is_voter: bool) -> bool {
         !is_voter && self.awaited_until.is_some_and(|until| now < until)
     }
@@ -127,7 +134,8 @@ impl BrokerSession {
 }
 
 impl ActiveController {
-    /// Gives every unfenced broker a full session, and probes it.
+    /// Starts a session for every unfenced broker when this controller becomes active, and probes
+    /// those brokers.
     pub(super) fn inherit_sessions(&mut self, now: Instant) {
         if planted(Bug::ControllerForgetsSessions) {
             return;
@@ -169,7 +177,8 @@ impl ActiveController {
         }
     }
 
-    /// Changes a registration and the partitions that depend on it.
+    /// Applies `change` to a broker's registration, and updates the leaders and in-sync replicas of
+    /// the affected partitions.
     fn change_broker(&mut self, id: NodeId, change: impl FnOnce(&mut Broker)) {
         let before = &self.head().brokers[&id];
         let mut after = before.clone();
@@ -180,8 +189,8 @@ impl ActiveController {
         }
     }
 
-    /// Ends the registered incarnation's session to admit a new incarnation. Fails if the
-    /// registered one may still be running.
+    /// Ends the session of the process that is registered as broker `id`, so that a new process can
+    /// register. Fails if the registered process may still be running.
     pub(super) fn displace(
         &mut self,
         now: Instant,
@@ -198,7 +207,8 @@ impl ActiveController {
         if let BrokerContact::ProbeAt(due) = &mut session.contact {
             *due = now;
         }
-        // After a power cut the old connection looks open. Only a heartbeat proves a duplicate.
+        // A dead machine's connection looks open, so report a duplicate only after another
+        // heartbeat.
         match session.rival {
             Some((rival, true)) if rival == incarnation => {
                 let text = format!("refused broker {id}: {}", ControlError::DuplicateBroker);
@@ -217,7 +227,10 @@ impl ActiveController {
         Err(ControlError::DuplicateBroker)
     }
 
+    /// Handles a broker's heartbeat: renews its session, and fences or unfences it.
+    ///
     /// # Errors
+    ///
     /// The broker is not registered with this epoch.
     pub fn heartbeat(
         &mut self,
@@ -247,15 +260,16 @@ impl ActiveController {
         if may_shut_down {
             self.end_session(id, "it is shutting down");
         } else {
-            // The response waits for the records of this heartbeat too.
+            // Renew again, so that `response_at` covers the records written for this heartbeat.
             self.renew_session(now.instant, id, connection);
         }
         let is_fenced = self.head().brokers[&id].is_fenced;
         Ok(BrokerStanding { is_caught_up, is_fenced, may_shut_down })
     }
 
-    /// Applies the failed and cordoned directories of a heartbeat. Returns false if all directories
-    /// have failed, which Kafka's records cannot express.
+    /// Records the failed and cordoned log directories that a heartbeat reports. If all directories
+    /// have failed, records nothing and returns false, because Kafka's record format cannot express
+    /// that.
     fn note_directories(&mut self, beat: &BrokerBeat) -> bool {
         let id = beat.broker;
         let known = self.head().brokers[&id].log_directories.iter().cloned();
@@ -280,8 +294,8 @@ impl ActiveController {
         true
     }
 
-    /// Moves a broker's leaderships away. Returns true once all active brokers know the new
-    /// leaders.
+    /// Moves partition leaderships off a broker that is shutting down. Returns true once all active
+    /// brokers know the new leaders.
     fn hand_over(&mut self, id: NodeId) -> bool {
         let image = self.head();
         let broker = &image.brokers[&id];
@@ -306,7 +320,8 @@ impl ActiveController {
         }
     }
 
-    /// Call when a connection to the controller listener closes.
+    /// Probes the brokers that sent their heartbeats on this connection. Call when a connection to
+    /// the controller listener closes.
     pub fn connection_closed(&mut self, now: Now, connection: ConnectionId) {
         for session in self.sessions.values_mut() {
             if session.contact == BrokerContact::Connected(connection) {
@@ -322,7 +337,8 @@ impl ActiveController {
                 continue;
             }
             let addresses = probed_addresses(&self.head.image().brokers[id], &self.settings);
-            // Random tokens keep late results for an earlier controller term from matching.
+            // Tokens are random, so that a late result of an earlier controller's probe does not
+            // match.
             let (first, count) = (self.prng.next_u64() >> 32, addresses.len() as u64);
             self.probes.extend((first..).zip(addresses));
             session.contact = match count {
@@ -357,7 +373,7 @@ impl ActiveController {
             ProbeResult::Refused if !session.is_awaited(now.instant, self.voters.contains(&id)) => {
                 return self.end_session(id, "its listener refuses connections");
             }
-            // A restarted process binds the port long before it responds.
+            // Silence indicates a restart: a new process binds the port long before it responds.
             ProbeResult::Silent if session.is_challenged => {
                 return self.end_session(id, "it has restarted");
             }
@@ -370,7 +386,7 @@ impl ActiveController {
     pub(super) fn tick_sessions(&mut self, now: Instant) {
         let timeout = self.settings.session_timeout;
         let pause = now.since(core::mem::replace(&mut self.last_tick, now));
-        // After a pause of this process, heartbeats may be waiting in its sockets.
+        // Extend the sessions if this process was paused: unread heartbeats may be in its sockets.
         for session in self.sessions.values_mut() {
             if pause > timeout / 2 || session.is_waiting(self.committed) {
                 session.expires = session.expires.max(now.after(timeout / 2));
@@ -390,7 +406,8 @@ impl ActiveController {
             BrokerContact::ProbeAt(due) => due.min(session.expires),
             _ => session.expires,
         });
-        // Tick regularly, so that a paused process can be distinguished from an idle one.
+        // Tick regularly, so that a long gap between ticks can only mean that the process was
+        // paused.
         Some(due.min()?.min(self.last_tick.after(self.settings.session_timeout / 4)))
     }
 }

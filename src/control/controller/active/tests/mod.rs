@@ -86,7 +86,7 @@ impl ControlBench {
         &self.controller.head().brokers[&NodeId::new(id)]
     }
 
-    /// A new incarnation that may have lost records.
+    /// Builds the registration of a newly started broker process that may have lost records.
     fn process(&mut self, id: i32) -> Broker {
         self.incarnations += 1;
         let features = supported_features().into_iter();

@@ -1,4 +1,5 @@
-//! Random requests and faults against a model that knows which replicas have all committed records.
+//! Runs random requests and faults, and checks the controller against a model that knows which
+//! replicas have all committed records.
 
 use std::collections::BTreeSet;
 
@@ -124,7 +125,7 @@ impl ControlModel {
         }
     }
 
-    /// The leader drops a follower, or lets one catch up.
+    /// Makes the leader propose a new ISR, which drops a follower or adds one that has caught up.
     fn propose(&mut self, id: TopicPartition) {
         let state = self.bench.state(id).clone();
         let replica = state.replicas[self.index(state.replicas.len())];
@@ -140,7 +141,8 @@ impl ControlModel {
         self.proposals.truncate(4);
     }
 
-    /// Commits a record if all in-sync and all joining replicas can fetch it.
+    /// Models a produced record. It commits only if all in-sync replicas, and all replicas proposed
+    /// for the ISR, are running.
     fn produce(&mut self, id: TopicPartition) {
         let state = self.bench.state(id);
         let pending = self
@@ -194,7 +196,8 @@ impl ControlModel {
         Ok(())
     }
 
-    /// Fails over to a controller whose snapshot holds only a prefix of the last decision.
+    /// Simulates a controller failover in mid-decision: the new controller starts from a snapshot
+    /// with only the first few records of that decision.
     fn fail_over(&mut self, broker: i32) -> Checked {
         self.stop(broker);
         let records = self.bench.controller.take_batches().concat();
@@ -257,7 +260,8 @@ impl ControlModel {
             if state.leader == NO_LEADER {
                 require!(in_sync.len() <= usize::from(!tracks_eligible), "in sync: {state:?}");
                 require!(!both.iter().any(|it| image.is_active(*it)), "no leader: {state:?}");
-                // Without eligible leaders the last in-sync replica defines the log.
+                // Without KIP-966, the last in-sync replica counts as complete even if it has lost
+                // records.
                 complete.extend(in_sync);
             } else {
                 require!(in_sync.contains(&state.leader), "leader out of sync: {state:?}");

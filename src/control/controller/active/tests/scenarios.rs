@@ -338,7 +338,7 @@ fn a_restored_last_replica_does_not_cut_the_others() {
         [1, 2].into_iter().for_each(|id| bench.start(id, true));
         assert_eq!(bench.show(id), "123/-1//");
         assert!(bench.partitions("single").iter().all(|it| it.leader == it.replicas[0]));
-        // The broker restarts without the restore mark; a new controller has only the records.
+        // The restore must be remembered across a normal broker restart and a controller failover.
         bench.kill(3);
         bench.commit();
         bench.fail_over(&[]);
