@@ -1,5 +1,5 @@
 //! The group and transaction coordinators. Each is a pure state machine for one partition of an
-//! internal topic; `shard/coordinators.rs` hosts them.
+//! internal topic; `shard/coordinators.rs` runs them and performs their I/O.
 
 mod framing;
 pub mod group;
@@ -12,7 +12,8 @@ use crate::types::{ProducerEpoch, ProducerId};
 /// not be read back.
 pub const APPEND_BYTES_MAX: usize = 16 << 20;
 
-/// The host's id for a request that awaits its response. Unique until the response is sent.
+/// Identifies a request that awaits its response. Chosen by the coordinator's caller, and unique
+/// until the response is sent.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ReplyId(pub u64);
 
@@ -20,7 +21,7 @@ pub struct ReplyId(pub u64);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct AppendId(pub u64);
 
-/// A record for a coordinator's partition.
+/// A record of `__consumer_offsets` or `__transaction_state`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CoordinatorRecord {
     /// The key, in Kafka's format.

@@ -32,7 +32,7 @@ const OTHER_PROPERTIES: &str = "C Cc Cf Co Cs Lm Lo Lt M Mc Me Mn Nl No Pe Pf Pi
 /// A description of why the expression is invalid.
 pub fn whole(expression: &str) -> Result<Regex, String> {
     let translated = translated(expression)?;
-    // Compile it alone first, so that a stray `)` cannot close the wrapping group.
+    // Compile without the `(?:...)` wrapper first, so that a stray `)` is reported as an error.
     compile(&translated)?;
     compile(&format!(r"\A(?:{translated})\z"))
 }
@@ -47,11 +47,12 @@ fn compile(expression: &str) -> Result<Regex, String> {
     })
 }
 
-/// Translates an expression. Other syntax errors are left for the `regex` crate to report.
+/// Translates an RE2 expression into the syntax of the `regex` crate.
 ///
 /// # Errors
 ///
-/// A Unicode property is unknown or unclosed.
+/// A Unicode property is unknown or unclosed. Other syntax errors are left for the `regex` crate to
+/// report.
 fn translated(expression: &str) -> Result<String, String> {
     let mut translation = Translation { rest: expression, out: String::new() };
     while !translation.rest.is_empty() {
@@ -163,7 +164,8 @@ impl Translation<'_> {
     }
 }
 
-/// The topic name characters that have a Unicode property, in character class syntax.
+/// Of the characters allowed in topic names, returns the ones with the given Unicode property, in
+/// character class syntax. `None` if the property is unknown.
 fn characters_of(property: &str) -> Option<&'static str> {
     Some(match property {
         "Any" => r"A-Za-z0-9._\-",

@@ -1,5 +1,5 @@
-//! In-flight appends: the changes that apply once they are durable, and the requests waiting for
-//! them.
+//! Tracks the group coordinator's in-flight appends: the changes to apply once each is durable, and
+//! the requests waiting for it.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -35,15 +35,15 @@ pub(super) struct Replacement {
 /// The operation that caused an append.
 #[derive(Debug)]
 pub(super) enum Purpose {
-    /// Deletes offsets, and groups that have no offsets left. No request waits for the result.
+    /// A deletion of offsets, and of groups that have no offsets left, for which no request waits.
     Forget {
         groups: Vec<Arc<str>>,
     },
     /// Records that a group has become empty. A failure is harmless: the last generation would be
     /// reloaded and its members would time out.
     Empty,
-    /// `OffsetCommit`. In this and the next variants, `reply` is `None` once the request has timed
-    /// out.
+    /// An `OffsetCommit`. Here and in the two deletions below, `reply` is `None` once the request
+    /// has timed out.
     Commit {
         reply: Option<ReplyId>,
         topics: Vec<CommittedTopic>,
@@ -59,7 +59,7 @@ pub(super) enum Purpose {
         groups: Vec<Arc<str>>,
         results: Vec<(String, Result<(), GroupError>)>,
     },
-    /// The leader's assignment.
+    /// Stores the assignment that a classic group's leader sent in `SyncGroup`.
     Assign {
         group: Arc<str>,
         generation: i32,
@@ -67,7 +67,8 @@ pub(super) enum Purpose {
     },
     /// A static member rejoined under a new member id.
     Replace(Box<Replacement>),
-    /// Changes made by members (see `draft.rs`). The group tracks the waiting requests.
+    /// Changes to a group's members or assignment (see `draft.rs`). The waiting requests are kept
+    /// in the group, not here.
     Change {
         group: Arc<str>,
     },
@@ -156,8 +157,8 @@ impl Appends {
         Some(append.begun.after(timeout))
     }
 
-    /// Returns the next timed-out append, each only once. The append stays in flight, because it
-    /// may still become durable.
+    /// Returns the next append that has timed out and was not returned before. The append stays in
+    /// flight, because it may still become durable.
     pub(super) fn take_late(&mut self, now: Instant, timeout: Duration) -> Option<&mut Append> {
         let (id, append) = self.under_way.range_mut(self.late_until..).next()?;
         if append.begun.after(timeout) > now {
@@ -173,7 +174,7 @@ impl Appends {
 }
 
 impl AppendFailure {
-    /// The error code for an offset commit.
+    /// Converts the failure to the error code for an offset commit.
     pub(super) fn of_commit(self) -> GroupError {
         match self {
             Self::TooLarge => GroupError::InvalidCommitOffsetSize,
@@ -181,7 +182,7 @@ impl AppendFailure {
         }
     }
 
-    /// The error code for all other requests.
+    /// Converts the failure to the error code for any request other than an offset commit.
     pub(super) fn of_group(self) -> GroupError {
         match self {
             Self::Unavailable => GroupError::CoordinatorNotAvailable,

@@ -1,5 +1,6 @@
-//! The record code that consumer groups and streams groups share. Both store each change as one
-//! record, and their formats differ only in the message types and in the assigned items.
+//! Record encoding and decoding shared by consumer groups and streams groups. Both store each
+//! change as one record; their formats differ only in the message types and in whether partitions
+//! or tasks are assigned.
 
 use crate::protocol::Array;
 
@@ -44,7 +45,7 @@ macro_rules! change_records {
             }
         }
 
-        /// Checks that a change and its tombstone are decoded from their records.
+        /// Checks that a change and its tombstone survive encoding and decoding.
         #[cfg(test)]
         fn assert_read_back(change: Change) {
             use $crate::coordinator::group::records::prefix;
@@ -61,8 +62,9 @@ macro_rules! change_records {
 }
 pub(super) use change_records;
 
-/// Defines `target_epoch` and `read_target_epoch` for a value message. The messages of both kinds
-/// of group have the same fields, and store an unknown timestamp as 0.
+/// Defines `target_epoch` and `read_target_epoch`, which encode and decode a group's target
+/// assignment epoch as the message `$value`. Consumer and streams groups use messages with the same
+/// fields, where 0 stands for an unknown timestamp.
 macro_rules! target_epoch_value {
     ($value:ident) => {
         fn target_epoch(target: &TargetEpoch) -> Vec<u8> {
@@ -100,9 +102,9 @@ pub(super) fn partition_lists<K: PartialEq>(
     lists
 }
 
-/// The assignment epoch of each partition of a recorded list, followed by `member_epoch` for the
-/// partitions that have none. Kafka records no epochs before version 4.2 (KIP-1251), and in streams
-/// groups only those of active tasks.
+/// Yields the assignment epochs for a record's list of partitions: first the `recorded` ones, then
+/// `member_epoch` endlessly, for partitions without a recorded epoch. Kafka records no epochs
+/// before version 4.2 (KIP-1251), and in streams groups only those of active tasks.
 pub(super) fn assignment_epochs(
     recorded: Option<Array<'_, i32>>,
     member_epoch: i32,

@@ -10,13 +10,14 @@ use crate::metadata::Image;
 #[derive(Clone, Debug)]
 pub(super) struct Cluster {
     pub(super) image: Arc<Image>,
-    /// Index of the latest image that created a topic, or of the first image seen.
+    /// Log index of the latest metadata image in which a topic was created, or else of the first
+    /// image seen.
     pub(super) topics_since: u64,
 }
 
 impl Cluster {
-    /// Hashes the ids and partition counts of the topics, for the group's record. Returns 0 if none
-    /// of the topics exists.
+    /// Hashes the ids and partition counts of the topics. The group stores the hash to detect
+    /// changes of its subscribed topics. Returns 0 if none of the topics exists.
     pub(super) fn hash_of<'a>(&self, topics: impl Iterator<Item = &'a String>) -> i64 {
         let mut hasher = XxHash64::with_seed(0);
         let mut is_empty = true;

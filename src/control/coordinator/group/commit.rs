@@ -97,8 +97,9 @@ impl Group {
         }
     }
 
-    /// Validates a `TxnOffsetCommit`. Producers before KIP-447 name no member, and no producer
-    /// handles errors about rebalances or member epochs.
+    /// Validates a `TxnOffsetCommit`. A request that names no member is accepted, because producers
+    /// before KIP-447 send none. Errors about rebalances and member epochs are dropped or
+    /// translated, because producers do not handle them.
     fn check_transactional_commit(
         &self,
         turn: &Turn<'_>,
@@ -146,7 +147,8 @@ impl Group {
         fetched.collect()
     }
 
-    /// All committed offsets. As in Kafka, a partition with only pending offsets is not listed.
+    /// Returns all committed offsets. As in Kafka, a partition whose only offset is still pending
+    /// is not listed.
     pub(super) fn fetch_all(&self, require_stable: bool) -> Vec<FetchedTopic> {
         let mut topics: Vec<FetchedTopic> = Vec::new();
         for (topic, partition, committed) in self.offsets.durable() {

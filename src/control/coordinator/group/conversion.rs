@@ -55,8 +55,8 @@ impl Group {
         draft.undo.push(Undo::Kind(Box::new(before)));
     }
 
-    /// Converts a consumer group to a classic group if only classic members remain without
-    /// `leaving`. Returns true if the group was converted.
+    /// Converts a consumer group to a classic group if all members other than those in `leaving`
+    /// use the classic protocol. Returns true if the group was converted.
     pub(super) fn downgrade_without(
         &mut self,
         turn: &mut Turn<'_>,
@@ -75,9 +75,10 @@ impl Group {
         true
     }
 
-    /// Converts the group to a classic group if a static member that joins with the classic
-    /// protocol replaces the last consumer protocol member. The caller must then serve the request
-    /// again in the classic group, where the new member takes over the old one's assignment.
+    /// Converts the group to a classic group if `request`, a static member's classic `JoinGroup`,
+    /// replaces the last member that uses the consumer protocol. Returns true if the group was
+    /// converted. The caller must then serve the request again, so that the new member takes over
+    /// the old member's assignment.
     pub(super) fn downgrade_for(
         &mut self,
         turn: &mut Turn<'_>,
@@ -148,8 +149,8 @@ impl Group {
         let mut classic = ClassicGroup::new(Arc::clone(&self.id));
         if !members.is_empty() {
             classic.adopt(turn.now, generation, members);
-            // The members must rebalance to elect a leader. The record has no leader, so they also
-            // rebalance after a crash.
+            // The new classic group has no leader, so it must rebalance. After a crash, the missing
+            // leader in this record triggers that rebalance too.
             draft.add(classic.record(), None);
             draft.rebalances = true;
         }
@@ -189,7 +190,7 @@ fn converted(classic: &ClassicGroup, turn: &Turn<'_>) -> Result<Vec<Converted>, 
             "an unsupported custom assignor is in use. Please refer to the documentation or switch \
              to a default assignor before re-attempting the upgrade",
         )?;
-        // A leader may have assigned a partition twice.
+        // The classic leader may have assigned a partition to two members; only the first keeps it.
         has.retain(|partition| taken.insert(*partition));
         let subscription = Subscription {
             instance_id: member.instance_id.clone(),

@@ -1,9 +1,10 @@
-//! Batches membership changes into appends.
+//! Batches a group's membership changes into appends.
 //!
-//! Changes are applied in memory immediately, and their records go into one append. Responses are
-//! held until that append is durable. Requests that arrive meanwhile are queued, and their changes
-//! form the next append. A group therefore has one such append in flight, and many simultaneous
-//! members cost little more than one. If an append fails, its changes are undone.
+//! Changes are applied in memory immediately, and their records are collected in a [`Draft`], which
+//! becomes one append. Responses are held until that append is durable. Requests that arrive
+//! meanwhile are queued, and their changes form the next append. A group therefore has at most one
+//! such append in flight, and many members that join at once need few appends. If an append fails,
+//! its changes are undone.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use super::{
     streams,
 };
 
-/// Record bytes at which a draft is full. Further requests wait for the next draft.
+/// Size of the records at which a [`Draft`] is full. Further requests wait for the next append.
 const DRAFT_BYTES: usize = 256 << 10;
 
 /// The inverse of a change.
@@ -28,16 +29,18 @@ pub(super) enum Undo {
     Kind(Box<Kind>),
 }
 
-/// Changes that are not yet appended, and the responses that depend on them.
+/// A group's changes that are applied in memory but not yet appended to the log, and the responses
+/// that wait for them.
 #[derive(Debug, Default)]
 pub(super) struct Draft {
     records: Vec<CoordinatorRecord>,
     bytes: usize,
     pub(super) undo: Vec<Undo>,
     pub(super) answers: Vec<(ReplyId, Response)>,
-    /// Start a classic rebalance once the draft is durable.
+    /// Set if a classic rebalance must start once these changes are durable.
     pub(super) rebalances: bool,
-    /// The draft converts the group's protocol on behalf of the first held request.
+    /// Set if these changes convert the group to another protocol, so that the first queued request
+    /// can be served afterwards.
     pub(super) converts: bool,
 }
 
@@ -58,7 +61,7 @@ impl Draft {
     }
 }
 
-/// A draft whose append is in flight, and the requests that wait for it.
+/// A group's changes whose append is in flight, and the requests that wait for that append.
 #[derive(Debug)]
 pub(super) struct Changing {
     pub(super) undo: Vec<Undo>,
@@ -72,7 +75,7 @@ pub(super) struct Changing {
 }
 
 impl Group {
-    /// Runs `change`, and rolls back its effects on the group and the draft if it fails.
+    /// Runs `change`. If it fails, rolls back everything that it did to the group and to `draft`.
     pub(super) fn attempt<T, E>(
         &mut self,
         turn: &mut Turn<'_>,
@@ -97,8 +100,8 @@ impl Group {
         self.kind.stop_timers(turn);
         undo.into_iter().rev().for_each(|undo| self.kind.undo(undo));
         self.kind.start_timers(turn);
-        // The conversion rejected the classic group's waiting requests and cancelled its rebalance
-        // timer, so rebalance. A group that was rebalancing without members becomes empty.
+        // Undoing a conversion restores a classic group whose waiting requests were rejected and
+        // whose rebalance timer was cancelled, so start a new rebalance.
         if let Kind::Classic(group) = &mut self.kind
             && group.state != GroupState::Empty
         {
@@ -106,8 +109,8 @@ impl Group {
         }
     }
 
-    /// Appends a draft, or responds immediately if it has no records. Returns the `held` requests
-    /// if they need not wait for an append.
+    /// Appends the changes in `draft`, or sends its responses immediately if it has no records. The
+    /// `held` requests wait for the append; if there is no append, they are returned to the caller.
     pub(super) fn submit(
         &mut self,
         turn: &mut Turn<'_>,
@@ -125,21 +128,23 @@ impl Group {
         VecDeque::new()
     }
 
-    /// Handles the result of a draft's append. Returns the requests that were held during the
-    /// append.
+    /// Handles the result of appending the group's changes: sends the waiting responses, and undoes
+    /// the changes on failure. Returns the requests that were queued during the append.
     pub(super) fn submitted(
         &mut self,
         turn: &mut Turn<'_>,
         result: Result<(), AppendFailure>,
     ) -> VecDeque<(Request, ReplyId)> {
         let mut changing = *self.changing.take().expect("an append ends once");
-        // Fail the request: a retry would repeat the append, which a full log rejects at once.
+        // Fail the request that caused the conversion, or it would retry forever while appends
+        // fail.
         if let (Err(failure), true) = (result, changing.converts)
             && let Some((request, reply)) = changing.held.pop_front()
         {
             changing.answers.push((reply, request.refused(failure.of_group())));
         }
-        // If several requests shared an oversized append, let them retry: one may be the cause.
+        // If a shared append was too large, return a retriable error: each request may fit by
+        // itself.
         let is_shared = changing.answers.len() > 1;
         for (reply, response) in changing.answers {
             let response = match result {
@@ -158,7 +163,7 @@ impl Group {
         {
             group.prepare_rebalance(turn);
         } else if changing.is_late {
-            // Heartbeats were rejected meanwhile, so no session was renewed.
+            // Restart the sessions: heartbeats were rejected since the append timed out.
             self.kind.start_timers(turn);
         }
         changing.held

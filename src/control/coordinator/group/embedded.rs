@@ -1,5 +1,5 @@
-//! The consumer protocol that classic consumers embed in the opaque bytes of `JoinGroup` and
-//! `SyncGroup`.
+//! Decodes and encodes the subscriptions and assignments that classic consumers embed as opaque
+//! bytes in `JoinGroup` and `SyncGroup`.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,8 @@ use crate::protocol::messages::consumer_protocol::{
 use crate::protocol::{Array, DecodeError, Message as _, Writer};
 use crate::types::{CollectTree as _, PartitionIndex, TopicPartition};
 
-/// The newest known version. Later versions start with the same fields.
+/// The newest known version of the embedded format. Later versions only add fields at the end, so
+/// they are decoded as this one.
 const VERSION_MAX: i16 = 3;
 
 /// A classic consumer's subscribed topics and owned partitions.

@@ -49,7 +49,8 @@ pub enum GroupError {
     InvalidCommitOffsetSize,
     /// A newer epoch of the transactional producer exists.
     InvalidProducerEpoch,
-    /// The group's partition is not part of an open transaction of the producer.
+    /// The group's partition of `__consumer_offsets` is not part of an open transaction of the
+    /// producer.
     InvalidTxnState,
     /// The request is inconsistent, or asks for something that the group does not support.
     InvalidRequest,

@@ -13,10 +13,10 @@ use super::turn::Turn;
 use super::{CoordinatorRecord, GroupState};
 use crate::types::{PartitionIndex, Timestamp};
 
-/// Offsets and groups scanned per turn before yielding to other work.
+/// Number of offsets and groups scanned per event loop iteration before yielding to other work.
 const ITEMS_PER_TURN: usize = 1000;
-/// Tombstone bytes per append. Far below the batch size limit, because an oversized append would be
-/// rejected on every retry.
+/// Size at which tombstones are split into a new append. Far below the batch size limit, because an
+/// oversized append would be rejected on every retry.
 const TOMBSTONE_BYTES: usize = 64 << 10;
 
 /// The start of an offset's retention period.
@@ -27,7 +27,8 @@ enum Since {
 }
 
 impl Group {
-    /// When the retention period starts. `None` while the group's offsets cannot expire.
+    /// Returns the event from which the offsets' retention period counts, or `None` if the group's
+    /// offsets cannot expire at present.
     fn unused_since(&self) -> Option<Since> {
         let Kind::Classic(group) = &self.kind else { return Some(Since::Commit) };
         match (group.state, &group.protocol_type) {
@@ -43,7 +44,7 @@ impl Group {
         }
     }
 
-    /// Returns the expired offsets, and whether they are all of the group's offsets.
+    /// Returns the expired offsets, and a flag that is true if the group has no other offsets.
     fn expired(
         &self,
         now: Timestamp,
@@ -117,7 +118,8 @@ impl Tombstones {
         }
     }
 
-    /// Returns the offset tombstones that are not yet appended. No group may have been added.
+    /// Returns the offset tombstones that are not yet appended. Panics if tombstones of a whole
+    /// group were added.
     pub(super) fn into_changes(self) -> Vec<OffsetChange> {
         assert!(self.groups.is_empty(), "only offsets were forgotten");
         self.changes
@@ -154,7 +156,8 @@ pub(super) fn expire(
     next
 }
 
-/// Deletes from each group the offsets that `places` selects.
+/// Deletes offsets from all groups. Given a group's offsets, `places` returns the partitions to
+/// delete.
 pub(super) fn forget(
     groups: &mut BTreeMap<Arc<str>, Group>,
     turn: &mut Turn<'_>,

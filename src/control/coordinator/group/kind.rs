@@ -25,13 +25,13 @@ pub(super) struct Group {
     pub(super) id: Arc<str>,
     pub(super) offsets: Offsets,
     pub(super) kind: Kind,
-    /// The membership changes being appended. The classic protocol's own appends are not tracked
-    /// here.
+    /// The membership changes whose append is in flight. Covers consumer and streams groups and
+    /// protocol conversions, but not a classic group's own appends.
     pub(super) changing: Option<Box<Changing>>,
     /// The group's tombstones are being appended.
     pub(super) deleting: bool,
-    /// Offsets have been committed. As in Kafka, the group then exists even after its last offset
-    /// is deleted, until the group is deleted or the expiration scan finds it without offsets.
+    /// Set once an offset has been committed. As in Kafka, the group then stays visible even if all
+    /// its offsets are deleted, until it is deleted itself or the expiration scan removes it.
     pub(super) committed: bool,
 }
 
@@ -47,7 +47,8 @@ impl Group {
         }
     }
 
-    /// Call after the group's record is deleted. The group lives on only if it still has offsets.
+    /// Updates `committed` after the group's membership records are deleted, so that the group
+    /// stays visible only if it still has offsets.
     pub(super) fn forgotten(&mut self) {
         self.committed = self.offsets.any_durable();
     }

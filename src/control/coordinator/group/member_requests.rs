@@ -18,8 +18,8 @@ use super::{
 use crate::types::Now;
 
 impl Groups {
-    /// Serves a member's request. While the group's changes are being appended, requests are queued
-    /// and then served together in one draft.
+    /// Serves a member's request. Requests that arrive while the group's changes are being appended
+    /// are queued, and are later served together with a single append.
     pub(super) fn serve_member(
         &mut self,
         now: Now,
@@ -98,7 +98,8 @@ impl Groups {
         }
     }
 
-    /// Handles the append result of a group's draft, then serves the held requests.
+    /// Handles the result of appending a group's membership changes, then serves the requests that
+    /// were queued meanwhile.
     pub(super) fn members_changed(
         &mut self,
         now: Now,
@@ -187,9 +188,9 @@ impl Groups {
 }
 
 impl Group {
-    /// Builds the response to a member's request, to be sent once the draft is durable. Returns
-    /// `None` if the group is classic, or is converted to classic by the draft; the caller must
-    /// then serve the request again.
+    /// Builds the response to a member's request, to be sent once the changes in `draft` are
+    /// durable. Returns `None` if the group is classic or this request has just converted it to
+    /// classic; the caller must then serve the request again.
     fn answer_member(
         &mut self,
         turn: &mut Turn<'_>,

@@ -76,12 +76,13 @@ use crate::prng::Prng;
 use crate::protocol::DecodeError;
 use crate::types::{Instant, Now, Uuid};
 
-/// Timer delay that resumes unfinished work in the next turn, after other work has run.
+/// Timer delay for resuming unfinished work in the next event loop iteration, after other work has
+/// run.
 const NEXT_TURN: Duration = Duration::from_nanos(1);
-/// Maximum timers fired per turn before yielding to other work.
+/// Maximum number of timers fired per event loop iteration before yielding to other work.
 const TIMERS_PER_TURN: usize = 1000;
 
-/// An action that the host must perform.
+/// An action that the group coordinator asks its caller to perform.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
     /// Send a response. Each request gets exactly one.
@@ -90,7 +91,7 @@ pub enum Effect {
     /// [`Groups::producer_of`] says whether the batch is transactional.
     Append {
         id: AppendId,
-        /// Never empty.
+        /// The records to append; never empty.
         records: Vec<CoordinatorRecord>,
     },
 }
@@ -243,8 +244,8 @@ impl Groups {
         self.finish(now, purpose, result, out);
     }
 
-    /// Installs a new image; `topics_created` says whether it has new topics. Groups react to it on
-    /// their members' next heartbeats.
+    /// Installs a new metadata image; `topics_created` says whether it has new topics. Each group
+    /// reacts at the next heartbeat of one of its members.
     pub fn metadata_changed(&mut self, image: &Arc<Image>, topics_created: bool) {
         self.cluster.image = Arc::clone(image);
         if topics_created {
@@ -252,7 +253,6 @@ impl Groups {
         }
     }
 
-    /// Replaces the settings.
     pub fn configure(&mut self, settings: Settings) {
         self.settings = settings;
     }
@@ -270,9 +270,9 @@ impl Groups {
         });
     }
 
-    /// Deletes the offsets of topics that no longer exist: a broker may have stopped between
-    /// deleting a topic and deleting its offsets. `exists` receives the topic name and the topic id
-    /// of the commit (zero if unknown).
+    /// Deletes the offsets of topics that no longer exist. Needed because a broker may have stopped
+    /// between deleting a topic and deleting its offsets. `exists` is called with each offset's
+    /// topic name and topic id (zero if unknown).
     ///
     /// # Panics
     ///
@@ -306,7 +306,8 @@ impl Groups {
         for _ in 0..TIMERS_PER_TURN {
             let Some(timer) = self.timers.take_due(now.instant) else { return };
             self.fire(now, &timer, out);
-            // A resolve step can take a millisecond, so yield to other work after each.
+            // Matching regular expressions can take a millisecond, so yield to other work
+            // afterwards.
             if matches!(timer, Timer::Resolve(_)) {
                 return;
             }

@@ -14,11 +14,12 @@ pub(super) struct Committed {
     pub(super) commit_timestamp: Timestamp,
     /// Explicit expiry time, which only old clients set.
     pub(super) expire_timestamp: Option<Timestamp>,
-    /// Zero if the topic's id was unknown.
+    /// The topic's id at the time of the commit; zero if it was unknown.
     pub(super) topic_id: Uuid,
 }
 
-/// A durable commit of an open transaction.
+/// An offset that a transaction has written to the log. It takes effect only if the transaction
+/// commits.
 #[derive(Debug)]
 struct PendingOffset {
     producer: ProducerId,
@@ -29,7 +30,7 @@ struct PendingOffset {
 #[derive(Debug, Default)]
 struct Slot {
     durable: Option<Committed>,
-    /// In log order, at most one per producer.
+    /// The offsets of open transactions, in log order; at most one per producer.
     pending: Vec<PendingOffset>,
     writes: usize,
     /// How many of `writes` are transactional.
@@ -59,7 +60,7 @@ impl Offsets {
         self.topics.is_empty()
     }
 
-    /// Whether anything is committed or pending.
+    /// Whether the group has any offset in the log, either committed or pending in a transaction.
     pub(super) fn any_durable(&self) -> bool {
         self.newest().next().is_some()
     }
@@ -106,7 +107,8 @@ impl Offsets {
         })
     }
 
-    /// For each partition the last offset in the log, committed or pending.
+    /// For each partition, the offset value that was written last, whether committed or pending in
+    /// a transaction.
     pub(super) fn newest(&self) -> impl Iterator<Item = (&str, PartitionIndex, &Committed)> {
         self.places().filter_map(|(topic, partition)| {
             let slot = self.find(topic, partition)?;
@@ -115,14 +117,14 @@ impl Offsets {
         })
     }
 
-    /// Registers a write in flight.
+    /// Registers that a record for this partition's offset is being appended.
     pub(super) fn begin(&mut self, topic: &str, partition: PartitionIndex, transactional: bool) {
         let slot = self.slot(topic, partition);
         slot.writes += 1;
         slot.transactional_writes += usize::from(transactional);
     }
 
-    /// Unregisters a write that has succeeded or failed.
+    /// Counterpart of [`Self::begin`]: call when the append has succeeded or failed.
     pub(super) fn end(&mut self, topic: &str, partition: PartitionIndex, transactional: bool) {
         let slot = self.slot(topic, partition);
         slot.writes = slot.writes.checked_sub(1).expect("the write was begun");

@@ -5,7 +5,7 @@
 use crate::types::CollectTree as _;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A member's items, each with the epoch in which it was assigned.
+/// A member's partitions or tasks, each with the epoch in which it was assigned.
 pub(super) type Owned<T> = BTreeMap<T, i32>;
 
 /// A member's reconciliation state.
@@ -14,14 +14,15 @@ pub(super) enum MemberState {
     /// The member owns its target assignment.
     #[default]
     Stable,
-    /// The member must revoke items before it advances to the next epoch.
+    /// The member must revoke partitions or tasks before it advances to the next epoch.
     Revoking,
-    /// The member waits for other members to release items of its target.
+    /// The member waits for other members to release part of its target assignment.
     Waiting,
 }
 
 impl MemberState {
-    /// The state's code in records. Kafka names the states stable, unrevoked and unreleased.
+    /// The state's numeric code in records. Kafka's names for these states are stable, unrevoked
+    /// partitions and unreleased partitions.
     pub(super) fn number(self) -> i8 {
         match self {
             Self::Stable => 0,
@@ -43,12 +44,12 @@ impl MemberState {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Ownership<T> {
     pub(super) epoch: i32,
-    /// The epoch before the last step. Kept because the response with the current epoch may have
-    /// been lost.
+    /// The member's epoch before its last update. The member may still send this one, if the
+    /// response with the current epoch was lost.
     pub(super) previous_epoch: i32,
     pub(super) state: MemberState,
     pub(super) assigned: Owned<T>,
-    /// Items that the member was asked to revoke and may still be using.
+    /// Partitions or tasks that the member was asked to revoke and may still be using.
     pub(super) revoking: Owned<T>,
 }
 
@@ -64,7 +65,8 @@ impl<T> Default for Ownership<T> {
     }
 }
 
-/// The inputs of a member's next reconciliation step.
+/// The inputs for moving a member one step towards its target assignment. `T` is a partition or a
+/// task.
 pub(super) struct Step<'a, T> {
     pub(super) target_epoch: i32,
     pub(super) target: &'a BTreeSet<T>,

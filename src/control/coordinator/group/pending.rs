@@ -1,5 +1,5 @@
-//! Offsets that were committed in a transaction are pending until the transaction's marker is in
-//! the log. The values are kept with their groups (`offsets.rs`); this is the index by producer.
+//! Transactional offset commits, which are pending until the transaction's marker is in the log.
+//! This module indexes them by producer; the values are kept with their groups (`offsets.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use crate::planted::{Bug, planted};
 use crate::protocol::DecodeError;
 use crate::types::{PartitionIndex, ProducerId};
 
-/// Memory limit for pending offsets. Above it, transactional commits fail with a retriable error.
-/// Transaction timeouts eventually free the memory.
+/// Memory limit for offsets that are pending in open transactions. Above it, transactional commits
+/// fail with a retriable error until transactions end or time out.
 const PENDING_BYTES_MAX: usize = 16 << 20;
 /// Estimated memory of a pending offset, excluding its names and metadata.
 const ENTRY_BYTES: usize = 256;
@@ -46,8 +46,8 @@ impl PendingIndex {
 }
 
 impl Groups {
-    /// The producer whose transaction a pending append belongs to. The batch of such an append is
-    /// transactional and has no sequence.
+    /// The producer whose transaction an in-flight append belongs to, if any. The caller must write
+    /// such an append as a transactional batch without a sequence number.
     pub fn producer_of(&self, append: AppendId) -> Option<TransactionalProducer> {
         self.appends.purpose(append)?.producer()
     }
@@ -78,8 +78,9 @@ impl Groups {
         Ok(())
     }
 
-    /// Applies a durable marker, during or after the replay. Markers, replayed records and
-    /// successful appends must be reported in log order.
+    /// Commits or discards a producer's pending offsets when its transaction marker is durable,
+    /// during or after the replay. Markers, replayed records and successful appends must be
+    /// reported in log order.
     pub fn end_transaction(&mut self, producer: ProducerId, committed: bool) {
         let committed = committed || planted(Bug::CommitAbortedOffsets);
         for (id, topic, partition) in self.pending.remove(producer) {
@@ -90,7 +91,8 @@ impl Groups {
         }
     }
 
-    /// Applies a durable offset record. A tombstone takes effect at once, as in Kafka.
+    /// Applies a durable offset record. With a `producer`, the offset stays pending until the
+    /// transaction ends, except that a tombstone takes effect at once, as in Kafka.
     pub(super) fn apply_offset(&mut self, change: OffsetChange, producer: Option<ProducerId>) {
         let OffsetChange { group: id, topic, partition, value } = change;
         let group = self.group(&id);

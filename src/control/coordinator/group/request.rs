@@ -45,7 +45,7 @@ pub enum Request {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JoinRequest {
     pub group: String,
-    /// Empty if the member has no id yet.
+    /// The member's id; empty if it has none yet.
     pub member_id: String,
     /// Set for a static member (KIP-345).
     pub instance_id: Option<String>,
@@ -63,7 +63,8 @@ pub struct JoinRequest {
     pub protocols: Vec<(String, Arc<[u8]>)>,
     /// The reason for joining, for logging (version 8).
     pub reason: Option<String>,
-    /// Whether the client can be sent a member id first and rejoin with it (version 4, KIP-394).
+    /// Whether the client supports being told its member id in an error response, and then joining
+    /// again with that id (version 4 and later, KIP-394).
     pub takes_member_id: bool,
     /// Whether the client supports skipping the assignment as leader (version 9, KIP-814).
     pub can_skip_assignment: bool,
@@ -150,7 +151,7 @@ pub struct CommitRequest {
     pub group: String,
     /// The member's generation or epoch; -1 if the client is not a member.
     pub generation: i32,
-    /// Whether the request version supports member epochs (version 9).
+    /// Whether the request version supports the member epochs of KIP-848 (version 9 and later).
     pub knows_epochs: bool,
     /// Empty if the client is not a member.
     pub member_id: String,
@@ -213,8 +214,8 @@ pub struct FetchGroup {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchTopic {
     pub name: String,
-    /// Zero if the client identified the topic by name (before version 10). Otherwise offsets
-    /// committed under a different topic id are hidden.
+    /// The topic id, or zero if the client identified the topic by name (before version 10). If it
+    /// is set, offsets committed under a different topic id are not returned.
     pub id: Uuid,
     pub partitions: Vec<PartitionIndex>,
 }

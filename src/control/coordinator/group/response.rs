@@ -63,8 +63,8 @@ pub struct JoinedMember {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JoinRefused {
     pub error: GroupError,
-    /// The newly assigned id for `MemberIdRequired`, otherwise the id from the request. On the
-    /// wire, a failed response has generation -1 and an empty leader.
+    /// The member id to return: the newly assigned one with `MemberIdRequired`, otherwise the one
+    /// from the request. On the wire, a failed response also has generation -1 and an empty leader.
     pub member_id: String,
 }
 
@@ -114,7 +114,7 @@ pub struct CommittedTopic {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchedGroup {
     pub group: String,
-    /// A group that does not exist yields no offsets rather than an error.
+    /// The offsets by topic. For a group that does not exist, this is `Ok` without offsets.
     pub topics: Result<Vec<FetchedTopic>, GroupError>,
 }
 
@@ -147,7 +147,7 @@ pub struct FetchedPartition {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeletedOffsets {
     pub name: String,
-    /// `Ok` also for a partition that had no committed offset.
+    /// The result for each partition; `Ok` even if it had no committed offset.
     pub partitions: Vec<(PartitionIndex, Result<(), GroupError>)>,
 }
 

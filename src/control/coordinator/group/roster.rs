@@ -11,7 +11,7 @@ use super::turn::Turn;
 use super::{CommitRequest, CommitTopic, GroupError, GroupState, Refused};
 use crate::types::{PartitionIndex, Timestamp};
 
-/// The epoch of a new group. It is implicit: only later epochs are written to the log.
+/// The epoch of a new group. It is never written to the log; only later epochs are.
 pub(super) const FIRST_EPOCH: i32 = 1;
 
 /// The group epoch for which the target assignment was computed.
@@ -92,14 +92,16 @@ impl<M, T: Ord + Clone> Roster<M, T> {
     pub(super) fn has_just_assigned(&self, now: Timestamp, interval: Duration) -> bool {
         let last = self.targeted.and_then(|epoch| epoch.timestamp);
         last.is_some_and(|last| {
-            // The previous coordinator's clock may have been ahead.
+            // Ignore a timestamp in the future: the previous coordinator's clock may have been
+            // ahead.
             let (now, last) = (now.get(), last.get());
             now >= last && now < last.saturating_add(interval.as_millis() as i64)
         })
     }
 
-    /// Validates a heartbeat's epoch. Also accepts the previous epoch, in case a response was lost,
-    /// if `has_no_more` confirms that the member owns nothing outside its assignment.
+    /// Validates the member epoch in a heartbeat. Because a response may have been lost, the
+    /// previous epoch is accepted too, provided that `has_no_more` confirms that the member owns
+    /// nothing outside its current assignment.
     pub(super) fn check_epoch(
         &self,
         kind: &str,
@@ -122,7 +124,8 @@ impl<M, T: Ord + Clone> Roster<M, T> {
     }
 
     /// Accepts a commit in the member's current epoch, or in an older epoch if the member has owned
-    /// all committed partitions since then (KIP-1251). `of` maps a partition to its assigned item.
+    /// all committed partitions since then (KIP-1251). `of` maps a committed partition to the
+    /// partition or task that the member must own.
     pub(super) fn check_commit(
         &self,
         request: &CommitRequest,
@@ -162,8 +165,8 @@ impl<M, T: Ord + Clone> Roster<M, T> {
         }
     }
 
-    /// Restarts the session timers of all members, and the progress timers of revoking members.
-    /// `times` returns a member's session timeout and rebalance timeout.
+    /// Restarts the session timers of all members, and the rebalance timeouts of members that are
+    /// revoking. `times` returns a member's session timeout and rebalance timeout.
     pub(super) fn start_timers(
         &self,
         turn: &mut Turn<'_>,

@@ -246,7 +246,8 @@ impl Groups {
             }
             Purpose::DeleteGroups { reply, groups: ids, mut results } => {
                 for (id, answer) in &mut results {
-                    // Offsets remain if an earlier append with part of the tombstones failed.
+                    // Fail the deletion if offsets remain: an earlier append with some of its
+                    // tombstones failed.
                     let holds = groups.get(&**id).is_some_and(|group| !group.offsets.is_empty());
                     if result.is_ok() && answer.is_ok() && holds {
                         *answer = Err(GroupError::CoordinatorNotAvailable);
@@ -334,7 +335,7 @@ impl Groups {
         }
         let (groups, mut turn) = self.split(now, out);
         let group = groups.get_mut(id).expect("timers end with their group");
-        // Postpone the timer: heartbeats are also held while changes are being appended.
+        // Postpone the timer: a heartbeat that would reset it may be queued behind the append.
         if group.changing.is_some() {
             return turn.set_timer(timer.clone(), CHANGING_WAIT);
         }

@@ -17,9 +17,9 @@ pub struct Settings {
 /// The broker's default group settings, and the per-group overrides.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SettingsOfGroups {
-    /// For groups without an entry in `own`.
+    /// The settings of groups without an entry in `own`.
     pub defaults: GroupSettings,
-    /// Keyed by group id.
+    /// The settings of groups that have overrides, by group id.
     pub own: Arc<BTreeMap<String, GroupSettings>>,
 }
 

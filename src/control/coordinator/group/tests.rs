@@ -1,4 +1,4 @@
-//! Protocol conversions that overlap with the pending appends of a classic group.
+//! Tests of protocol conversions that happen while a classic group has appends in flight.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -54,7 +54,8 @@ impl Coordinator {
         coordinator
     }
 
-    /// A stable group with one static member, whose replacement is being appended.
+    /// Creates a stable group whose only member, a static one, has rejoined under a new member id.
+    /// The record of that change is still being appended.
     fn replacing(settings: Settings) -> (Self, ReplyId) {
         let mut coordinator = Self::new(settings);
         let join = coordinator.join();
@@ -209,7 +210,7 @@ fn a_replacement_survives_an_upgrade_whose_append_fails_first() {
 fn a_replacement_survives_an_upgrade_and_a_downgrade() {
     let (mut coordinator, replacement) = Coordinator::replacing(settings());
     coordinator.heartbeat(0, None);
-    // These two wait for the first upgrade, and then share one draft.
+    // These two heartbeats wait for the first upgrade's append, and then share one append.
     coordinator.heartbeat(0, None);
     coordinator.heartbeat(-1, None);
     coordinator.end(1, FAILED);
@@ -230,7 +231,8 @@ fn a_group_without_members_becomes_empty_after_a_failed_upgrade() {
     assert_eq!(coordinator.state(), GroupState::Empty);
 }
 
-/// Tries every sequence of four steps that starts while a replacement is being appended.
+/// Tries every sequence of four events, starting while the record of a static member's new member
+/// id is being appended.
 #[test]
 fn every_request_gets_one_response_in_any_order_of_events() {
     let steps: [fn(&mut Coordinator); 9] = [

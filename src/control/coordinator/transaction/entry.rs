@@ -19,15 +19,17 @@ use crate::types::{Instant, Now, ProducerId, Timestamp, TopicPartition};
 
 /// How long a request waits for the end of the previous transaction.
 const BUSY_WAIT: Duration = Duration::from_secs(1);
-/// How long a response waits for the commit of the state that it reports.
+/// Maximum time that a response waits for the state change that it reports to be committed to the
+/// log.
 const COMMIT_WAIT: Duration = Duration::from_secs(5);
-/// The first pause after a failed record or marker. It doubles with each further failure.
+/// Delay before retrying a failed append or marker write. It doubles with each further failure.
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
 const RETRY_DOUBLINGS_MAX: u8 = 5;
-/// Estimated overhead of an id in the coordinator's maps, in addition to the entry and the id's
-/// text.
+/// Estimated memory per transactional id in the coordinator's maps, on top of the entry itself and
+/// the id's text.
 const INDEX_BYTES: usize = 160;
-/// Ratio of the partitions' size in memory to their size in a record.
+/// Estimated ratio between the size of a transaction's partition list in memory and its encoded
+/// size.
 const PARTITION_MEMORY_FACTOR: usize = 8;
 
 /// The coordinator state that an entry may use during one call.
@@ -46,7 +48,8 @@ impl TransactionTurn<'_> {
     }
 }
 
-/// A request that was deferred with [`Obstacle::Busy`].
+/// A request that has to wait, for example for the previous transaction to end (see
+/// [`Obstacle::Busy`]).
 #[derive(Debug)]
 struct DeferredRequest {
     reply: ReplyId,
@@ -54,7 +57,8 @@ struct DeferredRequest {
     until: Instant,
 }
 
-/// A response that is sent when `revision` is committed.
+/// A response that is held until `revision` of the transactional id's state is committed to the
+/// log.
 #[derive(Debug)]
 struct HeldResponse {
     reply: ReplyId,
@@ -63,8 +67,9 @@ struct HeldResponse {
     until: Instant,
 }
 
-/// An `EndTxn` that decided a transaction's outcome. A retry waits only for the record of that
-/// decision, because on a full device a committed transaction may be unable to complete.
+/// The `EndTxn` request that decided a transaction's outcome, kept to answer retries. A retry
+/// succeeds as soon as the `PrepareCommit` or `PrepareAbort` record is committed. It does not wait
+/// for the transaction to complete, which a full disk could prevent.
 #[derive(Clone, Copy, Debug)]
 struct Decision {
     request: (TransactionalProducer, bool, TransactionProtocol),
@@ -89,11 +94,11 @@ enum SpareProducerId {
 #[derive(Debug)]
 pub(super) struct TransactionEntry {
     pub(super) id: Arc<str>,
-    /// The newest state, which may not be committed yet.
+    /// The newest state, which may not be committed to the log yet.
     pub(super) metadata: TransactionMetadata,
-    /// The id and epoch that the latest `InitProducerId` replaced at the producer's own request
-    /// (KIP-360). Records have no field for this, so a retry after a restart is fenced, as in
-    /// Kafka.
+    /// The previous producer id and epoch, if the latest `InitProducerId` replaced them at the
+    /// producer's own request (KIP-360). Used to recognize a retry of that request. The value is
+    /// not stored in the log, so a retry after a restart is fenced, as in Kafka.
     pub(super) renewed: Option<TransactionalProducer>,
     /// Counts the changes of `metadata`.
     revision: u64,
@@ -102,13 +107,15 @@ pub(super) struct TransactionEntry {
     appends_in_flight: u32,
     deferred: VecDeque<DeferredRequest>,
     held: VecDeque<HeldResponse>,
-    /// Set from the commit of the outcome until the transaction is complete.
+    /// The markers still to be written. Set from when the `PrepareCommit` or `PrepareAbort` record
+    /// is committed until the transaction is complete.
     markers: Option<Box<MissingMarkers>>,
     spare: SpareProducerId,
     decision: Option<Box<Decision>>,
-    /// When the open transaction times out, or the idle id expires.
+    /// When the open transaction times out, or else when the idle transactional id expires.
     expires: Option<Instant>,
-    /// The earliest time at which the idle id may be expired early to free memory.
+    /// From this time on, the idle transactional id may be expired ahead of `expires` to free
+    /// memory.
     expendable_from: Instant,
     /// After a failure, no record or marker is sent before this time.
     paused_until: Option<Instant>,
@@ -152,13 +159,13 @@ impl TransactionEntry {
             && self.spare != SpareProducerId::Requested
     }
 
-    /// Whether the id has expired, and its tombstone is not committed yet.
+    /// Whether the transactional id has expired, but its tombstone is not committed yet.
     pub(super) fn awaits_tombstone(&self) -> bool {
         self.metadata.status == TransactionStatus::Dead && self.committed_revision < self.revision
     }
 
-    /// The id's rank for early expiry. `None` while it has an open or ending transaction, or a
-    /// pending request.
+    /// The sort key that decides which idle transactional ids are expired first when memory is
+    /// short. `None` while this id has an open or ending transaction, or a pending request.
     pub(super) fn idle_age(&self) -> Option<IdleAge> {
         let is_idle = self.metadata.status.is_idle()
             && self.deferred.is_empty()
@@ -167,8 +174,8 @@ impl TransactionEntry {
         is_idle.then_some((self.expendable_from, self.metadata.updated))
     }
 
-    /// When the entry needs its next tick. A state that is not yet appended needs one at the end of
-    /// this turn.
+    /// When the entry needs its next tick. If its state has changes that are not yet appended, the
+    /// tick is due immediately.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let append = (self.appended_revision < self.revision).then_some(Instant::new(0));
         let deadlines = [
@@ -180,7 +187,8 @@ impl TransactionEntry {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Starts the timeout of a replayed state, minus the time that has already passed.
+    /// After loading from the log, restarts the transaction timeout or id expiry, less the time
+    /// that has already passed.
     pub(super) fn loaded(&mut self, turn: &TransactionTurn<'_>) {
         let age = |now: Timestamp, since: Timestamp| millis(now.get().saturating_sub(since.get()));
         let elapsed = match self.metadata.status {
@@ -193,8 +201,8 @@ impl TransactionEntry {
         }
     }
 
-    /// Sets the transaction timeout or id expiry. Deadlines are rounded up to the interval at which
-    /// Kafka checks them.
+    /// Sets the deadline for the transaction timeout or the id's expiry. It is rounded up to a
+    /// multiple of the interval at which Kafka checks these deadlines.
     fn start_clock(&mut self, turn: &TransactionTurn<'_>, elapsed: Duration) {
         let settings = turn.settings;
         let limit = match self.metadata.status {
@@ -226,7 +234,7 @@ impl TransactionEntry {
         self.revision += 1;
     }
 
-    /// Takes an unused producer id. If there is none, requests one from the host and returns
+    /// Takes an unused producer id. If this entry has none, emits `AllocateProducerId` and returns
     /// `Busy`.
     pub(super) fn take_producer_id(
         &mut self,
@@ -278,7 +286,8 @@ impl TransactionEntry {
             .then_some(decision.granted)
     }
 
-    /// Returns false if the request has to wait.
+    /// Decides a request, and sends or holds its response. Returns false if the request must be
+    /// deferred.
     fn serve(
         &mut self,
         turn: &mut TransactionTurn<'_>,
@@ -312,7 +321,8 @@ impl TransactionEntry {
         true
     }
 
-    /// Sends the markers and serves the deferred requests that the latest input has unblocked.
+    /// Continues after any input: sends the markers that are due, and serves the deferred requests
+    /// that no longer have to wait.
     pub(super) fn advance(&mut self, turn: &mut TransactionTurn<'_>) {
         if self.metadata.status.is_ending() && self.committed_revision == self.revision {
             self.send_markers(turn);
@@ -322,7 +332,7 @@ impl TransactionEntry {
                 return self.deferred.push_front(next);
             }
         }
-        // Most ids are idle, and `memory_bytes` does not count the queues.
+        // Free the queues' memory: `memory_bytes` does not count it, and most ids stay idle.
         self.deferred.shrink_to_fit();
         if self.held.is_empty() {
             self.held.shrink_to_fit();
@@ -376,7 +386,7 @@ impl TransactionEntry {
         }
     }
 
-    /// The revision to append now, if any.
+    /// If the state has changes to append now, marks them as in flight and returns their revision.
     pub(super) fn begin_append(&mut self) -> Option<u64> {
         if self.appended_revision == self.revision || self.paused_until.is_some() {
             return None;
@@ -429,7 +439,7 @@ impl TransactionEntry {
         }
     }
 
-    /// Expires an idle id. Its tombstone is appended at the end of the turn.
+    /// Expires an idle transactional id. Its tombstone is appended by the next tick.
     pub(super) fn expire(&mut self, turn: &mut TransactionTurn<'_>) {
         (self.metadata, self.renewed) = (TransactionMetadata::dead(), None);
         self.enter(turn, TransactionStatus::Dead);

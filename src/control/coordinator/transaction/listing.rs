@@ -1,5 +1,5 @@
-//! `ListTransactions`. A listing visits a few ids per turn, so that many ids or a costly pattern do
-//! not stall other requests.
+//! `ListTransactions`. A listing visits only a few transactional ids per event loop iteration, so
+//! that many ids or a costly pattern do not stall other requests.
 
 use core::ops::Bound;
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ use super::{
 use crate::coordinator::ReplyId;
 use crate::types::{ProducerId, Timestamp};
 
-/// Total length of the ids that a listing visits per turn.
+/// Total length of the transactional ids that a listing visits per event loop iteration.
 const BYTES_PER_TURN: usize = 4 << 10;
 
 /// Selects the ids to list. A field that is `None` matches all ids.
@@ -21,7 +21,8 @@ const BYTES_PER_TURN: usize = 4 << 10;
 pub struct TransactionFilter {
     pub statuses: Option<BTreeSet<TransactionStatus>>,
     pub producer_ids: Option<BTreeSet<ProducerId>>,
-    /// As in Kafka, this also matches ids whose latest transaction has ended.
+    /// Matches ids whose latest transaction started before this time. As in Kafka, that includes
+    /// transactions that have already ended.
     pub started_before: Option<Timestamp>,
     pub pattern: Option<Regex>,
 }
@@ -59,7 +60,7 @@ impl TransactionListing {
 }
 
 impl Transactions {
-    /// Continues the oldest listing.
+    /// Continues the oldest `ListTransactions` request, and responds once all ids are visited.
     pub(super) fn continue_listing(&mut self, out: &mut Vec<TransactionEffect>) {
         let Some(mut listing) = self.listings.pop_front() else { return };
         let mut visited_bytes = 0;

@@ -21,9 +21,10 @@ pub enum TransactionStatus {
     PrepareAbort,
     CompleteCommit,
     CompleteAbort,
-    /// The id does not exist: its record is a tombstone.
+    /// The transactional id does not exist: its record is a tombstone.
     Dead,
-    /// Exists only as a name for filters: fencing goes directly to `PrepareAbort`.
+    /// Never entered: this coordinator fences a producer by going directly to `PrepareAbort`.
+    /// Exists so that `ListTransactions` filters can name the state.
     PrepareEpochFence,
 }
 
@@ -114,11 +115,12 @@ impl FromIterator<PartitionName> for TransactionPartitions {
 /// The persistent state of a transactional id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransactionMetadata {
-    /// While a transaction is ending, this is the id and epoch that its markers carry.
+    /// The current producer id and epoch. While a transaction is ending, its markers carry these.
     pub producer: TransactionalProducer,
     /// The previous producer id, which was replaced when its epochs ran out, or -1.
     pub(super) previous_producer_id: ProducerId,
-    /// The producer id that takes over when the markers are written, or -1.
+    /// The new producer id that replaces an id whose epochs have run out, once the transaction's
+    /// markers are written; -1 if there is none.
     pub(super) next_producer_id: ProducerId,
     pub timeout_ms: i32,
     pub status: TransactionStatus,
@@ -126,7 +128,7 @@ pub struct TransactionMetadata {
     /// When the latest transaction began, or -1.
     pub started: Timestamp,
     pub(super) updated: Timestamp,
-    /// The protocol of the latest change.
+    /// The transaction protocol version that the latest state change used.
     pub(super) protocol: TransactionProtocol,
 }
 
@@ -146,8 +148,9 @@ impl TransactionMetadata {
         }
     }
 
-    /// Encodes this state as a record. Uses value version 1 if `transaction.version` is at least 1,
-    /// or if version 0 would lose the protocol and the next producer id.
+    /// Encodes this state as a record. Value version 1 is used if `transaction.version` is 1 or
+    /// higher. It is also used for protocol V2, because version 0 cannot store the protocol or the
+    /// next producer id.
     pub(super) fn record(&self, transactional_id: &str, feature_level: i16) -> CoordinatorRecord {
         let key = TransactionLogKey { transactional_id };
         let key = framing::encode(TransactionLogKey::TYPE, &key, 0);

@@ -2,9 +2,9 @@
 //! inputs are requests, append results, marker results and time; its outputs are responses, records
 //! and markers.
 //!
-//! A request changes its id's state immediately, and the state is appended at the end of the turn.
-//! An id's changes in one turn therefore cost one record, and no append waits for an earlier one.
-//! Producers and partitions see a state only after its record is committed.
+//! A request changes its id's state immediately, and the next tick appends that state. All changes
+//! to an id within one event loop iteration therefore cost one record, and no append waits for an
+//! earlier one. Producers and partitions see a state only after its record is committed.
 
 mod entry;
 mod listing;
@@ -34,9 +34,10 @@ pub use self::request::{
 };
 pub use self::shortage::IdShortage;
 
-/// Maximum entries that are ticked per turn.
+/// Maximum number of transactional ids that one tick processes before yielding to other work.
 const TICKS_PER_TURN: usize = 1000;
-/// Maximum concurrent listings. Further requests are rejected, and their clients retry.
+/// Maximum number of `ListTransactions` requests in progress. Further ones are rejected, and their
+/// clients retry.
 const LISTINGS_MAX: usize = 64;
 
 /// Identifies a marker in flight.
@@ -46,7 +47,7 @@ pub struct MarkerId {
     pub partition: PartitionName,
 }
 
-/// An action that the host must perform.
+/// An action that the transaction coordinator asks its caller to perform.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TransactionEffect {
     /// Send a response. Each request gets exactly one.
@@ -58,10 +59,12 @@ pub enum TransactionEffect {
     Append {
         id: AppendId,
         record: CoordinatorRecord,
-        /// The record ends an open transaction, so it must be accepted even on a full device.
+        /// Set if the record commits or aborts an open transaction. Such a record must be accepted
+        /// even if the disk is full.
         is_decision: bool,
     },
-    /// Have a partition's leader append a marker, and report to [`Transactions::marker_answered`].
+    /// Have a partition's leader append a transaction marker, and report the result to
+    /// [`Transactions::marker_answered`].
     WriteMarker {
         id: MarkerId,
         partition: TopicPartition,
@@ -98,7 +101,7 @@ pub enum TransactionNotice {
     MemoryFull,
 }
 
-/// Counts of a coordinator's ids, transactions and memory.
+/// Counts of a coordinator's transactional ids and transactions, and their memory use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct TransactionCensus {
     pub ids: usize,
@@ -106,7 +109,8 @@ pub struct TransactionCensus {
     /// Transactions whose outcome is decided and whose markers are not all written.
     pub ending: usize,
     pub memory_bytes: usize,
-    /// The part of `memory_bytes` that is released when the pending tombstones are committed.
+    /// The part of `memory_bytes` that belongs to expired ids. It is freed once their tombstones
+    /// are committed.
     pub expired_bytes: usize,
 }
 
@@ -157,8 +161,9 @@ pub struct Transactions {
 }
 
 impl Transactions {
-    /// New ids may use up to three quarters of `memory_bytes_max`; the rest is left for the
-    /// transactions of existing ids. Loading the log ignores the limit.
+    /// Creates a coordinator with a memory limit. New transactional ids are admitted up to three
+    /// quarters of `memory_bytes_max`; the rest is left for the transactions of existing ids.
+    /// Loading the log ignores the limit.
     pub fn new(settings: TransactionSettings, image: Arc<Image>, memory_bytes_max: usize) -> Self {
         Self {
             settings,
@@ -216,7 +221,8 @@ impl Transactions {
         }
     }
 
-    /// Runs `input` on an entry, if it exists, and updates the deadlines and the census.
+    /// Runs `input` on the entry of a transactional id, if it exists, and then updates the deadline
+    /// index and the counts.
     fn update(
         &mut self,
         now: Now,

@@ -9,7 +9,7 @@ use crate::config::TransactionSettings;
 use crate::coordinator::TransactionalProducer;
 use crate::types::TopicPartition;
 
-/// The longest id that the key of a record can hold.
+/// Maximum length of a transactional id: the longest string that a record's key can hold.
 const ID_BYTES_MAX: usize = i16::MAX as usize;
 
 /// The transaction protocol of a request. It depends on the request's version, not on the cluster's
@@ -18,18 +18,20 @@ const ID_BYTES_MAX: usize = i16::MAX as usize;
 pub enum TransactionProtocol {
     /// The client adds partitions before it writes, and keeps its epoch across transactions.
     V1,
-    /// Writes add their partitions, and each transaction has an epoch of its own (KIP-890).
+    /// Writing to a partition adds it to the transaction, and each transaction has its own producer
+    /// epoch (KIP-890).
     V2,
 }
 
 impl TransactionProtocol {
-    /// The protocol of a request `version`, for an API that uses [`Self::V2`] from version
-    /// `v2_from`.
+    /// Returns the protocol that a request of `version` uses. `v2_from` is the first version of
+    /// that API that uses [`Self::V2`].
     pub fn of_version(version: i16, v2_from: i16) -> Self {
         if version >= v2_from { Self::V2 } else { Self::V1 }
     }
 
-    /// The number that Kafka writes into records and WriteTxnMarkers.
+    /// The number that identifies this protocol in Kafka's transaction records and in
+    /// `WriteTxnMarkers`.
     pub fn level(self) -> i8 {
         match self {
             Self::V1 => 0,
@@ -38,7 +40,8 @@ impl TransactionProtocol {
     }
 }
 
-/// A request about one transactional id, from a producer or from a partition on its behalf.
+/// A request about one transactional id, sent by its producer or by a partition leader on the
+/// producer's behalf.
 #[derive(Clone, Debug)]
 pub enum ProducerRequest {
     /// InitProducerId: fences earlier producers and aborts their transaction.
@@ -61,7 +64,8 @@ pub enum ProducerRequest {
 
 #[derive(Clone, Debug)]
 pub enum TransactionRequest {
-    /// On success, the response is [`TransactionResponse::Granted`].
+    /// A request about the given transactional id. On success, the response is
+    /// [`TransactionResponse::Granted`].
     Producer(Arc<str>, ProducerRequest),
     Describe(Arc<str>),
     List(Arc<TransactionFilter>),
@@ -148,7 +152,8 @@ pub enum TransactionError {
     UnknownProducer,
     /// The epoch is not the current one.
     Fenced,
-    /// No transaction is open, or it has ended with the other outcome.
+    /// No transaction is open, or the request asks to commit an aborted transaction or to abort a
+    /// committed one.
     InvalidState,
     /// The partition is not in the open transaction.
     NotAdded,

@@ -7,20 +7,25 @@ use std::sync::Arc;
 use super::{TransactionEffect, TransactionNotice, Transactions};
 use crate::types::{Instant, Now, Timestamp};
 
-/// A scan of all ids selects the oldest 1/16 of them, so an expiry costs 16 visits on average.
+/// A scan of all transactional ids selects the oldest 1/16 as candidates for early expiry, so the
+/// scan costs 16 visits per expired id on average.
 const SCAN_SHARE: usize = 16;
-/// The pause after a scan that found no idle id.
+/// Delay before the next scan, after a scan that found no idle transactional id.
 const SCAN_PAUSE: Duration = Duration::from_secs(1);
-/// Maximum ids that one request may expire. More are needed only after a restart with less memory.
+/// Maximum number of transactional ids that one request may expire to make room. More are needed
+/// only after a restart with less memory.
 const EXPIRIES_MAX: usize = 1000;
-/// A shortage is over after this time without an early expiry or a refusal.
+/// A memory shortage counts as over, and its counters are reset, after this long without an early
+/// expiry or a refused request.
 const SHORTAGE_GAP: Duration = Duration::from_secs(3600);
 
-/// Sort key for idle ids, oldest first: the earliest time for an early expiry, then the last
-/// update. The first field is equal for all ids that were already old enough when they were loaded.
+/// Sort key for idle transactional ids, oldest first: the time from which the id may be expired
+/// early, then the time of its last update. The second field orders the ids that were already old
+/// enough when they were loaded, for which the first field is equal.
 pub(super) type IdleAge = (Instant, Timestamp);
 
-/// Counters since the start of the current shortage of memory for ids.
+/// Counts the effects of running out of memory for transactional ids, since the current shortage
+/// began.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct IdShortage {
     pub expired_early: u64,
@@ -30,8 +35,9 @@ pub struct IdShortage {
 
 #[derive(Debug, Default)]
 pub(super) struct ShortageState {
-    /// The oldest idle ids found by the latest scan, oldest last. Ids that became idle later are
-    /// younger, so requests need not maintain an index. An id whose age has changed is skipped.
+    /// Candidates for early expiry: the oldest idle ids found by the latest scan, oldest last. The
+    /// list needs no updates between scans: ids that become idle later are younger, and an id that
+    /// was used since the scan is skipped.
     oldest: Vec<(IdleAge, Arc<str>)>,
     scan_paused_until: Option<Instant>,
     /// The counters of the latest shortage, and the time at which it ends.
@@ -51,8 +57,9 @@ impl ShortageState {
 }
 
 impl Transactions {
-    /// Expires old ids if needed, and returns whether a new id fits. An expired id's memory counts
-    /// as free before its tombstone is committed, provided that the total stays below the limit.
+    /// Expires idle transactional ids early if memory is short. Returns true if a new id fits. An
+    /// expired id's memory counts as free even before its tombstone is committed, as long as the
+    /// actual use stays below `memory_bytes_max`.
     pub(super) fn make_room(&mut self, now: Now, out: &mut Vec<TransactionEffect>) -> bool {
         for _ in 0..EXPIRIES_MAX {
             let census = self.census;

@@ -12,7 +12,8 @@ use crate::metadata::Image;
 use crate::planted::{Bug, planted};
 use crate::types::{ProducerEpoch, ProducerId, Timestamp, TopicPartition};
 
-/// The highest epoch that a producer gets. The next one is reserved for the markers that fence it.
+/// The highest epoch that a producer is given. `i16::MAX` is reserved for the markers that fence a
+/// producer in this epoch.
 const EPOCH_MAX: ProducerEpoch = ProducerEpoch::new(i16::MAX - 1);
 /// Maximum encoded size of a transaction's partitions. Even with the longest id, the record then
 /// fits into the smallest segment.
@@ -22,7 +23,8 @@ const PARTITIONS_BYTES_MAX: usize = 900 << 10;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Obstacle {
     Refused(TransactionError),
-    /// The request is decided again when the markers are written or a producer id has arrived.
+    /// The request must wait. It is tried again once the previous transaction's markers are written
+    /// or a new producer id has been allocated.
     Busy,
 }
 
@@ -71,7 +73,8 @@ impl TransactionEntry {
         Ok(())
     }
 
-    /// Whether `producer` is the id and epoch that ending the latest transaction replaced.
+    /// Whether `producer` is the id and epoch that the latest transaction ran under, before ending
+    /// it bumped the epoch (protocol V2 only).
     fn was_ended_for(&self, producer: TransactionalProducer) -> bool {
         let current = self.metadata.producer;
         let before = match current.epoch.get() {
@@ -92,7 +95,8 @@ impl TransactionEntry {
         expected: Option<TransactionalProducer>,
     ) -> Result<(), Obstacle> {
         let (current, status) = (self.metadata.producer, self.metadata.status);
-        // A retry: the epoch was already bumped for this producer, which missed the new one.
+        // Detect a retry: the epoch was already bumped for this producer, but it missed the
+        // response.
         let is_retry =
             expected.is_some_and(|it| self.renewed == Some(it) || self.was_ended_for(it));
         if status != Dead && !is_retry && expected.is_some_and(|expected| expected != current) {
@@ -162,8 +166,9 @@ impl TransactionEntry {
         Ok(())
     }
 
-    /// Checks that the open transaction includes the partition. Never waits for an ending
-    /// transaction, because a late batch of that transaction would then join the next one.
+    /// Checks that the open transaction includes the partition. If the transaction is ending, this
+    /// fails instead of waiting: after a wait, a late batch of the old transaction could be
+    /// accepted into the next one.
     fn verify(
         &self,
         producer: TransactionalProducer,
@@ -194,15 +199,18 @@ impl TransactionEntry {
             _ if status == Ongoing => self.prepare(turn, commit, protocol),
             V1 if status == outcome => Ok(()),
             V2 if is_retry && status == outcome => Ok(()),
-            // The coordinator aborted. Kafka Streams recovers only from this error (KAFKA-20785).
+            // The coordinator aborted. Kafka Streams recovers only if this is reported as fencing
+            // (KAFKA-20785).
             V2 if is_retry && status == CompleteAbort => Err(TransactionError::Fenced.into()),
-            // The client cannot know whether one of its writes is still in flight: fence it.
+            // Abort although no transaction is open: the epoch bump fences any write still in
+            // flight.
             V2 if !is_retry && !commit => self.prepare(turn, commit, protocol),
             _ => Err(TransactionError::InvalidState.into()),
         }
     }
 
-    /// Decides the outcome. The coordinator's own aborts follow V2, which fences the producer.
+    /// Enters `PrepareCommit` or `PrepareAbort`. Protocol V2 also bumps the epoch; the coordinator
+    /// uses V2 for its own aborts, in order to fence the producer.
     pub(super) fn prepare(
         &mut self,
         turn: &mut TransactionTurn<'_>,
@@ -243,9 +251,11 @@ fn first_epoch(id: ProducerId) -> TransactionalProducer {
     TransactionalProducer { id, epoch: ProducerEpoch::new(0) }
 }
 
-/// Resolves a partition's topic name. Fails with a retriable error if the partition is unknown,
-/// since the sender's image may be newer. Only known partitions join a transaction, so a name that
-/// is unknown when the transaction ends belongs to a deleted topic.
+/// Looks up a partition's topic name. An unknown partition is a retriable error, since the sender
+/// may have newer metadata than this node.
+///
+/// Because only known partitions are added to a transaction, a name that is unknown when the
+/// transaction ends must belong to a deleted topic.
 fn name_of(image: &Image, id: TopicPartition) -> Result<PartitionName, TransactionError> {
     let topic = image.partition(id).and(image.topic(id.topic));
     topic.map(|topic| (topic.name.clone(), id.partition)).ok_or(TransactionError::Unavailable)

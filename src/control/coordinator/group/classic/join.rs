@@ -19,8 +19,8 @@ use crate::types::Uuid;
 /// only this timeout detects that the client is gone.
 const NEW_MEMBER_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Maximum characters of the client id or instance id that are copied into a member id. Either
-/// could fill a protocol string by itself, and the member id must fit into one too.
+/// Maximum number of characters of the client id or instance id that are copied into a new member
+/// id. Without a limit, the member id could exceed the maximum length of a protocol string.
 const MEMBER_ID_PREFIX_CHARACTERS: usize = 255;
 
 impl JoinRequest {
@@ -59,8 +59,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether the group has room for the member (`group.max.size`). During a rebalance the first
-    /// members to join are kept, so an oversized group shrinks at its next rebalance.
+    /// Whether the group has room for the member (`group.max.size`). During a rebalance only the
+    /// members that have already rejoined count, so an oversized group shrinks to the limit.
     fn has_room(&self, settings: &Settings, member_id: &str) -> bool {
         let most = settings.classic.members_max;
         let member = self.members.get(member_id);
@@ -130,8 +130,9 @@ impl ClassicGroup {
         let leads = self.is_leader(id);
         let known = self.members.get(id).is_some_and(|member| member.matches(request));
         let answer = match self.state {
-            // An identical request means that the member missed the response. The leader of a
-            // stable group, however, rejoins to get a new assignment: topics may have changed.
+            // An unchanged request means that the member missed the response, so resend it. The
+            // exception is a stable group's leader, which rejoins to force a rebalance when topics
+            // change.
             GroupState::CompletingRebalance if known => Some(self.joined(id, leads)),
             GroupState::Stable if known && !leads => Some(self.joined(id, false)),
             _ => None,
@@ -145,8 +146,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Parks a member's `JoinGroup`. An earlier parked request is rejected: its client has
-    /// abandoned it.
+    /// Parks a member's `JoinGroup` until the next generation starts. If the member already has one
+    /// parked, that older request is rejected, since the client has abandoned it.
     fn await_join(&mut self, turn: &mut Turn<'_>, id: &str, request: &JoinRequest, reply: ReplyId) {
         if let Some(before) = self.members.join(id, request, reply) {
             refuse(turn, before, GroupError::RebalanceInProgress, id);
@@ -185,8 +186,9 @@ impl ClassicGroup {
         turn.append(Vec::new(), vec![record], Purpose::Replace(Box::new(replacement)));
     }
 
-    /// Handles the append result of a replacement's record. Returns the `JoinGroup` requests to
-    /// retry: the ones held during the append, and this one if the group has changed meanwhile.
+    /// Finishes replacing a static member once the append of the group's record has ended. Returns
+    /// the `JoinGroup` requests to process again: those that were held during the append, and the
+    /// replacement's own request if the group has changed meanwhile.
     pub(crate) fn replaced(
         &mut self,
         turn: &mut Turn<'_>,
@@ -194,8 +196,8 @@ impl ClassicGroup {
         result: Result<(), AppendFailure>,
     ) -> Vec<(JoinRequest, ReplyId)> {
         let Replacement { generation, old, new, request, reply, .. } = replacement;
-        // `None` if a conversion has dissolved the group since the append began. The conversion may
-        // have been rolled back or reversed, so the group can be classic again.
+        // `None` if the group was converted to the consumer protocol during the append, and has
+        // become classic again since.
         let pending = self.replacing.take_if(|pending| pending.member_id == new);
         let instance_id = request.instance_id.as_deref().unwrap_or_default();
         let stays = pending.is_some()
@@ -226,8 +228,8 @@ impl ClassicGroup {
         if request.can_skip_assignment {
             return Joined { skip_assignment: led, ..self.joined(new, led) };
         }
-        // An older client sends an assignment if it is named as leader. Report the old id as the
-        // leader, so that the client acts as a follower (KIP-814).
+        // A client before KIP-814 computes an assignment whenever it is named as leader. Name the
+        // old member id as leader, so that the client acts as a follower.
         let leader = if led { old.as_ref().to_owned() } else { self.joined(new, false).leader };
         Joined { leader, ..self.joined(new, false) }
     }

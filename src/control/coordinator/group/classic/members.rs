@@ -44,7 +44,8 @@ impl Member {
         }
     }
 
-    /// Creates a member from a record's protocols. All other fields are empty.
+    /// Creates a member that is being loaded from a group's record. Only the protocols are set; the
+    /// caller fills in the other fields.
     pub(crate) fn recorded(protocols: &Protocols) -> Self {
         Self {
             id: Arc::from(""),
@@ -192,7 +193,7 @@ impl Members {
         reply
     }
 
-    /// Whether all members support at least one of `protocols`.
+    /// Whether at least one of `protocols` is supported by every member.
     pub(crate) fn supports(&self, protocols: &Protocols) -> bool {
         let count = |name| self.supported.get(name).copied().unwrap_or_default();
         protocols.iter().any(|(name, _)| count(name) == self.len())
@@ -205,7 +206,8 @@ impl Members {
         for member in self.iter() {
             let mut names = member.protocols.iter().map(|(name, _)| name.as_str());
             let vote = names.find(|name| self.supported[*name] == self.len());
-            // Loaded members support one protocol each; a corrupt record may have none in common.
+            // `None` is possible if the members were loaded from a corrupt record and share no
+            // protocol.
             if let Some(vote) = vote {
                 *votes.entry(vote).or_default() += 1;
             }

@@ -28,7 +28,8 @@ use crate::types::{Now, Timestamp};
 /// The protocol type of consumers, whose metadata the broker can read.
 pub(super) const CONSUMER: &str = "consumer";
 
-/// The initial rebalance delay of a previously empty group, which waits for more members to join.
+/// State of the initial rebalance delay, during which a previously empty group waits for more
+/// members to join.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Gathering {
     /// Length of the current wait.
@@ -39,13 +40,13 @@ pub(super) struct Gathering {
     pub(super) grew: bool,
 }
 
-/// A static member's replacement whose record is being appended.
+/// A static member's change of member id, while the group's new record is being appended.
 #[derive(Clone, Debug)]
 pub(super) struct PendingReplacement {
     /// The new member id. It is unique, so it identifies the append.
     member_id: Arc<str>,
-    /// Later replacements, which wait for this one. Each record lists all members, so the next
-    /// record depends on this one's outcome.
+    /// `JoinGroup` requests of other rejoining static members, held until this append ends. Each
+    /// record lists all members, so their records depend on this one's outcome.
     held: Vec<(JoinRequest, ReplyId)>,
 }
 
@@ -53,7 +54,8 @@ pub(super) struct PendingReplacement {
 pub(super) struct ClassicGroup {
     pub(super) id: Arc<str>,
     pub(super) state: GroupState,
-    /// Set only in `PreparingRebalance`, if the group was empty before.
+    /// The initial rebalance delay. Set only in `PreparingRebalance`, and only if the group was
+    /// empty before.
     pub(super) gathering: Option<Gathering>,
     pub(super) state_timestamp: Option<Timestamp>,
     pub(super) generation: i32,
@@ -65,15 +67,15 @@ pub(super) struct ClassicGroup {
     pub(super) pending: BTreeSet<Arc<str>>,
     /// Members of this generation that have not yet sent `SyncGroup`.
     pub(super) unsynced: BTreeSet<Arc<str>>,
-    /// The generation whose assignment is being appended. A repeated `SyncGroup` of the leader does
-    /// not replace that assignment, so that members receive the one in the log.
+    /// The generation whose assignment is being appended. If the leader repeats its `SyncGroup`
+    /// meanwhile, the second assignment is ignored, so that members receive the one in the log.
     pub(super) assigning: Option<i32>,
     /// The topics that this generation's consumers subscribe to; `None` if unknown.
     pub(super) subscribed: Option<BTreeSet<String>>,
     /// The group has a record in the log, or one is being appended.
     pub(super) recorded: bool,
-    /// Set while a static member's replacement is being appended. A protocol conversion clears it
-    /// even though the append is still pending.
+    /// Set while the record for a static member's new member id is being appended. Converting the
+    /// group to the consumer protocol clears this, even if the append is still pending.
     pub(super) replacing: Option<PendingReplacement>,
 }
 
@@ -264,8 +266,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Responds to a member's parked `JoinGroup`, if any, with the generation or with an error and
-    /// a member id.
+    /// Responds to a member's parked `JoinGroup`, if any. `answer` builds either the successful
+    /// response, or an error and the member id to report with it.
     pub(super) fn answer_join(
         &mut self,
         turn: &mut Turn<'_>,

@@ -67,8 +67,9 @@ impl ClassicGroup {
     /// Handles the session timeout of a member, or of a member id that was never used to join.
     pub(crate) fn session_ended(&mut self, turn: &mut Turn<'_>, member_id: &str) {
         let waits = |member: &Member| {
-            // A member that waits for a response cannot send heartbeats; the response restarts its
-            // session. New members have a separate timeout.
+            // Do not expire a member that is waiting for a response: it cannot send heartbeats, and
+            // the response restarts its session. For a new member this timer is the join timeout,
+            // which does apply.
             !member.is_new && (member.is_joining() || member.sync.is_some())
         };
         if self.members.get(member_id).is_some_and(waits) {

@@ -64,8 +64,8 @@ impl ConsumerGroup {
         *best.expect("a broker has an assignor")
     }
 
-    /// Builds the assignor's input: subscriptions and current targets. Members with identical
-    /// subscriptions share one `interest` index.
+    /// Builds the assignor's input from the members' subscriptions and current target assignments.
+    /// Members with identical subscriptions share one `interest` index.
     fn assignment(&self, image: &Image) -> Assignment {
         let mut interests = BTreeMap::<(&_, &_), usize>::new();
         let mut topics = BTreeMap::<Uuid, WantedTopic>::new();

@@ -32,7 +32,8 @@ impl ConsumerGroup {
     pub(crate) fn apply(&mut self, change: Change) -> Change {
         match change {
             Change::Epoch(value) => {
-                // A rolled-back epoch may have covered new metadata, so compare again.
+                // Compare with the metadata again: this may be undoing the epoch bump for a
+                // metadata change.
                 self.compared_with = None;
                 Change::Epoch(core::mem::replace(&mut self.epoch, value))
             }

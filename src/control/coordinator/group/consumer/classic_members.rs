@@ -1,7 +1,10 @@
-//! Members of a consumer group whose clients use the classic protocol. They send `JoinGroup`,
-//! `SyncGroup` and `Heartbeat` as usual, but never wait for other members. `JoinGroup` returns the
-//! member's epoch as the generation, and `SyncGroup` returns its current assignment. A heartbeat
-//! response makes the member rejoin when its next reconciliation step is ready.
+//! Serves the members of a consumer protocol group (KIP-848) whose clients use the classic
+//! protocol.
+//!
+//! These clients send `JoinGroup`, `SyncGroup` and `Heartbeat` as usual, but never wait for other
+//! members. `JoinGroup` returns the member's epoch as the generation, and `SyncGroup` returns its
+//! current assignment. When a member's assignment should change, the heartbeat response tells it to
+//! rejoin.
 
 use std::sync::Arc;
 
@@ -122,7 +125,8 @@ impl ConsumerGroup {
             return Err(GroupError::InconsistentGroupProtocol);
         }
         let ownership = self.roster.ownership(&id);
-        // A revoking member has already rejoined, and rejoins again after revoking.
+        // Make an outdated member rejoin, unless it is revoking: it then rejoins by itself
+        // afterwards.
         if self.roster.target_epoch() > ownership.epoch && ownership.state != MemberState::Revoking
         {
             self.expect_join(turn, &id);
@@ -176,7 +180,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Gives the member its rebalance timeout to rejoin, unless that timer is already running.
+    /// Starts the timer within which the member must rejoin, set to its rebalance timeout, unless
+    /// that timer is already running.
     fn expect_join(&self, turn: &mut Turn<'_>, id: &Arc<str>) {
         let timer = self.progress(id);
         if !turn.timers.is_set(&timer) {
@@ -192,7 +197,8 @@ impl ConsumerGroup {
         missing.into_iter().any(|it| self.counts.owners.contains_key(it))
     }
 
-    /// Converts the member for a classic group, with its target as its assignment.
+    /// Converts a member for use in a classic group. Its target assignment becomes its assignment
+    /// there.
     pub(crate) fn as_classic(
         &self,
         turn: &Turn<'_>,

@@ -12,9 +12,10 @@ pub(super) struct Counts {
     pub(super) instances: BTreeMap<String, Arc<str>>,
     /// The owner of each partition, including partitions that are still being revoked.
     pub(super) owners: BTreeMap<TopicPartition, Arc<str>>,
-    /// For each topic: the members that subscribe by name plus the expressions that match it.
+    /// For each topic, the number of members that subscribe to it by name plus the number of
+    /// regular expressions that match it.
     pub(super) topics: BTreeMap<String, usize>,
-    /// The number of members that subscribe with each expression.
+    /// For each regular expression, the number of members that subscribe with it.
     pub(super) expressions: BTreeMap<Arc<str>, usize>,
 }
 

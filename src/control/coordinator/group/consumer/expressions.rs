@@ -1,8 +1,8 @@
 //! Subscriptions by regular expression. The syntax is RE2's, and the whole topic name must match.
 //!
-//! All expressions of a group are resolved against one image, a few topics per turn, so that many
-//! topics or costly expressions do not stall other requests. The matches are stored in the group's
-//! records until the next resolution.
+//! To resolve a group's expressions is to match them against all topics of one metadata image. This
+//! is done a few topics per event loop iteration, so that many topics or costly expressions do not
+//! stall other requests. The matches are stored in the group's records until the next resolution.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -19,13 +19,15 @@ use crate::coordinator::re2::whole;
 use crate::metadata::Image;
 use crate::types::Timestamp;
 
-/// Topic names matched per turn. The costliest expression takes 1 ms on the longest name.
+/// Maximum number of topic names matched per event loop iteration. One match can take 1 ms, with
+/// the costliest expression and the longest name.
 const MATCHES_PER_TURN: usize = 32;
-/// Minimum time between resolutions, however often topics or subscriptions change.
+/// Minimum time between two resolutions of a group's regular expressions, however often topics or
+/// subscriptions change.
 const INTERVAL_MIN: Duration = Duration::from_secs(10);
 
-/// A resolution in progress. Expressions are handled one at a time, because each takes memory and
-/// time to compile.
+/// Progress of matching a group's regular expressions against all topics. The expressions are
+/// handled one at a time, because compiling each takes memory and time.
 #[derive(Clone, Debug)]
 pub(super) struct Resolution {
     image: Arc<Image>,
@@ -86,7 +88,8 @@ impl ConsumerGroup {
         turn.set_timer(Timer::Resolve(Arc::clone(&self.id)), NEXT_TURN);
     }
 
-    /// Continues the resolution. Returns true once all expressions are resolved.
+    /// Continues matching the regular expressions against the topics. Returns true when all are
+    /// done.
     pub(crate) fn resolve(&mut self, turn: &mut Turn<'_>) -> bool {
         let Some(resolution) = &mut self.resolution else { return false };
         let is_done = resolution.go_on();
@@ -96,8 +99,8 @@ impl ConsumerGroup {
         is_done
     }
 
-    /// Stores the result of the resolution. Members get the new partitions with their next
-    /// heartbeats.
+    /// Stores the topics that the regular expressions have matched. Members get the new partitions
+    /// with their next heartbeats.
     pub(crate) fn take_resolved(&mut self, turn: &Turn<'_>, draft: &mut Draft) {
         let Some(resolution) = self.resolution.take() else { return };
         let version = resolution.image.at.index;
@@ -108,7 +111,8 @@ impl ConsumerGroup {
                 continue;
             }
             let before = self.expressions.get(&expression);
-            // A new expression counts even without matches: it frees its members' old partitions.
+            // A new expression is a change even if it matches nothing: its members lose their old
+            // partitions.
             differs |= before.is_none_or(|before| before.topics != topics);
             let resolved = Resolved { topics, version, timestamp: resolution.started };
             self.change(draft, Change::Expression(expression, Some(Arc::new(resolved))));

@@ -19,15 +19,17 @@ use crate::coordinator::group::{
 use crate::planted::{Bug, planted};
 use crate::types::{CollectTree as _, TopicPartition, Uuid};
 
-/// Maximum expressions per group. Each one stores the names of all topics that it matches.
+/// Maximum number of regular expressions per group. Limits memory, because each stores the names of
+/// all topics that it matches.
 const EXPRESSIONS_MAX: usize = 100;
 
-/// The effect of a member's new subscription on the group.
+/// How a heartbeat has changed a member's subscription.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Interest {
     /// The member's subscription has changed.
     pub(super) changed: bool,
-    /// The subscription has changed and its topics are already known, so they can be assigned.
+    /// The subscription has changed, and its topics can be assigned now. False while a new regular
+    /// expression has yet to be matched against the topics.
     pub(super) is_known: bool,
 }
 
@@ -144,8 +146,8 @@ impl ConsumerGroup {
         Timer::Member(Arc::clone(&self.id), Arc::clone(id))
     }
 
-    /// The timer within which a member must revoke partitions or, with the classic protocol, rejoin
-    /// and send `SyncGroup`.
+    /// The timer for a member's rebalance timeout. Before it fires, the member must revoke
+    /// partitions or, if it uses the classic protocol, rejoin and send `SyncGroup`.
     pub(super) fn progress(&self, id: &Arc<str>) -> Timer {
         Timer::Progress(Arc::clone(&self.id), Arc::clone(id))
     }
@@ -181,7 +183,8 @@ impl ConsumerGroup {
             None if joins => Ok(()),
             Some(owner) if joins => {
                 let is_classic = self.roster.member(&owner).is_some_and(|it| it.classic.is_some());
-                // Unlike Kafka, admit the owner itself: its first response may have been lost.
+                // Unlike Kafka, let the instance id's owner join again: its first response may have
+                // been lost.
                 let may_replace =
                     owner == *id || is_classic || self.roster.ownership(&owner).epoch == AWAY_EPOCH;
                 if !may_replace {
@@ -291,7 +294,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Deletes an expression's matches if no member subscribes with it any more.
+    /// Deletes the stored topic matches of a regular expression if no member subscribes with it any
+    /// more.
     pub(super) fn forget_expression(&mut self, draft: &mut Draft, expression: Option<&Arc<str>>) {
         let unused = expression.filter(|it| !self.counts.expressions.contains_key(*it));
         if let Some(expression) = unused.filter(|it| self.expressions.contains_key(*it)) {
@@ -332,7 +336,7 @@ impl ConsumerGroup {
         if after == *before {
             return;
         }
-        // For classic members, `classic_members.rs` manages the progress timer.
+        // For classic members, `classic_members.rs` manages the rebalance timeout.
         if member.classic.is_none() {
             match after.state {
                 MemberState::Revoking => {

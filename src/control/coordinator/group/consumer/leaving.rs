@@ -38,7 +38,8 @@ impl ConsumerGroup {
     pub(crate) fn go_away(&mut self, turn: &mut Turn<'_>, draft: &mut Draft, id: &Arc<str>) {
         turn.timers.cancel(&self.progress(id));
         let before = self.roster.ownership(id);
-        // Reset the assignment epochs to 0 for the member that returns with this instance id.
+        // Reset the assignment epochs: the member that returns with this instance id starts at
+        // epoch 0.
         let assigned: Owned =
             before.assigned.keys().map(|partition| (*partition, 0)).collect_tree();
         let (epoch, revoking) = (AWAY_EPOCH, Owned::new());
@@ -63,7 +64,8 @@ impl ConsumerGroup {
         self.follow_metadata(turn, draft, !ids.is_empty());
     }
 
-    /// Restarts the session and progress timers of all members.
+    /// Restarts the session timers of all members, and the rebalance timeouts of members that are
+    /// revoking partitions.
     pub(crate) fn start_timers(&self, turn: &mut Turn<'_>) {
         let session = turn.settings.of(&self.id).consumer.session_timeout;
         self.roster.start_timers(turn, &self.id, |member| {
@@ -72,7 +74,7 @@ impl ConsumerGroup {
         });
     }
 
-    /// Cancels all timers of the group and any running resolution.
+    /// Cancels all timers of the group, and stops matching its regular expressions.
     pub(crate) fn stop_timers(&mut self, turn: &mut Turn<'_>) {
         self.resolution = None;
         turn.timers.cancel(&Timer::Resolve(Arc::clone(&self.id)));

@@ -32,7 +32,8 @@ use crate::types::{Timestamp, TopicPartition};
 
 /// The epoch that a member sends to leave the group.
 pub(super) const LEAVE_EPOCH: i32 = -1;
-/// The epoch that a static member sends to leave temporarily, and keeps until it returns.
+/// The member epoch with which a static member leaves temporarily. It stays in this epoch until it
+/// returns.
 pub(super) const AWAY_EPOCH: i32 = -2;
 
 pub(super) type Partitions = BTreeSet<TopicPartition>;
@@ -57,7 +58,7 @@ pub(super) struct Subscription {
     pub(super) client_host: String,
     pub(super) rebalance_timeout: Duration,
     pub(super) topics: Arc<BTreeSet<String>>,
-    /// Regular expression for further topics; never an empty string.
+    /// Regular expression that subscribes to topics in addition to `topics`; never an empty string.
     pub(super) expression: Option<Arc<str>>,
     pub(super) assignor: Option<Assignor>,
     /// `None` for a member that uses the consumer protocol.
@@ -68,7 +69,7 @@ pub(super) struct Subscription {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Resolved {
     pub(super) topics: BTreeSet<String>,
-    /// Index of the image that the expression was matched against.
+    /// Log index of the metadata image that the expression was matched against.
     pub(super) version: u64,
     pub(super) timestamp: Timestamp,
 }
@@ -87,7 +88,8 @@ pub(super) struct ConsumerGroup {
     pub(super) roster: Roster<Subscription, TopicPartition>,
     expressions: BTreeMap<Arc<str>, Arc<Resolved>>,
     counts: Counts,
-    /// The image against which the group's metadata hash was last checked.
+    /// Log index of the metadata image against which the hash of the subscribed topics was last
+    /// checked.
     compared_with: Option<LogIndex>,
     resolution: Option<Resolution>,
 }
@@ -109,7 +111,8 @@ impl ConsumerGroup {
         self.epoch.map_or(FIRST_EPOCH, |epoch| epoch.epoch)
     }
 
-    /// Whether the group has any record. In a compacted log, a record of any type may come first.
+    /// Whether the group has any record. All types are checked, because after log compaction a
+    /// record of any type may be replayed first.
     pub(super) fn exists(&self) -> bool {
         self.epoch.is_some() || self.roster.exists() || !self.expressions.is_empty()
     }

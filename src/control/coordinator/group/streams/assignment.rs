@@ -10,7 +10,8 @@ use crate::coordinator::group::turn::Turn;
 use crate::coordinator::group::{GroupError, Refused};
 
 impl StreamsGroup {
-    /// Resolves the topology against the existing topics. The result is cached per image.
+    /// Derives the task and partition counts of the group's topology from the existing topics. The
+    /// result is cached until the metadata image changes.
     pub(super) fn configure(&mut self, turn: &Turn<'_>) -> Result<Arc<Configuration>, Refused> {
         let image = &turn.cluster.image;
         if let Some((at, configuration)) = &self.configured

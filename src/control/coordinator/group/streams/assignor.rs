@@ -1,6 +1,8 @@
-//! The sticky task assignor. An active task stays with its owner unless the owner has reached its
-//! fair share. Otherwise it goes to a member with a standby copy, or else to the least loaded
-//! member. A standby never runs in the same process as its active task.
+//! The sticky task assignor of streams groups.
+//!
+//! An active task stays with its owner if the owner is below its fair share of tasks. Any other
+//! task goes to a member that has a standby copy of it, or else to the least loaded member. A
+//! standby never runs in the same process as its active task.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +19,7 @@ pub(super) struct Assignee<'a> {
     pub(super) has: Arc<BTreeSet<Task>>,
 }
 
-/// A subtopology.
+/// A subtopology as the assignor sees it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Part<'a> {
     pub(super) subtopology: &'a Arc<str>,
@@ -67,8 +69,8 @@ impl Work<'_> {
     }
 }
 
-/// The fair share of tasks per member. A member that reaches it drops out of the calculation, so
-/// that the remaining tasks are also spread evenly.
+/// Computes the fair share of tasks per member. When a member reaches the share, that member and
+/// its tasks are taken out of the calculation, so that the remaining tasks are also spread evenly.
 #[derive(Clone, Copy, Debug)]
 struct Share {
     tasks: usize,

@@ -40,7 +40,7 @@ enum Fault {
 }
 
 impl Configuration {
-    /// Resolves a topology against the image.
+    /// Computes a topology's task and partition counts from the topics in the metadata image.
     ///
     /// # Errors
     ///
@@ -120,9 +120,9 @@ impl<'a> Numbers<'a> {
             .ok_or_else(|| Fault::Topology(format!("Subtopology {id} reads no topic.")))
     }
 
-    /// Derives partition counts for repartition topics without an explicit count: each gets the
-    /// largest count among its writer's inputs. Those inputs may be repartition topics too, so the
-    /// loop repeats while it makes progress.
+    /// Derives partition counts for repartition topics without an explicit count. Each gets the
+    /// largest partition count among the input topics of the subtopology that writes to it. Those
+    /// inputs may be repartition topics too, so the loop repeats while it makes progress.
     fn of_repartition_topics(&self) -> Result<BTreeMap<&'a String, i32>, Fault> {
         let all = || self.topology.subtopologies.values();
         let sources = || all().flat_map(|subtopology| &subtopology.repartition_sources);
@@ -174,7 +174,8 @@ impl<'a> Numbers<'a> {
         let fixed = internal.iter().filter(|(name, _)| self.fixed.contains(*name));
         let fixed: BTreeMap<&String, i32> =
             fixed.map(|(name, count)| (*name, *count)).collect_tree();
-        // Counts that cannot change take precedence: external topics, then fixed ones.
+        // Counts that cannot change take precedence: source topics, then explicitly sized internal
+        // ones.
         let leading = [&external, &fixed, &internal].into_iter().find(|it| !it.is_empty());
         let Some(leading) = leading else { return Ok(0) };
         let count = leading.values().copied().max().expect("it is not empty");

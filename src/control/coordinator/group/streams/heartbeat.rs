@@ -120,8 +120,9 @@ impl StreamsGroup {
         if has_new && self.roster.members[&id].endpoint.is_some() {
             self.endpoint_epoch += 1;
         }
-        // Resend the tasks if they differ, because a response may have been lost. Kafka does not,
-        // and removes a member that missed a revocation after the rebalance timeout.
+        // Resend the tasks if the member reports different ones, since a response may have been
+        // lost. Kafka does not resend; it removes a member that missed a revocation after the
+        // rebalance timeout.
         let differs = reported.is_some_and(|has| !has.iter().eq(after.assigned.keys()));
         let knows_endpoints = self.endpoint_epoch == request.endpoint_epoch;
         Ok(StreamsHeartbeat {
@@ -164,8 +165,8 @@ impl StreamsGroup {
         })
     }
 
-    /// Updates the member's profile from a heartbeat; omitted fields keep their previous values.
-    /// Returns true if the profile changed.
+    /// Updates the member's metadata from a heartbeat; omitted fields keep their previous values.
+    /// Returns true if anything changed.
     fn take_profile(
         &mut self,
         draft: &mut Draft,

@@ -52,7 +52,8 @@ impl StreamsGroup {
         self.change(draft, Change::Epoch(Some(next)));
     }
 
-    /// Restarts the session and progress timers of all members.
+    /// Restarts the session timers of all members, and the rebalance timeouts of members that are
+    /// revoking tasks.
     pub(crate) fn start_timers(&self, turn: &mut Turn<'_>) {
         let session = turn.settings.of(&self.id).streams.members.session_timeout;
         self.roster.start_timers(turn, &self.id, |member| (session, member.rebalance_timeout));

@@ -60,7 +60,7 @@ pub(super) struct Profile {
 pub(super) struct GroupEpoch {
     epoch: i32,
     metadata_hash: i64,
-    /// Epoch of the topology if all of its topics existed, otherwise -1.
+    /// The topology's epoch if all of its topics existed at this group epoch, otherwise -1.
     ready_epoch: i32,
     /// Standby replicas per task; `None` if the record does not have the setting.
     standby_replicas: Option<u32>,
@@ -75,11 +75,13 @@ pub(super) struct StreamsGroup {
     readers: Arc<BTreeMap<String, Arc<str>>>,
     pub(super) roster: Roster<Profile, Task>,
     holders: Holders,
-    /// The resolved topology, cached with the index of the image that it was resolved against.
+    /// The topology's task and partition counts, cached with the log index of the metadata image
+    /// that they were computed from.
     configured: Option<(LogIndex, Arc<Configuration>)>,
     /// The member that requested an application shutdown.
     shutdown_by: Option<Arc<str>>,
-    /// Increases whenever a member with an endpoint joins, leaves or gets different tasks.
+    /// Version of the group's interactive query endpoints. Increases whenever a member with an
+    /// endpoint joins, leaves or gets different tasks.
     endpoint_epoch: i32,
 }
 
@@ -102,7 +104,8 @@ impl StreamsGroup {
         self.epoch.map_or(FIRST_EPOCH, |epoch| epoch.epoch)
     }
 
-    /// Whether the group has any record. In a compacted log, a record of any type may come first.
+    /// Whether the group has any record. All types are checked, because after log compaction a
+    /// record of any type may be replayed first.
     pub(super) fn exists(&self) -> bool {
         self.epoch.is_some() || self.topology.is_some() || self.roster.exists()
     }

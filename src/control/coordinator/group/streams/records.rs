@@ -27,7 +27,8 @@ use crate::protocol::messages::group_records::{
 use crate::protocol::{Array, DecodeError, Message as _};
 use crate::types::{CollectTree as _, Timestamp};
 
-/// The only setting that affects assignments.
+/// The only setting that affects task assignments, and so the only one stored in the group's
+/// record.
 const STANDBY_REPLICAS: &str = "num.standby.replicas";
 
 change_records! {

@@ -17,7 +17,8 @@ pub struct StreamsHeartbeatRequest {
     pub member_id: String,
     /// The member's epoch; 0 to join, -1 to leave.
     pub epoch: i32,
-    /// The endpoint epoch of the last response that the member received.
+    /// The version of the group's endpoint information in the last response that the member
+    /// received.
     pub endpoint_epoch: i32,
     /// Set for a static member. Streams groups do not support static members yet.
     pub instance_id: Option<String>,
@@ -101,7 +102,7 @@ pub struct DescribedStreamsGroup {
     pub epoch: i32,
     /// The group epoch for which the target assignment was computed.
     pub target_epoch: i32,
-    /// Includes the derived partition counts if all topics exist.
+    /// The group's topology. Includes the derived partition counts if all of its topics exist.
     pub topology: Option<Topology>,
     /// Sorted by member id.
     pub members: Vec<DescribedStreamsMember>,

@@ -52,7 +52,7 @@ pub struct MemberTasks {
 }
 
 impl<'a> FromIterator<&'a Task> for MemberTasks {
-    /// The tasks must be sorted.
+    /// Groups tasks by role and subtopology. The input must be sorted.
     fn from_iter<I: IntoIterator<Item = &'a Task>>(tasks: I) -> Self {
         let mut all = Self::default();
         for Task { role, id } in tasks {
@@ -98,9 +98,9 @@ impl Holders {
         }
     }
 
-    /// Whether member `id` may take a task. An active task can have only one owner, and threads of
-    /// one process cannot hold the same task in any role, because they share a state directory.
-    /// `shares` returns whether another member is in the same process.
+    /// Whether member `id` may take a task. An active task can have only one owner. Also, two
+    /// threads of one process cannot hold the same task in any role, because they share a state
+    /// directory. `shares` returns whether a given member runs in the same process as `id`.
     pub(super) fn is_free(&self, task: &Task, id: &str, shares: impl Fn(&str) -> bool) -> bool {
         let holders = self.members.get(&task.id).into_iter().flatten();
         let mut others = holders.filter(|(holder, _)| **holder != *id);

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use crate::coordinator::group::{GroupError, Refused};
 use crate::types::CollectTree as _;
 
-/// Maximum subtopologies per application. Partition counts can depend on other subtopologies, so
-/// resolving them takes quadratic time.
+/// Maximum number of subtopologies per application. Bounds the time to derive partition counts,
+/// which is quadratic because one subtopology's counts can depend on another's.
 const SUBTOPOLOGIES_MAX: usize = 1000;
-/// Maximum topic references per topology. The first heartbeat after a metadata change scans all of
-/// them.
+/// Maximum number of topic references per topology. Bounds the work of the first heartbeat after a
+/// metadata change, which scans all of them.
 const TOPICS_MAX: usize = 10_000;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,7 +45,7 @@ pub struct InternalTopic {
     pub name: String,
     /// Partition count; 0 to derive it from other topics.
     pub partitions: i32,
-    /// 0 for the default.
+    /// Replicas per partition; 0 for the default.
     pub replication_factor: i16,
     pub settings: Vec<(String, String)>,
 }
