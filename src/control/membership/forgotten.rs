@@ -1,20 +1,24 @@
-//! Replicas that the cluster has forgotten. Restored or recovered controllers lack the newest
-//! topics, partitions and reassignments, and their snapshot looks the same as one taken after a
-//! deletion. A replica is therefore deleted only if this node has replayed the record that removes
-//! it. Otherwise it is set aside as a stray.
+//! Protects local replicas that the cluster's metadata has lost.
 //!
-//! Setting a replica aside takes two journal entries. The first marks the replica, and its shard
-//! seals the log. The second removes the replica; the mark turns that deletion into a rename, even
-//! after a crash.
+//! Controllers that were restored from a backup or recovered lack the newest topics, partitions and
+//! reassignments, and in their snapshot such a loss looks the same as a deletion. A replica is
+//! therefore deleted only if this node has replayed the record that removes it. Otherwise its files
+//! are kept, and it is called a stray.
+//!
+//! That takes two entries in the journal (the node's local metadata log). The first marks the
+//! replica as a stray, and its shard seals the log. The second removes the replica; because of the
+//! mark, its directory is renamed rather than deleted, even after a crash.
 
 use crate::metadata::{Image, Loader, MetadataRecord};
 use crate::types::{NodeId, TopicPartition, Uuid};
 
-/// Maximum stray marks per journal entry, which keeps the entry far below its size limit.
+/// Maximum number of stray marks per entry of the journal (the node's local metadata log). Keeps
+/// the entry far below its size limit.
 const MARKS_PER_ENTRY_MAX: usize = 10_000;
 
-/// The local replicas that are missing from the loader's image although no record removed them, in
-/// ascending order. `previous` is the cluster image last projected since startup.
+/// Returns the local replicas that are missing from the cluster's metadata although no replayed
+/// record removed them, in ascending order. `previous` is the cluster image that `local` was last
+/// updated from, if any since startup.
 pub fn forgotten_replicas(
     node: NodeId,
     local: &Image,
@@ -34,9 +38,12 @@ pub fn forgotten_replicas(
     forgotten
 }
 
-/// The records that mark the `forgotten` replicas in the journal's `term`, and unmark replicas that
-/// the cluster knows again. Marks of earlier terms are removed if `are_earlier_done`, which means
-/// that no directory or write-ahead log holds data of their replicas any more.
+/// Returns the records that mark the `forgotten` replicas as strays, and that unmark replicas which
+/// the cluster knows again.
+///
+/// `term` identifies the current run of this node. Marks from earlier runs are removed only if
+/// `are_earlier_done`, which means that no directory or write-ahead log holds data of their
+/// replicas any more.
 pub fn stray_marks(
     local: &Image,
     forgotten: &[TopicPartition],

@@ -1,12 +1,12 @@
-//! Checks that a cluster continues the history that a broker has stored. Controllers that were
-//! restored from a backup, or emptied and given the old cluster id, lack topics that were never
-//! deleted.
+//! Checks that the cluster's metadata continues the metadata that this broker has stored. It may
+//! not: controllers that were restored from a backup, or wiped and given the old cluster id, lack
+//! topics that were never deleted.
 
 use crate::metadata::Image;
 use crate::types::{NodeId, Uuid};
 
-/// Describes the state that `cluster` has forgotten, if any. `cluster` must be up to date, and must
-/// not yet contain this run's registration.
+/// If `cluster` lacks state that this node's `stored` image has, describes what is missing.
+/// `cluster` must be up to date, and must not yet contain this process's registration.
 pub fn forgotten_history(node: NodeId, stored: &Image, cluster: &Image) -> Option<&'static str> {
     let before = stored.brokers.get(&node).filter(|_| stored.is_member)?;
     if let Some(known) = cluster.brokers.get(&node) {

@@ -1,4 +1,5 @@
-//! Registration, heartbeats and controlled shutdown (KIP-631), with one call in flight at a time.
+//! A node's registration, heartbeats and controlled shutdown (KIP-631). At most one request to the
+//! controller is in flight at a time.
 
 use core::time::Duration;
 
@@ -28,10 +29,10 @@ const SHUTDOWN_SILENCE_MAX: Duration = Duration::from_secs(3);
 const CONTROLLERS_FROM: i16 = 15;
 const DIRECTORIES_FROM: i16 = 17;
 
-/// The node's state, as input for choosing the next call.
+/// The node's state, from which [`Lifecycle`] chooses the next request to the controller.
 pub struct NodeFacts<'a> {
     pub cluster: &'a Image,
-    /// The broker's image, once all shards have applied an image since startup.
+    /// The broker's local metadata image; `None` until all shards have applied one since startup.
     pub local: Option<&'a Image>,
     /// The metadata log offset up to which all shards have applied the records.
     pub applied: Offset,
@@ -57,13 +58,14 @@ struct HeartbeatNews {
     offline: Vec<Uuid>,
     cordoned: Vec<Uuid>,
     gives_way: bool,
-    /// The applied offset; set only while an unfencing or a controlled shutdown depends on it.
+    /// The metadata offset that the broker has applied. Set only while the controller waits for it:
+    /// to unfence this broker, or to complete a broker's controlled shutdown.
     awaited: Option<Offset>,
 }
 
-/// Progress of catching up after a session has expired. The broker may have lost its leaderships,
-/// so its new session is valid only once it has applied all records that were committed when that
-/// session began.
+/// Progress of catching up with the metadata log after the broker's session has expired. The broker
+/// may have lost partition leaderships meanwhile, so it does not rely on its new session until it
+/// has applied all records that were committed when that session began.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum CatchUp {
     #[default]
@@ -74,7 +76,7 @@ enum CatchUp {
 
 #[derive(Debug, Default)]
 pub struct Lifecycle {
-    /// The broker to register, with the epoch of its previous run.
+    /// The registration to send. Its `epoch` is that of the broker's previous run.
     broker: Option<Broker>,
     controller: Option<ControllerNode>,
     is_controller_registered: bool,
@@ -87,10 +89,11 @@ pub struct Lifecycle {
     retry_after: Duration,
     heartbeat_at: Instant,
     reported: HeartbeatNews,
-    /// Index of the broker's image whose replica directories were last reported to the controller.
+    /// Log index of the local metadata image whose replica directories were last reported to the
+    /// controller.
     assigned: Option<u64>,
-    /// The last image for which the controller knew all replica directories. Only topics changed
-    /// since then are scanned.
+    /// The last local metadata image in which the controller knew the directory of every replica.
+    /// Only topics changed since then need to be checked.
     fully_assigned: Option<Image>,
     refused_since: Option<Instant>,
     has_told_wait: bool,
@@ -102,8 +105,9 @@ pub struct Lifecycle {
 }
 
 impl Lifecycle {
-    /// `broker.epoch` is the previous run's epoch if that run lost no acknowledged records,
-    /// otherwise -1.
+    /// Creates the lifecycle of a node with the given broker and controller registrations.
+    /// `broker.epoch` must be the previous run's epoch if that run lost no acknowledged records,
+    /// and -1 otherwise.
     pub fn new(
         broker: Option<Broker>,
         controller: Option<ControllerNode>,
@@ -113,8 +117,8 @@ impl Lifecycle {
         Self { broker, controller, heartbeat_interval, session_timeout, ..Self::default() }
     }
 
-    /// Whether an image contains this process's registration, and therefore all metadata that
-    /// earlier runs have seen.
+    /// Whether `image` contains this process's registration. If so, it also contains all metadata
+    /// that earlier runs of the node have seen.
     pub fn is_registered_in(&self, image: &Image) -> bool {
         match (&self.broker, &self.controller) {
             (Some(own), _) => {
@@ -137,8 +141,9 @@ impl Lifecycle {
         }
     }
 
-    /// Resets the back-off and makes a heartbeat due now. A new controller has no sessions, and may
-    /// lack changes that the previous one did not commit.
+    /// Call when the active controller changes. Resets the back-off and makes a heartbeat due now,
+    /// because the new controller has no session for this broker and may lack changes that the old
+    /// one did not commit.
     pub fn controller_changed(&mut self, now: Instant) {
         (self.retry_at, self.retry_after) = (None, Duration::ZERO);
         self.heartbeat_at = now;
@@ -164,7 +169,8 @@ impl Lifecycle {
         let registers = self.controller.is_some()
             && !self.is_controller_registered
             && version >= CONTROLLERS_FROM;
-        // Register first, so operators can add the voter; after a refusal, heartbeats go first.
+        // Register the controller first, so that an operator can add it as a voter. After an error,
+        // the heartbeat goes first.
         let registers_first = registers && self.retry_after.is_zero();
         if !registers_first && let Some(heartbeat) = self.heartbeat(now, facts) {
             return Some(heartbeat);
@@ -249,7 +255,8 @@ impl Lifecycle {
             .map(|code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError))
         {
             Ok(ErrorCode::NotController | ErrorCode::RequestTimedOut) => return None,
-            // A dead predecessor's late registration replaced this one before it was unfenced.
+            // A delayed registration from the previous process has replaced this one: register
+            // again.
             Ok(ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered)
                 if self.session_until == Instant::new(0) =>
             {

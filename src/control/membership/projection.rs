@@ -1,6 +1,6 @@
-//! Computes the records that update a broker's image to match the cluster image. The broker's image
-//! also holds local state that Kafka's records lack: each local replica's directory, moves between
-//! directories, and directory paths.
+//! Computes the records that update a broker's local metadata image to match the cluster's image.
+//! The local image also holds state that Kafka's records lack: each local replica's directory,
+//! moves between directories, and directory paths.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,14 +10,15 @@ use crate::metadata::{
 };
 use crate::types::{CollectTree as _, NodeId, PartitionIndex, TopicPartition, Uuid};
 
-/// The removal records for topics that the cluster no longer has. They need an entry of their own,
-/// because a new topic may reuse a removed topic's name.
+/// Returns the records that remove from `local` the topics that the cluster no longer has. They
+/// must be applied as a separate entry before the other changes, because a new topic may reuse a
+/// removed topic's name.
 pub fn removed_topics(
     local: &Image,
     cluster: &Image,
     previous: Option<&Image>,
 ) -> Vec<MetadataRecord> {
-    // Checking the previous projection is enough: it has all topics of the broker's image.
+    // `local` has no topics beyond `previous`, so only topics changed since then can be gone.
     let suspects = previous.unwrap_or(local).topics_changed_from(previous.and(Some(cluster)));
     let ids = suspects.iter().map(|topic| topic.id);
     let gone = ids.filter(|id| local.topic(*id).is_some() && cluster.topic(*id).is_none());
@@ -26,10 +27,10 @@ pub fn removed_topics(
 
 pub struct Projection<'a> {
     pub node: NodeId,
-    /// The broker's image, without the [`removed_topics`].
+    /// The broker's local image, with the records of [`removed_topics`] already applied.
     pub local: &'a Image,
     pub cluster: &'a Image,
-    /// The cluster image last projected since startup.
+    /// The cluster image that `local` was last updated from; `None` the first time after startup.
     pub previous: Option<&'a Image>,
     pub directories: &'a [DirectoryState],
     /// Offline directories that the operator has removed from `log.dirs`.
@@ -113,7 +114,8 @@ impl Projection<'_> {
         for (partition, decided) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
             let before = states.next();
             let id = TopicPartition { topic: topic.id, partition };
-            // Use a new generation: the write-ahead log may still hold entries of a stray.
+            // If a replica was set aside, use a new generation: the write-ahead log may hold its
+            // old data.
             let replica_generation = self.local.stray_mark(id).map_or(0, |(_, marked)| marked + 1);
             let new = PartitionState { replica_generation, ..PartitionState::default() };
             let state = self.partition(before.unwrap_or(&new), decided);
@@ -138,7 +140,8 @@ impl Projection<'_> {
             ..decided.clone()
         };
         let is_replica = decided.replicas.contains(&self.node);
-        // Recreate a lost replica only if a leader can refill it and no election relies on it.
+        // Recreate a lost replica only if a leader can refill it and it cannot be elected while
+        // empty.
         let is_replaced = self.abandoned.contains(&before.log_directory)
             && decided.leader.get() >= 0
             && !decided.in_sync_replicas.contains(&self.node)

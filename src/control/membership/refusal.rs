@@ -19,9 +19,10 @@ pub(super) struct RegistrationRefusal<'a> {
 }
 
 impl RegistrationRefusal<'_> {
-    /// Classifies the refusal. A killed predecessor's session must expire first, so the node waits.
-    /// If it is still refused after that, it exits: otherwise it would take over the other node's
-    /// id when that node restarts.
+    /// Decides whether to wait, retry or exit. After a crash, the previous process's session must
+    /// expire first, so the node waits. If it is still refused after that, another running node has
+    /// the same id. This node then exits, or it would take over that id when the other node
+    /// restarts.
     pub(super) fn notice(&self) -> LifecycleNotice {
         let id = self.broker.id;
         if self.may_be_restart() {

@@ -36,7 +36,7 @@ macro_rules! described {
     }};
 }
 
-/// `broker.epoch` is the previous run's epoch, or -1.
+/// Builds a `BrokerRegistration` request. `broker.epoch` is the previous run's epoch, or -1.
 pub(super) fn register_broker(cluster_id: ClusterId, broker: &Broker) -> Call {
     let (listeners, features) = described!(broker_registration, broker);
     let mut directories: Vec<Uuid> = broker.online_directories().collect();

@@ -60,7 +60,7 @@ fn records(
     .records()
 }
 
-/// Projects `cluster` onto `local`, and returns the local replica's directory and generation.
+/// Updates `local` to match `cluster`, and returns the local replica's directory and generation.
 fn project(local: &mut Image, cluster: &Image, chosen: Uuid, abandoned: &[Uuid]) -> (Uuid, u32) {
     *local = with(local, removed_topics(local, cluster, None));
     *local = with(local, records(local, cluster, chosen, abandoned));

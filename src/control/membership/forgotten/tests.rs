@@ -95,7 +95,7 @@ fn a_replayed_removal_counts_unless_it_is_older_than_the_replica() {
 fn a_mark_outlives_its_replica_and_its_run() {
     let marked = with(&local(), stray_marks(&local(), &[id(1)], 1, true));
     assert_eq!(stray_marks(&marked, &[id(1)], 1, true), []);
-    // After a restart, the log must be sealed again.
+    // A restart begins a new term. The mark is renewed, so that the log is sealed again.
     assert_eq!(
         with(&marked, stray_marks(&marked, &[id(1)], 2, true)).stray_mark(id(1)),
         Some((2, 0))
