@@ -1,12 +1,13 @@
-//! Checks whether a broker is compatible with its cluster. A registration response has no field for
-//! a reason, so the controller and the rejected broker each derive the reason from their own image.
+//! Checks whether a broker is compatible with its cluster. A registration response cannot carry an
+//! error message, so the controller and the rejected broker each work out the reason from their own
+//! metadata.
 
 use super::{Broker, Image, METADATA_VERSION};
 use crate::config::Endpoint;
 
 impl Image {
-    /// If the broker does not support the cluster's level of a feature, returns a message with the
-    /// fix.
+    /// If the broker does not support the cluster's level of some feature, returns an error message
+    /// that says how to fix it.
     pub fn unsupported_feature(&self, broker: &Broker) -> Option<String> {
         self.features.keys().chain(broker.features.keys()).find_map(|name| {
             let (min, max) = broker.features.get(name).copied().unwrap_or_default();
@@ -39,7 +40,8 @@ impl Image {
         common.filter(|name| broker.endpoint(name).is_none()).collect()
     }
 
-    /// If the broker shares an address with a `running` broker, returns a message with the fix.
+    /// If the broker advertises the same address as another broker for which `running` is true,
+    /// returns an error message that says how to fix it.
     pub fn shared_address(
         &self,
         broker: &Broker,
@@ -61,7 +63,8 @@ impl Image {
     }
 }
 
-/// The message that explains how to fix the result of [`Image::lacking_listeners`].
+/// Builds the advice for a broker that lacks the listeners `names` (see
+/// [`Image::lacking_listeners`]).
 pub fn add_listeners_advice(names: &[&str]) -> String {
     format!(
         "all other brokers have the listener {:.300}, and this one does not: give it their listeners, \

@@ -11,8 +11,8 @@ pub struct Feature {
     pub level_max: i16,
 }
 
-/// The features of every broker. Clients choose protocols by these, so only fully implemented
-/// features are listed.
+/// The features that every broker has, standalone or in a cluster. Clients choose protocols based
+/// on these, so only fully implemented features are listed.
 ///
 /// The levels of `metadata.version` are the same as in Kafka 4.3, from 3.3-IV3 to 4.3-IV0.
 pub const FEATURES: [Feature; 4] = [
@@ -53,5 +53,6 @@ pub const METADATA_VERSION: &str = "metadata.version";
 pub const KRAFT_VERSION: &str = "kraft.version";
 /// Level 1 enables eligible leader replicas (KIP-966).
 pub const ELIGIBLE_LEADERS_VERSION: &str = "eligible.leader.replicas.version";
-/// Never finalized: its presence in a registration marks a Millstream node.
+/// A pseudo-feature that is never enabled. A node lists it in its registration to show that it runs
+/// Millstream rather than Kafka.
 pub const MILLSTREAM_REPLICATION: &str = "millstream.replication";

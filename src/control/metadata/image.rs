@@ -21,13 +21,15 @@ use crate::types::{
 /// The settings of one resource, by name.
 pub(super) type Settings = BTreeMap<String, String>;
 
-/// The resource type under which stray marks are stored as settings. Kafka has no such type.
+/// Resource type of the settings records that mark a replica as a stray, whose files are kept when
+/// it is removed. Kafka has no such type.
 const STRAY_MARK: i8 = -1;
-/// Sentinel partition epoch: a record with this epoch removes a topic's last partition from the
-/// broker's image.
+/// Sentinel partition epoch: a `Partition` record with this epoch removes the topic's
+/// highest-numbered partition from the broker's local image.
 const REMOVED_EPOCH: i32 = -1;
 
-/// The journal term in which a replica was marked as a stray, and the replica's generation.
+/// Marks a replica as a stray, whose files are kept when it is removed. Holds the term (the run of
+/// this node) in which the mark was set, and the replica's generation.
 type StrayMark = (u64, u32);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,13 +56,13 @@ pub struct Image {
     /// Position of the last entry applied.
     pub at: LogIndex,
     pub cluster_id: ClusterId,
-    /// Set in a cluster image, and in the image of a broker that has joined a cluster.
+    /// Whether this metadata belongs to a cluster rather than to a standalone broker.
     pub is_member: bool,
     pub brokers: BTreeMap<NodeId, Broker>,
     pub controllers: BTreeMap<NodeId, ControllerNode>,
     /// The lowest producer id that has not been allocated.
     pub next_producer_id: ProducerId,
-    /// Ids of deleted topics, whose entries write-ahead logs may still hold.
+    /// Ids of deleted topics whose data may still be in a write-ahead log.
     pub removed: Arc<BTreeSet<Uuid>>,
     /// The finalized level of each feature.
     pub features: BTreeMap<String, i16>,
@@ -69,14 +71,16 @@ pub struct Image {
     topics: TopicTable,
     /// Settings of all resources except topics, by resource type and name.
     settings: BTreeMap<(i8, String), Arc<Settings>>,
-    /// Replicas whose files are kept when the replica is removed. Used only in the broker's image.
+    /// Replicas marked as strays: their files are kept when they are removed. Used only in a
+    /// broker's local image.
     strays: Arc<BTreeMap<TopicPartition, StrayMark>>,
     /// Kafka records that are stored but not interpreted, such as ACLs and credentials. Used only
     /// in the cluster image.
     pub(super) kept: Arc<BTreeMap<KeptKey, Vec<u8>>>,
 }
 
-/// An entry cannot be applied, which means that the log does not belong to this image.
+/// The error for a metadata entry that cannot be applied, which means that the entry's log does not
+/// match this image.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ApplyError {
     /// Position of the entry.
@@ -129,7 +133,8 @@ impl Image {
         Some((id, self.partition(id)?))
     }
 
-    /// Whether the broker's image has a directory for the partition.
+    /// Whether this broker stores a replica of the partition. Meaningful only in a broker's local
+    /// image.
     pub fn has_local_replica(&self, topic: &str, index: i32) -> bool {
         self.partition_named(topic, index)
             .is_some_and(|(_, state)| state.log_directory != Uuid::ZERO)
@@ -246,7 +251,7 @@ impl Image {
         self.strays.iter().map(|(id, mark)| (*id, *mark))
     }
 
-    /// The record that sets or removes a stray mark.
+    /// Builds the record that marks a replica as a stray, or removes the mark if `mark` is `None`.
     pub fn stray_mark_record(id: TopicPartition, mark: Option<StrayMark>) -> MetadataRecord {
         MetadataRecord::Setting {
             resource_type: STRAY_MARK,
@@ -269,7 +274,7 @@ impl Image {
         Some((TopicPartition { topic, partition }, mark))
     }
 
-    /// The record that removes a topic's last partition.
+    /// Builds the record that removes a partition, which must be the topic's highest-numbered one.
     pub fn partition_removal_record(id: TopicPartition) -> MetadataRecord {
         let state = PartitionState {
             leader: NO_LEADER,
@@ -451,8 +456,8 @@ impl Image {
         }
     }
 
-    /// A copy of the image that remembers only the removed topics for which `left` returns true,
-    /// that is, topics that still have data on disk.
+    /// Returns a copy of the image whose `removed` set keeps only the topics for which `left`
+    /// returns true: those that still have data on disk.
     #[must_use]
     pub fn without_traces(&self, left: impl Fn(&Uuid) -> bool) -> Self {
         let mut next = self.clone();
@@ -513,7 +518,8 @@ impl Image {
         encode_snapshot(self.at, self.cluster_id.digest(), &self.records())
     }
 
-    /// Decodes a snapshot. The image's cluster id is only the digest of the real id.
+    /// Decodes a snapshot. The snapshot stores only a digest of the cluster id, so the image has
+    /// that digest as its `cluster_id`.
     ///
     /// # Errors
     ///

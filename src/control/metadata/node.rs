@@ -11,23 +11,25 @@ pub type FeatureRanges = BTreeMap<String, (i16, i16)>;
 /// Placeholder for the directory of a replica whose broker has not reported one yet (KIP-858).
 pub const UNASSIGNED_DIRECTORY: Uuid = Uuid::from_halves(0, 1);
 
-/// The previous epoch that a broker sends in its registration after a restore from a backup.
-/// Controllers that do not know this value treat it as an unclean shutdown, like any mismatching
-/// epoch.
+/// Special value of the previous broker epoch in a registration: the broker was restored from a
+/// backup. A controller that does not know this value treats it as an unclean shutdown, like any
+/// other mismatching epoch.
 pub const RESTORED_EPOCH: BrokerEpoch = BrokerEpoch::new(-2);
 
-/// A registered broker. The journal stores the fields up to `log_directories`.
+/// A registered broker. The journal (the node's local metadata log) stores only the fields from
+/// `id` through `log_directories`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Broker {
     pub id: NodeId,
-    /// Chosen at random at each startup.
+    /// Identifies the broker's process; chosen at random at each startup.
     pub incarnation: Uuid,
     /// Raised at each registration.
     pub epoch: BrokerEpoch,
     /// The advertised address of each listener.
     pub endpoints: Vec<Endpoint>,
     pub rack: Option<String>,
-    /// In the cluster image, this has only the online directories, without paths.
+    /// The broker's log directories. An image built from the cluster's metadata log lists only the
+    /// online ones, without paths.
     pub log_directories: Vec<DirectoryState>,
     /// A fenced broker leads no partition and is hidden from clients.
     pub is_fenced: bool,

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-/// The subject of a quota. Maps `user`, `client-id` or `ip` to a name, or to `None` for the default
-/// that applies to all names without a quota of their own.
+/// The entity that a quota applies to. Maps each of its types (`user`, `client-id` or `ip`) to a
+/// name. `None` stands for the default, which applies to all names without a quota of their own.
 pub type QuotaEntity = BTreeMap<String, Option<String>>;
 
 /// The quotas of one entity, by name.

@@ -68,7 +68,8 @@ pub enum MetadataRecord {
     BrokerRemoval {
         id: NodeId,
     },
-    /// Replaces all registered controllers. The journal does not store this record.
+    /// Replaces all registered controllers. This record is applied in memory only, and is never
+    /// written to disk.
     Controllers(BTreeMap<NodeId, ControllerNode>),
 }
 
@@ -92,7 +93,8 @@ impl MetadataRecord {
                 }
                 Self::Broker(Broker { endpoints, rack, log_directories, .. }) => {
                     let paths = log_directories.iter().map(|it| DIRECTORY + it.path.len());
-                    // The first host is written twice.
+                    // Count each host twice, since the first one is also written to a separate
+                    // field.
                     let hosts = endpoints
                         .iter()
                         .map(|Endpoint { name, host, .. }| ENDPOINT + name.len() + 2 * host.len());
@@ -117,7 +119,8 @@ impl MetadataRecord {
 
 pub const NO_LEADER: NodeId = NodeId::new(-1);
 
-/// The metadata of one partition. The journal stores the fields up to `move_epoch`.
+/// The metadata of one partition. The journal (the node's local metadata log) stores only the
+/// fields from `replicas` through `move_epoch`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PartitionState {
     /// The brokers that have a replica, the preferred leader first.
@@ -129,12 +132,13 @@ pub struct PartitionState {
     pub leader_epoch: LeaderEpoch,
     /// Raised at every change of the partition's state (KIP-497).
     pub partition_epoch: i32,
-    /// The log directory of this node's replica. Zero if the node has no replica, and always zero
-    /// in the cluster image.
+    /// The id of the log directory that holds this node's replica. Zero if the node has no replica,
+    /// and always zero in an image built from the cluster's metadata log.
     pub log_directory: Uuid,
     /// The log directory that this node's replica is being moved to.
     pub next_log_directory: Option<Uuid>,
-    /// Raised whenever this node drops its replica, which invalidates the data stored before.
+    /// Raised whenever this node drops its replica, so that data left from the dropped replica is
+    /// not mistaken for a later replica's.
     pub replica_generation: u32,
     /// Raised whenever a move between this node's log directories begins or ends.
     pub move_epoch: i32,
@@ -144,7 +148,7 @@ pub struct PartitionState {
     pub removing_replicas: Vec<NodeId>,
     /// Replicas that are not in sync but have every committed record (KIP-966).
     pub eligible_leaders: Vec<NodeId>,
-    /// The last leader, while the partition has no leader.
+    /// While the partition has no leader: the replica that led last. Otherwise empty.
     pub last_known_eligible: Vec<NodeId>,
     /// The leader was elected uncleanly and has not reported its recovery yet (KIP-704).
     pub is_recovering: bool,
@@ -435,7 +439,7 @@ fn without_trailer(bytes: &[u8]) -> Result<&[u8], SnapshotFault> {
         bytes.split_last_chunk::<TRAILER_BYTES>().ok_or(SnapshotFault::Damaged)?;
     let trailer = format::SnapshotTrailer(*trailer);
     if trailer.magic() != TRAILER_MAGIC {
-        // The first releases wrote neither a trailer nor the identifier.
+        // Snapshots of the first releases have no trailer and no identifier; accept those.
         let has_lost_it = bytes[4..].starts_with(SNAPSHOT_IDENTIFIER.as_bytes());
         return if has_lost_it { Err(SnapshotFault::Damaged) } else { Ok(bytes) };
     }

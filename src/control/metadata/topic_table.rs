@@ -1,5 +1,5 @@
-//! The topics of an image. Successive images share all unchanged data, so changing one partition
-//! costs nearly the same with ten topics as with ten thousand.
+//! The table of topics in a metadata image. Successive images share all unchanged data, so changing
+//! one partition costs nearly the same with ten topics as with ten thousand.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -1,4 +1,5 @@
-//! Writes record values in the versions that `metadata.version` prescribes.
+//! Encodes metadata records in Kafka's format, in the record versions that `metadata.version`
+//! prescribes.
 
 use super::{FRAME_VERSION, SAME_LEADER, metadata_level, record_type};
 use crate::config::Endpoint;
@@ -53,7 +54,8 @@ impl RecordEncoder {
         Self { level: image.feature_level(METADATA_VERSION) }
     }
 
-    /// Counts how many of `levels` the encoder's level has reached. Each one adds a record version.
+    /// Counts how many of `levels` are at or below the encoder's `metadata.version`. Callers pass
+    /// the levels that each introduced a new version of a record, to get the version to write.
     fn reached(self, levels: &[i16]) -> i16 {
         levels.iter().map(|level| i16::from(self.level >= *level)).sum()
     }
@@ -62,8 +64,8 @@ impl RecordEncoder {
         self.reached(&[metadata_level::DIRECTORIES, metadata_level::ELIGIBLE_LEADERS])
     }
 
-    /// Encodes a record in Kafka's format. Returns `None` for records that exist only in a broker's
-    /// journal.
+    /// Encodes a record in Kafka's format. Returns `None` for records that exist only in the
+    /// journal (a node's local metadata log).
     pub fn record(self, record: &MetadataRecord) -> Option<Vec<u8>> {
         Some(match record {
             MetadataRecord::Topic { id, name } => {
@@ -132,8 +134,9 @@ impl RecordEncoder {
         framed(record_type::PARTITION, self.partition_version(), &record)
     }
 
-    /// Encodes the difference between two states. Replaying it bumps the partition epoch, and also
-    /// the leader epoch if the states differ in it.
+    /// Encodes the difference between two partition states as a `PartitionChangeRecord`. Replaying
+    /// that record bumps the partition epoch. It also bumps the leader epoch if `before` and
+    /// `after` have different leader epochs.
     pub fn partition_change(
         self,
         id: TopicPartition,

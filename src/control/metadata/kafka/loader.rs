@@ -9,18 +9,20 @@ use crate::metadata::{Image, KRAFT_VERSION, LogIndex};
 use crate::protocol::messages::metadata_records::{PartitionChangeRecord, RemoveTopicRecord};
 use crate::types::{ClusterId, NodeId, Offset, PartitionIndex, TopicPartition, Uuid};
 
-/// Replays record values. The image and its changed topics are copied only if they are shared.
+/// Builds the cluster image by replaying records of the metadata log. The image is updated in
+/// place; it and its changed topics are copied only if another reference to them exists.
 #[derive(Clone, Debug)]
 pub struct Loader {
     image: Arc<Image>,
-    /// The image with the records of an open metadata transaction (KIP-868).
+    /// While a metadata transaction (KIP-868) is open: a copy of the image with that transaction's
+    /// records applied.
     transaction: Option<Arc<Image>>,
     applied: Offset,
     removals: ReplayedRemovals,
 }
 
-/// The topics and replicas that replayed records have removed. A snapshot cannot distinguish these
-/// from ones that never existed.
+/// The topics and replicas that replayed records have removed. Tracked because the image alone does
+/// not show whether a missing one was removed or never existed.
 #[derive(Clone, Debug, Default)]
 struct ReplayedRemovals {
     topics: BTreeSet<Uuid>,
@@ -61,7 +63,8 @@ impl Loader {
             || self.removals.replicas.get(&(id, node)).is_some_and(|last| *last >= partition_epoch)
     }
 
-    /// Clears the noted removals. Call once the broker has acted on the image.
+    /// Clears the list of removed topics and replicas, unless a metadata transaction is open. Call
+    /// once the broker has acted on the image.
     pub fn forget_removals(&mut self) {
         if self.transaction.is_none() {
             self.removals = ReplayedRemovals::default();

@@ -17,7 +17,8 @@ const FRAME_VERSION: u32 = 1;
 /// The `leader` value in a `PartitionChangeRecord` that leaves the leader and its epoch unchanged.
 const SAME_LEADER: i32 = -2;
 
-/// Identifies a record that is stored verbatim: its type, and up to two parts of its key.
+/// Key of a Kafka record that is stored verbatim instead of being applied: its record type, and up
+/// to two parts of its own key.
 pub(super) type KeptKey = (u32, String, String);
 
 /// Kafka's record type codes (`MetadataRecordType`).
@@ -60,6 +61,7 @@ pub mod metadata_level {
     pub const DIRECTORIES: i16 = 17;
     pub const ELIGIBLE_LEADERS: i16 = 23;
     pub const CORDONING: i16 = 30;
-    /// A downgrade below one of these would lose records or fields.
+    /// The levels that introduced new records or fields. A downgrade from one of these to a lower
+    /// level would lose metadata.
     pub const WITH_NEW_RECORDS: [i16; 8] = [8, 11, 13, 14, 15, 17, 23, 30];
 }

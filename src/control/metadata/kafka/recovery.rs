@@ -1,14 +1,15 @@
-//! The image with which a cluster continues after it has lost the majority of its controllers.
+//! Builds the metadata with which a cluster continues after it has lost the majority of its
+//! controllers.
 
 use crate::metadata::{ELIGIBLE_LEADERS_VERSION, Image, NO_LEADER, PartitionState};
 use crate::types::{LeaderEpoch, NodeId, ProducerId};
 
-/// The amount by which a recovery raises leader and partition epochs: more than the lost metadata
-/// can plausibly have used. Replicas and clients ignore a leader whose epoch is below one that they
-/// have seen.
+/// The amount by which a quorum recovery raises leader and partition epochs. It must exceed any
+/// epoch increase in the lost metadata, because replicas and clients ignore a leader whose epoch is
+/// lower than one they have seen.
 const EPOCH_LEAP: i32 = 1 << 20;
-/// The number of producer ids that a recovery skips: more than the lost metadata can plausibly have
-/// allocated.
+/// The number of producer ids that a quorum recovery skips, so that no id allocated in the lost
+/// metadata is handed out again.
 const PRODUCER_ID_LEAP: i64 = 1 << 32;
 
 impl PartitionState {
@@ -20,9 +21,9 @@ impl PartitionState {
         self.replicas.iter().copied().filter(is_complete).collect()
     }
 
-    /// Leaves the partition without a leader until a complete replica returns with its disk. The
-    /// lost nodes must not stay in sync: they would be fenced last, and would then lead with empty
-    /// disks.
+    /// Leaves the partition without a leader until a replica with all committed records returns
+    /// with its disk. The lost nodes must not stay in the ISR: they would be fenced last, remain as
+    /// the only candidates, and later be elected with empty disks.
     fn await_survivors(&mut self, survivor: NodeId, tracks_eligible: bool) {
         let mut complete = self.complete_replicas();
         let fallbacks = self.last_known_eligible.iter().chain(&complete);
@@ -42,8 +43,8 @@ impl PartitionState {
 }
 
 impl Image {
-    /// The first snapshot of the quorum that `survivor` recovers. All brokers are fenced, and no
-    /// partition has a leader.
+    /// Returns the records of the first snapshot after the quorum is recovered from the node
+    /// `survivor`. All brokers are fenced, and no partition has a leader.
     pub fn recovery_records(&self, survivor: NodeId) -> Vec<Vec<u8>> {
         let mut image = self.clone();
         let tracks_eligible = self.feature_level(ELIGIBLE_LEADERS_VERSION) > 0;

@@ -18,7 +18,7 @@ use crate::types::{
 /// The result of replaying a record. The error text completes the sentence "the record ...".
 pub(super) type Replayed<T = ()> = Result<T, &'static str>;
 
-/// A record value with its frame decoded.
+/// A record of Kafka's metadata log, split into its type, version and still encoded body.
 #[derive(Clone, Copy)]
 pub(super) struct FramedRecord<'a> {
     pub(super) record_type: u32,
@@ -162,7 +162,8 @@ impl Image {
             record_type::CONFIG => self.replay_setting(record)?,
             record_type::FEATURE_LEVEL => {
                 let wire::FeatureLevelRecord { name, feature_level } = record.decode()?;
-                // Kafka 3.9 wrote this feature's record by mistake; the quorum sets its level.
+                // Ignore `kraft.version`: Kafka 3.9 wrote it here by mistake, and the quorum sets
+                // it.
                 if name != KRAFT_VERSION {
                     self.set_feature(name, feature_level);
                 }
@@ -285,8 +286,8 @@ impl Image {
         };
     }
 
-    /// Removes and returns the first kept record with the type and name of `from`, if `is_wanted`
-    /// accepts the last part of its key.
+    /// Removes and returns the first record in `kept` that has the same type and name as `from`,
+    /// provided that `is_wanted` accepts the last part of its key.
     fn take_kept(&mut self, from: &KeptKey, is_wanted: impl Fn(&str) -> bool) -> Option<Vec<u8>> {
         let (key, _) = self.kept.range(from..).next()?;
         let key = (key.0 == from.0 && key.1 == from.1 && is_wanted(&key.2)).then(|| key.clone())?;
@@ -314,8 +315,8 @@ impl Image {
         self.set(resource_type, resource_name, name, value)
     }
 
-    /// Adds a partition. Kafka writes partitions in hash table order, so a partition that arrives
-    /// early is kept until its predecessors have arrived.
+    /// Adds a partition. Kafka writes a topic's partitions in arbitrary order, so a record that
+    /// arrives early is set aside until all lower-numbered partitions have arrived.
     fn replay_partition(&mut self, record: FramedRecord<'_>) -> Replayed {
         let new: wire::PartitionRecord<'_> = record.decode()?;
         let (topic, mut index) = (new.topic_id, new.partition_id);

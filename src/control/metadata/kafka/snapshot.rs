@@ -33,18 +33,18 @@ impl Image {
         values.chain(controllers).chain(self.kept.values().cloned()).collect()
     }
 
-    /// The first snapshot of the cluster that a standalone broker founds with this image. The
-    /// broker is fenced and leads no partition until it registers.
+    /// Converts a standalone broker's image into the records of the first snapshot of the cluster
+    /// that it founds. The broker is fenced and leads no partition until it registers.
     pub fn founding_records(&self) -> Vec<Vec<u8>> {
         let mut image = self.clone();
-        // A standalone broker's `metadata.version` says nothing about its records.
+        // Reset `metadata.version`: a standalone broker's level says nothing about its records.
         image.features.remove(METADATA_VERSION);
         for feature in FEATURES {
             image.features.entry(feature.name.to_owned()).or_insert(feature.level_max);
         }
-        // Without eligible leaders the last in-sync replica would lead again after it has lost records.
+        // Enable KIP-966, or the last in-sync replica could lead again after losing records.
         image.features.insert(ELIGIBLE_LEADERS_VERSION.to_owned(), 1);
-        // Eligible leaders forbid a per-broker `min.insync.replicas`: make it cluster-wide.
+        // KIP-966 forbids a per-broker `min.insync.replicas`, so make the value cluster-wide.
         for founder in self.brokers.keys() {
             let own = self.settings(resource_type::BROKER, &founder.to_string());
             if let Some(value) = own.and_then(|it| it.get(IN_SYNC_MIN_SETTING)) {
