@@ -15,11 +15,12 @@ pub enum Subject {
 /// cluster metadata, such as topics and settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Access {
-    /// Reads only metadata. Also used for requests that wait for other clients, so that they block
-    /// no later request.
+    /// Reads only metadata. Requests that wait for other clients also use this value, so that they
+    /// do not block later requests.
     Neither,
     Reads(Subject),
-    /// Appends in request order, so writes may overlap.
+    /// Writes the given data. Such writes are applied in request order, so they need not wait for
+    /// each other.
     Writes(Subject),
     /// Changes metadata or a transaction, or deletes data. Waits for all earlier writes and blocks
     /// all later requests.
@@ -51,7 +52,7 @@ impl PendingWrites {
         }
     }
 
-    /// Counts appends that are not durable yet and have no waiting request.
+    /// Counts appends that are not durable yet although their request has already ended.
     pub fn begin_appends(&mut self, appends: usize) {
         self.records += appends;
     }

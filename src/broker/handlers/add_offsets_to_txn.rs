@@ -1,5 +1,6 @@
-//! AddOffsetsToTxn: adds a group's partition of `__consumer_offsets` to a transaction. Producers send it
-//! before they look for the group's coordinator, so it may have to create that topic.
+//! AddOffsetsToTxn: adds a group's partition of `__consumer_offsets` to a transaction. Producers
+//! send this request before they look for the group's coordinator, so the handler may have to
+//! create that topic.
 
 use std::sync::Arc;
 
@@ -48,7 +49,8 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 }
 
 impl AddOffsetsToTxn {
-    /// Asks the coordinator. Returns the next wait, or `None` if the response is written.
+    /// Sends the request to the transaction coordinator. Returns the pending call, or `None` if the
+    /// response is already written.
     fn ask(&self, ctx: &mut Context<'_>) -> NextWait {
         let Some(partition) = ctx.partition_of_group(&self.group) else {
             let refused = TransactionResponse::Refused(TransactionError::Unavailable);
@@ -63,7 +65,7 @@ impl AddOffsetsToTxn {
 
 impl Pending for AddOffsetsToTxn {
     fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, _: i32) -> Step {
-        // The response has no field for the reason of a failure, which is logged.
+        // The response has no field for an error message, so a failure's reason is only logged.
         ctx.coordinator_topic_created(CoordinatorKind::Groups, answer).ok();
         self.ask(ctx).into()
     }

@@ -21,7 +21,8 @@ use crate::types::{ClientFault, TopicPartition};
 /// The first version that brokers send.
 const BATCHED_FROM: i16 = 4;
 
-/// A topic and its partitions, each with the index of its coordinator question or an error code.
+/// A topic and its partitions. Each partition has either an error code or the index of the
+/// coordinator request that decides its result.
 type AddedTopic = (String, Vec<(i32, Result<usize, ErrorCode>)>);
 
 #[derive(Debug)]
@@ -53,7 +54,8 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     ctx.ask_transactions(Caller::of(frame), questions, api).into()
 }
 
-/// Adds the questions for one transaction, and returns the outline of its result.
+/// Appends one transaction's coordinator requests to `questions`. Returns the transactional id and
+/// its topics, from which the response is built later.
 fn look_up(
     ctx: &Context<'_>,
     transaction: &AddPartitionsToTxnTransaction<'_>,

@@ -10,7 +10,7 @@ use crate::protocol::messages::alter_client_quotas::{
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::types::CollectTree as _;
 
-/// A pending request.
+/// A request that waits for the controller's result.
 #[derive(Debug)]
 struct AlterClientQuotas {
     version: i16,

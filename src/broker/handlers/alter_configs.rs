@@ -15,7 +15,7 @@ use crate::protocol::messages::incremental_alter_configs::{
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
 
-/// A pending request of either API.
+/// An AlterConfigs or IncrementalAlterConfigs request that waits for the controller's result.
 #[derive(Debug)]
 struct AlterConfigs {
     version: i16,

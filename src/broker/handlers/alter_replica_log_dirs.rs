@@ -1,8 +1,8 @@
 //! AlterReplicaLogDirs: moves replicas between log directories (KIP-113).
 //!
-//! The response is sent when the move is accepted; DescribeLogDirs reports its progress. A later
-//! request with another directory changes the target, and one with the current directory cancels
-//! the move.
+//! The response is sent when the move is accepted; DescribeLogDirs reports the move's progress. A
+//! later request that names another directory changes the target. A request that names the
+//! replica's current directory cancels the move.
 
 use std::collections::BTreeMap;
 
@@ -16,11 +16,11 @@ use crate::protocol::messages::alter_replica_log_dirs::{
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
 
-/// A pending request.
+/// A request that waits for the controller's result.
 #[derive(Debug)]
 struct AlterReplicaLogDirs {
     version: i16,
-    /// The requested topics and partitions, in the order of the command.
+    /// The requested topics and partitions, in the same order as the controller's results.
     topics: Vec<(String, Vec<i32>)>,
 }
 

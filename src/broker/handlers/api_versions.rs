@@ -24,7 +24,8 @@ use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
 /// The first version whose clients all accept a feature with 0 as its lowest level.
 const LEVEL_0_VERSION: i16 = 4;
 
-/// Each connection stores its client's software name and version, truncated to this length.
+/// Maximum length of the client's software name and version, which each connection stores. Longer
+/// values are truncated.
 const SOFTWARE_BYTES_MAX: usize = 100;
 
 /// Handles a request on a broker's listener.

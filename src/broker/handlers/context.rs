@@ -33,8 +33,8 @@ pub struct Software {
     pub version: Box<str>,
 }
 
-/// Size of the per-client head of a shared frame: the length, header and throttle time of a
-/// Metadata response.
+/// Number of bytes at the start of a shared response that each client gets its own copy of: the
+/// length, header and throttle time of a Metadata response.
 const OWN_HEAD_BYTES: usize = 16;
 
 /// This broker's node id, endpoints and rack.
@@ -50,7 +50,7 @@ pub struct Identity {
     pub own_controller: Option<Address>,
 }
 
-/// Cluster state that the first shard reports in addition to the image.
+/// Cluster state that is not part of the metadata image. The first shard reports it to all shards.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterView {
     /// False for a standalone broker.
@@ -110,10 +110,11 @@ pub struct Context<'a> {
     pub mutations: &'a mut Mutations,
     /// Output: the client's software, which the shard stores in the session.
     pub introduced: Option<Box<Software>>,
-    /// Output: the number of appends that are not durable yet and that the request does not wait
-    /// for.
+    /// Output: the number of appends that the request started but does not wait for, and that are
+    /// not durable yet.
     pub silent_appends: usize,
-    /// Output: votes for the shards that own the request's partitions.
+    /// Output: counts which shards own the request's partitions, so that the connection can move to
+    /// the shard that it uses most.
     pub votes: ShardVotes,
     /// Output: the id of the fetch session that the request used.
     pub fetch_session: Option<i32>,
@@ -187,7 +188,8 @@ impl SharedFrame {
 }
 
 impl Responder {
-    /// Moves all but the head of the written response into memory that can be shared.
+    /// Turns the written response into a frame that other connections can send too. Everything
+    /// after the first `OWN_HEAD_BYTES` moves into shared memory.
     pub(super) fn share(&mut self) -> SharedFrame {
         let rest = MemoryRange::copy_of(&self.writer.bytes()[OWN_HEAD_BYTES..]);
         self.writer.cut_from(OWN_HEAD_BYTES);
@@ -203,8 +205,8 @@ impl Responder {
         self.parts.push_back(Part::Memory(frame.rest.clone()));
     }
 
-    /// Replaces the buffer's contents with an encoded response frame. `parts` fill its cuts, in
-    /// order.
+    /// Replaces the buffer's contents with an encoded response frame. The encoder leaves gaps for
+    /// record data, and `parts` fill these gaps in order.
     pub fn respond<'a, M: Response<'a>>(
         &mut self,
         correlation_id: i32,
@@ -244,10 +246,10 @@ impl Responder {
         self.writer.error_codes()
     }
 
-    /// Takes the parts, each with its offset in the encoded bytes.
+    /// Takes the parts to insert, each with its offset in the encoded bytes.
     ///
     /// # Panics
-    /// Panics if the parts' lengths do not match the response's cuts.
+    /// Panics if the parts do not exactly fill the gaps that the encoder left for them.
     pub fn take_parts(&mut self) -> InsertedParts {
         let mut inserted = InsertedParts::with_capacity(self.parts.len());
         for cut in self.writer.cuts() {
@@ -289,7 +291,8 @@ impl Context<'_> {
         }
     }
 
-    /// Returns the reply address for `item` of the current request.
+    /// Returns the address to which another component sends its result for part number `item` of
+    /// the current request.
     pub fn reply(&self, item: usize) -> Reply {
         let item = u32::try_from(item).expect("fewer items than bytes in a frame");
         Reply::to_request(self.shard, self.operation, item)
@@ -303,8 +306,8 @@ impl Context<'_> {
         }
     }
 
-    /// Asks the shard that owns a partition. Returns the answer if this shard can give it at once;
-    /// otherwise the answer is delivered to the operation later.
+    /// Sends a query to the shard that owns a partition. Returns the answer if this shard can give
+    /// it at once; otherwise the answer is delivered to the pending request later.
     pub fn ask(&mut self, id: TopicPartition, ask: Ask, item: usize) -> Option<Answer> {
         let reply = self.reply(item);
         self.ask_for(id, ask, reply)
@@ -320,14 +323,16 @@ impl Context<'_> {
         None
     }
 
-    /// Returns the partition's owner, or `None` during a transfer. Counts a vote for the
-    /// connection's affinity.
+    /// Returns the shard that owns the partition, or `None` while the partition moves between
+    /// shards. Also counts the access in `votes`, which decide whether the connection moves to that
+    /// shard.
     #[inline]
     pub(super) fn route(&mut self, id: TopicPartition) -> Option<ShardId> {
         self.placement.route(id).inspect(|owner| self.votes.count(*owner))
     }
 
-    /// Whether a request with this replica id comes from a follower. A standalone broker has none.
+    /// Whether a request with this replica id comes from a follower. A standalone broker has no
+    /// followers.
     #[inline]
     pub(super) fn is_replica(&self, replica_id: i32) -> bool {
         replica_id >= 0 && self.cluster.is_member
@@ -344,14 +349,14 @@ impl Context<'_> {
         calls::broker::refuses_brokers(self.settings, self.image, frame.listener)
     }
 
-    /// Returns the client's mutation allowance if the request is at least `version`, the first that
-    /// can report a quota error. Older requests are not limited; their clients are throttled
-    /// afterwards.
+    /// Returns how many partitions the client's quota lets this request create or delete. `version`
+    /// is the first API version that can report a quota error. Older versions are not limited;
+    /// their clients are throttled afterwards.
     pub fn allowance_from(&self, version: i16, frame: &Frame<'_>) -> Allowance {
         if frame.version >= version { self.allowance } else { Allowance::UNLIMITED }
     }
 
-    /// Sends a command to the controller. The answer is delivered to the operation.
+    /// Sends a command to the controller. The result is delivered to the pending request.
     pub fn command(&mut self, command: Command) {
         let reply = self.reply(0);
         self.outbound.commands.push((reply, command));

@@ -1,5 +1,6 @@
-//! Requests to coordinators. Each part goes to the shard that owns its partition, and the response
-//! is written after all parts are answered.
+//! Sends a client's request to group or transaction coordinators. Each part of the request goes to
+//! the shard that owns the coordinator's partition, and the response is written once all parts are
+//! answered.
 
 use core::fmt::Debug;
 use std::collections::BTreeMap;
@@ -15,10 +16,11 @@ use crate::types::TopicPartition;
 
 /// Builds an API's response from coordinator answers of type `A`.
 pub(super) trait Respond<A = Response>: Debug + Send {
-    /// Writes the response. The answers are in the order of the questions.
+    /// Writes the response. `answers` are in the order in which the coordinator requests were sent.
     fn respond(&self, ctx: &mut Context<'_>, answers: Vec<A>, to: Caller);
 
-    /// Writes the response, or returns the request's next wait.
+    /// Handles the coordinators' answers. Writes the response and returns `None`, or returns the
+    /// next thing that the request waits for.
     fn go_on(&self, ctx: &mut Context<'_>, answers: Vec<A>, to: Caller) -> NextWait {
         self.respond(ctx, answers, to);
         None
@@ -33,7 +35,7 @@ pub(super) enum CallingApi {
     Markers(Box<dyn Respond<AppendAnswer>>),
 }
 
-/// The request that a response is for.
+/// Identifies the client request that a response belongs to.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Caller {
     pub(super) correlation_id: i32,
@@ -48,25 +50,26 @@ impl Caller {
     }
 }
 
-/// A pending request.
+/// A client request that waits for answers from coordinators.
 #[derive(Debug)]
 struct CoordinatorCall {
     caller: Caller,
     answers: Vec<Option<Answer>>,
-    /// Number of unanswered questions.
+    /// Number of coordinator answers still outstanding.
     waiting: usize,
     api: CallingApi,
 }
 
-/// The parts of a request that belong to one partition. The partition is `None` if the topic does
-/// not exist.
+/// The parts of a request that go to one coordinator, with that coordinator's partition. The
+/// partition is `None` if the internal topic does not exist.
 pub(super) type Share<T> = (Option<TopicPartition>, Vec<T>);
 
-/// Maximum number of coordinator questions that one request may cause.
+/// Maximum number of coordinator requests that one client request may cause.
 pub(super) const QUESTIONS_MAX: usize = 100_000;
 
 impl Context<'_> {
-    /// Sends all questions. Returns the pending call, or `None` if the response is already written.
+    /// Sends each request in `questions` to the coordinator of its partition. Returns the pending
+    /// call, or `None` if the response is already written.
     pub(super) fn call_coordinators(
         &mut self,
         caller: Caller,
@@ -86,7 +89,7 @@ impl Context<'_> {
         if call.waiting > 0 { Some(Box::new(call)) } else { call.respond(self) }
     }
 
-    /// Sends each question to the group coordinator of its partition.
+    /// Sends each request in `questions` to the group coordinator of the given partition.
     pub(super) fn ask_groups(
         &mut self,
         frame: &Frame<'_>,
@@ -143,7 +146,7 @@ pub(super) fn in_order<T>(places: &[usize], answers: impl Iterator<Item = T>) ->
     placed.into_iter().map(|(_, answer)| answer).collect()
 }
 
-/// The answer to the only question.
+/// Returns the only element of `answers`, for a call that sent a single coordinator request.
 pub(super) fn only<A>(answers: Vec<A>) -> A {
     let mut answers = answers.into_iter();
     let only = answers.next().expect("a question was asked");

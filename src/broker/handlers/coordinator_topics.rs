@@ -10,9 +10,10 @@ use crate::record::coordinator_partition;
 use crate::trace::{Event, TransactionEvent};
 use crate::types::{PartitionIndex, TopicPartition};
 
-/// The default replication factor is the number of brokers, capped at this value.
+/// Upper limit on the default replication factor, which is otherwise the number of brokers.
 const REPLICAS_MAX: usize = 3;
-/// The default `transaction.state.log.min.isr` is the replication factor, capped at this value.
+/// Upper limit on the default `transaction.state.log.min.isr`, which is otherwise the replication
+/// factor.
 const IN_SYNC_REPLICAS_MAX: i16 = 2;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,7 +37,7 @@ impl CoordinatorKind {
         Some(TopicPartition { topic: topic.id, partition })
     }
 
-    /// The partitions of the topic that this broker leads.
+    /// Returns the internal topic's partitions for which this broker is the leader.
     pub(super) fn partitions<'a>(
         self,
         ctx: &Context<'a>,
@@ -101,7 +102,8 @@ impl Context<'_> {
         self.command(Command::CreateTopics { topics, validate_only: false, allowance });
     }
 
-    /// Logs and returns the reason if the topic could not be created.
+    /// Checks the controller's answer to the creation of the internal topic. On failure, logs the
+    /// reason and returns it.
     pub(super) fn coordinator_topic_created(
         &mut self,
         kind: CoordinatorKind,

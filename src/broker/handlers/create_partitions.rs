@@ -15,7 +15,7 @@ use crate::types::NodeId;
 /// The first version that supports THROTTLING_QUOTA_EXCEEDED.
 const THROTTLED_FROM: i16 = 3;
 
-/// A pending request.
+/// A request that waits for the controller's result.
 #[derive(Debug)]
 struct CreatePartitions {
     version: i16,

@@ -24,11 +24,11 @@ const HIGH_WATERMARK: i64 = -1;
 /// The low watermark reported for a partition with an error.
 const NO_LOW_WATERMARK: i64 = -1;
 
-/// A pending request.
+/// A request that waits for its partitions to delete their records.
 #[derive(Debug)]
 struct DeleteRecords {
     version: i16,
-    /// Topic names, each with the index of its first item.
+    /// Topic names, each with the index of the topic's first partition in `items`.
     topics: Vec<(String, usize)>,
     items: Vec<Item>,
     waiting: usize,
@@ -39,7 +39,8 @@ struct DeleteRecords {
 #[derive(Debug)]
 struct Item {
     partition: i32,
-    /// Set until the leader has deleted the records; the item then waits for the followers.
+    /// The partition, while its leader has yet to delete the records. `None` afterwards, when only
+    /// the followers are awaited.
     at_leader: Option<TopicPartition>,
     result: Option<Result<Offset, ErrorCode>>,
 }
@@ -103,7 +104,8 @@ fn result(answer: Answer) -> Result<Offset, ErrorCode> {
 }
 
 impl DeleteRecords {
-    /// Records an answer. Returns `true` if it was the last.
+    /// Records the answer for one partition. Returns `true` if all partitions now have their
+    /// result.
     fn take(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> bool {
         let (result, index) = (result(answer), item as usize);
         if let (Ok(offset), Some(until), Some(id)) =

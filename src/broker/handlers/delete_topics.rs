@@ -13,7 +13,7 @@ use crate::types::Uuid;
 /// The first version that supports THROTTLING_QUOTA_EXCEEDED.
 const THROTTLED_FROM: i16 = 5;
 
-/// A pending request.
+/// A request that waits for the controller's result.
 #[derive(Debug)]
 struct DeleteTopics {
     version: i16,

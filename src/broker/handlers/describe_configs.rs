@@ -24,9 +24,11 @@ use crate::protocol::messages::describe_configs::{
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::types::{CollectTree as _, NodeId};
 
-/// Limits the response size, since a resource name of a few bytes yields kilobytes.
+/// Maximum response size. A limit is needed because a resource name of a few bytes yields kilobytes
+/// of settings.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
-/// Minimum size charged per resource, because a lookup takes time even if its result is small.
+/// Each resource counts as at least this many bytes toward `ANSWER_BYTES_MAX`, because a lookup
+/// takes time even if its result is small.
 const RESOURCE_BYTES_MIN: usize = 2 << 10;
 
 /// The settings of one resource, or an error.
@@ -47,8 +49,8 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     }
 }
 
-/// Handles the request on the controller listener. Dynamic settings come from the cluster image,
-/// the only place where a controller without the broker role has them.
+/// Handles the request on the controller listener. Dynamic settings are read from the cluster's
+/// metadata image, because a controller without the broker role keeps them nowhere else.
 pub(super) fn handle_on_controller(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let dynamic = |name: &str| ctx.image.settings(resource_type::BROKER, name).cloned();
     let [for_all, own] =
@@ -68,7 +70,8 @@ fn serve(ctx: &mut Context<'_>, frame: &Frame<'_>, settings: &BrokerSettings) ->
 }
 
 impl Known<'_> {
-    /// Builds the response and passes it to `send`, since it borrows local data.
+    /// Builds the response and passes it to `send`. The response cannot be returned, since it
+    /// borrows local data.
     fn answer(
         &self,
         request: &DescribeConfigsRequest<'_>,

@@ -16,11 +16,11 @@ use crate::protocol::messages::describe_log_dirs::{
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::types::{CollectTree as _, Uuid};
 
-/// A pending request.
+/// A request that waits for the sizes of partitions on other shards.
 #[derive(Debug)]
 struct DescribeLogDirs {
     version: i16,
-    /// Topic names, each with the index of its first item.
+    /// Topic names, each with the index of the topic's first partition in `items`.
     topics: Vec<(String, usize)>,
     items: Vec<Item>,
     waiting: usize,
@@ -32,7 +32,7 @@ struct Item {
     log_directory: Uuid,
     /// The target directory of a move in progress.
     next_log_directory: Option<Uuid>,
-    /// `None` until the owner answers, or if the partition is gone.
+    /// `None` until the shard that owns the partition answers, or if the partition is gone.
     size: Option<PartitionSize>,
 }
 

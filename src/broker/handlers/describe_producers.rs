@@ -12,16 +12,17 @@ use crate::protocol::messages::describe_producers::{
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
 
-/// Limits the producers in one response, since each partition may have 65,536.
+/// Maximum number of producers in one response. A limit is needed because each partition may have
+/// 65,536.
 const PRODUCERS_MAX: usize = 1 << 20;
 
 type Found = Result<Vec<ActiveProducer>, (ErrorCode, &'static str)>;
 
-/// A pending request.
+/// A request that waits for answers from the shards that own its partitions.
 #[derive(Debug)]
 struct DescribeProducers {
     version: i16,
-    /// Topic names, each with the index of its first item.
+    /// Topic names, each with the index of the topic's first partition in `items`.
     topics: Vec<(String, usize)>,
     items: Vec<(i32, Option<Found>)>,
     producers: usize,

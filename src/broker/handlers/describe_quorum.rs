@@ -12,8 +12,8 @@ use crate::protocol::messages::describe_quorum::{
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::types::Uuid;
 
-/// The listener name that tools expect of a controller. The client listener is reported under this
-/// name.
+/// The listener name that tools expect a controller to have. A standalone broker reports its client
+/// listener under this name.
 const LISTENER: &str = "CONTROLLER";
 
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -28,7 +28,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         );
     }
     let (node, at, now) = (ctx.identity.node.get(), ctx.image.at, ctx.now.timestamp.get());
-    // Offsets count from 0, entries from 1.
+    // Entry indexes start at 1 and offsets at 0, so the last index is the log end offset.
     let end = at.index as i64;
     let first = ctx.store.directories().next();
     let voters = [ReplicaState {

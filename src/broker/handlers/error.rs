@@ -200,8 +200,9 @@ pub(super) fn transaction_error_code(
     api: ApiKey,
     version: i16,
 ) -> ErrorCode {
-    // The first versions with PRODUCER_FENCED and TRANSACTION_ABORTABLE. Writes never get the
-    // former: the cause may be a timeout, so the producer asks the coordinator next (KIP-588).
+    // The first versions with PRODUCER_FENCED and TRANSACTION_ABORTABLE. Produce and
+    // TxnOffsetCommit never get PRODUCER_FENCED: the cause may be a mere transaction timeout, which
+    // the producer finds out by asking the coordinator (KIP-588).
     let (fenced_from, abortable_from) = match api {
         ApiKey::Produce => (i16::MAX, 11),
         ApiKey::TxnOffsetCommit => (i16::MAX, 4),

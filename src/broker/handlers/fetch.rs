@@ -41,7 +41,7 @@ const ZSTD_FROM: i16 = 10;
 const HINTS_FROM: i16 = 16;
 /// The isolation level that hides aborted transactions.
 pub(super) const READ_COMMITTED: i8 = 1;
-/// The replica id of tools that compare replicas.
+/// The replica id with which debugging tools fetch in order to compare replicas.
 const DEBUGGING_REPLICA: i32 = -2;
 
 /// The listener and rack of a consumer. Used only in a cluster.
@@ -130,8 +130,9 @@ impl Item {
         matches!(self.result, Some(Err(_)))
     }
 
-    /// Whether the fetch offset is in an older segment. A read stops at the segment's end although
-    /// more data exists, so the fetch must not wait. Kafka does the same (`DelayedFetch`, case D).
+    /// Whether the fetch offset is before the newest segment. A read stops at the end of its
+    /// segment although more data exists, so such a fetch must not wait for new data. Kafka does
+    /// the same (`DelayedFetch`, case D).
     fn is_behind(&self) -> bool {
         let wanted = self.wanted.offset;
         self.result
@@ -266,7 +267,8 @@ fn forgotten(request: &FetchRequest<'_>, uses_ids: bool, topics: &Topics) -> Vec
     all
 }
 
-/// Creates the item for a partition, with an error already set if it cannot be fetched.
+/// Creates the fetch state of one partition. If the partition cannot be fetched, its error is
+/// already set.
 fn item(ctx: &Context<'_>, wanted: Wanted, version: i16) -> Item {
     let (entry, unknown) = match &wanted.topic {
         TopicKey::Name(name) => (ctx.topics.by_name(name), ErrorCode::UnknownTopicOrPartition),
@@ -342,7 +344,7 @@ impl Fetch {
         self.progress(ctx)
     }
 
-    /// Records the answer for an item.
+    /// Records the result of the read for the partition at index `item`.
     pub(super) fn answered(
         &mut self,
         ctx: &mut Context<'_>,
@@ -369,7 +371,8 @@ impl Fetch {
         self.read(ctx)
     }
 
-    /// Cancels the watches, because data has arrived or the connection is closed.
+    /// Stops waiting for new data on the fetch's partitions, because data has arrived or the
+    /// connection is closed.
     pub(super) fn unwatch(&mut self, ctx: &mut Context<'_>) {
         if self.phase == Phase::Watching {
             for index in 0..self.items.len() {
@@ -390,7 +393,7 @@ impl Fetch {
         if over || ready || bytes >= self.bytes_min || self.items.is_empty() {
             return Progress::Done;
         }
-        // Once all missing bytes have arrived, one of the n partitions has at least 1/n of them.
+        // Wake when any of the n partitions gains 1/n of the missing bytes; one of them must.
         let missing = self.bytes_min - bytes;
         let share = missing.div_ceil(self.items.len() as u64);
         self.phase = Phase::Watching;
@@ -558,7 +561,8 @@ fn partition_data<'a>(
     }
 }
 
-/// A partition's part of a response, with room for `bytes` of records.
+/// Builds a partition's part of the response, with a gap for `bytes` of records that are spliced in
+/// when it is sent.
 #[inline]
 pub(super) fn bounded_partition<'a>(
     partition_index: i32,

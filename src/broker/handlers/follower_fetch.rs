@@ -1,8 +1,10 @@
-//! Fetch from a follower: reports its positions to the partitions' owners, and reads to the log end.
+//! Serves Fetch requests sent by followers: reports the follower's positions to the shards that own
+//! the partitions, and reads up to the log end offset.
 //!
-//! Behaviour: the wait ends with enough bytes, an error, a divergence or a new log start offset. A new high
-//! watermark ends it only where consumers read from followers. On a listener other than the inter-broker one
-//! every partition gets CLUSTER_AUTHORIZATION_FAILED.
+//! A fetch stops waiting when there are enough bytes, an error, a diverging log or a new log start
+//! offset. A new high watermark ends the wait only if consumers may read from followers. On a
+//! listener other than the inter-broker listener, every partition gets
+//! CLUSTER_AUTHORIZATION_FAILED.
 
 use core::time::Duration;
 
@@ -23,7 +25,7 @@ use crate::types::{BrokerEpoch, ConnectionId, Instant, NodeId, PartitionIndex, T
 pub struct FollowerFetch {
     connection: ConnectionId,
     items: Vec<FollowerItem>,
-    /// Number of unanswered questions.
+    /// Number of partition reads in flight.
     waiting: usize,
     bytes_min: u64,
     bytes_max: u64,
@@ -39,8 +41,8 @@ struct FollowerItem {
     id: TopicPartition,
     result: Result<Bounds, Unread>,
     parts: Parts,
-    /// Set if the owner will wake the session at the next change; until then the partition need not
-    /// be read.
+    /// Set if the partition's shard will wake the fetch session when the partition next changes.
+    /// Until then the partition need not be read.
     is_idle: bool,
 }
 
@@ -122,7 +124,8 @@ impl FollowerFetch {
         ctx.leading.sessions.remove(self.connection);
     }
 
-    /// Reads the partitions that are due. Returns whether the response can be written.
+    /// Reads the partitions that the fetch session has marked for reading. Returns whether the
+    /// response can be written.
     pub(super) fn look_again(&mut self, ctx: &mut Context<'_>) -> bool {
         self.is_woken = self.waiting > 0;
         if self.is_woken {
@@ -140,8 +143,8 @@ impl FollowerFetch {
         self.is_ready(ctx)
     }
 
-    /// Reads a partition from its owner. Returns the bytes read, or an estimate if the read is
-    /// pending.
+    /// Asks the owning shard to read a partition. Returns the number of bytes read, or an estimate
+    /// if the read is still pending.
     fn read(&mut self, ctx: &mut Context<'_>, id: TopicPartition, has_room: bool) -> u64 {
         let session = ctx.leading.sessions.of(self.connection);
         let partition = session.partitions.get_mut(&id).expect("it is due");
@@ -207,12 +210,13 @@ impl FollowerFetch {
                 bounds.log_start != log_start
                     || (has_moved && ctx.settings.replication.is_rack_aware)
             }
-            // A first report is urgent only in a session; without one, every report is a first.
+            // Send a partition's first offsets at once, but only in a fetch session: without a
+            // session they are always new, so the fetch would never wait.
             (Ok(_), None) => session.id != 0,
         };
     }
 
-    /// Records an owner's answer. Returns whether the response can be written.
+    /// Records the result of one partition's read. Returns whether the response can be written.
     pub(super) fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> bool {
         self.take(ctx, item as usize, answer);
         self.waiting -= 1;

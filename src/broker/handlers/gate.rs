@@ -1,5 +1,5 @@
-//! The gate that every request passes, including requests inside an Envelope. The API table is
-//! private to the parent module, so [`Gate::admit`] is the shard's only way to get a route.
+//! Checks and routes every request, including requests inside an Envelope. The API table is private
+//! to the parent module, so the shard can get a route only from [`Gate::admit`].
 
 use core::net::SocketAddr;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ impl<'a> Asked<'a> {
     }
 }
 
-/// The other end of a connection. Quotas apply to clients only.
+/// The kind of peer at the other end of a connection. Quotas apply to clients only.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Party {
     Client,
@@ -131,7 +131,8 @@ impl Session {
 pub struct Gate<'a> {
     pub settings: &'a BrokerSettings,
     pub image: &'a Image,
-    /// Set while any client has a quota. Brokers are exempt, so every Fetch is then examined.
+    /// Set while any client has a quota. Brokers are exempt from quotas, so every Fetch must then
+    /// be checked for whether a broker sent it.
     pub has_quotas: bool,
 }
 
@@ -177,7 +178,7 @@ impl Gate<'_> {
         body: &[u8],
     ) -> Result<(), Refusal> {
         session.has_carried_data |= table::is_of_data_path(asked.api);
-        // The first Fetch identifies a follower. Later ones matter only for quotas.
+        // The first Fetch shows whether the peer is a follower. Check later ones only for quotas.
         let looks = asked.api != ApiKey::Fetch
             || !std::mem::replace(&mut session.has_fetched, true)
             || self.has_quotas;

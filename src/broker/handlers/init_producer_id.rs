@@ -1,6 +1,9 @@
-//! InitProducerId: gives a producer its id. With a transactional id the coordinator decides, and fences
-//! earlier producers. Ids come in blocks from the controller, each durable before its first id is used.
-//! Without ids and without a controller the error is COORDINATOR_LOAD_IN_PROGRESS, as in Kafka.
+//! InitProducerId: gives a producer its id. If the request has a transactional id, the transaction
+//! coordinator assigns the producer id and fences earlier producers.
+//!
+//! The controller allocates ids in blocks, and each block is durable before its first id is used.
+//! If no id is left and there is no controller, the error is COORDINATOR_LOAD_IN_PROGRESS, as in
+//! Kafka.
 
 use super::context::{Context, Frame, Handled, Responder};
 use super::coordinator_call::{Caller, Respond, only};
@@ -14,7 +17,7 @@ use crate::protocol::messages::init_producer_id::{InitProducerIdRequest, InitPro
 use crate::protocol::{ApiKey, ErrorCode, Message as _};
 use crate::types::{Instant, ProducerId};
 
-/// A pending request.
+/// A request that waits for the controller or for the transaction coordinator.
 #[derive(Debug)]
 struct InitProducerId {
     version: i16,

@@ -11,7 +11,7 @@ use crate::types::{NodeId, TopicPartition};
 /// A node id, host, port and rack.
 type HintedNode<'a> = (i32, &'a str, i32, Option<&'a str>);
 
-/// The leaders that one response names.
+/// Collects the current leaders that one response reports, with their endpoints.
 pub(super) struct LeaderHints<'a> {
     image: &'a Image,
     own: NodeId,

@@ -39,13 +39,13 @@ const SPECIAL: [(i64, i16); 6] = [
     (EARLIEST_PENDING_UPLOAD, 11),
 ];
 
-/// A pending request.
+/// A request that waits for answers from the shards that own its partitions.
 #[derive(Debug)]
 struct ListOffsets {
     version: i16,
     read_committed: bool,
     is_replica: bool,
-    /// Topic names, each with the index of its first item.
+    /// Topic names, each with the index of the topic's first partition in `items`.
     topics: Vec<(String, usize)>,
     items: Vec<Item>,
     waiting: usize,
@@ -56,7 +56,8 @@ struct Item {
     partition: i32,
     timestamp: i64,
     result: Option<Result<Found, ErrorCode>>,
-    /// A search by timestamp hides records from this offset on.
+    /// The last stable offset, set for a `read_committed` search by timestamp. Records at or after
+    /// this offset are not reported.
     last_stable: Option<Offset>,
 }
 
@@ -150,7 +151,7 @@ impl ListOffsets {
                 Ask::Find { target, current_leader_epoch }
             }
         };
-        // The owner answers in order, so the bounds arrive before the record.
+        // The partition's shard answers in order, so the bounds arrive before the search result.
         if self.read_committed
             && matches!(ask, Ask::Find { .. })
             && let Some(bounds) = ctx.ask(id, Ask::Bounds { current_leader_epoch }, item)
@@ -202,8 +203,9 @@ impl Pending for ListOffsets {
 }
 
 impl Item {
-    /// Converts an answer into the item's result. Returns `None` for the bounds that precede a
-    /// search.
+    /// Converts the answer of the partition's shard into a result. A `read_committed` search by
+    /// timestamp gets two answers: for the first, the partition's bounds, this stores the last
+    /// stable offset and returns `None`.
     fn take(&mut self, answer: Answer, read_committed: bool) -> Option<Result<Found, ErrorCode>> {
         let is_stable = |found: &FoundRecord| self.last_stable.is_none_or(|end| found.offset < end);
         let result = match answer {

@@ -19,8 +19,8 @@ use crate::protocol::messages::list_transactions::{
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
 use crate::types::{CollectTree as _, ProducerId, Timestamp};
 
-/// The ids in one response may use 1/64 of `memory.bytes`, since every connection may hold such a
-/// response.
+/// The ids in one response may use at most 1/64 of `memory.bytes`. The share is small because every
+/// connection may hold such a response.
 const LISTING_SHARE: usize = 64;
 
 #[derive(Debug)]

@@ -40,15 +40,17 @@ pub(super) fn cluster_operations(asked: bool) -> i32 {
     if asked { CLUSTER_OPERATIONS } else { NO_OPERATIONS }
 }
 
-/// Returns the broker to which clients should send changes. Any broker forwards them; this broker
-/// is preferred because its own responses then reflect them at once.
+/// Returns the broker to report as the controller, to which clients send admin requests. Any broker
+/// can forward them to the real controller. This broker is preferred, because its later responses
+/// then reflect the changes at once.
 pub(super) fn controller_id(ctx: &Context<'_>) -> i32 {
     let mut nodes = std::iter::once(&ctx.identity.node).chain(ctx.image.brokers.keys());
     nodes.find(|node| ctx.image.is_active(**node)).unwrap_or(&ctx.identity.node).get()
 }
 
-/// Returns the brokers to report on a listener: the unfenced ones, or all if every broker is
-/// fenced. A client forgets unlisted brokers and cannot recover from an empty list.
+/// Returns the brokers to report on a listener: normally the unfenced ones. If every broker is
+/// fenced, all are reported, because a client forgets unlisted brokers and cannot recover from an
+/// empty list.
 pub(super) fn named_brokers<'a>(
     image: &'a Image,
     listener: &'a str,
@@ -67,7 +69,7 @@ struct Metadata {
     missing: Vec<String>,
 }
 
-/// All inputs of a response other than the image.
+/// Everything except the metadata image that determines a Metadata response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct MetadataQuery {
     version: i16,

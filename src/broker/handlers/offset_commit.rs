@@ -22,7 +22,7 @@ const TOPIC_IDS_FROM: i16 = 10;
 /// The first version that supports member epochs and GROUP_ID_NOT_FOUND.
 const EPOCHS_FROM: i16 = 9;
 
-/// The topics of a commit, for its response.
+/// The topics and partitions of an offset commit, kept to build its response.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CommitOutline {
     pub(super) topics: Vec<OutlinedTopic>,
@@ -66,8 +66,9 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 }
 
 impl CommitOutline {
-    /// Adds a topic to the outline, looked up by `id` if given and otherwise by name. Returns its
-    /// existing partitions.
+    /// Looks up a topic by `id` if given and otherwise by name, and records it for the response.
+    /// Returns the topic with only its existing partitions, or `None` if no requested partition
+    /// exists.
     pub(super) fn look_up(
         &mut self,
         ctx: &Context<'_>,

@@ -28,8 +28,8 @@ struct OffsetFetch {
     places: Vec<usize>,
     /// The topics with unknown ids for each group, in request order.
     unknown: Vec<Vec<FetchTopic>>,
-    /// The requested topics, kept only before [`GROUP_ERROR_FROM`], where each partition reports
-    /// the group's error.
+    /// The requested topics. Kept only for versions before [`GROUP_ERROR_FROM`], whose responses
+    /// repeat the group's error in each partition.
     topics: Vec<FetchTopic>,
 }
 
@@ -206,7 +206,8 @@ impl OffsetFetch {
     }
 }
 
-/// With `require_stable`, an offset that an open transaction may change is withheld (KIP-447).
+/// Returns a partition's error code. With `require_stable`, an offset that an open transaction may
+/// change gets UNSTABLE_OFFSET_COMMIT (KIP-447).
 fn error_code(partition: &FetchedPartition) -> i16 {
     if partition.is_unstable { ErrorCode::UnstableOffsetCommit.code() } else { 0 }
 }

@@ -12,11 +12,11 @@ use crate::protocol::messages::offset_for_leader_epoch::{
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::types::{LeaderEpoch, Offset, TopicPartition};
 
-/// A pending request.
+/// A request that waits for answers from the shards that own its partitions.
 #[derive(Debug)]
 struct OffsetForLeaderEpoch {
     version: i16,
-    /// Topic names, each with the index of its first item.
+    /// Topic names, each with the index of the topic's first partition in `items`.
     topics: Vec<(String, usize)>,
     items: Vec<Item>,
     waiting: usize,

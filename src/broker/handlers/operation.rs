@@ -17,7 +17,7 @@ use crate::protocol::{ApiKey, ErrorCode};
 use crate::record::Invalid;
 use crate::types::{ConnectionId, Instant};
 
-/// The API-specific state of an operation. Only the data path has dedicated variants.
+/// The API-specific state of a pending request. Only Produce and Fetch have dedicated variants.
 #[derive(Debug)]
 pub enum Kind {
     Produce(Produce),
@@ -36,13 +36,14 @@ impl Kind {
         }
     }
 
-    /// Approximate memory use of the operation's items, of which even a small request can have
-    /// many. `None` for a controller command, which holds a copy of the whole request.
+    /// Approximate memory use of the request's per-partition state, which can be large even for a
+    /// small request. `None` if the request waits for the controller, whose command holds a copy of
+    /// the whole request.
     pub fn memory_bytes(&self) -> Option<usize> {
         match self {
             Self::Produce(produce) => Some(produce.memory_bytes()),
             Self::Fetch(fetch) => Some(fetch.memory_bytes()),
-            // The session's own limit bounds this memory.
+            // The fetch session's own size limit already bounds this memory.
             Self::FollowerFetch(_) => Some(0),
             Self::Other(pending) => pending.memory_bytes(),
         }
@@ -66,7 +67,8 @@ pub enum Settled {
     Responded,
     /// The request is complete and gets no response.
     Silent,
-    /// A request without a response failed with this error: disconnect the client.
+    /// A request that expects no response (acks=0) failed with this error, so the client must be
+    /// disconnected.
     Unacknowledged(ErrorCode),
 }
 
@@ -97,7 +99,7 @@ impl Operation {
         let wait = match &self.kind {
             Kind::Fetch(fetch) => fetch.waited_nanos(),
             Kind::FollowerFetch(_) => u64::MAX,
-            // Members wait for each other.
+            // Group members wait for each other, so the whole delay counts as waiting.
             _ if matches!(self.api, ApiKey::JoinGroup | ApiKey::SyncGroup) => u64::MAX,
             _ => 0,
         };
@@ -134,7 +136,8 @@ impl Operation {
         Settled::Responded
     }
 
-    /// Handles the controller's answer. Metadata responds later, in [`Operation::look_again`].
+    /// Handles the controller's answer. A Metadata request does not respond here but later, in
+    /// [`Operation::look_again`].
     pub fn commanded(&mut self, ctx: &mut Context<'_>, answer: controller::Answer) -> Settled {
         let Kind::Other(pending) = &mut self.kind else {
             unreachable!("{:?} asks no controller", self.kind)
@@ -177,7 +180,7 @@ impl Operation {
         }
     }
 
-    /// Handles a batch that a job found invalid.
+    /// Handles a Produce batch that a worker thread found invalid.
     pub fn refused(&mut self, ctx: &mut Context<'_>, item: u32, invalid: Invalid) -> Settled {
         self.stamps.prepared = ctx.now.instant;
         let Kind::Produce(produce) = &mut self.kind else {
@@ -212,7 +215,7 @@ fn settle_produce(
     produce.first_error().map_or(Settled::Silent, Settled::Unacknowledged)
 }
 
-/// The operations of a shard.
+/// The pending requests of a shard, with their deadlines.
 #[derive(Debug, Default)]
 pub struct Operations {
     slots: Slab<(u32, Operation)>,

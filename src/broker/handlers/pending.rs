@@ -1,5 +1,5 @@
-//! The interface of pending requests. Produce and Fetch bypass it to avoid an allocation and
-//! dynamic dispatch.
+//! The trait that pending requests implement. Produce and Fetch do not use the trait, which saves
+//! them an allocation and dynamic dispatch.
 
 use core::fmt::Debug;
 
@@ -12,7 +12,7 @@ use crate::types::Instant;
 /// A request that waits for partitions, coordinators or the controller. An API implements only the
 /// methods for the answers that it expects. `correlation_id` goes into the response.
 pub trait Pending: Debug + Send {
-    /// Handles a partition's or coordinator's answer to question `item`.
+    /// Handles a partition's or coordinator's answer for part number `item` of the request.
     fn answered(
         &mut self,
         _ctx: &mut Context<'_>,
@@ -33,7 +33,8 @@ pub trait Pending: Debug + Send {
         unreachable!("{self:?} asks no controller")
     }
 
-    /// When [`Pending::look_again`] is due. The shard reads it once, when the request begins to wait.
+    /// The time at which the shard must call [`Pending::look_again`]. The shard reads this deadline
+    /// once, when the request begins to wait.
     fn deadline(&self) -> Option<Instant> {
         None
     }
@@ -43,8 +44,9 @@ pub trait Pending: Debug + Send {
         Step::Waiting
     }
 
-    /// Approximate memory use of the request's items. With `None` the shard estimates it from the
-    /// request size, which suits a command, since the controller holds a copy of the whole request.
+    /// Approximate memory use of the pending request. With `None` the shard estimates the use from
+    /// the request size. That suits requests to the controller, whose command holds a copy of the
+    /// whole request.
     fn memory_bytes(&self) -> Option<usize> {
         None
     }
@@ -54,13 +56,13 @@ pub trait Pending: Debug + Send {
 #[derive(Debug)]
 pub enum Step {
     Waiting,
-    /// The responder holds the response.
+    /// The response has been written to the [`Context`]'s responder.
     Responded,
     /// The request continues with another wait, under the same operation id.
     Next(Box<dyn Pending>),
 }
 
-/// The next wait of a request; `None` if its response is written.
+/// The next thing that a request waits for, or `None` if its response is written.
 pub(super) type NextWait = Option<Box<dyn Pending>>;
 
 impl From<NextWait> for Step {

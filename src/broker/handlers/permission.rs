@@ -30,11 +30,11 @@ pub enum AclResource {
     User = 7,
 }
 
-/// An operation on the resources that a request names.
+/// An ACL permission: an operation on the resources that a request names.
 ///
-/// An API's row holds the permission for its usual request. Kafka requires further or different
-/// permissions for some contents, such as a follower's Fetch or the topics of an OffsetCommit; only
-/// the handler sees these contents.
+/// The API table lists the permission for each API's usual request. Kafka requires further or
+/// different permissions in some cases, such as a follower's Fetch or the topics of an
+/// OffsetCommit. Only the handler can detect these cases.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Permission {
     pub operation: AclOperation,

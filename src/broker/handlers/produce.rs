@@ -58,7 +58,7 @@ pub struct Produce {
     acks: i16,
     topics: SmallVec<[Target; 1]>,
     items: SmallVec<[Item; 2]>,
-    /// Number of items without an outcome.
+    /// Number of partitions that have no result yet.
     waiting: u32,
     in_cluster: Option<Box<ClusterProduce>>,
 }
@@ -79,7 +79,7 @@ impl ClusterProduce {
     }
 }
 
-/// A topic of the request, and the index of its first item.
+/// A topic of the request, and the index of its first partition in `Produce::items`.
 #[derive(Debug)]
 struct Target {
     topic: TopicRef,
@@ -181,7 +181,8 @@ fn size_of_request(request: &ProduceRequest<'_>) -> (usize, usize) {
     (parts, bytes)
 }
 
-/// Holds a batch until it is verified and all earlier batches are appended.
+/// Queues a batch until its transaction is verified and the connection's earlier batches for the
+/// partition are appended.
 #[cold]
 fn hold(
     ctx: &mut Context<'_>,
@@ -279,7 +280,7 @@ impl Produce {
         }
         let small = Rules { section_bytes_max: SMALL_BYTES, ..rules };
         let refused = |ctx: &mut Context<'_>, invalid| match invalid {
-            // The batch is small but decompresses to too much for inline validation.
+            // The batch decompresses to too many bytes to validate inline, so use a worker.
             Invalid::SectionTooLarge => by_job(ctx),
             _ => Some(Err(refusal(invalid, bytes, &small))),
         };
@@ -306,8 +307,9 @@ impl Produce {
         self.append(ctx, route, &validated, log_append_time, reply)
     }
 
-    /// Rejects a batch for lack of in-sync replicas. The partition's owner is notified, since it
-    /// checks the producer's next batch.
+    /// Rejects a batch for lack of in-sync replicas. If the batch has a producer id, the
+    /// partition's shard is notified, because that shard checks the sequence of the producer's next
+    /// batch.
     #[cold]
     fn refuse_unreplicated(
         &self,
@@ -387,7 +389,8 @@ impl Produce {
         })
     }
 
-    /// Records an answer. Returns `true` if it was the last.
+    /// Records the result for one partition. Returns `true` if all partitions now have their
+    /// result.
     pub(super) fn answered(&mut self, item: u32, answer: Answer, version: i16) -> bool {
         let outcome = match answer {
             Answer::Appended(answer) => self.outcome(answer),
@@ -404,7 +407,8 @@ impl Produce {
         self.waiting == 0
     }
 
-    /// Records that a job found a batch invalid. Returns `true` if it was the last item.
+    /// Records that a worker thread found a batch invalid. Returns `true` if all partitions now
+    /// have their result.
     pub(super) fn refused(&mut self, item: u32, invalid: Invalid) -> bool {
         let (code, message) = invalid_batch_code(invalid);
         self.decide(item, Err(Refusal::new(code, message)))
@@ -414,7 +418,8 @@ impl Produce {
         self.in_cluster.as_ref()?.until
     }
 
-    /// Fails the batches without an outcome with REQUEST_TIMED_OUT. They stay in their logs.
+    /// Fails the batches that have no result yet with REQUEST_TIMED_OUT. The batches are not
+    /// removed from the log.
     pub(super) fn time_out(&mut self) {
         let why = "not all in-sync replicas have the batch yet";
         for item in &mut self.items {

@@ -1,5 +1,5 @@
-//! AddRaftVoter and RemoveRaftVoter (KIP-853) where they cannot be forwarded: on a standalone broker, and
-//! in a cluster without an active controller.
+//! Rejects AddRaftVoter and RemoveRaftVoter (KIP-853) when they cannot be forwarded to a
+//! controller: on a standalone broker, and in a cluster without an active controller.
 
 use super::context::{Context, Frame, Handled};
 use crate::calls::controller::NO_CONTROLLER;

@@ -63,7 +63,8 @@ impl Replicas {
         if image.is_member || !image.is_offline(state) {
             return replicas;
         }
-        // A standalone broker holds no elections, so report the state that a controller would set.
+        // The partition is offline. A standalone broker has no controller to record that, so report
+        // the state that a controller would set.
         Self {
             error: ErrorCode::LeaderNotAvailable,
             leader: NO_LEADER,

@@ -1,5 +1,5 @@
-//! Cache of large Metadata responses, so that equal requests share the same bytes. After a leader
-//! change, all clients send the same request at once.
+//! Cache of large Metadata responses, so that equal requests share the same bytes. This matters
+//! after a leader change, when all clients send the same request at once.
 
 use std::sync::{Arc, Weak};
 
@@ -7,9 +7,10 @@ use super::context::{Responder, SharedFrame};
 use super::metadata::MetadataQuery;
 use crate::metadata::Image;
 
-/// A response above this size is shared if possible, and otherwise waits for memory.
+/// Size above which a response counts as large. A large response is shared between connections if
+/// possible; otherwise its request waits until enough memory is free.
 pub const LARGE_RESPONSE_BYTES: usize = 16 << 10;
-/// Number of most recent responses to search, which keeps cache misses cheap.
+/// A lookup searches only this many of the newest responses, which keeps cache misses cheap.
 const SEARCHED_MAX: usize = 32;
 
 #[derive(Debug)]
@@ -20,7 +21,8 @@ struct SharedResponse {
     memory_bytes: usize,
 }
 
-/// A response stays cached and counted at least until every connection has sent it.
+/// A cache of large Metadata responses. A response stays cached, and its memory is counted, at
+/// least until every connection has sent it.
 #[derive(Debug, Default)]
 pub struct SharedResponses {
     /// Oldest first.
@@ -47,7 +49,7 @@ impl SharedResponses {
         newest.find(is_equal).map(|it| &it.frame)
     }
 
-    /// Shares the responder's response if it is large.
+    /// Adds the response in `responder` to the cache if the response is large.
     pub(super) fn offer(
         &mut self,
         query: &MetadataQuery,

@@ -53,8 +53,7 @@ impl Respond for StreamsGroupDescribe {
     }
 }
 
-/// Returns the settings of each internal topic. The response borrows these lists and the ones
-/// below.
+/// Returns the settings of each internal topic, as lists for the response to borrow.
 fn settings(topics: &[InternalTopic]) -> Vec<Vec<KeyValue<'_>>> {
     let settings = topics
         .iter()

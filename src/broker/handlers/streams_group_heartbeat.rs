@@ -195,8 +195,8 @@ fn new_topic(topic: &InternalTopic) -> NewTopic {
 }
 
 impl Pending for StreamsGroupHeartbeat {
-    /// Responds after the topic creation. Failures are reported now; the member sees created topics
-    /// at its next heartbeat.
+    /// Responds after the attempt to create the missing topics. Failures are reported in this
+    /// response; the member learns of the created topics at its next heartbeat.
     fn commanded(&mut self, ctx: &mut Context<'_>, answer: Answer, _: i32) -> Step {
         let Answer::Created(results) = answer else {
             unreachable!("a creation was answered by {answer:?}")

@@ -44,7 +44,7 @@ pub enum ListenerKind {
     Controller,
 }
 
-/// How a request is served after it passes the gate.
+/// How a request is served once it is admitted.
 #[derive(Clone, Copy, Debug)]
 pub enum Route {
     /// The handler runs on the shard of the connection.
@@ -55,7 +55,8 @@ pub enum Route {
     Controller(ControllerHandler),
     /// The metadata quorum decodes the request and responds.
     Quorum,
-    /// The request wraps a forwarded request, which also passes the gate.
+    /// The request is an Envelope. The forwarded request inside must be admitted and routed in
+    /// turn.
     Envelope,
 }
 
@@ -71,7 +72,8 @@ pub(super) struct Service {
 struct Row {
     api: ApiKey,
     access: Access,
-    /// The permission given to services that are added to the row afterwards.
+    /// Builder state: the permission that later calls of `broker` and `controller` assign to their
+    /// service.
     permission: Option<Permission>,
     on_broker: Option<Service>,
     on_controller: Option<Service>,
@@ -87,7 +89,7 @@ const fn of_nodes(api: ApiKey) -> Row {
 }
 
 impl Row {
-    /// Sets the permission of the services that follow.
+    /// Sets the permission for the services that later builder calls add to this row.
     const fn needs(self, operation: AclOperation, resource: AclResource) -> Self {
         Self { permission: Some(Permission { operation, resource }), ..self }
     }
@@ -227,7 +229,7 @@ static TABLE: &[Row] = &[
         .needs(Alter, Topic)
         .forwarded(0..=3, create_partitions::handle)
         .and_controller(control::command),
-    // Only a token for another user needs a permission, CREATE_TOKENS.
+    // Needs no permission, except CREATE_TOKENS to create a token for another user.
     row(ApiKey::CreateDelegationToken, Changes)
         .local(1..=3, delegation_tokens::create)
         .and_controller(control::as_on_a_broker),

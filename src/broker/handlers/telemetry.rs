@@ -18,7 +18,8 @@ use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::record::{Codec, crc32c};
 use crate::types::Uuid;
 
-/// Clients without a subscription ask again after this time.
+/// Default push interval. A client that matches no subscription asks for subscriptions again after
+/// this time.
 const INTERVAL_MS: i32 = 300_000;
 /// Accepted compression codecs, in order of preference.
 const CODECS: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];
@@ -27,8 +28,8 @@ const UNKNOWN: &str = "unknown";
 /// The metric prefix that matches all metrics.
 const ALL_METRICS: &str = "*";
 
-/// The parsed subscriptions of an image. They are cached because compiling a pattern is too slow to
-/// repeat per request.
+/// Cache of the client metrics subscriptions in the current metadata image. Compiling their
+/// patterns is too slow to repeat per request.
 #[derive(Debug, Default)]
 pub struct Subscriptions {
     at: LogIndex,

@@ -1,5 +1,6 @@
-//! TxnOffsetCommit: commits a group's offsets in a transaction. The group's partition of
-//! `__consumer_offsets` is verified first, as for Produce; then the group writes the offsets.
+//! TxnOffsetCommit: commits a group's offsets in a transaction. As for Produce, the broker first
+//! verifies that the group's partition of `__consumer_offsets` is part of the transaction. Then the
+//! group coordinator writes the offsets.
 
 use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, CallingApi, Respond, only};
@@ -23,7 +24,7 @@ use crate::types::{LeaderEpoch, Offset, PartitionIndex};
 /// The first version that adds the group to the transaction (KIP-890).
 const ADDS_GROUP_FROM: i16 = 5;
 
-/// A request that waits for its verification.
+/// A request that waits for the transaction coordinator's verification.
 #[derive(Debug)]
 struct UnverifiedCommit {
     outline: CommitOutline,
@@ -31,7 +32,7 @@ struct UnverifiedCommit {
     producer: TransactionalProducer,
 }
 
-/// A request that waits for the group.
+/// A verified request that waits for the group coordinator to write its offsets.
 #[derive(Debug)]
 struct VerifiedCommit(CommitOutline);
 

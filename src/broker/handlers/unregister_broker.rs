@@ -9,7 +9,8 @@ use crate::protocol::messages::unregister_broker::{
 };
 use crate::types::NodeId;
 
-/// Handles a request to a standalone broker. Unlike Kafka, it does not unregister itself.
+/// Handles the request on a standalone broker, where it always fails. Unlike in Kafka, the broker
+/// does not unregister itself.
 pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let own = ctx.identity.node;
     let running = ControlError::InvalidRequest("the broker is running: stop it first");

@@ -13,7 +13,7 @@ const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
-/// A pending request.
+/// A request that waits for the controller's result.
 #[derive(Debug)]
 struct UpdateFeatures {
     version: i16,

@@ -1,6 +1,6 @@
-//! WriteTxnMarkers: appends the markers that end transactions. It is sent by other brokers'
-//! coordinators and by tools that abort a hanging transaction (KIP-664). In a cluster, commit
-//! markers require the inter-broker listener.
+//! WriteTxnMarkers: appends the markers that end transactions. The request is sent by other
+//! brokers' coordinators and by tools that abort a hanging transaction (KIP-664). In a cluster,
+//! commit markers require the inter-broker listener.
 
 use super::context::{Context, Frame, Handled};
 use super::coordinator_call::{Caller, CallingApi, QUESTIONS_MAX, Respond};

@@ -1,5 +1,6 @@
-//! The controller listener: requests of other nodes, forwarded requests of clients, and tools that
-//! were started with `--bootstrap-controller`. The host serves Envelope and the quorum's APIs.
+//! Handlers of the controller listener, which serves other nodes, forwarded client requests, and
+//! tools started with `--bootstrap-controller`. Envelope and the quorum's APIs are handled in
+//! `shard/cluster`.
 
 mod error;
 pub(super) mod nodes;
@@ -20,12 +21,13 @@ use crate::controller::{ActiveController, ControlError};
 /// The active controller, or [`ControlError::NotController`].
 pub type InOffice<'a> = Result<&'a mut ActiveController, ControlError>;
 
-/// Handles a request synchronously. `ctx.image` is the active controller's latest image, or the
-/// committed cluster image on a standby. The response must be held until the controller's records
-/// are committed.
+/// A synchronous request handler of the controller listener. `ctx.image` is the active controller's
+/// latest metadata image, or the committed image on a standby. The caller must hold the response
+/// back until the controller's records are committed.
 pub type ControllerHandler = fn(&mut Context<'_>, &Frame<'_>, InOffice<'_>) -> Handled;
 
-/// Responds to an admitted request that could not be forwarded, as a standby controller would.
+/// Responds to a request that could not be forwarded to the active controller. The response is the
+/// one that a standby controller would send.
 pub fn without_controller(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     match table::service(frame.api, ListenerKind::Controller).map(|it| it.route) {
         Some(Route::Controller(handler)) => handler(ctx, frame, Err(ControlError::NotController)),

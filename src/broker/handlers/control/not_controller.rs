@@ -1,7 +1,7 @@
 //! Responses of a standby controller to clients: NOT_CONTROLLER in the response's error fields. The
 //! client then looks for the active controller.
 
-// `refused!` sets every field of some result types.
+// For some result types `refused!` sets every field, so its `..Default::default()` is redundant.
 #![allow(clippy::needless_update)]
 
 use crate::controller::{ControlError, NOT_CONTROLLER};

@@ -53,8 +53,8 @@ pub(in crate::handlers) fn alter(
     ctx.respond(frame, &AlterPartitionResponse { topics: Array::new(&topics), ..response })
 }
 
-/// Applies one partition's change. Returns its result and, separately, the result's in-sync
-/// replicas.
+/// Applies one partition's change. Returns the partition's result with an empty `isr`, and the
+/// in-sync replicas for the caller to put there.
 fn alter_one(
     controller: &mut ActiveController,
     leader: NodeId,

@@ -1,6 +1,6 @@
-//! Two read-only settings that tell `cluster status` whether a broker lacks memory for
-//! transactional ids. Reading them queries all coordinators, so only a request for exactly these
-//! two keys returns them.
+//! Two read-only broker settings from which `cluster status` learns whether a broker lacks memory
+//! for transactional ids. Computing their values queries all of the broker's transaction
+//! coordinators, so they are returned only for a request that names exactly these two keys.
 
 use crate::config::{ID_SHORTAGE, Source};
 use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
