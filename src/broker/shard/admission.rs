@@ -12,8 +12,8 @@ use crate::quota::{ConnectionLimits, Verdict};
 use crate::trace::Event;
 use crate::types::{CollectTree as _, ConnectionId, Now, ShardId};
 
-/// A shard stops accepting while this number of its connections await admission. Further ones wait
-/// in the kernel's listen queue.
+/// A shard stops accepting connections while this many of them await admission. Further connections
+/// wait in the kernel's listen queue.
 const WAITING_MAX: usize = 16;
 
 /// The configured connection limits. Overrides for host names are ignored, which is logged at
@@ -36,8 +36,8 @@ impl Shard {
         self.connections.unadmitted < WAITING_MAX
     }
 
-    /// As in Kafka, the inter-broker listener is exempt from limits if clients have another
-    /// listener, so that clients cannot lock out followers.
+    /// Whether `listener` is exempt from connection limits. As in Kafka, the inter-broker listener
+    /// is exempt if clients have another listener, so that clients cannot lock out followers.
     pub fn is_kept_for_brokers(&self, listener: &str) -> bool {
         let settings = &self.parts.settings;
         settings.cluster.as_ref().is_some_and(|it| it.inter_broker_listener == listener)
@@ -84,8 +84,8 @@ impl Shard {
         self.send(ShardId::FIRST, Message::Connected { connection, address, is_served: false });
     }
 
-    /// Reports an already served connection to the first shard, if there are limits and it is not
-    /// counted yet.
+    /// Asks the first shard to count a connection that is already being served, if there are
+    /// connection limits and the connection is not counted yet.
     pub(super) fn count_served(&mut self, connection: ConnectionId) {
         let open = self.connections.get_mut(connection).expect("it is served");
         if !open.is_counted && !limits_of(&self.parts.settings.network).is_empty() {

@@ -16,8 +16,8 @@ use crate::store::{Destination, Owner, Reply, StoreEvent};
 use crate::types::{ConnectionId, Now, ShardId, TopicPartition};
 
 impl Shard {
-    /// Processes store events and outbound work until none is left. Runs after every input and
-    /// usually finds nothing, so it checks for work before it swaps any lists.
+    /// Processes store events and outbound work until none is left. This runs after every input and
+    /// usually finds nothing, so it checks for work before doing anything else.
     pub(super) fn settle(&mut self, now: Now) {
         while !self.parts.store.events().is_empty() || self.parts.outbound.is_asking() {
             let mut events = std::mem::take(&mut self.store_events);
@@ -60,7 +60,8 @@ impl Shard {
         }
     }
 
-    /// Asks a partition of this shard, and delivers the answer if it comes at once.
+    /// Serves a request for a partition of this shard, and delivers the answer if it is available
+    /// at once.
     #[inline]
     pub(super) fn serve_partition(&mut self, now: Now, id: TopicPartition, ask: Ask, reply: Reply) {
         if let Some(answer) = self.parts.partitions(now).serve(id, ask, reply) {
@@ -150,7 +151,7 @@ impl Shard {
         let Some(operation) = self.operations.get_mut(id) else { return };
         let settled = operation.commanded(&mut self.parts.context(now, id), answer);
         match operation.api {
-            // Many requests may wait for one topic, and each response may be large.
+            // Use the backlog: many requests may wait for one topic, each with a large response.
             ApiKey::Metadata => self.look_again(now, id),
             _ => self.settled(now, id, settled),
         }
@@ -183,8 +184,8 @@ impl Shard {
         }
     }
 
-    /// Handles a batch that a job has prepared or rejected, then appends the connection's batches
-    /// that are next in order.
+    /// Handles a batch that a worker thread has validated or rejected, then appends the
+    /// connection's batches that are next in order.
     fn prepared(
         &mut self,
         now: Now,

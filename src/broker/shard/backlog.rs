@@ -1,10 +1,10 @@
-//! Queues client work that did not fit into the input that caused it. Performs no I/O and reads no
-//! clock.
+//! The backlog: client work that is postponed so that one event loop iteration does not run too
+//! long. Performs no I/O and reads no clock.
 //!
-//! The shard cannot measure how long a request takes, so it does one slice of work each time the
-//! driver reads the clock, and queues the rest here. The driver drains the queue within the turn's
-//! time budget. APIs share that time equally: a burst of one expensive API delays other APIs by one
-//! request.
+//! The shard cannot measure how long a request takes. It therefore does only a bounded *slice* of
+//! work each time the driver reads the clock, and queues the rest here. The driver drains the queue
+//! within the iteration's time budget. APIs share that time equally, so a burst of one expensive
+//! API delays the other APIs by only one request.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,10 +12,11 @@ use crate::partitions::OperationId;
 use crate::protocol::ApiKey;
 use crate::types::ConnectionId;
 
-/// Byte budget of a slice, for work whose cost is proportional to its size. It covers one socket
-/// read.
+/// Bytes of requests that may be handled between two readings of the clock (one slice of work), for
+/// APIs whose cost is proportional to their size. It equals one socket read.
 const SLICE_BYTES: usize = super::SHARED_BUFFER_BYTES;
-/// Reading a partition takes about as long as appending this many bytes.
+/// The cost charged for reading one partition, in bytes: a read takes about as long as appending
+/// this many bytes.
 const PARTITION_BYTES: usize = 1 << 10;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,7 +33,8 @@ struct Queue {
     charged: u64,
 }
 
-/// One queue per API. The queue with the lowest charge is served next.
+/// One queue of work per API. Each queue is charged for the work taken from it, and the least
+/// charged queue is served next.
 #[derive(Debug, Default)]
 pub(super) struct FairQueues {
     /// By API key; no queue is empty.
@@ -75,17 +77,19 @@ impl FairQueues {
 
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    /// Remaining byte budget of the slice.
+    /// Bytes of requests that may still be handled before further work must be queued.
     bytes_left: usize,
-    /// The slice still has room for one request of unknown cost.
+    /// Set while one more request of unknown cost may be handled before further work must be
+    /// queued.
     has_slot: bool,
-    /// Set once the turn has used up its time for requests of unknown cost.
+    /// Set once this event loop iteration has used up its time for requests of unknown cost.
     is_late: bool,
-    /// Charged in nanoseconds.
+    /// The queued work. Each queue is charged the nanoseconds that its work took.
     queues: FairQueues,
-    /// The operations in `queues`, to avoid duplicates: each partition of a fetch may wake it.
+    /// The pending requests in `queues`. Prevents duplicates, since each partition of a fetch may
+    /// wake the fetch.
     operations: BTreeSet<OperationId>,
-    /// The API whose work was taken last in this turn.
+    /// The API whose work was last taken from the queues in this event loop iteration.
     last_api: Option<i16>,
 }
 
@@ -95,7 +99,7 @@ impl Backlog {
         self.queues.is_empty()
     }
 
-    /// Whether work is queued but none was taken in this turn.
+    /// Whether work is queued but none was taken in this event loop iteration.
     #[inline]
     pub(super) fn is_neglected(&self) -> bool {
         !self.is_empty() && self.last_api.is_none()
@@ -105,20 +109,22 @@ impl Backlog {
         self.is_late = true;
     }
 
-    /// Begins a new slice for a socket read.
+    /// Renews the work budget for the requests of one socket read.
     #[inline]
     pub(super) fn begin_read(&mut self) {
         (self.bytes_left, self.has_slot) = (SLICE_BYTES, !self.is_late);
     }
 
-    /// Begins the slice that lasts until the next turn's first read.
+    /// Renews the work budget at the end of an event loop iteration. That budget lasts until the
+    /// next iteration's first read.
     #[inline]
     pub(super) fn end_turn(&mut self) {
         (self.bytes_left, self.has_slot) = (SLICE_BYTES, true);
         (self.is_late, self.last_api) = (false, None);
     }
 
-    /// Charges a request to the slice. Returns false if the slice has no room.
+    /// Charges a request to the work budget. Returns `false` if the budget is used up, so that the
+    /// request must be queued.
     #[inline]
     pub(super) fn admit_request(&mut self, api: ApiKey, bytes: usize) -> bool {
         match api {
@@ -127,8 +133,8 @@ impl Backlog {
         }
     }
 
-    /// Like [`Self::admit_request`], for a woken request. Follower fetches pass 0 partitions and
-    /// never wait.
+    /// Like [`Self::admit_request`], for a pending request that was woken. Follower fetches pass 0
+    /// for `partitions` and are always admitted.
     #[inline]
     pub(super) fn admit_woken(&mut self, api: ApiKey, partitions: usize) -> bool {
         match api {
@@ -150,12 +156,12 @@ impl Backlog {
         }
     }
 
-    /// Queues work that has waited elsewhere already.
+    /// Queues work at the front of its API's queue, because it has already waited elsewhere.
     pub(super) fn push_front(&mut self, api: i16, work: Work) {
         self.queues.queue(api).push_front(work);
     }
 
-    /// Takes the next work, and begins its slice.
+    /// Takes the next work item from the queues, and renews the work budget for it.
     pub(super) fn pop(&mut self) -> Option<Work> {
         let (api, work) = self.queues.pop(VecDeque::pop_front)?;
         if let Work::Operation(id) = work {

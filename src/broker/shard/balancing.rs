@@ -16,7 +16,8 @@ use crate::balance::{
 use crate::store::TransferRoom;
 use crate::types::{Instant, Now, ShardId, TopicPartition};
 
-/// Packing stops once a shard owns this number of partitions beyond those whose home it is.
+/// No further partitions are packed onto a shard once it owns this many more than it was assigned
+/// by default.
 const SURPLUS_PARTITIONS_MAX: i64 = 1024;
 /// A shard with at least this number of connections accepts no transferred ones.
 const CONNECTIONS_MAX: usize = 2048;
@@ -31,14 +32,14 @@ pub enum BalanceMessage {
     Begin(TransferOrder),
     /// To the first shard: no partition can be transferred.
     Declined,
-    /// From the source to all: hold back questions about these partitions.
+    /// From the source shard to all shards: hold back requests for these partitions.
     Pause {
         ids: Arc<[TopicPartition]>,
         target: ShardId,
         room: TransferRoom,
     },
-    /// To the source, after the sender's last question about the partitions. Only the target may
-    /// lack room.
+    /// To the source shard: the sender has paused the partitions, and will send no further requests
+    /// for them. `has_room` can be false only if the sender is the target.
     Paused {
         has_room: bool,
     },
@@ -53,7 +54,8 @@ pub enum BalanceMessage {
     Resumed {
         has_moved: bool,
     },
-    /// To the source: a checkpoint of the sender now covers the partition.
+    /// To the source shard: a checkpoint on the partition's new shard now covers the transferred
+    /// partition.
     Durable(TopicPartition),
 }
 
@@ -80,7 +82,8 @@ pub(super) struct Balancing {
     planning: Option<Planning>,
     outgoing: Option<OutgoingTransfer>,
     leaving: Vec<LeavingConnection>,
-    /// Connections that have been sent to the owners of their partitions since the last measurement.
+    /// Number of connections moved to the shards that own their partitions since the last
+    /// measurement.
     dismissed: usize,
 }
 
@@ -100,8 +103,9 @@ impl Balancing {
         self.config.is_some()
     }
 
-    /// Whether a transfer is in progress; known only on the first shard. New images wait meanwhile,
-    /// so that source and target have the same image.
+    /// Whether a partition transfer is in progress; known only on the first shard. New metadata
+    /// images are not published during a transfer, so that source and target shard have the same
+    /// image.
     pub(super) fn is_transferring(&self) -> bool {
         self.planning.as_ref().is_some_and(|it| it.transfer.is_some())
     }
@@ -116,7 +120,8 @@ impl Balancing {
 }
 
 impl Shard {
-    /// Runs at the end of a turn. Measurements need no timer: an idle shard has nothing to report.
+    /// Advances load balancing at the end of an event loop iteration. Load measurements need no
+    /// timer, because an idle shard has nothing to report.
     pub(super) fn tick_balancing(&mut self, now: Now) {
         if self.balancing.measures_at <= now.instant && self.serving && !self.stopping {
             self.balancing.measures_at = now.instant.after(self.balancing.config().interval);

@@ -18,14 +18,14 @@ use crate::types::{ConnectionId, Instant, Map};
 
 /// Limit on pending requests per connection.
 const PIPELINE_MAX: usize = 128;
-/// Reading pauses while a connection's waiting requests use more memory than this. A fetch of a few
-/// bytes can cover ten thousand partitions of a session.
+/// Reading from a connection pauses while its pending requests use more memory than this. Even a
+/// fetch of a few bytes can use much memory, if its session has ten thousand partitions.
 const WAITING_BYTES_MAX: usize = 1 << 20;
 /// Reading pauses while a connection has more unsent response bytes than this, in its outbox and
 /// pipeline together.
 const OUTBOX_BYTES_MAX: u64 = 256 << 10;
-/// A client that reads none of its pending responses for this long is disconnected, since they pin
-/// memory and deleted files.
+/// A client that reads none of its pending responses for this long is disconnected, since those
+/// responses pin memory and deleted files.
 const STALL_MAX: Duration = Duration::from_secs(120);
 /// A half-closed connection is closed after this long without traffic, since the broker cannot tell
 /// whether the client still reads.
@@ -40,9 +40,9 @@ const UNSENT_SHARE: usize = 2;
 /// Reasons not to handle a connection's requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Paused {
-    /// A request found no room in the store.
+    /// A Produce request is waiting until the store has room for its batches.
     pub(super) room: bool,
-    /// The next request has no memory permit.
+    /// The next request is waiting for request memory (see [`Permits`]).
     pub(super) permit: bool,
     /// The client has exceeded its quota.
     pub(super) quota: bool,
@@ -50,7 +50,7 @@ pub(super) struct Paused {
     pub(super) admission: bool,
     /// The next request waits for the writes of earlier requests.
     pub(super) order: bool,
-    /// The next request waits in the backlog, or for response memory.
+    /// The next request is postponed in the shard's backlog, or is waiting for response memory.
     pub(super) backlog: bool,
     /// The connection moves to another shard once all responses are sent.
     pub(super) transfer: bool,
@@ -62,10 +62,11 @@ pub(super) struct Connection {
     pub(super) inbox: Inbox,
     pub(super) outbox: Outbox,
     pub(super) pipeline: Pipeline,
-    /// Reading pauses above this number of unsent bytes. Lowered until the next send while memory
-    /// is tight.
+    /// Reading pauses above this number of unsent bytes. While response memory is scarce, the limit
+    /// is lowered until the next send.
     pub(super) unsent_bytes_max: u64,
-    /// Response memory at the last recount.
+    /// The connection's response memory as last added to the shard's total by
+    /// [`Connections::recount`].
     counted_bytes: usize,
     /// Set while part of a shared response is unsent.
     pub(super) holds_shared: bool,
@@ -73,7 +74,7 @@ pub(super) struct Connection {
     /// Memory used by the waiting requests.
     pub(super) waiting_bytes: usize,
     pub(super) pending_writes: PendingWrites,
-    /// The access of the request that waits for `pending_writes`.
+    /// The kind of data access of the next request, while that request waits for `pending_writes`.
     next: Access,
     pub(super) paused: Paused,
     /// When the next request first found no room in the store.
@@ -90,10 +91,11 @@ pub(super) struct Connection {
     pub(super) muted_until: Option<Instant>,
     /// Close the connection when the throttle ends.
     pub(super) refused: bool,
-    /// The connection was reported to the first shard.
+    /// Set once the connection has been reported to the first shard, which enforces connection
+    /// limits.
     pub(super) is_counted: bool,
-    /// The first shard has confirmed the report. Until then the connection must not move: a close
-    /// sent by another shard could overtake the report.
+    /// Set once the first shard has confirmed that it counts this connection. Until then the
+    /// connection must not move to another shard, whose close message could overtake the report.
     pub(super) is_confirmed: bool,
     pub(super) affinity: Affinity,
     /// When bytes were last sent or received.
@@ -120,7 +122,8 @@ impl Connection {
         self.outbox.capacity_bytes() + self.pipeline.own_bytes()
     }
 
-    /// Whether [`Connections::recount`] is needed. A reused buffer needs no recount.
+    /// Whether the connection's response memory may have changed since it was last counted, so that
+    /// [`Connections::recount`] is needed.
     #[inline]
     pub(super) fn is_miscounted(&self) -> bool {
         self.holds_shared || self.counted_bytes != self.response_memory_bytes()
@@ -300,17 +303,17 @@ impl Connections {
         self.count_responses(before, after);
     }
 
-    /// Clients that have not read for too long while other requests wait for response memory,
-    /// largest holder first.
+    /// Returns the clients that hold much response memory and have not read for too long, while
+    /// other requests wait for that memory. The largest holder comes first.
     pub(super) fn hoarding(&self, now: Instant) -> Vec<ConnectionId> {
         let Some(stall_max) = self.unsent.stall_max() else { return Vec::new() };
         let holders = self.connections.iter().filter_map(|(_, (id, open))| {
-            // A response queued after a pending request has not been offered to the client yet.
+            // Check only the outbox: the client cannot yet read responses in the pipeline.
             let is_stalled = open.session.party == Party::Client
                 && !open.outbox.is_empty()
                 && !open.flushing
                 && now.since(open.last_active) > stall_max;
-            // Records stay in tails and files, so closing a slow consumer would free nothing.
+            // Ignore record data: it stays in the log, so a disconnect would not free it.
             let shared_bytes = if open.holds_shared { open.unsent_bytes() } else { 0 };
             let held = open.counted_bytes as u64 + shared_bytes;
             (is_stalled && held > LARGE_RESPONSE_BYTES as u64).then_some((Reverse(held), *id))

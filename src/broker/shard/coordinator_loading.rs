@@ -1,5 +1,5 @@
-//! Loads a coordinator by replaying its partition, one piece per turn, so that a long log does not
-//! block other requests.
+//! Loads a coordinator's state by replaying its partition. Each event loop iteration reads only one
+//! chunk of batches, so that a long log does not block other requests.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -16,14 +16,14 @@ use crate::store::Owner;
 use crate::trace::{Event, TransactionEvent};
 use crate::types::{LeaderEpoch, Now, Offset, ProducerId, TopicPartition};
 
-/// Size of one piece. A larger batch is read whole.
+/// Bytes of the partition that are read in one step of a load. A larger batch is read whole.
 const PIECE_BYTES: u64 = 1 << 20;
 /// Tags the disk requests of coordinator loading, to tell them from startup requests.
 const OUTSIDE: u32 = 1;
 /// Retry delay after a failed read.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// Number of retries of a piece with a damaged batch, which may meanwhile be repaired from another
-/// replica.
+/// How often a read that finds a damaged batch is retried, since the batch may meanwhile be
+/// repaired from another replica.
 const REPAIR_WAITS_MAX: u8 = 3;
 /// Interval at which a load polls for the high watermark to advance.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(10);
@@ -35,9 +35,9 @@ pub(super) struct Loading {
     /// The log end offset when this broker took over. The previous leader may have acknowledged
     /// records up to here, even if the local high watermark is still lower.
     end: Offset,
-    /// Unread parts of the current piece.
+    /// Memory and file ranges of the current read that have not been copied into `bytes` yet.
     parts: VecDeque<Part>,
-    /// Bytes of the current piece read so far.
+    /// The data of the current read, as far as it has arrived.
     bytes: Vec<u8>,
     repair_waits: u8,
     /// Topics deleted during the load.
@@ -61,7 +61,7 @@ impl Loading {
 }
 
 impl Shard {
-    /// Reads the next piece of one partition.
+    /// Reads the next chunk of batches for one of the coordinators that are loading.
     pub(super) fn load_next_piece(&mut self, now: Now) {
         self.coordinators.retry_due(now.instant);
         let Some(id) = self.coordinators.to_load.pop_front() else { return };
@@ -85,7 +85,7 @@ impl Shard {
         self.coordinators.by_partition.get_mut(&id)?.loading.as_mut()
     }
 
-    /// Handles the store's answer to the read of a piece.
+    /// Handles the result of a read for a coordinator that is loading.
     pub(super) fn loading_piece_found(
         &mut self,
         now: Now,
@@ -104,7 +104,8 @@ impl Shard {
         self.read_parts(now, id);
     }
 
-    /// Assembles the piece from its parts, pausing at each part that needs a disk read.
+    /// Copies the memory and file ranges of a read into one buffer, then decodes its batches. At a
+    /// file range, issues a disk read and returns.
     fn read_parts(&mut self, now: Now, id: TopicPartition) {
         let Some(loading) = self.loading(id) else { return };
         while let Some(part) = loading.parts.pop_front() {
@@ -133,7 +134,7 @@ impl Shard {
         self.batches_loaded(now, reply.key, read);
     }
 
-    /// Handles the disk read of one part of a piece.
+    /// Handles a completed disk read for a coordinator that is loading.
     pub(super) fn loading_part_read(&mut self, now: Now, token: u32, result: DiskResult) {
         let asked = self.coordinators.reading.remove(&token);
         let (key, len) = asked.expect("the disk answers what was asked");
@@ -150,7 +151,7 @@ impl Shard {
         }
     }
 
-    /// Replays the decoded records of a piece.
+    /// Replays a chunk of decoded records into a coordinator that is loading.
     pub(super) fn batches_loaded(&mut self, now: Now, key: u64, read: LoadedBatches) {
         let Some(Wait::Load(id)) = self.coordinators.take_wait(key) else { return };
         if read.damaged > 0 {
@@ -199,8 +200,8 @@ impl Shard {
         self.effects.push(Effect::Log(Event::GroupRecordsIgnored { partition, problem }));
     }
 
-    /// Schedules a retry of the piece. The coordinator stays in the loading state, since serving
-    /// older state would undo committed offsets and transaction outcomes.
+    /// Schedules a retry of a failed read. The coordinator stays in the loading state, since
+    /// serving older state would undo committed offsets and transaction outcomes.
     fn loading_failed(&mut self, now: Now, id: TopicPartition, why: &dyn core::fmt::Debug) {
         let Some(loading) = self.loading(id) else { return };
         loading.parts.clear();

@@ -1,7 +1,7 @@
-//! The host of coordinators: one state machine for each partition of `__consumer_offsets` and
-//! `__transaction_state` that this shard owns. The host routes requests and responses, appends
-//! records, reports commits and runs timers. `groups.rs` and `transactions.rs` execute the
-//! machines' effects.
+//! Runs the shard's group and transaction coordinators: one state machine for each partition of
+//! `__consumer_offsets` and `__transaction_state` that this shard owns. This layer (the *host*)
+//! routes requests and responses, appends records, reports commits and runs timers. `groups.rs` and
+//! `transactions.rs` execute the state machines' effects.
 
 use core::any::Any;
 use core::time::Duration;
@@ -24,20 +24,20 @@ use crate::record::{BatchBuilder, BatchHeader, BatchOptions, HEADER_BYTES, NewRe
 use crate::store::{AppendAnswer, AppendError, Batch, Destination, Marker, Outcome, Reply, Store};
 use crate::types::{Instant, LeaderEpoch, Now, TopicPartition};
 
-/// Limit on the bytes of appends that wait for room. Further appends are rejected, and clients
-/// retry.
+/// Limit on the bytes of coordinator appends that wait for room in the store. Further appends are
+/// rejected, and clients retry.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
 
-/// An answer that the host waits for.
+/// A pending operation of the coordinator layer, kept so that its result can be dispatched.
 #[derive(Debug)]
 pub(super) enum Wait {
     /// A coordinator's append, with its size in bytes if it had to wait for room.
     Append(TopicPartition, AppendId, usize),
-    /// A piece of a partition that is being loaded.
+    /// A read from a partition whose coordinator is loading.
     Load(TopicPartition),
     /// A marker that the transaction coordinator of this partition has sent.
     SentMarker(TopicPartition, MarkerId),
-    /// A marker that is being appended to this partition, and its sender.
+    /// A marker that is being appended to this partition, and the reply address of its sender.
     ReceivedMarker(TopicPartition, Marker, Reply),
     Verification(Box<PendingVerification>),
     /// A block of producer ids from the controller.
@@ -53,7 +53,7 @@ pub(super) struct Coordinator {
     leader_epoch: Option<LeaderEpoch>,
     /// Load progress; `None` once loaded.
     pub(super) loading: Option<Loading>,
-    /// The machine's deadline as recorded in [`Coordinators::due`].
+    /// The state machine's deadline, as currently recorded in [`Coordinators::due`].
     due: Option<Instant>,
 }
 
@@ -63,15 +63,16 @@ pub(super) struct Coordinators {
     pub(super) by_partition: BTreeMap<TopicPartition, Coordinator>,
     /// The deadlines of all coordinators that have one.
     due: BTreeSet<(Instant, TopicPartition)>,
-    /// Partitions whose next piece is to be read in the next turn.
+    /// Partitions whose coordinator is loading and ready to read its next chunk of batches.
     pub(super) to_load: VecDeque<TopicPartition>,
     /// Partitions that could not be read, and when to try again.
     to_retry: BTreeSet<(Instant, TopicPartition)>,
-    /// The reply address of each request that a machine has not responded to yet.
+    /// The reply address of each request that a coordinator has not responded to yet.
     asked: BTreeMap<u64, Reply>,
     waits: BTreeMap<u64, Wait>,
     queued_bytes: usize,
-    /// By disk request token: the key of the wait and the number of bytes requested.
+    /// Disk reads in flight for loading coordinators, by request token: the key in `waits` and the
+    /// number of bytes requested.
     pub(super) reading: BTreeMap<u32, (u64, usize)>,
     /// Transactional ids that wait for a block of producer ids, with their coordinators.
     pub(super) lack_producer_ids: Vec<(TopicPartition, Arc<str>)>,
@@ -85,7 +86,7 @@ impl Coordinators {
         self.next
     }
 
-    /// Registers a wait and returns its key.
+    /// Registers a pending operation, and returns the key under which its result will arrive.
     pub(super) fn wait(&mut self, wait: Wait) -> u64 {
         let key = self.next();
         self.waits.insert(key, wait);
@@ -100,12 +101,13 @@ impl Coordinators {
         wait
     }
 
-    /// Whether a verification for a partition waits for its coordinator.
+    /// Whether a transaction verification for partition `id` is waiting for the transaction
+    /// coordinator.
     pub(super) fn is_verifying(&self, id: TopicPartition) -> bool {
         self.waits.values().any(|wait| matches!(wait, Wait::Verification(it) if it.id == id))
     }
 
-    /// Drops the waits of a partition's coordinator.
+    /// Forgets the pending appends, reads and sent markers of a partition's coordinator.
     fn end_waits(&mut self, id: TopicPartition) {
         let of_partition = self.waits.iter().filter(|(_, wait)| match wait {
             Wait::Append(of, ..) | Wait::Load(of) | Wait::SentMarker(of, _) => *of == id,
@@ -117,7 +119,7 @@ impl Coordinators {
         }
     }
 
-    /// Updates the partition's entry in `due` from its machine's deadline.
+    /// Updates the partition's entry in `due` from its coordinator's current deadline.
     pub(super) fn schedule(&mut self, id: TopicPartition) {
         let Some(coordinator) = self.by_partition.get_mut(&id) else { return };
         let next = coordinator.machine.deadline();
@@ -128,12 +130,12 @@ impl Coordinators {
         }
     }
 
-    /// The guest of a partition, if it is of the kind `G`.
+    /// Returns the partition's coordinator state machine, if it has the type `G`.
     pub(super) fn machine<G: Guest>(&mut self, id: TopicPartition) -> Option<&mut G> {
         downcast(&mut *self.by_partition.get_mut(&id)?.machine)
     }
 
-    /// All guests of the kind `G`.
+    /// Iterates over all coordinator state machines of the type `G`.
     pub(super) fn machines<G: Guest>(&self) -> impl Iterator<Item = &G> {
         self.by_partition.values().filter_map(|it| (&*it.machine as &dyn Any).downcast_ref())
     }
@@ -142,7 +144,8 @@ impl Coordinators {
         self.by_partition.get(&id).map(|coordinator| coordinator.machine.kind())
     }
 
-    /// Stores a request's reply address, and returns the id under which the machine responds.
+    /// Stores a request's reply address, and returns the id with which the coordinator will respond
+    /// to the request.
     fn register(&mut self, reply: Reply) -> ReplyId {
         let key = self.next();
         self.asked.insert(key, reply);
@@ -173,7 +176,8 @@ impl Coordinators {
 }
 
 impl Shard {
-    /// Coordinates every partition of the internal topics that this shard leads.
+    /// Starts a coordinator for each partition of the internal topics that this shard leads and
+    /// does not coordinate yet.
     pub(super) fn coordinate_all(&mut self) {
         for kind in [CoordinatorKind::Groups, CoordinatorKind::Transactions] {
             let Some(entry) = self.parts.topics.by_name(kind.topic_name()) else { continue };
@@ -184,7 +188,8 @@ impl Shard {
         }
     }
 
-    /// The slot of a partition that this shard leads.
+    /// Returns the partition's index in the store, if this shard is currently serving as its
+    /// leader.
     pub(super) fn led_slot(&self, id: TopicPartition) -> Option<u32> {
         let store = &self.parts.store;
         store.slot(id).filter(|it| store.leads(*it) && !store.partition(*it).replica.is_stranded())
@@ -219,7 +224,8 @@ impl Shard {
         self.coordinators.to_load.push_back(id);
     }
 
-    /// Passes the new image to all coordinators, and changed settings to the group coordinators.
+    /// Passes the new metadata image to all coordinators, and changed settings to the group
+    /// coordinators.
     pub(super) fn tell_coordinators(&mut self, topics_created: bool, configured: bool) {
         let settings = configured.then(|| self.settings_of_groups());
         let image = &self.parts.image;
@@ -233,7 +239,8 @@ impl Shard {
         }
     }
 
-    /// Passes an input to the partition's guest, if any, and executes the effects.
+    /// Calls `input` on the partition's coordinator, if it has one, and executes the resulting
+    /// effects.
     pub(super) fn with_guest(
         &mut self,
         now: Now,
@@ -268,7 +275,7 @@ impl Shard {
         }
     }
 
-    /// Delivers a machine's response.
+    /// Delivers a coordinator's response to the request that waits for it.
     pub(super) fn host_respond(&mut self, now: Now, reply: ReplyId, answer: Answer) {
         let reply = self.coordinators.asked.remove(&reply.0);
         self.deliver(now, reply.expect("each request is answered once"), answer);
@@ -345,7 +352,8 @@ impl Shard {
         }
     }
 
-    /// Registers `wait` and returns the reply address that routes its answer to the host.
+    /// Registers `wait` as a pending operation, and returns the reply address that routes its
+    /// result to [`Shard::host_answered`].
     pub(super) fn reply_to_host(&mut self, wait: Wait) -> Reply {
         Reply::new(self.parts.shard, Destination::Coordinators, self.coordinators.wait(wait))
     }
@@ -422,8 +430,8 @@ fn result_of(answer: AppendAnswer) -> Result<(), AppendFailure> {
     })
 }
 
-/// Builds one batch. Returns `None` if its uncompressed size exceeds `bytes_max`, since it must fit
-/// in memory when it is read back.
+/// Builds one batch from `records`. Returns `None` if the uncompressed size exceeds `bytes_max`,
+/// since the batch must fit in memory when it is read back.
 fn batch_of(
     now: Now,
     records: &[CoordinatorRecord],

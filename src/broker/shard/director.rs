@@ -1,5 +1,6 @@
-//! Hosts [`Boot`] and [`Journal`] on the first shard. A standalone broker decides the journal's
-//! entries here; in a cluster they are projected from the metadata log (`node/member.rs`).
+//! Runs startup ([`Boot`]) and the local metadata log ([`Journal`]) on the first shard. A
+//! standalone broker decides its metadata changes here. In a cluster, the changes are copied from
+//! the cluster's metadata log instead (`node/member.rs`).
 
 use std::sync::Arc;
 
@@ -73,8 +74,8 @@ impl Shard {
         self.carry_out_journal(now);
     }
 
-    /// Passes an input to the journal and executes its outputs. Does nothing except on the first
-    /// shard.
+    /// Calls `input` on the journal (the local metadata log) and executes the journal's outputs.
+    /// Does nothing except on the first shard.
     pub(super) fn with_journal(&mut self, now: Now, input: impl FnOnce(&mut Journal, &mut Store)) {
         let Some(director) = &mut self.director else { return };
         input(&mut director.journal, &mut self.parts.store);
@@ -112,15 +113,15 @@ impl Shard {
         }
     }
 
-    /// Publishes the journal entries that have become durable.
+    /// Publishes the local metadata changes that have become durable to all shards.
     pub(super) fn metadata_decided(&mut self, now: Now) {
         let Some(director) = &mut self.director else { return };
         director.journal.take_committed(&self.parts.store);
         self.publish(now);
     }
 
-    /// Publishes durable images, except during a transfer: its source and target must have the same
-    /// image.
+    /// Publishes durable metadata images to all shards. Waits while partitions move between shards,
+    /// because source and target shard must have the same image.
     pub(super) fn publish(&mut self, now: Now) {
         if !self.balancing.is_transferring() {
             self.director().journal.publish();
@@ -134,8 +135,9 @@ impl Shard {
         self.publish(now);
     }
 
-    /// Delivers an applied entry's answer. A standalone broker's first entry is its registration,
-    /// after which all shards start serving.
+    /// Called when all shards have applied a metadata change; delivers the answer to the command
+    /// that caused it. A standalone broker's first change is its registration, after which all
+    /// shards start serving.
     fn entry_applied(&mut self, now: Now, answer: Option<(Reply, Answer)>) {
         if let Some((reply, answer)) = answer {
             self.deliver_command(now, reply, answer);
@@ -180,7 +182,8 @@ impl Shard {
         }
     }
 
-    /// Registers the recovered broker: with its cluster, or in its own journal.
+    /// Registers the broker after recovery: with its cluster or, if standalone, in its local
+    /// metadata.
     fn register(&mut self, now: Now) {
         let Identity { node, endpoints, rack, .. } = self.parts.identity.clone();
         let Director { boot, prng, .. } = self.director();
@@ -201,7 +204,8 @@ impl Shard {
         self.propose(now, None, &Command::StartBroker { broker, unclean });
     }
 
-    /// Marks a failed log directory as offline in the image, which informs all shards.
+    /// Marks a failed log directory as offline in the metadata image, through which all shards
+    /// learn of the failure.
     pub(super) fn set_directory_offline(&mut self, now: Now, log_directory: Uuid) {
         let director = self.director();
         director.boot.directory_failed(log_directory);

@@ -11,7 +11,8 @@ use crate::types::{ConnectionId, ShardId, Timestamp};
 use super::balancing::TransferredConnection;
 use super::message::Message;
 
-/// An action for the driver. The driver executes effects in order, but may execute sends earlier.
+/// An action for the driver, the event loop that performs the shard's I/O. The driver executes
+/// effects in order, but may execute sends earlier.
 #[derive(Debug)]
 pub enum Effect {
     /// Open a connection. [`Effect::Close`] may follow before the attempt has completed.

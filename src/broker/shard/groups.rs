@@ -1,4 +1,4 @@
-//! The part of the host (`coordinators.rs`) that is particular to groups.
+//! Connects group coordinators to the shard's coordinator layer (`coordinators.rs`).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -145,7 +145,7 @@ impl Shard {
                         self.append_records(now, id, append, &records, options, false)
                         && let Some(groups) = self.coordinators.machine::<Groups>(id)
                     {
-                        // Appends reach the log in the order of their ids.
+                        // Queue the new effects last, to keep appends in the order of their ids.
                         let mut more = Vec::new();
                         groups.appended(now, append, result, &mut more);
                         effects.extend(more);

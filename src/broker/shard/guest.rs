@@ -1,4 +1,5 @@
-//! The interface between the host of coordinators (`coordinators.rs`) and its state machines.
+//! The interface between the shard's coordinator layer (`coordinators.rs`) and the group and
+//! transaction state machines that it runs.
 
 use core::any::Any;
 use core::fmt::Debug;
@@ -13,9 +14,9 @@ use crate::partitions::LoadedEntry;
 use crate::protocol::DecodeError;
 use crate::types::{Instant, Now, TopicPartition};
 
-/// The state machine of one partition of an internal topic. The host loads it, appends its records,
-/// runs its timers and unloads it. Inputs specific to one kind of guest reach it through
-/// [`downcast`].
+/// A group or transaction coordinator: the state machine of one partition of an internal topic. The
+/// shard loads it, appends its records, runs its timers and unloads it. Methods specific to one
+/// kind of coordinator are reached through [`downcast`].
 pub(super) trait Guest: Any + Debug + Send {
     fn kind(&self) -> CoordinatorKind;
 
@@ -30,7 +31,7 @@ pub(super) trait Guest: Any + Debug + Send {
 
     fn metadata_changed(&mut self, image: &Arc<Image>, topics_created: bool);
 
-    /// Reports that one of the guest's appends has committed or failed.
+    /// Reports that one of the coordinator's appends has committed or failed.
     fn appended(
         &mut self,
         now: Now,
@@ -45,12 +46,13 @@ pub(super) trait Guest: Any + Debug + Send {
     fn unload(self: Box<Self>) -> Box<dyn GuestEffects>;
 }
 
-/// The effects of one input. Each kind of guest has its own effect type.
+/// The effects that one input to a coordinator produces. Each kind of coordinator has its own
+/// effect type.
 pub(super) trait GuestEffects {
     fn carry_out(self: Box<Self>, shard: &mut Shard, now: Now, id: TopicPartition);
 }
 
-/// Collects the effects that an input pushes.
+/// Calls `input` with an empty list of effects, and returns the filled list.
 pub(super) fn effects_of<E: 'static>(input: impl FnOnce(&mut Vec<E>)) -> Box<dyn GuestEffects>
 where
     Vec<E>: GuestEffects,
@@ -60,7 +62,7 @@ where
     Box::new(effects)
 }
 
-/// The guest as its own type; `None` if it is of another kind.
+/// Downcasts a coordinator to its concrete type; `None` if it has another type.
 pub(super) fn downcast<G: Guest>(guest: &mut dyn Guest) -> Option<&mut G> {
     (guest as &mut dyn Any).downcast_mut()
 }

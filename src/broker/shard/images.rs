@@ -121,14 +121,16 @@ impl Shard {
         }
     }
 
-    /// Whether this run has marked the stored replica as a stray.
+    /// Whether the stored replica was marked as a stray since startup, so that its files must be
+    /// set aside rather than deleted.
     fn is_stray(&self, id: TopicPartition) -> bool {
         let (image, store) = (&self.parts.image, &self.parts.store);
         let mark = |slot| Some((image.at.term, store.partition(slot).generation));
         store.slot(id).is_some_and(|slot| image.stray_mark(id) == mark(slot))
     }
 
-    /// Seals the replicas marked as strays since the image `before`.
+    /// Handles the replicas that were marked as strays since the metadata image `before`: ends
+    /// their replication and seals their logs.
     fn seal_strays(&mut self, now: Now, before: &Image) {
         let image = Arc::clone(&self.parts.image);
         for (id, mark) in image.stray_marks() {
@@ -177,8 +179,8 @@ impl Shard {
         }
     }
 
-    /// Once deleted partitions have freed their names, adds deferred replicas and confirms the
-    /// applied images to the first shard.
+    /// Once the directories of deleted partitions are out of the way, creates the replicas that
+    /// waited for those names, and confirms the applied metadata images to the first shard.
     pub(super) fn partitions_removed(&mut self, now: Now) {
         if self.parts.store.is_removing() {
             return;

@@ -60,9 +60,9 @@ pub enum Input {
     Closed(ConnectionId),
     /// A disk request has completed.
     Disk {
-        /// The owner in the request.
+        /// The `owner` of the disk request, which identifies the component that issued it.
         owner: u32,
-        /// The token in the request.
+        /// The `token` of the disk request.
         token: u32,
         result: DiskResult,
     },
@@ -71,7 +71,7 @@ pub enum Input {
         from: ShardId,
         message: Message,
     },
-    /// A job is done.
+    /// A worker thread has finished a job.
     Computed {
         id: TopicPartition,
         /// The destination of the result.
@@ -81,8 +81,9 @@ pub enum Input {
     /// Look up the timestamp of the first record at or after each of these offsets.
     LookUp(Vec<(TopicPartition, Offset)>),
     Replication(TopicPartition, ReplicationInput),
-    /// The driver has passed all available inputs. The shard commits their appends together and
-    /// runs due timers. Arrives no later than [`Shard::deadline`](super::Shard::deadline).
+    /// The end of an event loop iteration: the driver has passed all available inputs. The shard
+    /// now commits their appends together and runs due timers. Arrives no later than
+    /// [`Shard::deadline`](super::Shard::deadline).
     TurnEnded,
     /// Shut down: finish pending work, write all data to disk, and exit.
     Stop,

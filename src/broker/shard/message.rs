@@ -17,16 +17,16 @@ use crate::wal::Replayed;
 
 #[derive(Debug)]
 pub enum Message {
-    /// A question about a partition of the receiver.
+    /// A request about a partition that the receiving shard owns.
     Ask {
         id: TopicPartition,
         ask: Ask,
         /// The destination of the answer.
         reply: Reply,
     },
-    /// A question for the receiver's host of coordinators.
+    /// A request for the receiving shard's coordinator layer.
     AskHost(CoordinatorQuestion),
-    /// The answer to a question of the receiver.
+    /// The answer to an `Ask` or `AskHost` that the receiving shard sent.
     Answer {
         reply: Reply,
         answer: Answer,
@@ -35,7 +35,8 @@ pub enum Message {
     Readable {
         fetch: u64,
     },
-    /// A partition has changed for which a follower's session on the receiver is waiting.
+    /// A partition has changed, and a follower's fetch session on the receiving shard is waiting
+    /// for that.
     Followed(FollowerWake),
     /// A command for the controller, which runs on the first shard.
     Command {
@@ -74,7 +75,8 @@ pub enum Message {
         image: Arc<Image>,
         /// The partitions' data from the write-ahead logs of previous runs.
         sources: Box<Sources>,
-        /// The position up to which each earlier write-ahead log was trusted.
+        /// For each write-ahead log of an earlier run, its id and the position up to which its
+        /// entries were trusted.
         fences: Arc<[(u64, Lsn)]>,
         /// The usable log directories, starting with the one that holds the write-ahead logs.
         directories: Arc<[FoundDirectory]>,

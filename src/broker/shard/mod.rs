@@ -107,7 +107,7 @@ pub struct ShardConfig {
     pub request_memory_bytes: usize,
     /// `None` disables balancing: partitions and connections stay on their initial shards.
     pub balance: Option<BalanceConfig>,
-    /// The shard overwrites `wal_id` and `shard` in this configuration.
+    /// The store's configuration. The shard overwrites its `wal_id` and `shard` fields.
     pub store: StoreConfig,
 }
 
@@ -137,8 +137,9 @@ struct Parts {
 }
 
 impl Parts {
-    /// The address of a broker's `inter.broker.listener.name` listener, or else of its first
-    /// listener, from which the handshake redirects to the right one.
+    /// Returns the address of a broker's `inter.broker.listener.name` listener. If the broker has
+    /// none, returns the address of its first listener; the handshake there redirects to the right
+    /// listener.
     fn broker_address(&self, node: NodeId) -> Option<Address> {
         let listener = &self.settings.cluster.as_ref()?.inter_broker_listener;
         let broker = self.image.brokers.get(&node)?;
@@ -220,18 +221,20 @@ pub struct Shard {
     lookups: Lookups,
     following: Following,
     health: ShardHealth,
-    /// Topics with a new replica that waits until the directory of a removed one is gone.
+    /// Topics with a new replica that cannot be created until the directory of a removed replica is
+    /// gone.
     deferred_topics: BTreeSet<Uuid>,
     shared: Vec<u8>,
     start: Start,
     /// Present only on the first shard.
     director: Option<Director>,
     disk_requests: Vec<DiskRequest>,
-    /// Always empty; kept to reuse its allocation.
+    /// A buffer for processing store events. Empty between uses; kept to reuse its allocation.
     store_events: Vec<StoreEvent>,
     effects: Vec<Effect>,
     flushes: Vec<ConnectionId>,
-    /// Indexes of applied images that are not yet confirmed to the first shard.
+    /// Indexes of the metadata images that this shard has applied but not yet confirmed to the
+    /// first shard.
     unacknowledged: Vec<u64>,
     metrics: Metrics,
     timing: Timing,
@@ -240,9 +243,11 @@ pub struct Shard {
     admission: Admission<(ShardId, ConnectionId)>,
     /// Log directories whose devices are known to be full.
     full_directories: BTreeSet<Uuid>,
-    /// When each last stable offset below a high watermark was first reported.
+    /// For each partition whose last stable offset lags its high watermark: when a monitoring
+    /// report first saw that offset.
     unstable_since: BTreeMap<(TopicPartition, Offset), Instant>,
-    /// For reports: the bytes appended to each partition, and the part of them appended as its leader.
+    /// For monitoring reports: the total bytes appended to each partition, and how many of them
+    /// were appended while this node was the leader.
     led_bytes: BTreeMap<TopicPartition, (u64, u64)>,
     clock: TrustedClock,
     serving: bool,
@@ -358,7 +363,7 @@ impl Shard {
             Input::TurnEnded => self.turn_ended(now),
             Input::Stop if self.parts.cluster.is_member => self.leave_cluster(now),
             Input::Stop if !self.balancing.is_on() => self.stop(now),
-            // Only the first shard knows when no transfer is in progress.
+            // The first shard stops the others: only it knows when no partition is in transit.
             Input::Stop if self.director.is_some() => self.stop_all(),
             Input::Stop => {}
         }
@@ -486,7 +491,7 @@ impl Shard {
         }
         let held = open.inbox.held_bytes();
         if held == 0 {
-            // The start of a request needs no permit, and is read into the shared buffer.
+            // Read into the shared buffer: the start of a request needs no memory reservation.
             open.inbox.read_shared();
             let bytes = self.shared.len().min(self.connections.permits.read_bytes_max());
             return Some(&mut self.shared[..bytes]);

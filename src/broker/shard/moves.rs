@@ -1,5 +1,5 @@
-//! Moves partitions between log directories as the metadata requests. The store copies the data,
-//! and the controller decides when a move is complete.
+//! Moves partitions between log directories when the metadata asks for it. The store copies the
+//! data, and the controller decides when a move is complete.
 
 use super::Shard;
 use super::images::partitions_of;
@@ -41,7 +41,7 @@ impl Shard {
         let Some(state) = image.partition(id) else { return };
         let is_moved = state.log_directory == target;
         let mut directories = image.brokers.values().flat_map(|it| &it.log_directories);
-        // If the old directory has failed, the copy is the only data left.
+        // Do not check the old directory: if it has failed, the copy is the only data left.
         let is_possible = state.next_log_directory == Some(target)
             && directories.any(|it| it.id == target && it.is_online);
         if is_moved || !is_possible {

@@ -16,7 +16,7 @@ const PROXY: &str = "a load balancer sends a PROXY protocol header, which is not
                      that off there";
 const NOT_READING: &str = "it did not read its responses while other clients waited for that memory: \
                            check the client and its network, or raise memory.bytes";
-/// Truncates the client id in log lines, since an id can be 32 KiB long.
+/// Client ids are truncated to this many characters in log lines, since an id can be 32 KiB long.
 const CLIENT_CHARS_MAX: usize = 256;
 
 impl Shard {
@@ -100,7 +100,8 @@ impl Shard {
         self.close(now, connection);
     }
 
-    /// Closes the connection once the client has its responses to earlier requests.
+    /// Logs and counts a client's fault, and closes the connection once the responses to its
+    /// earlier requests are sent.
     fn refuse(
         &mut self,
         now: Now,

@@ -67,7 +67,9 @@ pub struct Report {
     pub cleanup: CleanupReport,
     /// The devices of the log directories.
     pub devices: Vec<DeviceReport>,
-    /// Reports with the same version list each partition exactly once. `None` during a transfer.
+    /// Version of the assignment of partitions to shards, or `None` while partitions are moving.
+    /// The reports of all shards together list each partition exactly once if their versions are
+    /// equal.
     pub placement_version: Option<u64>,
     /// The partitions that the shard owns.
     pub partitions: Vec<PartitionReport>,
@@ -111,7 +113,7 @@ pub type NamedPartition = (Arc<Topic>, PartitionIndex);
 #[derive(Clone, Debug)]
 pub struct UnstablePartition {
     pub name: NamedPartition,
-    /// The distance between the two offsets.
+    /// The high watermark minus the last stable offset.
     pub lag: i64,
     /// The time since the first report with this last stable offset.
     pub stalled: Duration,
@@ -154,7 +156,7 @@ pub struct MemoryReport {
     pub requests: usize,
     /// Memory of this shard that other cores and threads hold.
     pub lent: usize,
-    /// Recent records in the partitions' tails.
+    /// The partitions' newest records, which are kept in memory.
     pub tails: usize,
     /// The limit for `tails`.
     pub tails_max: usize,
@@ -283,8 +285,8 @@ impl Shard {
         Some(report)
     }
 
-    /// The reason why this node is out of sync, if any. The image's ISRs are reliable only while
-    /// there is a controller.
+    /// The reason why this node is out of sync, if any. A node without a controller counts as out
+    /// of sync, because the ISRs in its metadata may be outdated.
     fn out_of_sync(&self, now: Now) -> Option<String> {
         let (quorum, image) = (self.quorum()?, self.cluster_image()?);
         let (node, settings) = (self.parts.settings.node_id, self.parts.settings.cluster.as_ref()?);
@@ -321,8 +323,9 @@ impl Shard {
         census
     }
 
-    /// Measures stalls by comparison with the previous report, so that appends need no clock and
-    /// client timestamps have no influence.
+    /// Returns the led partitions whose last stable offset lags the high watermark, and for how
+    /// long it has not moved. That time is measured by comparing with earlier reports, so that
+    /// appends need no clock and client timestamps have no influence.
     fn unstable_partitions(&mut self, now: Now) -> Vec<UnstablePartition> {
         let before = std::mem::take(&mut self.unstable_since);
         let timeout_ms_max = self.parts.settings.transactions.timeout_ms_max.unsigned_abs();
@@ -398,9 +401,9 @@ impl Shard {
     }
 }
 
-/// Counts a node's replicas that must catch up. Skips replicas being added by a reassignment, which
-/// are not needed yet, and leaderless partitions, which wait for another node whose restart must
-/// not be blocked.
+/// Counts a node's replicas that are not in sync and must catch up. Two kinds are not counted. A
+/// replica that a reassignment is adding is not needed yet. A leaderless partition waits for
+/// another node, and counting it could block that node's restart.
 fn replicas_behind(image: &Image, node: NodeId) -> usize {
     let states = image.topics().flat_map(|topic| &topic.partitions);
     let led = states.filter(|it| it.leader.get() >= 0 && it.replicas.contains(&node));

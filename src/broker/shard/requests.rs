@@ -33,13 +33,13 @@ pub(super) struct Deferred {
     memory_bytes: usize,
 }
 
-/// Estimated memory of a command, as a multiple of its request's size: a few bytes can decode to a
-/// large struct.
+/// A request that waits for the controller is assumed to use this multiple of its size in memory,
+/// because a few bytes can decode to a large struct.
 const COMMAND_TIMES: usize = 8;
 
 impl Shard {
     pub(super) fn received(&mut self, now: Now, connection: ConnectionId, bytes: usize) {
-        // A driver without a clock does not report how long the previous read took.
+        // Record the previous read's requests, in case the driver did not report its duration.
         self.received_took(now, 0);
         let Some(open) = self.connections.get_mut(connection) else {
             return self.peer_received(now, connection, bytes);
@@ -212,7 +212,8 @@ impl Shard {
         Flow::Again
     }
 
-    /// Executes the gate's decision for a request that has no local handler.
+    /// Handles a request that has no local handler: forwards it, passes it to the controller or
+    /// quorum, or refuses it.
     #[inline(never)]
     fn divert(
         &mut self,
@@ -269,8 +270,8 @@ impl Shard {
         open.session.has_carried_data || apis.any(handlers::is_of_data_path)
     }
 
-    /// Sends a deferred response. Must not be called while handling a request, since it continues
-    /// with the connection's next one.
+    /// Sends a response reserved by [`Shard::defer`]. Must not be called while a request is being
+    /// handled, because it goes on to handle the connection's next request.
     pub(super) fn respond_deferred(&mut self, now: Now, deferred: Deferred, bytes: Vec<u8>) {
         let Deferred { connection, api, turn, memory_bytes } = deferred;
         let Some(open) = self.connections.get_mut(connection) else { return };
@@ -318,7 +319,8 @@ impl Shard {
         open.pending_writes.begin(handlers::access(api));
     }
 
-    /// Sends the responder's frame as the response to the request at `turn`.
+    /// Sends the frame in the responder as the response to the request at position `turn` in the
+    /// connection's pipeline.
     fn respond(&mut self, now: Now, connection: ConnectionId, turn: Turn, api: ApiKey) {
         self.throttle_answer(now, connection, api);
         if self.parts.responder.bytes().len() > LARGE_RESPONSE_BYTES || api == ApiKey::Metadata {

@@ -135,7 +135,7 @@ impl Shard {
         }
     }
 
-    /// Takes up the replicas' roles and starts accepting connections.
+    /// Makes each replica a leader or follower, and starts accepting connections.
     pub(super) fn serve(&mut self, now: Now) {
         self.serving = true;
         if self.parts.cluster.is_member {

@@ -15,7 +15,8 @@ use crate::types::{ConnectionId, Instant, Now, ShardId};
 
 /// Kafka's principal name for an unauthenticated client.
 const USER: &str = "ANONYMOUS";
-/// For the request time quota, this number of request bytes weighs as much as one more request.
+/// When handling time is divided among requests for the request time quota, each request has a
+/// weight of 1, plus 1 for every this many bytes.
 const BYTES_PER_WEIGHT: usize = 16 << 10;
 
 /// APIs that change the number of partitions.
@@ -28,7 +29,7 @@ pub(super) struct Throttle {
     pub(super) quotas: Quotas,
     /// Throttled connections, by the end of their throttle.
     muted: BTreeSet<(Instant, ConnectionId)>,
-    /// Client id and weight of each request handled in the current turn.
+    /// Client id and weight of each request handled in the current event loop iteration.
     work: Vec<(Arc<str>, u64)>,
 }
 
@@ -68,8 +69,9 @@ impl Shard {
         self.throttle.quotas.set_limits(limits);
     }
 
-    /// Charges a turn's duration to the clients whose requests it handled, weighted by request
-    /// count and size. Reading the clock for each request would be too expensive.
+    /// Charges the duration of an event loop iteration to the clients whose requests it handled,
+    /// weighted by request count and size. Reading the clock for each request would be too
+    /// expensive.
     pub fn turn_took(&mut self, now: Now, nanos: u64) {
         let Throttle { quotas, work, .. } = &mut self.throttle;
         let all: u64 = work.iter().map(|(_, weight)| weight).sum();
@@ -115,8 +117,8 @@ impl Shard {
         }
     }
 
-    /// Charges the active controller's partition mutations to the client, and sets the response's
-    /// throttle time.
+    /// On the active controller: charges the partitions that a request created or deleted to the
+    /// client's quota, and sets the response's throttle time.
     pub(super) fn throttle_mutations(&mut self, now: Now, asked: &Asked<'_>) {
         let mutations = std::mem::take(&mut self.parts.mutations);
         if !MUTATING.contains(&asked.api) || self.throttle.quotas.is_empty() {
@@ -130,7 +132,8 @@ impl Shard {
         }
     }
 
-    /// Sets the throttle time in the responder's response, and mutes the connection for that long.
+    /// If the client is over its quota, sets the throttle time in the pending response and stops
+    /// reading from the connection for that long.
     pub(super) fn throttle_answer(&mut self, now: Now, connection: ConnectionId, api: ApiKey) {
         if self.throttle.quotas.is_empty() {
             return;

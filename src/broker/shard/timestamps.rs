@@ -1,5 +1,5 @@
-//! Looks up record timestamps for monitoring. Each turn does a few lookups, with at most one disk
-//! read in flight, so that they do not delay consumers.
+//! Looks up record timestamps for monitoring. Each event loop iteration does only a few lookups,
+//! with at most one disk read in flight, so that the lookups do not delay consumers.
 
 use std::collections::VecDeque;
 
@@ -8,11 +8,12 @@ use crate::partitions::{Answer, Ask};
 use crate::store::{Destination, Reply};
 use crate::types::{Instant, Now, Offset, Timestamp, TopicPartition};
 
-/// Records looked up in one turn.
+/// Maximum number of records looked up in one event loop iteration.
 const LOOKS_PER_TURN: usize = 64;
 /// Limit on queued lookups. Further lookups get `None` for every record.
 const WAITING_MAX: usize = 4;
-/// The result if only markers and aborted records follow an offset: the next record has no age yet.
+/// The timestamp reported if only markers and aborted records follow an offset. The next readable
+/// record is not written yet, so it has no age.
 const NOT_WRITTEN_YET: Timestamp = Timestamp::new(i64::MAX);
 
 #[derive(Debug)]

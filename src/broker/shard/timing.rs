@@ -6,7 +6,7 @@ use crate::metrics::{SlowRequest, SlowRequests, Stamps, Times};
 use crate::protocol::ApiKey;
 use crate::types::{ConnectionId, Now};
 
-/// A request that completed while its input was being handled.
+/// A request that was completed immediately, during the input that delivered it.
 #[derive(Clone, Copy, Debug)]
 struct AtOnce {
     api: ApiKey,
@@ -25,9 +25,9 @@ pub(super) struct Timing {
 }
 
 impl Shard {
-    /// Reports the duration of the last [`Input::Received`](super::Input::Received). Each request
-    /// that it completed gets this duration, since reading the clock per request would be too
-    /// expensive.
+    /// Reports how long the last [`Input::Received`](super::Input::Received) took. Each request
+    /// completed during that input is recorded with this duration, since reading the clock per
+    /// request would be too expensive.
     pub fn received_took(&mut self, now: Now, nanos: u64) {
         for at in 0..self.timing.at_once.len() {
             let AtOnce { api, connection, bytes, room } = self.timing.at_once[at];

@@ -1,5 +1,5 @@
-//! The part of the host (`coordinators.rs`) that is particular to transaction coordinators: markers,
-//! producer ids, metrics.
+//! Connects transaction coordinators to the shard's coordinator layer (`coordinators.rs`), and
+//! handles their markers, producer ids and metrics.
 
 use std::sync::Arc;
 
@@ -22,9 +22,10 @@ use crate::store::{AppendAnswer, AppendError, Marker};
 use crate::trace::{Event, TransactionEvent};
 use crate::types::{Instant, Now, TopicPartition};
 
-/// All transactional ids together may use 1/4 of `memory.bytes`, on top of that budget.
+/// The state of all transactional ids may use up to 1/4 as much memory as `memory.bytes`. This
+/// memory comes in addition to `memory.bytes`.
 const MEMORY_SHARE: usize = 4;
-/// Truncates a transactional id in log lines.
+/// Transactional ids are truncated to this many characters in log lines.
 const LOGGED_ID_CHARS_MAX: usize = 200;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

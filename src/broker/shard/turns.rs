@@ -1,5 +1,6 @@
-//! Applies the limits on the duration of a turn (`backlog.rs`) and on response memory (`unsent.rs`)
-//! to client requests. Requests from other nodes are exempt from both.
+//! Applies two limits to client requests: the duration of an event loop iteration (`backlog.rs`)
+//! and the memory of unsent responses (`unsent.rs`). Requests from other nodes are exempt from
+//! both.
 
 use super::Shard;
 use super::backlog::Work;
@@ -12,8 +13,8 @@ use crate::types::{ConnectionId, Now};
 /// While memory is tight, reading pauses for a client with more unsent bytes than this.
 const UNSENT_BYTES_MAX: u64 = 1 << 10;
 
-/// Whether `api` only reads the image, so that its response can be dropped and rebuilt. The size of
-/// such a response is found by building it.
+/// Whether `api` only reads metadata, so that its response can be dropped and rebuilt later. Such a
+/// response can be built just to learn its size.
 fn is_repeatable(api: ApiKey) -> bool {
     matches!(
         api,
@@ -32,14 +33,14 @@ impl Shard {
         !self.backlog.is_empty()
     }
 
-    /// Reports that the turn has used up its time for potentially expensive requests. Further ones
-    /// go to the backlog until the turn ends.
+    /// Reports that this event loop iteration has used up its time for potentially expensive
+    /// requests. Further such requests go to the backlog until the iteration ends.
     pub fn turn_is_late(&mut self) {
         self.backlog.set_late();
     }
 
-    /// Runs one slice of the backlog. If the driver never calls this, the shard runs one slice per
-    /// turn.
+    /// Runs the next work item of the backlog. If the driver never calls this, the shard runs one
+    /// item per event loop iteration.
     pub fn work_off(&mut self, now: Now) {
         let now = self.trust_clock(now);
         self.work_off_slice(now);
@@ -76,8 +77,9 @@ impl Shard {
         self.review_unsent();
     }
 
-    /// Decides whether a request must wait because the slice or the response memory is used up.
-    /// Returns true if it must be handled again later.
+    /// Decides whether a request must wait because the work budget is used up (`is_in_slice` is
+    /// false) or response memory is scarce. Returns `true` if the request must be handled again
+    /// later.
     #[cold]
     pub(super) fn hold_back(
         &mut self,
@@ -121,8 +123,9 @@ impl Shard {
         true
     }
 
-    /// Drops the responder's response if it is large and can be rebuilt later, and returns whether
-    /// it did. Call only while memory is tight.
+    /// If the response just built is large and can be rebuilt later, drops it and queues its
+    /// request to wait for memory. Returns whether the response was dropped. Call only while
+    /// response memory is scarce.
     #[cold]
     pub(super) fn put_off(
         &mut self,
@@ -153,7 +156,9 @@ impl Shard {
         self.review_unsent();
     }
 
-    /// Records that `api` has large responses, or for Metadata, whether the response is shared.
+    /// Updates the memory accounting for the response just built. For Metadata, records whether the
+    /// connection now holds a shared response. For other APIs except Produce and Fetch, records
+    /// that the API has large responses.
     #[cold]
     pub(super) fn note_large_response(&mut self, connection: ConnectionId, api: ApiKey) {
         if api == ApiKey::Metadata {
@@ -175,12 +180,13 @@ impl Shard {
         self.review_unsent();
     }
 
-    /// Frees shared responses if memory is full, and otherwise releases the next waiting request.
+    /// Reacts to a change in response memory: frees cached shared responses if the memory is full,
+    /// and lets the next waiting request run if there is room.
     pub(super) fn review_unsent(&mut self) {
         let (connections, shared) = (&mut self.connections, &mut self.parts.shared_responses);
         connections.count_shared(shared.bytes());
         if connections.unsent.is_full() {
-            // Keep the newest unless requests wait: though large, many clients may want it.
+            // Keep the newest response unless requests wait for memory: more clients may want it.
             shared.release(!connections.unsent.has_waiting());
             connections.count_shared(shared.bytes());
         }

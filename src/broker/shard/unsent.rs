@@ -1,8 +1,8 @@
 //! Accounts for the memory of unsent responses. Performs no I/O.
 //!
 //! Above the limit, requests with large responses wait; small responses and requests from other
-//! nodes pass. Records are not counted here: they are ranges of files, or of tails, which have
-//! their own limit.
+//! nodes pass. Records are not counted here: responses only refer to them, in files or in the
+//! partitions' in-memory tails, which have their own limit.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -13,7 +13,8 @@ use crate::protocol::ApiKey;
 /// While requests wait for memory, a client that holds response memory and reads nothing for this
 /// long is disconnected.
 const STALL_MAX: Duration = Duration::from_secs(5);
-/// The shorter limit after the first such disconnect, since many more stalled clients may follow.
+/// Replaces `STALL_MAX` after the first stalled client was disconnected, since many more stalled
+/// clients may follow.
 const STALL_AGAIN_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -22,13 +23,15 @@ pub(super) struct Unsent {
     bytes_used: usize,
     /// The part of `bytes_used` that is in shared responses.
     pub(super) shared_bytes: usize,
-    /// Set while new requests have to be checked: memory is full, or requests wait for it.
+    /// Set while response memory is scarce, that is, it is full or requests are waiting for it. New
+    /// requests must then be checked before they run.
     pub(super) is_tight: bool,
     waiting: FairQueues,
-    /// Work that has left `waiting` but has not run yet. Only one item is granted at a time, since
-    /// its response size is unknown.
+    /// The request that has been let out of `waiting` but has not run yet. Only one is let out at a
+    /// time, since its response size is unknown.
     granted: Option<Work>,
-    /// Grants since the first stalled client was disconnected. Reset when no request waits.
+    /// Number of requests let out of `waiting` since the first stalled client was disconnected.
+    /// Reset to `None` when no request waits.
     grants_since_stall: Option<u64>,
     /// APIs that recently had a large response which cannot be dropped and rebuilt.
     pub(super) large_apis: Vec<ApiKey>,
@@ -57,8 +60,8 @@ impl Unsent {
         self.bytes_used > self.bytes_max
     }
 
-    /// Whether a connection with an empty outbox may keep its buffer. Idle buffers thus use at most
-    /// half of the limit.
+    /// Whether at most half of the response memory is used. Only then may a connection with an
+    /// empty outbox keep its buffer, so idle buffers use at most half of the limit.
     #[inline]
     pub(super) fn has_plenty(&self) -> bool {
         self.bytes_used <= self.bytes_max / 2
@@ -73,13 +76,14 @@ impl Unsent {
         self.is_tight = true;
     }
 
-    /// The next waiting work and its API key, if there is memory for it.
+    /// Takes the next request that waits for response memory, with its API key, if there is memory
+    /// now.
     pub(super) fn grant(&mut self) -> Option<(i16, Work)> {
         if self.is_full() || self.granted.is_some() {
             return None;
         }
-        // After a stall, every second grant goes to the newest request, so that a new client need
-        // not wait for all the clients that never read.
+        // Once a client has stalled, alternate between the newest and the oldest request, so that a
+        // new client need not wait for all the clients that never read.
         let is_for_newest = self.grants_since_stall.is_some_and(|grants| grants % 2 == 0);
         let take = if is_for_newest { VecDeque::pop_back } else { VecDeque::pop_front };
         let (api, work) = self.waiting.pop(take)?;
@@ -89,7 +93,8 @@ impl Unsent {
         Some((api, work))
     }
 
-    /// Call before running backlog work, so that granted work skips the memory check.
+    /// Call before running `work` from the backlog. If [`Unsent::grant`] returned this work, it
+    /// then skips the memory check.
     pub(super) fn begin(&mut self, work: Work) {
         if self.granted.take_if(|granted| *granted == work).is_some() {
             self.is_tight = false;

@@ -1,6 +1,7 @@
-//! Verification (KIP-890): before a batch opens a transaction in a partition, the partition's owner asks
-//! the coordinator whether the transaction includes the partition, or has it added. Otherwise a late
-//! batch could open a transaction that no marker ever ends.
+//! Transaction verification (KIP-890). Before a batch opens a transaction in a partition, the shard
+//! that owns the partition asks the coordinator to confirm that the transaction includes the
+//! partition, or to add the partition. Otherwise a late batch could open a transaction that no
+//! marker ever ends.
 //!
 //! The batch waits on its connection's shard (`partitions/append_order.rs`). The store checks the
 //! verification again at the moment of the append.
@@ -29,8 +30,9 @@ pub(super) struct PendingVerification {
 }
 
 impl Shard {
-    /// Verifies a batch's transaction. Replies once the store can accept or reject the batch, or
-    /// with the coordinator's error.
+    /// Verifies with the transaction coordinator that partition `id` is part of a batch's
+    /// transaction. Replies with the coordinator's error, or with a grant once the store can decide
+    /// on the batch.
     pub(super) fn verify(
         &mut self,
         now: Now,
@@ -41,7 +43,7 @@ impl Shard {
         let (producer, protocol) = (request.producer(), request.transaction.protocol);
         let granted = TransactionResponse::Granted(producer);
         let Some(slot) = self.led_slot(id) else {
-            // The producer's next batch must not be mistaken for its first.
+            // Record the refusal, or the producer's next batch could be taken for its first.
             if let Some(slot) = self.parts.store.slot(id)
                 && request.header.base_sequence >= 0
             {
@@ -97,7 +99,7 @@ impl Shard {
             let is_v2 = request.transaction.protocol == TransactionProtocol::V2;
             if let TransactionResponse::Refused(error) = response {
                 producers.abandon_verification(guard);
-                // The producer's next batch must not be mistaken for its first.
+                // Record the refusal, or the next batch could be taken for the producer's first.
                 if error.is_transient() && request.header.base_sequence >= 0 {
                     producers.refused(&request.header, now);
                 }

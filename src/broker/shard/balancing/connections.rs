@@ -8,10 +8,11 @@ use crate::shard::connections::Paused;
 use crate::shard::{Effect, Parts, SHARED_BUFFER_BYTES, Shard};
 use crate::types::{ConnectionId, Instant, Now, ShardId};
 
-/// Limit, across all shards, on connections moved to their partitions' owners per interval. The
-/// owners report their load only once per interval.
+/// Maximum number of connections, across all shards, that move to their partitions' shards per
+/// measurement interval. The limit protects those shards, which report their load only once per
+/// interval.
 const VISITORS_MAX: usize = 128;
-/// A transfer is cancelled if the connection's responses are not sent within this number of
+/// A connection's move is cancelled if its responses are not all sent within this many measurement
 /// intervals.
 const PATIENCE_INTERVALS: u32 = 10;
 
@@ -65,14 +66,14 @@ impl Shard {
                 && open.outbox.is_empty()
                 && open.pending_writes.is_empty()
                 && open.is_counted == open.is_confirmed
-                // The batch of a request that has timed out may still wait.
+                // A batch may still be queued although its request has timed out.
                 && !self.parts.append_order.has(leaving.connection)
                 && open.paused == Paused { transfer: true, ..Paused::default() }
         })
     }
 
-    /// Hands over the connections that are ready. Runs only at the end of a turn, so that the
-    /// driver has no pending input for a moved connection.
+    /// Moves the connections that are ready to their target shards. Runs only at the end of an
+    /// event loop iteration, so that the driver has no pending input for a moved connection.
     pub(super) fn hand_connections_over(&mut self, now: Now) {
         for leaving in std::mem::take(&mut self.balancing.leaving) {
             let (connection, may_leave) = (leaving.connection, self.may_leave(&leaving));

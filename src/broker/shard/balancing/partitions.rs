@@ -1,9 +1,9 @@
 //! Transfers partitions between shards. Clients see no error, only a pause of about one commit.
 //!
-//! All shards first hold back their questions about the partitions. Queues between shards are FIFO,
-//! so the source has seen every earlier question once all shards have confirmed the pause. The
-//! source waits until the partitions are idle and sends them. The target then tells all shards to
-//! resume.
+//! All shards first hold back their requests for the partitions. Queues between shards are FIFO, so
+//! once all shards have confirmed the pause, the source shard has seen every earlier request. The
+//! source waits until the partitions are idle and sends them. The target shard then tells all
+//! shards to resume.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -17,13 +17,16 @@ use crate::shard::{Message, Shard};
 use crate::store::{TransferRoom, TransferredPartition};
 use crate::types::{Instant, Now, Offset, ShardId, TopicPartition};
 
-/// One transfer moves at most 1/4 of the tail memory. The target reserves twice the transfer's
-/// size, since tails grow until the pause.
+/// One transfer moves at most 1/4 of a shard's memory for in-memory tails (the partitions' newest
+/// records). The target shard reserves twice the transfer's size, since the tails keep growing
+/// until the partitions are paused.
 const MEMORY_SHARE: usize = 4;
-/// Upper bound of the extra room reserved for the growth of nearly empty tails.
+/// Maximum extra memory that the target shard reserves in case nearly empty in-memory tails grow
+/// before the partitions are paused.
 const GROWTH_BYTES_MAX: usize = 1 << 20;
-/// A partition stays if it is not idle within a quarter of an interval plus four commits, or at
-/// most two intervals.
+/// How long a transfer waits for a partition to become idle: a quarter of a measurement interval
+/// plus the time of four commits, but at most two intervals. A partition that is still busy then
+/// stays on its shard.
 const PATIENCE_SHARE: u32 = 4;
 const PATIENCE_COMMITS: u32 = 4;
 const PATIENCE_INTERVALS_MAX: u32 = 2;
@@ -42,7 +45,8 @@ pub struct TransferredReplica {
 pub(super) struct OutgoingTransfer {
     target: ShardId,
     ids: Arc<[TopicPartition]>,
-    /// The room that the target has reserved; `None` if it has refused.
+    /// The memory and disk space that the target shard has reserved; `None` if it has refused the
+    /// transfer.
     room: Option<TransferRoom>,
     /// The number of shards that have not confirmed the pause.
     unpaused: u16,
@@ -57,7 +61,8 @@ impl OutgoingTransfer {
 }
 
 impl Shard {
-    /// The partition's slot, if it may be transferred and has no ISR change or deletion pending.
+    /// Returns the partition's index in the store, if the partition may be transferred and has no
+    /// ISR change or deletion pending.
     fn transferable_slot(&self, id: TopicPartition) -> Option<u32> {
         let slot = self.parts.store.slot(id)?;
         (self.parts.store.may_transfer(slot) && self.parts.leading.is_settled(id)).then_some(slot)
@@ -135,8 +140,8 @@ impl Shard {
         }
     }
 
-    /// Whether the partition is idle. Pending verifications and searches need it on this shard when
-    /// they complete.
+    /// Whether the partition is idle and can leave this shard. It must stay while a transaction
+    /// verification or a record search is pending, because their results are delivered here.
     fn is_at_rest(&self, id: TopicPartition, slot: u32) -> bool {
         self.parts.store.is_at_rest(slot)
             && !self.coordinators.is_verifying(id)
@@ -211,7 +216,7 @@ impl Shard {
 
     pub(super) fn resume_partitions(&mut self, now: Now, owner: ShardId, moved: &[TopicPartition]) {
         moved.iter().for_each(|id| self.parts.placement.set_owner(*id, owner));
-        // An answer may resume a connection. The pause is still on, so its questions queue.
+        // A delivered answer may trigger new requests. They queue here, as the pause is still on.
         loop {
             let held = &mut self.parts.outbound.held;
             let next = if planted(Bug::OvertakeHeldQuestions) {

@@ -51,13 +51,15 @@ impl Shard {
         is_clear
     }
 
-    /// Closes connections; their calls fail later in this turn or in the next.
+    /// Closes the matching connections to other nodes. Their calls fail later in this event loop
+    /// iteration or in the next.
     pub(in crate::shard) fn hang_up(&mut self, is_meant: impl Fn(Lane, &Address) -> bool) {
         self.peers.hang_up(is_meant);
         self.take_peer_effects();
     }
 
-    /// A lane of the given kind that has no call in flight.
+    /// Picks one of the parallel connections (lanes) of the given kind to `to` that has no call in
+    /// flight.
     pub(super) fn free_lane(&self, kind: fn(u8) -> Lane, to: &Address) -> Option<Lane> {
         (0..PARALLEL_LANES).map(kind).find(|lane| self.peers.pending(*lane, to) == 0)
     }

@@ -1,15 +1,17 @@
 //! A shard's calls to the active controller (*errands*): forwarded requests (KIP-590), automatic
 //! topic creation and producer id allocation.
 //!
-//! The client gets the response to a change once this broker has applied it, so that its next
-//! request sees the change. The controller's response has no offset, so the broker then fetches the
-//! quorum's high watermark and waits for that.
+//! The client gets the response to a change only after this broker has applied the change, so that
+//! the client's next request sees it. The controller's response has no offset, so the broker
+//! fetches the quorum's high watermark and waits until it has applied that offset.
 //!
 //! A request that waits for the controller must not block later requests on its connection. While
-//! the controller is unavailable, a request that auto-creates topics therefore gets an early
-//! response, and the creation continues. A forwarded request fails early only if other requests are
-//! queued after it. During an election, the connection must also be a producer's or a consumer's:
-//! librdkafka's admin client pipelines Metadata after its changes and does not retry the changes.
+//! the controller is unavailable:
+//!
+//! - A request that auto-creates topics gets an early response, and the creation continues.
+//! - A forwarded request fails early if other requests are queued after it. During an election this
+//!   applies only to connections of producers and consumers, because librdkafka's admin client
+//!   pipelines Metadata after its changes and does not retry the changes.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,10 +36,10 @@ const PATIENCE: Duration = Duration::from_secs(8);
 /// slow.
 const CALL_TIMEOUT: Duration = Duration::from_secs(40);
 const RETRY: Duration = Duration::from_millis(25);
-/// Retry delay for an errand that no request waits for.
+/// Retry delay for a controller call that no client request waits for.
 const RETRY_UNAWAITED: Duration = Duration::from_millis(200);
-/// Limit on topics still being created after their requests got a response. Clients retry for any
-/// beyond it.
+/// Maximum number of topics whose automatic creation continues after the client got its response.
+/// Further topics are created when their clients retry.
 const UNAWAITED_TOPICS_MAX: usize = 1000;
 /// The response to a change is sent after this time even if this broker has not applied the change.
 const APPLY_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -46,12 +48,13 @@ const APPLY_WAIT_MAX: Duration = Duration::from_secs(5);
 enum ErrandKind {
     /// A client's request, with its header.
     Forward(Deferred, Vec<u8>),
-    /// The reply is `None` once the request has received an early response.
+    /// Creates topics automatically. The reply is `None` once the client has received an early
+    /// response.
     CreateTopics(Option<Reply>, Vec<NewTopic>),
-    /// The reply is `None` for a prefetched block.
+    /// Allocates a block of producer ids. The reply is `None` if the block is prefetched.
     ProducerIds(Option<Reply>),
-    /// The controller has responded. The offset, once known, must be applied before the result is
-    /// delivered.
+    /// The controller has responded. The result is delivered once this broker has applied the
+    /// metadata log up to the offset, which is `None` until it is known.
     Answered(ErrandResult, Option<Offset>),
 }
 
@@ -76,19 +79,21 @@ struct Errand {
     has_failed: bool,
 }
 
-/// The pending errands. Each belongs to a waiting request and is dropped with it, except for one
-/// block of producer ids and up to [`UNAWAITED_TOPICS_MAX`] topics.
+/// The pending calls to the controller. Each belongs to a waiting request and is dropped with that
+/// request. The exceptions are the prefetch of one block of producer ids and the creation of up to
+/// [`UNAWAITED_TOPICS_MAX`] topics.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Errands {
     all: BTreeMap<u64, Errand>,
     next: u64,
-    /// Set while all lanes are busy; the next response frees one.
+    /// Set while all connections to the controller have a call in flight; the next response frees
+    /// one.
     is_blocked: bool,
-    /// When the controller last completed an errand. While it completes errands, it counts as busy
-    /// rather than unavailable.
+    /// When the controller last completed a call. A controller that keeps completing calls counts
+    /// as busy rather than unavailable.
     completed_at: Option<Instant>,
-    /// The controller on which a request last gave up, and the time until which other requests do
-    /// not wait for it.
+    /// Set when a request gives up waiting for the controller: that controller's id, and the time
+    /// until which other requests give up on it at once.
     away: Option<(Option<NodeId>, Instant)>,
     /// Set while this node knows no quorum leader.
     leaderless_since: Option<Instant>,
@@ -114,7 +119,8 @@ impl Errands {
         errand
     }
 
-    /// Whether an errand has exceeded the time for which it may block other requests.
+    /// Whether the controller call `key` has waited so long that it must no longer block other
+    /// requests.
     fn is_overdue(&mut self, key: u64, now: Instant, controller: Option<NodeId>) -> bool {
         let errand = self.all.get_mut(&key).expect("the caller has found it");
         if errand.overdue_at.is_some_and(|at| at <= now) {
@@ -125,8 +131,8 @@ impl Errands {
             || self.away.is_some_and(|(away, until)| away == controller && now < until)
     }
 
-    /// Keeps creating the topics of a request that got an early response, skipping those that
-    /// another unawaited errand covers.
+    /// Continues a topic creation in the background after its request got an early response. Skips
+    /// topics that are already being created in the background.
     fn keep_unawaited(&mut self, key: u64, errand: Errand) {
         let ErrandKind::CreateTopics(_, mut topics) = errand.kind else { return };
         let known = &mut self.unawaited_topics;
@@ -220,7 +226,8 @@ impl Shard {
         }
     }
 
-    /// Whether to respond to the errand's request early, to unblock the requests queued after it.
+    /// Whether the request behind the controller call `key` should get an early response, to
+    /// unblock the requests queued after it.
     fn gives_up(&mut self, now: Now, key: u64) -> bool {
         let controller = self.parts.cluster.controller.as_ref().map(|(id, _)| *id);
         let is_overdue = self.errands.is_overdue(key, now.instant, controller);
@@ -286,7 +293,7 @@ impl Shard {
             *end = membership::high_watermark(response);
             errand.send_at.take_if(|_| end.is_some());
         } else if let Some((result, is_change)) = errand.kind.result(response) {
-            // A leader without a majority still describes its quorum.
+            // DescribeQuorum does not show progress: a leader without a majority answers it too.
             if !matches!(&errand.kind, ErrandKind::Forward(it, _) if it.api == ApiKey::DescribeQuorum)
             {
                 (self.errands.completed_at, self.errands.away) = (Some(now.instant), None);
@@ -328,7 +335,8 @@ impl Shard {
         }
     }
 
-    /// The response that a controller gives while it is not the active one.
+    /// Builds the response to a request that could not be forwarded. It is the response that a
+    /// standby controller would give.
     fn without_controller(&mut self, now: Now, deferred: Deferred, request: &[u8]) -> ErrandResult {
         let (asked, body) = Asked::split(request).expect("it was split when it came");
         let connection = deferred.connection;
@@ -344,8 +352,8 @@ impl Shard {
 }
 
 impl ErrandKind {
-    /// Decodes the result, and whether it may have changed the image. Returns `None` if the call
-    /// must be retried.
+    /// Decodes the controller's response. Returns the result together with a flag that is set if
+    /// the call may have changed the cluster's metadata, or `None` if the call must be retried.
     fn result(&self, response: CallResponse<'_>) -> Option<(ErrandResult, bool)> {
         Some(match self {
             Self::Forward(deferred, _) => match calls::controller::open_envelope(response) {

@@ -171,7 +171,8 @@ impl Shard {
         let depends_on_log = match asked.api {
             // A voter needs this response before it can fetch, and so before anything is committed.
             ApiKey::ApiVersions => false,
-            // Sessions must outlast a stall of the metadata log's disk.
+            // Wait only if the heartbeat wrote records: a stalled disk must not end broker
+            // sessions.
             ApiKey::BrokerHeartbeat => node.quorum.log_end() > end_before,
             _ => true,
         };
@@ -232,8 +233,8 @@ impl Shard {
         }
     }
 
-    /// Closes the connections whose decisions are uncommitted. The next leader determines whether
-    /// those decisions survive, and the senders retry there.
+    /// Closes the connections that wait for responses to uncommitted decisions. The next leader
+    /// determines whether those decisions survive, and the senders retry there.
     pub(super) fn drop_uncommitted_responses(&mut self, now: Now) {
         self.release_responses(now);
         for (_, request, _) in std::mem::take(&mut self.node().requests.held) {

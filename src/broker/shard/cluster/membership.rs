@@ -1,4 +1,4 @@
-//! Hosts the node's [`Membership`] on the first shard.
+//! Runs the node's [`Membership`] state machine on the first shard.
 
 use crate::metadata::Broker;
 use crate::node::{MemberOutput, Membership, NodeParts};
@@ -31,7 +31,8 @@ impl Shard {
             self.node_parts().expect("the quorum starts before the recovery");
         *membership = Some(Membership::begin(&mut parts, broker, &mut incarnation));
         let node = self.node();
-        // The controller fences any other incarnation of this node, so update it only on a change.
+        // Setting the incarnation id fences this node's other incarnations, so skip it if
+        // unchanged.
         if std::mem::replace(&mut node.incarnation, incarnation) != incarnation {
             node.active.iter_mut().for_each(|active| active.set_own_incarnation(incarnation));
         }
@@ -83,7 +84,8 @@ impl Shard {
         }
     }
 
-    /// Begins the shutdown. The other shards keep serving until the first sends [`Message::Stop`].
+    /// Begins the shutdown. The other shards keep serving until the first shard sends
+    /// [`Message::Stop`].
     pub(in crate::shard) fn leave_cluster(&mut self, now: Now) {
         if self.node.as_ref().is_some_and(|node| node.membership.is_some()) {
             self.with_membership(now, |it, parts| it.leave(now, parts));

@@ -1,8 +1,8 @@
 //! The cluster side of a shard. Every shard calls other nodes for its own clients and partitions;
-//! the first shard also hosts the quorum, the controller and the node's membership.
+//! the first shard also runs the quorum, the controller and the node's membership.
 //!
-//! Inputs only feed these state machines. Their outputs are executed at the end of the turn, so
-//! that one write and one round of calls serve all inputs of the turn.
+//! Inputs only feed these state machines. Their outputs are executed at the end of the event loop
+//! iteration, so that one write and one round of calls serve all inputs of the iteration.
 
 mod calls;
 mod forwarding;

@@ -25,7 +25,8 @@ impl Shard {
         Peer { address, identity }
     }
 
-    /// The node that a call of `lane` expects at an address, if exactly one has that address.
+    /// Returns the node that a call on `lane` expects to find at address `to`, or `None` if that is
+    /// unknown or ambiguous.
     pub(super) fn node_behind(&self, lane: Lane, to: &Address) -> Option<NodeId> {
         match lane {
             Lane::Fetcher(leader) => Some(leader),
@@ -82,7 +83,7 @@ impl Shard {
             let endpoints = named.map_or(&broker.endpoints[..], core::slice::from_ref);
             endpoints.iter().for_each(|at| add(&at.host, broker.epoch.get(), false));
         }
-        // Without a leader, always refresh controllers' names: their records may be stale.
+        // Without a quorum leader, always look up controller names: the addresses may be stale.
         let is_seeking = node.quorum.leader().is_none();
         for (host, (generation, is_controller)) in hosts {
             let age_max =

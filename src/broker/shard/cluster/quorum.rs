@@ -1,4 +1,4 @@
-//! Hosts the metadata quorum on the first shard, and the controller while this node leads the
+//! Runs the metadata quorum on the first shard, and the controller while this node leads the
 //! quorum.
 
 use core::time::Duration;
@@ -22,9 +22,10 @@ use crate::shard::{Effect, Shard};
 use crate::store::Owner;
 use crate::types::{Address, CollectTree as _, Instant, NodeId, Now, Offset, Uuid};
 
-/// The part of [`Owner::Outside`] for the metadata log.
+/// The [`Owner::Outside`] value that tags the disk requests of the metadata log.
 pub(in crate::shard) const QUORUM_DISK: u32 = 3;
-/// A broker that has bound its port but does not respond within this time is not serving.
+/// Timeout of a probe, the controller's check that a broker is running. A broker that has bound its
+/// port but does not respond within this time is not serving.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
@@ -37,7 +38,8 @@ pub(in crate::shard) struct ClusterNode {
     joins_any_leader: bool,
     pub(super) active: Option<ActiveController>,
     reachability: Reachability,
-    /// The active controller's probes in flight to addresses that have responded before.
+    /// The liveness probes in flight whose address has responded before. Only for these does a
+    /// refused connection show that the broker has stopped.
     telling_probes: BTreeSet<u64>,
     pub(super) incarnation: Uuid,
     pub(super) requests: ControllerRequests,
@@ -57,16 +59,16 @@ impl ClusterNode {
         deadlines.into_iter().flatten().min()
     }
 
-    /// The active controller, prepared for a decision. Call [`Shard::carry_out_decisions`]
-    /// afterwards.
+    /// Returns the active controller, if this node leads the quorum, after updating it with the
+    /// quorum's log end and voters. Call [`Shard::carry_out_decisions`] after using it.
     pub(super) fn controller(&mut self) -> Option<&mut ActiveController> {
         let active = self.active.as_mut().filter(|_| self.quorum.is_leader())?;
         active.set_quorum(self.quorum.log_end(), &self.quorum.voter_ids());
         Some(active)
     }
 
-    /// Tells the quorum whether this node is fit to be a voter, according to the image that ends at
-    /// `end`.
+    /// Tells the quorum whether this node is fit to be a voter, according to the metadata applied
+    /// up to offset `end`.
     fn report_fitness(&mut self, end: Offset) {
         let (image, supported) = (self.loader.image(), supported_features());
         let lacking = image.features.iter().find(|(name, level)| {
@@ -74,7 +76,8 @@ impl ClusterNode {
             feature.is_none_or(|it| !(it.level_min..=it.level_max).contains(level))
         });
         let lacking_feature = lacking.map(|(name, level)| (name.clone(), *level));
-        // Controllers do not register at these levels, and Kafka's do not change voters.
+        // Below this metadata version controllers do not register, and Kafka's do not change
+        // voters.
         let is_early =
             (1..metadata_level::CONTROLLERS).contains(&image.feature_level(METADATA_VERSION));
         let kind = |it: &ControllerNode| (it.id, it.features.contains_key(MILLSTREAM_REPLICATION));
@@ -89,8 +92,8 @@ impl ClusterNode {
         self.report_fitness(end);
     }
 
-    /// Loads a metadata snapshot. Fails if a recovered quorum has lost this broker's registration:
-    /// a broker registers once per run, so it must restart.
+    /// Loads a metadata snapshot. Fails if an operator's recovery of the quorum has lost this
+    /// broker's registration: a broker registers only once per run, so it must restart.
     fn load_snapshot(
         &mut self,
         own: NodeId,
@@ -128,8 +131,8 @@ impl Shard {
         self.node.as_mut().expect("the first shard has started the quorum")
     }
 
-    /// Starts the quorum. `stored` is the broker's image from the previous run, or `None` while the
-    /// cluster id is unknown.
+    /// Starts the quorum. `stored` is the broker's metadata image from the previous run, or `None`
+    /// while the cluster id is unknown.
     pub(in crate::shard) fn start_quorum(&mut self, now: Now, stored: Option<&Image>) {
         let Some(settings) = self.parts.settings.cluster.clone() else { return };
         if let Some(node) = &mut self.node {
@@ -140,7 +143,7 @@ impl Shard {
         }
         let standalone = stored.filter(|image| !image.is_member && image.at.index > 0);
         let inherited = standalone.map(|image| InheritedImage {
-            // Broker epochs are offsets from now on, and must keep increasing.
+            // Broker epochs become log offsets, so start the log above all earlier epochs.
             end: Offset::new(image.at.index as i64 + 1),
             epoch: i32::try_from(image.at.term + 1).expect("one term for each start"),
             records: image.founding_records(),
@@ -208,7 +211,7 @@ impl Shard {
     fn take_quorum_events(&mut self, now: Now) {
         while let Some(event) = self.node().quorum.next_event() {
             if let Err(reason) = self.take_quorum_event(now, event) {
-                // A partly applied batch must not be projected.
+                // Stop at once, so that a partly applied batch does not reach the local metadata.
                 self.stopping = true;
                 return self.fail(reason);
             }

@@ -1,5 +1,6 @@
-//! Sends transaction markers to remote leaders, and verifications to remote coordinators. A turn's
-//! items for one broker are batched into one request.
+//! Sends transaction markers to partition leaders on other brokers, and transaction verifications
+//! to coordinators on other brokers. The items that one event loop iteration produces for a broker
+//! are batched into one request.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -17,11 +18,12 @@ use crate::shard::coordinators::Wait;
 use crate::shard::transactions::MarkerOutcome;
 use crate::types::{Address, Instant, NodeId, Now, TopicPartition};
 
-/// A marker waits for the high watermark, which a dead follower can stall for
-/// `replica.lag.time.max.ms`.
+/// Timeout of a WriteTxnMarkers call. It is long because a marker waits for the high watermark,
+/// which a dead follower can stall for `replica.lag.time.max.ms`.
 const MARKER_TIMEOUT: Duration = Duration::from_secs(30);
 const VERIFICATION_TIMEOUT: Duration = Duration::from_secs(5);
-/// Keeps a request below 8 MiB, even with the longest transactional ids.
+/// Maximum number of markers or verifications per request. Keeps a request below 8 MiB, even with
+/// the longest transactional ids.
 const SUBJECTS_MAX: usize = 100;
 const PARTITIONS_MAX: usize = 10_000;
 
@@ -30,7 +32,7 @@ struct RemoteItem {
     subject: RemoteSubject,
     topic: Arc<str>,
     partition: i32,
-    /// The key of the host's [`Wait`].
+    /// The key of the [`Wait`] to which the result is delivered.
     wait: u64,
 }
 
@@ -79,8 +81,8 @@ fn take_request(queued: &mut Vec<RemoteItem>) -> (Subjects, Vec<RemoteItem>) {
 }
 
 impl Shard {
-    /// Queues `subject` for the partition `about` with the leader of `led`. Returns false if that
-    /// leader is not another broker.
+    /// Queues a marker or verification (`subject`) concerning partition `about`, to be sent to the
+    /// broker that leads partition `led`. Returns `false` if that leader is not another broker.
     pub(in crate::shard) fn ask_remote(
         &mut self,
         led: TopicPartition,

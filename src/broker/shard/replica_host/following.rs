@@ -21,7 +21,8 @@ use crate::types::{
     Instant, LeaderEpoch, Map, NodeId, Now, Offset, PartitionIndex, TopicPartition,
 };
 
-/// The responses of all fetchers together may use 1/4 of the tail memory.
+/// The fetch responses from all leaders together may be at most 1/4 the size of the shard's memory
+/// for in-memory tails (the partitions' newest records).
 const MEMORY_SHARE: usize = 4;
 /// Longest pause of a throttled partition, so that it notices a changed rate.
 const THROTTLE_PAUSE_MAX: Duration = Duration::from_millis(500);
@@ -56,8 +57,9 @@ impl Following {
         }
     }
 
-    /// Stops following a partition that another shard is about to follow. The old session must not go on
-    /// waiting for it: the leader wakes only one session of a follower.
+    /// Stops following a partition that is moving to another shard. Also interrupts this shard's
+    /// waiting fetch, so that its session drops the partition: the leader notifies only one session
+    /// per follower.
     pub(in crate::shard) fn release(&mut self, now: Instant, id: TopicPartition) {
         if let Some((leader, _)) = self.leader_of(id) {
             self.unfollow(id);
@@ -79,7 +81,7 @@ impl Following {
     }
 }
 
-/// A fetcher with the shard state that it works on.
+/// The fetcher for one leader, together with the shard state that it works on.
 struct FetcherHost<'a> {
     now: Now,
     leader: NodeId,
@@ -163,8 +165,8 @@ fn error_name(code: i16) -> &'static str {
 }
 
 impl FetcherHost<'_> {
-    /// Reports durable positions to the fetcher, stopping at the first partition that is not
-    /// durable yet.
+    /// Tells the fetcher the new fetch positions of the partitions that received records. Stops at
+    /// the first partition whose records are not durable yet.
     fn settle(&mut self) {
         let now = self.now.instant;
         while let Some((id, committed)) = self.fetcher.next_unsettled(now) {
@@ -186,8 +188,8 @@ impl FetcherHost<'_> {
         }
     }
 
-    /// The partition's slot. If there is none, as after a log directory failure, stops fetching the
-    /// partition.
+    /// Returns the partition's index in the store. If the store no longer has the partition, as
+    /// after a log directory failure, stops fetching it.
     fn slot(&mut self, id: TopicPartition) -> Option<u32> {
         let slot = self.parts.store.slot(id);
         if slot.is_none() {
@@ -205,7 +207,8 @@ impl FetcherHost<'_> {
         FollowerLog::of(partition, is_dispensable)
     }
 
-    /// Whether the replica is in sync, or `None` if it is not throttled.
+    /// Returns `None` if the replica is not subject to the replication throttle, and otherwise
+    /// whether the replica is in sync.
     fn throttling(&self, id: TopicPartition) -> Option<bool> {
         let own = self.throttle.is_set().then_some(self.parts.identity.node)?;
         let throttled = &self.parts.topics.by_id(id.topic)?.settings.follower_throttled;
@@ -261,7 +264,7 @@ impl FetcherHost<'_> {
         let Some(slot) = self.slot(id) else { return };
         let diverging = &data.diverging_epoch;
         match ErrorCode::from_code(data.error_code) {
-            // The high watermark of this response says nothing about this log (KAFKA-14704).
+            // Ignore this response's high watermark, since the logs diverge (KAFKA-14704).
             Some(ErrorCode::None) if diverging.epoch >= 0 => {
                 let end = Offset::new(diverging.end_offset);
                 match self.log(slot).diverged(LeaderEpoch::new(diverging.epoch), end) {
@@ -296,7 +299,7 @@ impl FetcherHost<'_> {
             Err(UnfitBatch::BeginsAt(at)) => {
                 return self.repair(id, slot, LogRepair::BeginAnew(at));
             }
-            // The leader has deleted the diverging epoch, and all offsets of this log.
+            // The leader has deleted all offsets of this log, so it cannot report the divergence.
             Err(UnfitBatch::Overlaps) if start >= self.log(slot).end => {
                 return self.repair(id, slot, LogRepair::BeginAnew(self.log(slot).end));
             }
@@ -323,16 +326,20 @@ impl FetcherHost<'_> {
         self.fetcher.progressed(id);
     }
 
-    /// Whether the leader may have compacted away tombstones or markers that this replica needs.
-    /// Leaders keep them for an out-of-sync replica, but not for a restored backup of one. A
-    /// replica overtaken by compaction lacks committed records, so no clean election relies on it.
+    /// Whether the leader may have compacted away tombstones or markers that this replica needs, so
+    /// that the replica must be copied again.
+    ///
+    /// Leaders keep tombstones and markers while a replica is out of sync, but that does not cover
+    /// a replica restored from a backup. Discarding such a replica is safe: it lacks committed
+    /// records, so no clean election relies on it.
     fn may_miss_deletions(&mut self, slot: u32, batches: &[u8]) -> bool {
         let partition = self.parts.store.partition_mut(slot);
         partition.replica.is_current |= partition.log.start_offset() == partition.end().offset;
         if partition.replica.is_current {
             return false;
         }
-        // Nothing after a recent record has expired. Halving allows for clock skew.
+        // If the newest local record is recent, no later tombstone has expired yet. Halving the
+        // retention allows for clock skew.
         let age_max = partition.settings.cleanup.delete_retention / 2;
         let is_recent = partition.log.checkpoint_to_come().largest.is_some_and(|(newest, _)| {
             Duration::from_millis(self.now.timestamp.get().abs_diff(newest.get())) < age_max

@@ -1,5 +1,5 @@
-//! Detects a broker that cannot act as a leader. Without contact to the cluster, it sends its
-//! clients to other brokers; with a stalled disk, it asks the controller to fence it.
+//! Detects when this broker cannot act as a leader. If it has lost contact with the cluster, it
+//! sends its clients to other brokers. If its disk has stalled, it asks the controller to fence it.
 
 use core::time::Duration;
 
@@ -7,16 +7,18 @@ use crate::shard::{Effect, Message, Shard};
 use crate::trace::Event;
 use crate::types::{Instant, Lsn, Now, ShardId, TopicPartition};
 
-/// How often a broker without a session checks that its followers still fetch.
+/// How often a broker that has lost its controller session checks that its followers still fetch.
 const CONTACT_INTERVAL: Duration = Duration::from_millis(250);
 /// A disk counts as stalled if it commits nothing for this multiple of `broker.session.timeout.ms`.
 const STALL_SESSIONS: u32 = 3;
 
 #[derive(Debug, Default)]
 pub(in crate::shard) struct ShardHealth {
-    /// While the broker has no session: when the session lapsed, and when the next check is due.
+    /// While the broker has no controller session: when the session lapsed, and when the next check
+    /// of the followers is due.
     lapse: Option<(Instant, Instant)>,
-    /// While appends wait for the disk: the last durable entry, and when the next one is overdue.
+    /// While appends wait for the disk: the last durable write-ahead log entry, and the time at
+    /// which the disk counts as stalled if no later entry has become durable.
     awaited: Option<(Lsn, Instant)>,
     is_stalled: bool,
 }
@@ -58,7 +60,7 @@ impl Shard {
                     .dismiss_clients(partitions.store.slot(id).expect("it is led"), now);
                 has_stranded = true;
             }
-            // Otherwise the fetches of an idle partition are not recorded.
+            // Force a read: otherwise the fetches of an idle partition are not recorded.
             partitions.leading.wake_followers(id);
         }
         if has_stranded {
@@ -70,7 +72,8 @@ impl Shard {
         self.coordinate_all();
     }
 
-    /// Detects a stalled disk. Runs after the turn's commit has begun.
+    /// Detects a stalled disk. Runs at the end of an event loop iteration, after its commit has
+    /// begun.
     pub(in crate::shard) fn watch_disk(&mut self, now: Now) {
         let Some(settings) = self.parts.settings.cluster.as_ref().filter(|_| self.serving) else {
             return;

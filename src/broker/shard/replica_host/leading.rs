@@ -1,5 +1,5 @@
-//! A leader's work at the end of a turn: serving follower fetches, checking follower lag and
-//! sending AlterPartition.
+//! A leader's work at the end of an event loop iteration: serving follower fetches, checking
+//! follower lag and sending AlterPartition.
 
 use core::time::Duration;
 
@@ -9,8 +9,8 @@ use crate::shard::{Effect, Message, Shard};
 use crate::trace::Event;
 use crate::types::{Instant, Now, TopicPartition};
 
-/// Lag checks per `replica.lag.time.max.ms`. A follower leaves the ISR at most two checks after
-/// that time.
+/// Number of follower lag checks per `replica.lag.time.max.ms`. A lagging follower leaves the ISR
+/// at most two checks after that time has passed.
 const CHECKS_PER_LAG_TIME: u32 = 4;
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(10);
 const ALTER_PARTITION_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! Hosts replication on a shard: leading, following, health checks and repair.
+//! Runs replication on a shard: leading, following, health checks and repair.
 
 mod following;
 mod health;
@@ -25,8 +25,8 @@ pub enum ReplicationInput {
 }
 
 impl Shard {
-    /// Runs at the end of each turn, before the commit begins, so that followers write in parallel
-    /// with the leader.
+    /// Advances replication. Runs at the end of each event loop iteration, before the write-ahead
+    /// log commit begins, so that followers write in parallel with the leader.
     pub(super) fn tick_replication(&mut self, now: Now) {
         if self.serving && !self.stopping {
             self.parts.store.set_session(self.parts.cluster.session_until.unwrap_or_default());
@@ -67,9 +67,9 @@ impl Shard {
         FollowerId { node, broker_epoch: registered.map_or(BrokerEpoch::new(-1), |it| it.epoch) }
     }
 
-    /// Gives a partition its current role after a truncation has finished.
+    /// Resumes leading or following a partition after its truncation has finished.
     pub(super) fn truncated(&mut self, now: Now, id: TopicPartition) {
-        // Space reviews skip a partition while it is being truncated.
+        // Refresh the disk-full flag, which is not updated during a truncation.
         if let Some(slot) = self.parts.store.slot(id) {
             self.note_space(slot);
         }

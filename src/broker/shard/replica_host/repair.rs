@@ -1,4 +1,4 @@
-//! Fetches intact batches from another replica for the store's scrub.
+//! Fetches intact copies of damaged batches from another replica, for the store's background scrub.
 
 use core::time::Duration;
 

@@ -30,7 +30,8 @@ impl Shard {
         }
         let image = std::sync::Arc::clone(&self.parts.image);
         let Some(state) = image.partition(id) else { return };
-        // A replica with a role waits for the next space review, which tells its peers.
+        // For a replica that already leads or follows, `review_space` does this and tells its
+        // peers.
         if self.following.leader_of(id).is_none() && !self.parts.store.leads(slot) {
             self.note_space(slot);
         }
@@ -54,8 +55,9 @@ impl Shard {
         let leaderships = &mut self.parts.leading.leaderships;
         if leaderships.by_partition.get(&id).is_none_or(|it| it.epoch != state.leader_epoch) {
             self.drop_role(id);
-            // A re-elected leader's log is unchanged, so producers keep waiting. A reloaded
-            // coordinator would miss its predecessor's appends that still wait for room.
+            // A re-elected leader's log is unchanged, so producers may keep waiting. Internal
+            // topics resign anyway: a reloaded coordinator would miss appends that still wait for
+            // room.
             let is_internal = self.parts.topics.by_id(id.topic).is_some_and(|it| it.is_internal());
             if is_internal || !self.parts.store.leads(slot) {
                 self.parts.store.resign(slot, now);
@@ -99,8 +101,8 @@ impl Shard {
         }
     }
 
-    /// Sets this shard's share of the broker's throttle rates, in proportion to its throttled
-    /// replicas that are catching up. Shards share no counter.
+    /// Sets this shard's share of the broker's replication throttle rates. Shards share no counter,
+    /// so the rate is split in proportion to each shard's throttled replicas that are catching up.
     pub(in crate::shard) fn share_throttles(&mut self, now: Now) {
         let (settings, own) = (&self.parts.settings.replication, self.parts.identity.node);
         let (mut led, mut followed) = ([0, 0], [0, 0]);

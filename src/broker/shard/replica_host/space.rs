@@ -48,14 +48,15 @@ impl Shard {
         std::mem::replace(&mut partition.replica.lacks_space, is_full) != is_full
     }
 
-    /// Returns whether this call proposed a handover of the partition.
+    /// Updates a replica's disk-full state, and proposes to hand its leadership over if its
+    /// directory has been full for long enough. Returns whether a handover was proposed.
     fn review_replica(&mut self, now: Now, id: TopicPartition) -> bool {
         let store = &self.parts.store;
         let Some(slot) = store.slot(id).filter(|slot| !store.is_truncating(*slot)) else {
             return false;
         };
         if self.note_space(slot) {
-            // Force a fetch to be processed, which would not happen for an idle partition.
+            // Force a fetch, so that the change takes effect even for an idle partition.
             match self.following.leader_of(id) {
                 Some(leader) => self.following.follow(now.instant, id, leader),
                 None => self.parts.leading.wake_followers(id),
@@ -68,8 +69,8 @@ impl Shard {
         {
             return false;
         }
-        // Records written with `acks=1` must reach the successor first. Coordinators have none, and
-        // keep writing.
+        // Records written with `acks=1` must reach the new leader first. Internal topics have no
+        // such records and keep being written, so there the high watermark is enough.
         let awaited_end = match partition.settings.is_internal {
             true => partition.high_watermark().offset,
             false => partition.end().offset,
