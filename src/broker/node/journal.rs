@@ -1,6 +1,6 @@
-//! The journal of the broker's image. Entries are written to the first shard's write-ahead log,
-//! published to all shards once durable, and eventually covered by a snapshot. The journal makes no
-//! decisions.
+//! The journal: the node's local log of changes to its metadata image. Entries are written to the
+//! first shard's write-ahead log, published to all shards once durable, and eventually covered by a
+//! snapshot. The journal only records changes; it does not decide them.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::store::{Owner, Reply, Store};
 use crate::trace::Event;
 use crate::types::{Lsn, NodeId, TopicPartition, Uuid};
 
-/// The part of [`Owner::Outside`] for the journal's snapshots.
+/// The [`Owner::Outside`] value that tags the disk requests for metadata snapshots.
 pub const JOURNAL_DISK: u32 = 4;
 /// The directory of the snapshots, in the first log directory.
 pub(super) const METADATA: &str = "metadata";
@@ -32,7 +32,8 @@ const ENTRIES_PER_SNAPSHOT: usize = 1000;
 struct Proposal {
     image: Arc<Image>,
     changed: Arc<[Uuid]>,
-    /// Set if the entry removes a topic. Later entries wait until all shards have freed its name.
+    /// Set if the entry deletes a topic. Later entries are not published until all shards have
+    /// applied this one and so freed the topic's name.
     removes: bool,
     answer: Option<(Reply, Answer)>,
 }
@@ -83,7 +84,8 @@ pub struct JournalStart {
     pub image: Arc<Image>,
     /// The file names of earlier snapshots, newest last.
     pub snapshots: Vec<String>,
-    /// Set if the image has changes that only its snapshot makes durable.
+    /// Set if startup changed `image` without logging an entry, so that only a snapshot can make
+    /// those changes durable.
     pub is_amended: bool,
 }
 
@@ -92,7 +94,8 @@ pub enum JournalOutput {
     /// The result goes to [`Journal::disk_answered`].
     Disk(DiskRequest),
     Log(Event),
-    /// Send the image to all shards. Each one confirms it by [`Journal::image_applied`].
+    /// Send the metadata image to all shards. Call [`Journal::image_applied`] for each shard that
+    /// has applied it.
     Publish {
         image: Arc<Image>,
         changed: Arc<[Uuid]>,
@@ -161,7 +164,8 @@ impl Journal {
         self.outputs.pop_front()
     }
 
-    /// The image with all entries, durable or not. New entries are decided against it.
+    /// The metadata image with all entries applied, durable or not. New changes are validated
+    /// against this image.
     pub fn head(&self) -> &Arc<Image> {
         &self.head
     }
@@ -191,7 +195,7 @@ impl Journal {
         self.write_snapshot();
     }
 
-    /// Replaces a broker's log directories in the head, without an entry.
+    /// Replaces a broker's log directories in the latest image, without logging an entry.
     pub fn set_directories(&mut self, node: NodeId, directories: &[DirectoryState]) {
         if let Some(own) = Arc::make_mut(&mut self.head).brokers.get_mut(&node) {
             own.log_directories = directories.to_vec();
@@ -226,9 +230,9 @@ impl Journal {
         true
     }
 
-    /// Marks the `forgotten` replicas as strays. Returns false until their shards have sealed them.
-    /// `is_done` means that no file of an earlier run is left, so the marks of earlier terms are
-    /// removed.
+    /// Marks the `forgotten` replicas, which the cluster no longer knows, as strays. Returns
+    /// `false` until all shards have applied the marks. `is_done` means that no file of an earlier
+    /// run is left, so the marks of earlier runs are removed.
     pub fn mark_strays(
         &mut self,
         store: &mut Store,
@@ -277,7 +281,8 @@ impl Journal {
         }
     }
 
-    /// Tells the store the oldest write-ahead log generation with entries that no snapshot covers.
+    /// Tells the store which write-ahead log files it must keep: those from the oldest generation
+    /// with a metadata entry that no snapshot covers.
     fn keep_logged_entries(&self, store: &mut Store) {
         store.set_metadata_generation(
             self.snapshot.logged.front().map(|(_, generation)| *generation),
@@ -370,8 +375,8 @@ impl Journal {
         }
     }
 
-    /// Postpones a snapshot because the disk is full. The write-ahead log keeps its entries
-    /// meanwhile.
+    /// Postpones a snapshot because the disk is full. Until a snapshot succeeds, the entries stay
+    /// in the write-ahead log.
     fn snapshot_refused(&mut self) {
         (self.snapshot.writing, self.snapshot.wanted) = (None, true);
         if self.is_closing {

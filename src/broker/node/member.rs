@@ -1,5 +1,6 @@
-//! The node's membership in its cluster: it registers, projects the cluster image into the journal, lets
-//! the shards serve once the broker is unfenced, and leads the controlled shutdown.
+//! The node's membership in its cluster. Registers the node, copies changes of the cluster's
+//! metadata into the journal (the node's local metadata log), lets the shards serve once the broker
+//! is unfenced, and leads the controlled shutdown.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -24,7 +25,7 @@ use crate::store::Store;
 use crate::trace::Event;
 use crate::types::{Address, BrokerEpoch, CollectTree as _, Instant, Now, Offset, Uuid};
 
-/// Retry delay after a projection found no room in the write-ahead log.
+/// Delay before retrying a metadata update that found no room in the write-ahead log.
 const ROOM_RETRY: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,8 +37,8 @@ enum MemberStage {
     Leaving,
 }
 
-/// The parts of the first shard that the membership borrows for one input. An input may write to
-/// the journal, so the host must also execute the journal's outputs.
+/// The components of the first shard that [`Membership`] borrows for one call. The call may write
+/// to `journal`, so the caller must afterwards execute the journal's outputs too.
 #[derive(Debug)]
 pub struct NodeParts<'a> {
     pub identity: &'a Identity,
@@ -77,14 +78,16 @@ pub struct Membership {
     lifecycle: Lifecycle,
     stage: MemberStage,
     has_controller: bool,
-    /// Set once the cluster's metadata is known to continue the stored history. The controller is
-    /// not called before that.
+    /// Set once the cluster's metadata is known to be at least as new as the metadata that this
+    /// node has stored. The node does not call the controller before then.
     may_register: bool,
     was_registered: bool,
     has_met_acls: bool,
-    /// The cluster image last projected into the journal.
+    /// The latest cluster image whose changes were copied into the journal (the local metadata
+    /// log).
     projected: Option<Arc<Image>>,
-    /// The journal entry that the shards have yet to apply, and the corresponding metadata offset.
+    /// The index of the local metadata entry that the shards have yet to apply, and the
+    /// corresponding offset in the cluster's metadata log.
     publishing: Option<(u64, Offset)>,
     applied: Offset,
     retry_at: Option<Instant>,
@@ -100,8 +103,8 @@ impl Membership {
     }
 
     /// Starts registering the node as `broker`, or only as a controller. Call once all partitions
-    /// are recovered. Overwrites `incarnation` if the node continues the incarnation of its
-    /// previous run.
+    /// are recovered. If the node reuses the incarnation id of its previous run, that id is written
+    /// to `incarnation`.
     pub fn begin(node: &mut NodeParts<'_>, broker: Broker, incarnation: &mut Uuid) -> Self {
         let (id, epoch) = (broker.id, node.previous_epoch());
         // Clear offline flags from the previous run, so that no image of this run carries them.
@@ -146,7 +149,8 @@ impl Membership {
         self.outputs.push_back(MemberOutput::Log(Event::ClusterProblem(problem)));
     }
 
-    /// Follows the quorum and the journal. Call at the end of each turn, after the quorum has run.
+    /// Reacts to changes in the cluster's metadata and calls the controller when due. Call at the
+    /// end of each event loop iteration, after the quorum has run.
     pub fn tick(&mut self, now: Now, node: &mut NodeParts<'_>) {
         if self.stage == MemberStage::Leaving {
             return;
@@ -163,8 +167,8 @@ impl Membership {
         }
     }
 
-    /// Leaves the quorum once the handover is done or overdue. Call after executing the outputs of
-    /// [`Membership::tick`].
+    /// Leaves the quorum once the handover of partition leaderships is done or overdue. Call after
+    /// executing the outputs of [`Membership::tick`].
     pub fn check_shutdown(&mut self, now: Now, node: &mut NodeParts<'_>) {
         let is_due = self.lifecycle.shutdown_deadline().is_some_and(|at| at <= now.instant);
         if is_due && self.stage != MemberStage::Leaving {
@@ -172,8 +176,9 @@ impl Membership {
         }
     }
 
-    /// ACLs are not enforced. If the cluster has any, a broker refuses to start, or hands over its
-    /// leaderships and stops, rather than serve protected topics.
+    /// Checks whether the cluster has ACLs, which Millstream does not enforce. If it has, a broker
+    /// refuses to start, or hands over its leaderships and stops, rather than serve protected
+    /// topics.
     fn check_acls(&mut self, now: Now, node: &mut NodeParts<'_>) {
         // ACLs in an older part of the log may have been deleted since.
         let is_current = self.may_register || node.quorum.is_caught_up();
@@ -188,9 +193,9 @@ impl Membership {
         }
     }
 
-    /// Halts if the cluster has lost history that this broker has, since the first projection would
-    /// set those topics aside. Must run before registering, which would make the check pass at the
-    /// next startup.
+    /// Halts the node if the cluster has lost metadata that this broker has stored, because
+    /// following the cluster would move the affected topics aside. Must run before the node
+    /// registers: after a registration, the check would pass at the next startup.
     fn check_history(&mut self, node: &NodeParts<'_>) {
         if self.may_register || !node.quorum.is_caught_up() {
             return;
@@ -206,7 +211,9 @@ impl Membership {
         }
     }
 
-    /// Projects one image at a time: changes that arrive meanwhile share the next entry.
+    /// Copies changes of the cluster's metadata into the journal (the local metadata log). Only one
+    /// update is in flight at a time; changes that arrive meanwhile go into the next update
+    /// together.
     fn follow_cluster_image(&mut self, now: Now, node: &mut NodeParts<'_>) {
         let (published, id) = (node.journal.applied_index(), node.identity.node);
         let (cluster, end) = (node.loader.image(), node.loader.applied());
@@ -214,12 +221,12 @@ impl Membership {
             self.applied = offset;
         }
         self.retry_at.take_if(|at| *at <= now.instant);
-        // An image without this run's registration may be older than the journal.
+        // Until it has this run's registration, the cluster image may be older than the local one.
         if self.lifecycle.is_registered_in(cluster) {
             self.was_registered = true;
             node.quorum.hold_joining(false);
         } else if self.was_registered && !node.is_broker() {
-            // A controller's registration is informational: voters are known by directory id.
+            // A controller-only node needs no registration: voters are known by directory id.
         } else if self.stage != MemberStage::Starting {
             return self.outputs.push_back(MemberOutput::Failed(format!(
                 "node {id} was unregistered, or another process has registered with its node.id: \
@@ -293,8 +300,8 @@ impl Membership {
         }
     }
 
-    /// With eligible leader replicas, the cluster-wide `min.insync.replicas` overrides each node's
-    /// file.
+    /// Warns if this node's configuration file sets `min.insync.replicas` in vain: with eligible
+    /// leader replicas, the cluster-wide value overrides it.
     fn warn_of_overridden_minimum(&mut self, settings: &BrokerSettings) {
         let none = BTreeMap::new();
         let Ok(of_file) = settings.altered(&none, &none) else { return };
@@ -312,7 +319,7 @@ impl Membership {
             return;
         }
         if self.projected.is_none() && self.publishing.is_some() {
-            // The incarnation is not stored yet.
+            // Do not register before this run's incarnation id is stored on disk.
             return;
         }
         let facts = NodeFacts {
@@ -380,11 +387,13 @@ impl NodeParts<'_> {
         own.is_some_and(|own| has_recovery_between(Offset::new(own.epoch.get()), applied))
     }
 
-    /// Stores this run's incarnation and returns it, or returns the previous run's.
+    /// Chooses this run's incarnation id. Normally stores `incarnation` in the journal (the local
+    /// metadata log) and returns it.
     ///
-    /// A run that ends between its registration and its first projection leaves an outdated epoch
-    /// in the journal, in a registration without endpoints. That run was never unfenced, so the
-    /// next run reuses its incarnation, and the controller keeps trusting the disk.
+    /// A stored registration without endpoints means that the previous run ended before it stored
+    /// any cluster metadata, so the stored broker epoch may be outdated. That run was never
+    /// unfenced, so its incarnation id is returned for reuse, and the controller keeps trusting the
+    /// disk.
     fn store_incarnation(
         &mut self,
         broker: &Broker,
@@ -404,9 +413,9 @@ impl NodeParts<'_> {
         incarnation
     }
 
-    /// The previous broker epoch to register with, which keeps the broker eligible to lead
-    /// (KIP-966). It is also sent after a crash, if all acknowledged records were on disk and have
-    /// been recovered.
+    /// Returns the previous broker epoch to register with, which keeps the broker eligible to lead
+    /// (KIP-966). The epoch is sent after a clean shutdown, and also after a crash if all
+    /// acknowledged records were on disk and have been recovered.
     fn previous_epoch(&self) -> BrokerEpoch {
         if self.boot.is_restored() && !planted(Bug::TrustRestoredDisk) {
             return RESTORED_EPOCH;
@@ -422,8 +431,8 @@ impl NodeParts<'_> {
             .map_or(BrokerEpoch::new(-1), |own| own.epoch)
     }
 
-    /// Writes the difference between the cluster image and the journal's image to the journal.
-    /// Returns false if it must be retried.
+    /// Brings the local metadata up to date with `cluster` by writing the difference to the journal
+    /// (the local metadata log). Returns `false` if the call must be retried.
     fn project(&mut self, cluster: &Image, previous: Option<&Image>) -> bool {
         let node = self.identity.node;
         let forgotten = forgotten_replicas(node, self.journal.head(), self.loader, previous);

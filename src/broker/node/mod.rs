@@ -1,5 +1,5 @@
-//! State machines for the duties that exist once per broker. The first shard hosts them: it feeds
-//! them inputs and executes their queued outputs in order.
+//! State machines for the duties that exist once per broker. They run on the first shard, which
+//! feeds them inputs and executes their queued outputs in order.
 
 mod boot;
 mod journal;

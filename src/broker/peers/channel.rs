@@ -14,13 +14,15 @@ use crate::protocol::{
 use crate::types::{ConnectionId, Instant};
 
 const CLIENT_ID: &str = "millstream-node";
-/// Below the default of `connections.max.idle.ms`, so that the caller closes first.
+/// An idle connection is closed after this time. It is below the default of
+/// `connections.max.idle.ms`, so that this side closes before the peer does.
 const IDLE_MAX: Duration = Duration::from_secs(300);
 const BUFFER_BYTES_MIN: usize = 4 << 10;
-/// A buffer is dropped when this many responses in a row have used less than a quarter of it.
+/// The receive buffer is freed once more than this many responses in a row have used less than a
+/// quarter of it.
 const SMALL_RESPONSES_MAX: u32 = 64;
-/// Upper bound of a response frame. The first bytes of a TLS or HTTP response decode as a larger
-/// length.
+/// Maximum size of a response frame. The limit also detects a TLS or HTTP server, whose first bytes
+/// decode as a larger length.
 const FRAME_BYTES_MAX: usize = 320 << 20;
 
 #[derive(Debug)]
@@ -57,9 +59,11 @@ pub(super) struct Channel {
     pub(super) dialing: Dialing,
     /// If set, the connection is closed as soon as it has no pending call.
     pub(super) is_retired: bool,
-    /// A spare connection takes no calls until it replaces the lane's active connection.
+    /// Set for a standby connection, which takes no calls until it replaces the active connection
+    /// of the same [`Lane`].
     pub(super) is_spare: bool,
-    /// When a spare for this connection was last dialed. Set while that spare may exist.
+    /// When a standby connection to replace this one was last opened. Set while that standby may
+    /// exist.
     pub(super) spare_tried_at: Option<Instant>,
     link: Link,
     stage: ChannelStage,
@@ -67,7 +71,7 @@ pub(super) struct Channel {
     unsent: VecDeque<(PendingCall, Call)>,
     sent: VecDeque<PendingCall>,
     pub(super) outbox: Outbox,
-    /// Grows as bytes arrive, never to a length announced by the peer.
+    /// The receive buffer. It grows as bytes arrive, never to a length announced by the peer.
     buffer: Vec<u8>,
     held_bytes: usize,
     small_responses: u32,
@@ -96,7 +100,8 @@ impl Channel {
         }
     }
 
-    /// Begins a connection attempt. No call has been sent, so all calls carry over.
+    /// Resets the channel for a new connection attempt. No call may have been sent yet; all queued
+    /// calls carry over to the new attempt.
     pub(super) fn reset(&mut self, connection: ConnectionId) {
         assert!(self.sent.is_empty(), "a call is sent at most once");
         (self.connection, self.stage) = (connection, ChannelStage::Connecting);
@@ -289,7 +294,7 @@ impl Channel {
         })
     }
 
-    /// Fails each unsent call for whose deadline `is_meant` returns true.
+    /// Fails the unsent calls whose deadline satisfies `is_meant`.
     pub(super) fn drop_unsent(
         &mut self,
         is_meant: impl Fn(Instant) -> bool,

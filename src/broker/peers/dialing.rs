@@ -1,5 +1,5 @@
-//! Connection setup for a channel: tries the addresses of the peer's host name in turn until the
-//! expected node responds. An attempt outlives the calls that started it.
+//! Connection setup: tries the addresses of the peer's host name in turn until the expected node
+//! responds. A connection attempt continues even if the calls that started it time out.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -11,16 +11,16 @@ use super::{FIRST_CONNECTION, Lane, NameLookup, PeerEffect, Peers};
 use crate::protocol::CallFailure;
 use crate::types::{Address, ConnectionId, Instant, NodeId};
 
-/// Setup time limit. Once it has passed, an attempt ends at the next call timeout, or at once if it
-/// has no calls.
+/// Time limit for one connection attempt. After this time, an attempt without waiting calls ends at
+/// once, and any other attempt ends when its next call times out.
 const SETUP_MAX: Duration = Duration::from_secs(5);
-/// The pause between two attempts to open a spare connection.
+/// The pause between two attempts to open a standby connection, which is to replace a blocked one.
 const SPARE_PAUSE: Duration = Duration::from_millis(250);
-/// A connection idle for this long may be dead, so it is closed when its host name loses its
-/// address.
+/// A connection idle for this long may be dead, so it is closed if the peer's host name no longer
+/// resolves to the connected address.
 const QUIET_MIN: Duration = Duration::from_secs(5);
 
-/// A channel's progress through the addresses of a name.
+/// The progress of a connection attempt through the addresses of a host name.
 #[derive(Debug)]
 pub(super) struct Dialing {
     /// The address being dialed: the peer's, unless the peer has redirected to another listener.
@@ -39,9 +39,11 @@ impl Dialing {
         Self { via, at: None, untried, failure, gives_up_at: now.after(SETUP_MAX) }
     }
 
-    /// Keeps the most informative failure. Callers treat `Refused` as proof that the process is
-    /// gone, so a failure at an address where it may still run takes precedence. An unroutable
-    /// address, such as IPv6 on a host without IPv6, does not.
+    /// Records `failure` if it is more informative than the failures at earlier addresses.
+    ///
+    /// Callers treat `Refused` as proof that the peer's process is gone. A timeout therefore
+    /// outranks it, since the process may still run at that address. `Unreachable`, such as for
+    /// IPv6 on a host without IPv6, ranks lowest.
     fn note(&mut self, failure: CallFailure) {
         let weight = |failure| match failure {
             CallFailure::Unreachable => 0,
@@ -170,14 +172,15 @@ impl Peers {
         }
     }
 
-    /// Resolves a name ahead of use, if the last lookup is at least `age_max` old or of another
-    /// `generation`.
+    /// Resolves a host name ahead of use, if its last lookup is at least `age_max` old or
+    /// `generation` has changed. The generation changes when a node with this name restarts.
     pub fn watch(&mut self, now: Instant, host: &str, generation: i64, age_max: Duration) {
         self.names.refresh(now, host, (Some(generation), age_max), &mut self.effects);
     }
 
-    /// Fails the calls of a lane with [`CallFailure::Closed`], but only once a spare connection is
-    /// ready for the next call. Call repeatedly until it returns true.
+    /// Aborts the pending calls of `lane` with [`CallFailure::Closed`]. It first opens a standby
+    /// connection and waits until that is ready, so that the next call can be sent at once. Call
+    /// repeatedly until it returns `true`.
     pub fn clear_lane(&mut self, now: Instant, lane: Lane) -> bool {
         let (in_use, spare) = (self.of_lane(lane, false), self.of_lane(lane, true));
         let Some(connection) = in_use else { return true };
@@ -202,8 +205,8 @@ impl Peers {
         false
     }
 
-    /// The lane's spare connection if `is_spare`, otherwise its active connection with pending
-    /// calls.
+    /// Finds a connection of `lane`: the standby connection if `is_spare` is set, and otherwise the
+    /// active connection if it has pending calls.
     fn of_lane(&self, lane: Lane, is_spare: bool) -> Option<ConnectionId> {
         let mut all = self.channels.iter();
         all.find(|(_, it)| {

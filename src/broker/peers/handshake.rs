@@ -1,9 +1,9 @@
-//! The first requests on a connection: they get the peer's API versions and check that it is the
-//! expected node.
+//! The first requests on a connection to another node. They get the peer's API versions and check
+//! that the peer is the expected node.
 //!
 //! ApiVersions v5 carries the expected cluster and node (KIP-1242). Kafka 4.3 lacks that version,
-//! so it is checked with DescribeConfigs, which succeeds only for its own node id, and
-//! DescribeCluster.
+//! so a Kafka peer is checked with two other requests: DescribeConfigs, which succeeds only for the
+//! peer's own node id, and DescribeCluster.
 
 use core::ops::RangeInclusive;
 
@@ -37,8 +37,8 @@ pub(super) type ServedVersions = Vec<(i16, RangeInclusive<i16>)>;
 pub(super) enum PeerCheck {
     Unchecked,
     Verified,
-    /// The peer is the wrong node, but the lane's requests name their recipient and are sent
-    /// anyway.
+    /// The peer is the wrong node. Requests are sent anyway, because they name their intended
+    /// recipient and the peer will reject them.
     Mismatched,
 }
 
@@ -151,6 +151,7 @@ impl Handshake {
         })
     }
 
+    /// Handles the response to the DescribeConfigs request that checks the peer's node id.
     /// INVALID_REQUEST means the wrong node. Other errors, such as a missing permission, leave the
     /// peer unchecked.
     fn node_answered(&mut self, error_code: i16) -> HandshakeStep {
@@ -160,7 +161,8 @@ impl Handshake {
         if error_code == 0 {
             self.check = PeerCheck::Verified;
         }
-        // Only brokers serve Metadata. A controller's cluster is checked by the quorum's fetches.
+        // Check the cluster id only for brokers (they serve Metadata). For a controller, the
+        // quorum's fetches check it.
         let is_broker = self.served.iter().any(|(key, _)| *key == ApiKey::Metadata.key());
         match is_broker && self.serves(ApiKey::DescribeCluster, 0) {
             true => HandshakeStep::Ask(Call::new(0..=0, &DescribeClusterRequest::default())),

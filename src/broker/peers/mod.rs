@@ -23,8 +23,8 @@ use crate::types::{Address, ClusterId, ConnectionId, Instant, NodeId};
 /// First id of outgoing connections. Drivers give accepted connections lower ids.
 const FIRST_CONNECTION: u64 = 1 << 48;
 
-/// The purpose of a connection. A peer responds to a connection's requests in order, so calls that
-/// may block need their own lane.
+/// The purpose of a connection to another node; each lane has its own connection. A peer responds
+/// to a connection's requests in order, so calls that may block need their own lane.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Lane {
     Quorum(u8),
@@ -44,9 +44,9 @@ pub enum Lane {
 }
 
 impl Lane {
-    /// Whether the lane's requests name their recipient. Quorum requests name the cluster and
-    /// voter, and the quorum acts on a rejection, so they are sent even to a wrong node; that
-    /// connection is then closed.
+    /// Whether this kind of connection carries requests that name their intended recipient. Quorum
+    /// requests name the cluster and voter, and the quorum needs to see their rejection. They are
+    /// therefore sent even to the wrong node, and the connection is closed afterwards.
     fn names_addressee(self) -> bool {
         matches!(self, Self::Quorum(_))
     }
@@ -70,7 +70,7 @@ pub struct Peer {
     pub identity: Option<PeerIdentity>,
 }
 
-/// An action for the host to perform.
+/// An action that the shard must perform for [`Peers`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PeerEffect {
     /// Resolve this host name and pass the result to [`Peers::resolved`].
@@ -98,6 +98,8 @@ struct ReceivedFrame {
 }
 
 impl Completion {
+    /// Returns the call's response.
+    ///
     /// # Errors
     ///
     /// Returns the failure if the call got no response.
@@ -134,7 +136,7 @@ impl Peers {
         token: u64,
     ) {
         let mut found = self.find(lane, &to.address);
-        // Several nodes can share one address.
+        // Several nodes can share one address, so reconnect if another node is meant.
         let is_other = |it: &mut ConnectionId| self.channels[it].peer.identity != to.identity;
         if let Some(other) = found.take_if(|it| !lane.names_addressee() && is_other(it)) {
             self.close(other, CallFailure::Closed);
@@ -151,7 +153,7 @@ impl Peers {
         found.map(|(connection, _)| *connection)
     }
 
-    /// The number of calls in flight on a lane.
+    /// The number of calls in flight on the connection of `lane` to `to`.
     pub fn pending(&self, lane: Lane, to: &Address) -> usize {
         self.find(lane, to).map_or(0, |connection| self.channels[&connection].pending())
     }
@@ -173,7 +175,8 @@ impl Peers {
         self.channels.get_mut(&connection).map(Channel::space)
     }
 
-    /// `listener_of` gives the registered address of a broker's listener.
+    /// Processes `bytes` bytes that were read into [`Peers::space`]. `listener_of` returns the
+    /// registered address of a broker's listener, for following a redirect.
     pub fn received(
         &mut self,
         now: Instant,
@@ -200,8 +203,8 @@ impl Peers {
         }
     }
 
-    /// Closes the connection of a response once it is idle, so that the next call may reach another
-    /// node.
+    /// Closes the connection on which `completion` arrived, as soon as it is idle, so that the next
+    /// call may reach another node at the same name.
     pub fn retire(&mut self, completion: &Completion) {
         if let Ok(frame) = &completion.outcome
             && let Some(channel) = self.channels.get_mut(&frame.connection)

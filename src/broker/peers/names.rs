@@ -29,12 +29,13 @@ struct KnownName {
     /// Addresses that the name no longer resolves to. They are kept until the expected node
     /// responds at another address, since the new DNS record may be wrong.
     former: Vec<SocketAddr>,
-    /// By port: `found` and `former`, the most promising first.
+    /// For each port, the addresses of `found` and `former` in the order in which to try them.
     orders: BTreeMap<u16, Vec<SocketAddr>>,
     answered_at: Option<Instant>,
     is_pending: bool,
     is_failing: bool,
-    /// Changes when a node with this name restarts, and so may have moved.
+    /// A value that changes when a node with this host name restarts, and so may have a new
+    /// address.
     generation: i64,
 }
 
@@ -43,14 +44,16 @@ pub(super) struct NameCache {
     names: BTreeMap<String, KnownName>,
 }
 
-/// Keeps the scope of an IPv6 address.
+/// Returns `address` with another port. Unlike `SocketAddr::new`, this keeps the scope of an IPv6
+/// address.
 fn with_port(mut address: SocketAddr, port: u16) -> SocketAddr {
     address.set_port(port);
     address
 }
 
 impl NameCache {
-    /// Starts a lookup if the last one is at least `age_max` old, or of another `generation`.
+    /// Starts a lookup of `host` if its last lookup is at least `age_max` old, or if `generation`
+    /// has changed because a node restarted.
     pub(super) fn refresh(
         &mut self,
         now: Instant,
@@ -70,8 +73,9 @@ impl NameCache {
         }
     }
 
-    /// The addresses to try, in order; empty while a lookup is pending. Former addresses are
-    /// included only for a connection that checks its peer's identity.
+    /// Returns the addresses to try for `to`, in order. The list is empty until the name's first
+    /// successful lookup. Addresses that the name no longer resolves to are included only if the
+    /// connection checks its peer's identity.
     pub(super) fn candidates(
         &mut self,
         now: Instant,
@@ -96,8 +100,8 @@ impl NameCache {
         self.names.get(host).is_some_and(|name| !name.found.contains(&with_port(address, 0)))
     }
 
-    /// Moves `address` to the front after a successful connection, unless the peer is unverified
-    /// and the name no longer resolves to that address.
+    /// Makes `address` the first to try, after a successful connection. If the peer's identity is
+    /// unverified and the name no longer resolves to `address`, makes it the last instead.
     pub(super) fn promote(&mut self, to: &Address, address: SocketAddr, is_verified: bool) {
         if !is_verified && self.has_lost(&to.host, address) {
             return self.demote(to, address);
@@ -167,7 +171,7 @@ impl KnownName {
         }
         self.former.append(&mut self.found);
         self.former.retain(|it| !found.contains(it));
-        // Keep the front: the address at which the node last responded, if any, comes first.
+        // Drop from the back: the address at which the node last responded, if any, is first.
         self.former.truncate(FORMER_ADDRESSES_MAX);
         self.found = found.to_vec();
         self.drop_unknown();

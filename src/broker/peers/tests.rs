@@ -13,7 +13,8 @@ fn address(host: &str) -> Address {
     Address { host: host.to_owned(), port: 9092 }
 }
 
-/// A connection with a call for each range of versions, to a peer that serves 0 to 2.
+/// Returns peers with one connection that carries one call per range in `ranges`. The other node
+/// serves versions 0 to 2.
 fn calling(ranges: &[core::ops::RangeInclusive<i16>]) -> Peers {
     let mut peers = Peers::default();
     for (token, versions) in (0..).zip(ranges) {

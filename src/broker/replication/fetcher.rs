@@ -1,9 +1,10 @@
 //! Fetches the partitions that one shard follows from one leader, using an incremental fetch
-//! session with one call in flight. The cost of a call depends on the number of changed partitions,
-//! not followed ones.
+//! session with one call in flight. The cost of a call depends on the number of partitions that
+//! changed, not on the number followed.
 //!
 //! A fetch offset acknowledges the records before it. A partition that received records is
-//! therefore *unsettled*, and no fetch is sent until the host has reported its durable position.
+//! therefore *unsettled*: no further fetch is sent until the shard has reported the partition's
+//! durable position.
 
 use core::ops::Range;
 use core::time::Duration;
@@ -17,12 +18,13 @@ use crate::planted::{Bug, planted};
 use crate::protocol::Call;
 use crate::types::{Instant, LeaderEpoch, Map, Offset, TopicPartition};
 
-/// How long a new partition waits for a parked fetch to return before the connection is replaced.
+/// How long a newly followed partition waits for a fetch that the leader is holding (a long poll).
+/// After that, the fetch is aborted by replacing its connection.
 const PATIENCE: Duration = Duration::from_millis(3);
-/// How long a call that the leader should not park may run before it can be interrupted.
+/// How long a call that the leader should answer promptly may run before it can be interrupted.
 const PATIENCE_FOR_SHORT_CALLS: Duration = Duration::from_secs(2);
-/// Changes come in bursts. For this long after a change, fetches use a short wait, so that the next
-/// change need not interrupt them and lose the session.
+/// After a partition is added, fetches use the short `EAGER_WAIT` for this long. Partitions are
+/// added in bursts, and interrupting a long fetch for the next one would lose the fetch session.
 const EAGER_FOR: Duration = Duration::from_millis(300);
 const EAGER_WAIT: Duration = Duration::from_millis(10);
 
@@ -52,7 +54,7 @@ pub enum FetcherCall {
 /// The next step of a followed partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FollowerStep {
-    /// Waits for the host to report its position.
+    /// Waits for the shard to report the partition's durable position.
     Settle,
     Fetch(FetchPosition),
     LookUp(OffsetLookup),
@@ -65,11 +67,11 @@ pub enum FollowerStep {
 struct FollowedPartition {
     leader_epoch: LeaderEpoch,
     step: FollowerStep,
-    /// Set once the step was sent to the leader. Until then, responses refer to an earlier step
-    /// (KAFKA-18991).
+    /// Set once `step` has been sent to the leader. Until then, responses refer to an earlier step
+    /// and must be ignored (KAFKA-18991).
     is_sent: bool,
     pause: RetryPause,
-    /// From the leader's log start offset to its high watermark.
+    /// The leader's committed offsets, from its log start offset to its high watermark.
     committed: Range<Offset>,
 }
 
@@ -80,7 +82,7 @@ struct CallInFlight {
     /// The earliest time at which a new partition may interrupt the call.
     interruptible_from: Instant,
     interrupt_at: Option<Instant>,
-    /// `interrupt_at` has passed, and the host waits for another connection.
+    /// Set once `interrupt_at` has passed, while the shard waits for a replacement connection.
     is_overdue: bool,
 }
 
@@ -90,7 +92,7 @@ pub struct ReplicaFetcher {
     unsettled: BTreeSet<TopicPartition>,
     paused: BTreeSet<(Instant, TopicPartition)>,
     lookups: BTreeMap<TopicPartition, OffsetLookup>,
-    /// Partitions whose step the session may not reflect.
+    /// Partitions whose state has changed since it was last sent to the leader's fetch session.
     changed: BTreeSet<TopicPartition>,
     /// Mirror of the leader's fetch session.
     session: Map<TopicPartition, FetchPosition>,
@@ -127,7 +129,8 @@ impl ReplicaFetcher {
         self.hurry(now);
     }
 
-    /// Schedules an interrupt of a parked fetch, so that the leader learns of a change soon.
+    /// Schedules the interruption of a fetch that is waiting at the leader, so that the next fetch
+    /// can soon report a change.
     pub fn hurry(&mut self, now: Instant) {
         if let Some(call) = &mut self.in_flight {
             call.interrupt_at.get_or_insert(now.after(PATIENCE).max(call.interruptible_from));
@@ -167,7 +170,7 @@ impl ReplicaFetcher {
         is_lasting
     }
 
-    /// Records that the host has applied a partition's part of a response.
+    /// Records that the shard has applied a partition's part of a response.
     pub fn progressed(&mut self, id: TopicPartition) {
         if let Some(followed) = self.partitions.get_mut(&id) {
             followed.pause = RetryPause::default();
@@ -185,7 +188,8 @@ impl ReplicaFetcher {
         self.partitions.iter().map(|(id, it)| (*id, it.committed.end))
     }
 
-    /// A partition whose position the next call needs, and the leader's committed offset range.
+    /// Returns a partition whose position must be reported before the next call, together with the
+    /// leader's committed offset range for it.
     pub fn next_unsettled(&mut self, now: Instant) -> Option<(TopicPartition, Range<Offset>)> {
         if self.in_flight.is_some() {
             return None;
@@ -210,8 +214,8 @@ impl ReplicaFetcher {
         self.in_flight.is_none() && self.unsettled.is_empty() && !is_idle
     }
 
-    /// Whether the call in flight is due to be interrupted. The host then opens another connection,
-    /// and calls [`Self::interrupt`] once that is ready.
+    /// Whether the call in flight is due to be interrupted. The shard then opens another
+    /// connection, and calls [`Self::interrupt`] once that connection is ready.
     pub fn wants_interrupt(&mut self, now: Instant) -> bool {
         let Some(call) = &mut self.in_flight else { return false };
         call.is_overdue = call.interrupt_at.is_some_and(|at| at <= now);
@@ -253,14 +257,16 @@ impl ReplicaFetcher {
         Some(call)
     }
 
-    /// The fetch's maximum wait, shortened so that it returns before the next retry of a partition.
+    /// The fetch's maximum wait, shortened so that the fetch returns before the next retry of a
+    /// partition.
     fn wait(&self, context: &FetcherContext<'_>) -> Duration {
         let retry = self.paused.first().map(|(until, _)| until.since(context.now));
         let eager = (context.now < self.eager_until).then_some(EAGER_WAIT);
         retry.into_iter().chain(eager).fold(context.settings.fetch_wait_max, Duration::min)
     }
 
-    /// Brings the session up to date; `None` if nothing is left to fetch.
+    /// Collects the changes that the next fetch must make to the leader's session, and applies them
+    /// to the local mirror. Returns `None` if no partition is left to fetch.
     fn session_changes(&mut self) -> Option<SessionChanges> {
         let (id, epoch) = (self.session_id, self.session_epoch);
         let mut changes = SessionChanges { id, epoch, ..SessionChanges::default() };

@@ -9,7 +9,8 @@ use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, Batches, BatchesEnd};
 use crate::types::{LeaderEpoch, Offset};
 
-/// Largest offset accepted from a leader. Checkpoints can store offsets below twice this value.
+/// Largest offset accepted from a leader. It leaves room to grow: checkpoints can store offsets
+/// below twice this value.
 const OFFSET_MAX: Offset = Offset::new(1 << 61);
 
 /// A change that a log needs before it can follow its leader.
@@ -54,11 +55,11 @@ pub struct FollowerLog<'a> {
 }
 
 impl<'a> FollowerLog<'a> {
-    /// A replica is dispensable if it has not been in sync in this run and no clean election can
-    /// choose it.
+    /// Captures the state of a follower's log. `is_dispensable` means that the replica has not been
+    /// in sync since startup and that no clean election can choose it.
     pub fn of(partition: &'a Partition, is_dispensable: bool) -> Self {
         let (start, end) = (partition.log.start_offset(), partition.end().offset);
-        // An interrupted compaction has not raised the first dirty offset.
+        // An interrupted compaction may have gone past the first dirty offset, up to here.
         let sealed_end = partition.end().place.segment_base_offset;
         // After a crash, the high watermark may be lower than the one that compaction used.
         let committed_end = if is_dispensable { end } else { partition.high_watermark().offset };
@@ -71,8 +72,10 @@ impl<'a> FollowerLog<'a> {
         Self { leader_epoch, start, end, epochs, compacted_end, lacks_space }
     }
 
-    /// The position to fetch from. The leader's log may start within a batch: an empty log then
-    /// begins with that batch, but must request it at the leader's log start offset.
+    /// Returns the position to fetch from, normally the log end. If the leader's log starts in the
+    /// middle of a batch, an empty local log begins at that batch's base offset, which the leader
+    /// would reject as out of range. An empty log therefore fetches from `leader_start` if that is
+    /// higher.
     pub fn position(&self, leader_start: Offset) -> FetchPosition {
         let last_epoch = self.epochs.latest();
         FetchPosition {
@@ -86,8 +89,8 @@ impl<'a> FollowerLog<'a> {
         }
     }
 
-    /// Handles a divergence: the leader's `epoch` ends at `end`. If this log lacks that epoch, the
-    /// next fetch finds the next divergence (KIP-279).
+    /// Returns the repair for a log that diverges from the leader's, whose `epoch` ends at `end`.
+    /// If this log lacks that epoch, the next fetch reports a further divergence (KIP-279).
     pub fn diverged(&self, epoch: LeaderEpoch, end: Offset) -> Option<LogRepair> {
         let own = self.epochs.end_of(epoch, LeaderEpoch::new(i32::MAX), self.end);
         self.cut_at(own.map_or(self.end, |(_, own_end)| own_end).min(end))
@@ -100,7 +103,8 @@ impl<'a> FollowerLog<'a> {
             _ if offset < self.start || self.start == self.end => {
                 Some(LogRepair::BeginAnew(offset))
             }
-            // Compaction may have removed values that the lost records superseded: refetch.
+            // Compaction may have removed older values in favour of the records to be truncated, so
+            // copy the whole log again.
             _ if offset < self.compacted_end => Some(LogRepair::BeginAnew(self.start)),
             _ => (offset < self.end).then_some(LogRepair::Truncate(offset)),
         }
@@ -163,7 +167,8 @@ impl<'a> FollowerLog<'a> {
         if header.leader_epoch > self.leader_epoch {
             return Err(UnfitBatch::LaterEpoch);
         }
-        // The first segment begins at the log start offset, and its indexes have 32 bits.
+        // An empty log must restart at the batch if that begins earlier, or too late for the
+        // segment's 32-bit index.
         let distance = header.last_offset().get() - end.get();
         if end == self.start && distance >= 0 && (base < end || distance > i64::from(i32::MAX)) {
             return Err(UnfitBatch::BeginsAt(base));

@@ -1,6 +1,6 @@
-//! The partitions that a shard leads, and their AlterPartition requests. One request is in flight
-//! at a time and carries all pending proposals. A proposal is resent until the controller or the
-//! image decides it.
+//! The partitions that a shard leads, and the AlterPartition requests that propose changes of their
+//! ISRs. One request is in flight at a time and carries all pending proposals. A proposal is resent
+//! until the controller's response or a new metadata image decides it.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -13,7 +13,8 @@ use crate::protocol::messages::alter_partition::{AlterPartitionResponse, Partiti
 use crate::protocol::{Call, CallResult, ErrorCode};
 use crate::types::{Instant, Map, NodeId, PartitionIndex, TopicPartition};
 
-/// Kafka's controller takes at most 10,000 records from one request.
+/// Maximum partitions per AlterPartition request. Kafka's controller writes at most 10,000 records
+/// for one request.
 const PARTITIONS_PER_CALL_MAX: usize = 4096;
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(250);
 
@@ -30,7 +31,8 @@ pub struct Leaderships {
 }
 
 impl Leaderships {
-    /// Queues the partition's unsent proposal, if any. Call after each input to a leadership.
+    /// Queues the partition's proposed ISR change for the next request, if it is unsent. Call after
+    /// each change to a [`Leadership`].
     pub fn collect_proposal(&mut self, id: TopicPartition) {
         if self.stage(id).is_some_and(|stage| *stage == ProposalStage::Unsent) {
             self.unsent.insert(id);
@@ -41,7 +43,8 @@ impl Leaderships {
         Some(&mut self.by_partition.get_mut(&id)?.proposal.as_mut()?.stage)
     }
 
-    /// Returns whether the partition had a proposal at the stage `from`.
+    /// Moves the partition's ISR proposal from stage `from` to stage `to`. Returns `false` if there
+    /// is no proposal at stage `from`.
     fn change_stage(&mut self, id: TopicPartition, from: ProposalStage, to: ProposalStage) -> bool {
         self.stage(id).filter(|stage| **stage == from).map(|stage| *stage = to).is_some()
     }
@@ -55,7 +58,7 @@ impl Leaderships {
         is_new
     }
 
-    /// When [`Leaderships::next_call`] has a request.
+    /// The time at which [`Leaderships::next_call`] will have a request to send, if any is pending.
     pub fn deadline(&self) -> Option<Instant> {
         (self.sent.is_empty() && !self.unsent.is_empty()).then_some(self.retry_at)
     }
@@ -135,7 +138,8 @@ impl Leaderships {
         }
     }
 
-    /// Whether the controller has rejected a handover as invalid since this was last called.
+    /// Whether, since the last call, the controller has rejected a request to hand leadership to a
+    /// follower as invalid.
     pub fn take_handover_refusal(&mut self) -> bool {
         std::mem::take(&mut self.is_handover_refused)
     }

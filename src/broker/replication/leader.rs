@@ -11,10 +11,11 @@ use crate::partition::LeaderTerms;
 use crate::planted::{Bug, planted};
 use crate::types::{BrokerEpoch, ConnectionId, Instant, LeaderEpoch, NodeId, Offset, ShardId};
 
-/// Delay after a rejected proposal, so that the image can catch up with the controller's state.
+/// Delay before a new ISR change is proposed after a rejection, so that the local metadata can
+/// catch up with the controller's state.
 const REFUSAL_PAUSE: Duration = Duration::from_millis(100);
-/// Delay before a handover is retried with a controller that does not support it; it may have been
-/// upgraded.
+/// Delay before retrying a leadership handover that the controller did not support. The controller
+/// may have been upgraded by then.
 const HANDOVER_PAUSE: Duration = Duration::from_secs(60);
 /// A follower with a full disk counts as stuck after making no progress for this long.
 const STUCK_AFTER: Duration = Duration::from_secs(1);
@@ -73,8 +74,9 @@ impl FollowerProgress {
         self.caught_up_at.is_some_and(|at| facts.now.since(at) <= facts.lag_max)
     }
 
-    /// Whether the follower may join the ISR (KIP-841, KIP-903). The broker epoch must match: an
-    /// earlier incarnation's position says nothing about the current disk.
+    /// Whether the follower may join the ISR (KIP-841, KIP-903). Its broker epoch must be the
+    /// registered one, because a position reported before a restart says nothing about the current
+    /// disk.
     fn is_eligible(&self, image: &Image) -> bool {
         image.brokers.get(&self.id.node).is_some_and(|broker| {
             !broker.is_fenced && !broker.is_shutting_down && broker.epoch == self.id.broker_epoch
@@ -86,16 +88,17 @@ impl FollowerProgress {
 pub(super) enum ProposalStage {
     Unsent,
     Sent,
-    /// The controller has a newer state, which may or may not be this proposal.
+    /// The controller has a newer partition state, which may or may not result from this proposal.
+    /// The next metadata image decides.
     AwaitsImage,
 }
 
 /// A change of the in-sync replicas that the controller has not confirmed.
 #[derive(Debug)]
 pub(super) struct InSyncProposal {
-    /// Includes the leader, unless this is a handover.
+    /// The proposed ISR. It includes the leader, unless the leader is handing over.
     pub(super) members: Vec<FollowerId>,
-    /// Asks the controller to elect one of the members.
+    /// Set if the leader gives up its leadership and asks the controller to elect one of `members`.
     pub(super) is_handover: bool,
     pub(super) stage: ProposalStage,
 }
@@ -118,8 +121,8 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// Follower positions from earlier epochs are not reused: there may have been another leader in
-    /// between.
+    /// Creates the state for a new leader epoch. Follower positions from earlier epochs are not
+    /// reused, because there may have been another leader in between.
     pub fn new(now: Instant, state: &PartitionState, log_end: Offset) -> Self {
         let mut leadership = Self {
             node: state.leader,
@@ -142,8 +145,9 @@ impl Leadership {
         leadership
     }
 
-    /// Applies the image's partition state within the same leader epoch. Returns whether the state
-    /// was new; the response to a proposal may have delivered it first.
+    /// Applies a partition state from the metadata image, within the same leader epoch. Returns
+    /// `false` if the state is not new, for example because an AlterPartition response delivered it
+    /// first.
     pub fn update(&mut self, now: Instant, state: &PartitionState) -> bool {
         if state.partition_epoch < self.partition_epoch {
             return false;
@@ -200,9 +204,10 @@ impl Leadership {
         self.followers.iter().any(|it| it.id.node == node && self.waits_for(facts, it))
     }
 
-    /// Whether the high watermark waits for `follower`. A pending ISR expansion counts, but a
-    /// pending shrink does not. A follower about to join counts too, or it would never reach the
-    /// high watermark.
+    /// Whether the high watermark waits for `follower`. It waits for every ISR member, even if the
+    /// member's removal is pending, and for every follower whose addition is pending. It also waits
+    /// for a caught-up follower that may join, which might otherwise never reach the high
+    /// watermark.
     fn waits_for(&self, facts: &LeaderFacts<'_>, follower: &FollowerProgress) -> bool {
         match (follower.is_in_sync, self.is_proposed(follower.id.node)) {
             (true, false) => self.proposal.is_none() || !planted(Bug::ShrinkBeforeController),
@@ -240,12 +245,13 @@ impl Leadership {
         }
     }
 
-    /// Updates whether the leader is stranded, and returns true if it has just become so.
+    /// Updates whether the leader is stranded, that is, must stop serving because another leader
+    /// may have been elected. Returns `true` if it has just become stranded.
     ///
-    /// Without a controller session, a leader keeps serving only while all ISR followers have
-    /// fetched since `fetched_since`: a follower that stops may be the new leader. Proposed members
-    /// count too, since the controller's response may have been lost. `fetched_since` is `None`
-    /// while the session is valid.
+    /// `fetched_since` is `None` while the broker's session with the controller is valid. Without a
+    /// session, the leader keeps serving only while all ISR followers have fetched since that time,
+    /// because a follower that stops fetching may be the new leader. Followers proposed for the ISR
+    /// count too, since the controller's response may have been lost.
     pub fn check_contact(&mut self, fetched_since: Option<Instant>) -> bool {
         let terms = self.terms();
         self.is_stranded = fetched_since.is_some_and(|since| {
@@ -304,9 +310,9 @@ impl Leadership {
         self.drop_full_followers(facts);
     }
 
-    /// Proposes to remove followers with full disks from the ISR, if enough replicas remain. A
-    /// stuck preferred replica is always removed, or a preferred election would make it the leader
-    /// again.
+    /// Proposes to remove followers with full disks from the ISR, if enough replicas remain. If the
+    /// preferred replica is full and makes no progress, it is removed even if too few remain;
+    /// otherwise a preferred election would make it the leader again.
     fn drop_full_followers(&mut self, facts: &LeaderFacts<'_>) {
         let in_sync = || self.followers.iter().filter(|it| it.is_in_sync);
         let full = in_sync().filter(|it| it.lacks_space).count();
@@ -325,9 +331,10 @@ impl Leadership {
         }
     }
 
-    /// Proposes to hand leadership to the ISR followers that have space, once they have reached
-    /// `awaited_end`. Needs `min.insync.replicas` of them, or one if producers wait only for the
-    /// leader. Returns whether a proposal was made.
+    /// Proposes to hand leadership to one of the ISR followers that have disk space, once all of
+    /// them have reached `awaited_end`. Requires `min.insync.replicas` such followers, or just one
+    /// if `serves_leader_only` is set because producers use acks=0 or acks=1. Returns whether a
+    /// proposal was made.
     pub fn hand_over(
         &mut self,
         facts: &LeaderFacts<'_>,
@@ -364,7 +371,8 @@ impl Leadership {
         self.drop_full_followers(facts);
     }
 
-    /// After an unclean election the controller waits for a proposal, even an unchanged one (KIP-704).
+    /// Proposes the unchanged ISR after an unclean election. The controller treats the partition as
+    /// recovering until the leader sends a proposal (KIP-704).
     pub fn report_recovery(&mut self, image: &Image, state: &PartitionState) {
         if state.is_recovering && state.partition_epoch == self.partition_epoch {
             self.propose(image, |it| it.is_in_sync);
@@ -384,9 +392,9 @@ impl Leadership {
         self.proposal = Some(InSyncProposal { members, is_handover: false, stage });
     }
 
-    /// Whether every follower that is unfenced or electable has deleted the records before
-    /// `offset`. While the ISR is below its minimum, replicas outside it are electable too
-    /// (KIP-966).
+    /// Whether every follower that is unfenced or could be elected has deleted the records before
+    /// `offset`. While the ISR is smaller than `min.insync.replicas`, replicas outside the ISR can
+    /// be elected too (KIP-966).
     pub fn have_deleted(&self, image: &Image, offset: Offset) -> bool {
         let runs = |node| image.brokers.get(&node).is_some_and(|broker| !broker.is_fenced);
         let may_lead =

@@ -67,8 +67,8 @@ pub struct ReplicationFigures {
     pub damaged_places: u64,
 }
 
-/// Exponential backoff. It starts at 1 ms, since most failures come from a node that receives the
-/// same metadata a moment later.
+/// Exponential backoff. It starts at only 1 ms, since most failures come from a peer that receives
+/// the same metadata update a moment later than this node.
 #[derive(Clone, Copy, Debug, Default)]
 struct RetryPause {
     failures: u32,

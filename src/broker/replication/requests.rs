@@ -16,11 +16,11 @@ use crate::protocol::messages::list_offsets::{
 use crate::protocol::{Array, Call, CallResponse};
 use crate::types::{LeaderEpoch, Offset, TopicPartition, Uuid};
 
-/// From the first version with topic ids to the first with the broker epoch. Later versions add
-/// nothing for a follower.
+/// The Fetch versions that a follower sends: 13 introduced topic ids, and 15 the broker epoch.
+/// Later versions add nothing for a follower.
 const FETCH_VERSIONS: RangeInclusive<i16> = 13..=15;
 
-/// Kafka's debugging replica id, whose fetches followers serve too.
+/// Kafka's replica id for debugging tools. Followers serve fetches with this id, as leaders do.
 const DEBUGGING_REPLICA: i32 = -2;
 const COPY_BYTES_MAX: i32 = 1 << 20;
 
@@ -70,8 +70,8 @@ pub(super) struct SessionChanges {
     pub(super) forgotten: Vec<(TopicPartition, ())>,
 }
 
-/// Builds a fetch. If `version`, that of the leader's last response, is known, only that version is
-/// encoded.
+/// Builds a follower's Fetch call. `version` is the version of the leader's last response; if it is
+/// known, the request is encoded in that version only.
 pub(super) fn fetch(
     context: &FetcherContext<'_>,
     version: Option<i16>,
@@ -85,7 +85,7 @@ pub(super) fn fetch(
         fetch_offset: position.offset.get(),
         last_fetched_epoch: position.last_epoch.get(),
         log_start_offset: position.log_start.get(),
-        // Kafka and older Millstream leaders treat 0 bytes like 1, and send one batch.
+        // 0 signals a full disk. Kafka and older Millstream leaders still send one batch.
         partition_max_bytes: if position.lacks_space {
             0
         } else {

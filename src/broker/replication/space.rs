@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 
 use crate::types::{Instant, Uuid};
 
-/// A directory counts as full for this long after it was last found full. Otherwise a disk at its
-/// limit would join and leave the ISR with each deleted segment.
+/// A directory counts as full for this long after it was last found full. Without the delay, the
+/// replicas on a nearly full disk would rejoin and leave the ISR with each deleted segment.
 const FULL_FOR: Duration = Duration::from_secs(2);
-/// Delay before a leader on a full disk hands over, so that followers whose disks fill up at the
-/// same time can report it first.
+/// Delay before a leader on a full disk hands its leadership over, so that followers whose disks
+/// fill up at the same time can report that first.
 const HAND_OVER_AFTER: Duration = Duration::from_secs(1);
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -18,12 +18,12 @@ const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
 struct Shortage {
     /// The number of shards that report the directory as full.
     shards: i32,
-    /// Time of the first review during this shortage.
+    /// When this shard first reacted to the full directory, in [`SpaceWatch::begin_review`].
     since: Option<Instant>,
 }
 
-/// Tracks full directories. Needs no timer: the store checks the free space twice a second, and
-/// each check causes a turn.
+/// Tracks full log directories. It needs no timer: the store checks the free space twice a second,
+/// and each check wakes the shard's event loop.
 #[derive(Debug, Default)]
 pub struct SpaceWatch {
     /// The directories that this shard has reported, and when it last found them full.
@@ -57,14 +57,15 @@ impl SpaceWatch {
         self.shortages.contains_key(&id)
     }
 
-    /// Whether the leaders in a directory hand their partitions over.
+    /// Whether a log directory has been full for so long that the leaders stored in it should hand
+    /// over their leadership.
     pub fn hands_over(&self, now: Instant, id: Uuid) -> bool {
         let since = self.shortages.get(&id).and_then(|shortage| shortage.since);
         since.is_some_and(|since| now.since(since) >= HAND_OVER_AFTER)
     }
 
-    /// Whether the shard must review its replicas: after each report, and periodically during a
-    /// shortage.
+    /// Returns whether the shard must now check which of its replicas are in full directories. That
+    /// is due after each report, and periodically while a directory is full.
     pub fn begin_review(&mut self, now: Instant) -> bool {
         if self.review_at.is_none_or(|due| now < due) {
             return false;

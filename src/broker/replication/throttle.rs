@@ -1,17 +1,19 @@
-//! `leader.replication.throttled.rate` and `follower.replication.throttled.rate` (KIP-73).
+//! The replication throttle, which enforces `leader.replication.throttled.rate` and
+//! `follower.replication.throttled.rate` (KIP-73).
 
 use core::time::Duration;
 
 use crate::types::Instant;
 
-/// Unused rate accumulates for up to this long, since a throttled replica is considered only once
-/// per fetch.
+/// Unused rate accumulates as credit for up to this many seconds, because a throttled replica can
+/// use the rate only once per fetch.
 const CREDIT_SECONDS: f64 = 1.0;
-/// Caps the debt, in seconds of the rate, that in-sync replicas can cause: they are never
-/// throttled. Kafka's quota window has the same effect.
+/// Limit on the debt that in-sync replicas can build up, in seconds' worth of the rate. Their
+/// traffic counts against the rate but is never throttled. Kafka's quota window has the same
+/// effect.
 const DEBT_SECONDS: f64 = 10.0;
 
-/// One shard's share of a rate.
+/// A token bucket for one shard's share of the broker's replication rate limit.
 #[derive(Debug, Default)]
 pub struct ReplicationThrottle {
     bytes_per_second: Option<f64>,

@@ -1,8 +1,10 @@
-//! Resets partitions that the operator has given up: those on a replaced disk and those with a
-//! `set-aside` file. They restart as empty replicas of the next generation.
+//! Resets the partitions whose data the operator has given up: partitions on a replaced disk and
+//! partitions with a `set-aside` file. Each restarts as an empty replica with the next replica
+//! generation.
 //!
-//! No write-ahead log is open yet, so a snapshot makes the change durable. The operator's marker
-//! files are removed only afterwards; after a crash in between, the change is repeated.
+//! No write-ahead log is open yet, so a metadata snapshot makes the change durable. The operator's
+//! marker files are removed only after that snapshot, so a crash before their removal just repeats
+//! the change.
 
 use std::sync::Arc;
 
@@ -19,7 +21,7 @@ use crate::types::{BrokerEpoch, LeaderEpoch, TopicPartition, Uuid};
 /// Builds the record that resets a replica to empty in `log_directory`.
 fn begun_anew(image: &Image, id: TopicPartition, log_directory: Uuid) -> MetadataRecord {
     let before = image.partition(id).expect("the image named it");
-    // A new epoch tells the clients of a standalone broker that their offsets are void.
+    // A new leader epoch tells the clients of a standalone broker that their offsets are void.
     let raise = i32::from(!image.is_member);
     let state = PartitionState {
         log_directory,
@@ -32,14 +34,15 @@ fn begun_anew(image: &Image, id: TopicPartition, log_directory: Uuid) -> Metadat
 }
 
 impl Boot {
-    /// Resets the given-up partitions in the image, then continues with the strays.
+    /// Updates the metadata image so that partitions whose data the operator has given up restart
+    /// empty. Startup then continues with moving stray files aside.
     pub(super) fn amend_image(&mut self, prng: &mut Prng, image: Arc<Image>, sources: Sources) {
         let (mut records, mut epoch) = (Vec::new(), BrokerEpoch::new(-1));
         for (partition, _) in self.survey.findings.iter().filter(|it| it.1 == Finding::GivenUp) {
             let state = image.partition(partition.id).expect("the image named it");
             records.push(begun_anew(&image, partition.id, state.log_directory));
-            // The controller notices a new directory, but not an emptied replica. As the last ISR
-            // member, the replica would lead, and the others would delete their records.
+            // Make the controller distrust this broker. Otherwise the emptied replica could lead as
+            // the last ISR member, and the other replicas would delete their records.
             if state.replicas.len() > 1 {
                 epoch = RESTORED_EPOCH;
             }
@@ -63,7 +66,8 @@ impl Boot {
         self.begin_journal(image);
     }
 
-    /// Changes the image by an entry that only the next snapshot makes durable.
+    /// Applies `records` to the metadata image. No write-ahead log is open yet, so the change
+    /// becomes durable only with the next snapshot.
     fn apply_before_recovery(&self, image: &Image, records: Vec<MetadataRecord>) -> Arc<Image> {
         let at = LogIndex { term: self.term, index: image.at.index + 1 };
         let image = image.apply(&MetadataEntry { at, records });

@@ -1,8 +1,8 @@
 //! Startup handling of the secondary log directories. The first log directory holds the write-ahead
 //! logs and the metadata.
 //!
-//! All directories are inspected before anything is written: if a secondary one already belongs to
-//! a broker, an empty first directory means an unmounted disk, not a new broker.
+//! All directories are inspected before anything is written. If a secondary directory already
+//! belongs to a broker, an empty first directory means an unmounted disk, not a new broker.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -55,7 +55,7 @@ struct Place {
     properties: Option<MetaProperties>,
     /// Set if this startup initializes the directory.
     is_new: bool,
-    /// The id of the lost directory that had this path.
+    /// Id of the lost log directory that this directory replaces at the same path.
     replaces: Option<Uuid>,
     /// The error that makes the directory unusable.
     problem: Option<DiskError>,
@@ -123,8 +123,9 @@ impl Others {
         marked.flat_map(steps).collect()
     }
 
-    /// Registers a new disk at the path of `lost` as its replacement, and returns whether there is
-    /// one. After an interrupted startup the disk may already have an id, but not a `known` one.
+    /// Looks for a new disk with a `replaced` marker at the path of `lost`, and records it as the
+    /// replacement. Returns whether such a disk was found. After an interrupted startup the new
+    /// disk may already have a directory id, but that id is not in `known`.
     fn replace(&mut self, lost: &DirectoryState, known: &[DirectoryState]) -> bool {
         let is_known = |it: MetaProperties| known.iter().any(|known| known.id == it.directory_id);
         let place = self.places.iter_mut().find(|place| {
@@ -160,8 +161,8 @@ impl Others {
         Ok(())
     }
 
-    /// Removes the entry of a missing directory, if it is configured, and returns a message for the
-    /// operator.
+    /// Removes the missing log directory at `path` from the list, if it is configured. Returns a
+    /// message that tells the operator what is wrong.
     fn take_missing(&mut self, path: &str) -> String {
         let is_there = |place: &mut Place| place.properties.is_none() && &*place.path == path;
         let problem = match self.places.extract_if(.., is_there).next() {
@@ -215,7 +216,8 @@ impl Place {
         self.is_new = self.properties.is_none();
         if !self.is_new {
             self.steps.push_back(lock);
-            // Reserve files follow the syncs: without one, the syncs may be missing.
+            // Reserve files are created after the directory is synced, so sync again if none
+            // exists.
             if !self.entries.iter().flatten().any(|entry| entry.name.starts_with(RESERVE_PREFIX)) {
                 self.sync_names();
             }
@@ -249,7 +251,7 @@ impl Place {
         self.steps.extend(paths.map(|path| DiskOp::SyncDirectory { path }));
     }
 
-    /// Completes a step and returns the next one.
+    /// Records the result of a disk operation and returns the next operation, if any.
     fn prepared(&mut self, done: DiskDone) -> Option<DiskOp> {
         if let DiskDone::Opened { file, .. } = done {
             self.lock = Some(file);
@@ -257,8 +259,8 @@ impl Place {
         self.steps.pop_front()
     }
 
-    /// Handles a disk error. An existing directory goes offline; a new, replacing or locked one
-    /// fails startup.
+    /// Handles a disk error in this directory. Normally the directory goes offline. Startup fails
+    /// instead if the directory is new, replaces a lost one, or is locked by another process.
     fn refused(&mut self, error: DiskError) -> Result<(), String> {
         if self.is_new || self.replaces.is_some() || error == DiskError::InUse {
             return Err(self.cannot_be_used(error));
@@ -310,9 +312,11 @@ impl Boot {
         }
     }
 
+    /// Checks that all log directories belong to this broker.
+    ///
     /// # Errors
     ///
-    /// Fails if a log directory belongs to another broker or is a copy.
+    /// Fails if a log directory belongs to another broker or is a copy of another log directory.
     pub(super) fn check_directories(&self) -> Result<(), String> {
         let (first, node) = (self.first_properties(), self.node);
         self.others.check(first, node)

@@ -19,6 +19,8 @@ pub(super) struct MetaProperties {
 }
 
 impl MetaProperties {
+    /// Parses the contents of `meta.properties`.
+    ///
     /// # Errors
     ///
     /// Returns a description of the problem, worded to follow the file name.

@@ -32,7 +32,8 @@ use crate::wal::{Replayed, UNFINISHED_SUFFIX};
 pub(crate) use self::directories::with_replacement_step;
 pub use self::directories::{DIRECTORIES_DISK, FoundDirectory};
 
-/// The part of [`Owner::Outside`] for the first log directory and the survey.
+/// The [`Owner::Outside`] value that tags startup's disk requests for the first log directory and
+/// for inspecting partition directories.
 pub const BOOT_DISK: u32 = 0;
 /// This file exists only after a clean shutdown.
 const CLEAN_MARKER: &str = "clean-shutdown";
@@ -43,7 +44,7 @@ const WAL: &str = "wal";
 const KAFKA_BOOTSTRAP: &str = "bootstrap.checkpoint";
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 31;
 
-/// Purpose of a disk request that the first shard issues outside its store.
+/// The purpose of a disk request that [`Boot`] issues. Used as the request's token.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u32)]
 enum Asked {
@@ -65,7 +66,7 @@ enum Asked {
     SyncWals,
     /// Reads the topic id of a directory that belongs to no current partition.
     ReadOwner,
-    /// One of the changes that precede the recovery.
+    /// A step in moving stray files aside before the recovery.
     SetAside,
     /// Cleanup whose result is ignored.
     Tidy,
@@ -99,7 +100,8 @@ const ASKED: [Asked; 20] = [
 
 #[derive(Debug)]
 pub enum BootOutput {
-    /// The result goes to [`Boot::disk_answered`], or for [`DIRECTORIES_DISK`] to [`Boot::directory_answered`].
+    /// Run this disk request. Pass the result to [`Boot::directory_answered`] if the request is
+    /// tagged [`DIRECTORIES_DISK`], and otherwise to [`Boot::disk_answered`].
     Disk(DiskRequest),
     Log(Event),
     /// Get the cluster id from the quorum and pass it to [`Boot::write_meta`]. Only for a new node.
@@ -114,7 +116,8 @@ pub enum BootOutput {
         image: Arc<Image>,
         sources: Box<Sources>,
     },
-    /// Start the journal, and call [`Boot::snapshot_durable`] once it has written a snapshot.
+    /// Start the journal (the node's local metadata log), and call [`Boot::snapshot_durable`] once
+    /// the journal has written a snapshot.
     BeginJournal(JournalStart),
     /// Have the shard recover its partitions, then call [`Boot::shard_recovered`].
     Recover {
@@ -158,10 +161,10 @@ pub struct Boot {
     directory_id: Uuid,
     /// Set if the previous run shut down cleanly.
     clean: bool,
-    /// Set if the previous run shut down cleanly with all log directories online, so no segment has
-    /// a torn tail.
+    /// Set if the previous run shut down cleanly with all log directories online, so no segment
+    /// ends in a partial write.
     is_closed: bool,
-    /// Recovery may have missed acknowledged records.
+    /// Set if acknowledged records may have been lost before or during this startup.
     has_lost_records: bool,
     /// The paths in `log.dirs` other than the first.
     configured: Vec<FileName>,
@@ -175,10 +178,11 @@ pub struct Boot {
     damaged: Option<DamagedSnapshot>,
     image: Option<Image>,
     survey: Survey,
-    /// State with which startup resumes once the snapshot of an amended image is durable.
+    /// If startup had to change the metadata image: the state with which it resumes once the
+    /// snapshot of that image is durable.
     amended: Option<(Arc<Image>, Sources)>,
     strays: Strays,
-    /// The term of the journal entries of this run.
+    /// The term that this run writes into its local metadata entries.
     term: u64,
     /// Set once a snapshot of this run is durable.
     has_snapshot: bool,
@@ -281,7 +285,8 @@ impl Boot {
         self.recoveries_missing == 0
     }
 
-    /// Whether neither a write-ahead log nor an offline directory can hold files of earlier runs.
+    /// Whether no data of earlier runs is left in old write-ahead logs or can be left in an offline
+    /// log directory.
     pub fn is_drained(&self) -> bool {
         self.drains_missing == 0 && !self.has_offline()
     }
@@ -314,13 +319,14 @@ impl Boot {
         self.entries.iter().any(|entry| entry.name == name)
     }
 
-    /// Finds a partition directory that Millstream cannot have created: Millstream creates the
-    /// write-ahead log directory before any partition.
+    /// Returns a partition directory that Millstream cannot have created, if there is one.
+    /// Millstream creates the `wal` directory before any partition, so without `wal` every
+    /// partition directory is foreign.
     fn partition_of_others(&self, root: &FileName, is_formatted: bool) -> Option<FileName> {
         let is_partition = |entry: &&DirectoryEntry| {
             entry.kind == EntryKind::Directory && partition_named(&entry.name).is_some()
         };
-        // With an unformatted first directory, the others suggest an unmounted disk.
+        // If the first directory is unformatted, partitions elsewhere suggest an unmounted disk.
         let others = self.others.readable().filter(|_| is_formatted || self.has_kafka_run());
         let all = std::iter::once((self.directory_id, root, &self.entries[..])).chain(others);
         all.filter(|_| !self.has(WAL)).find_map(|(_, path, entries)| {
@@ -498,8 +504,9 @@ impl Boot {
         }
     }
 
-    /// A power loss during the first startup can keep the empty `wal` directory but lose
-    /// `meta.properties`.
+    /// Handles the listing of `wal` in a directory that has no `meta.properties`. An empty `wal`
+    /// counts as a new directory, because a power loss during the first startup can leave that
+    /// state.
     fn unowned_listed(&mut self, prng: &mut Prng, logs: &[DirectoryEntry]) {
         let root = self.root.clone();
         if !logs.is_empty() {
@@ -542,8 +549,8 @@ impl Boot {
         self.ask_outside(Asked::MakeWal, DiskOp::CreateDirectory { path });
     }
 
-    /// The marker stays until the survey has passed, so that a refused startup does not look like a
-    /// crash.
+    /// Reads the clean-shutdown marker, if there is one. The marker is removed only after all
+    /// startup checks have passed, so that a refused startup does not look like a crash.
     fn read_marker(&mut self) {
         let root = self.root.clone();
         let clean = self.has(CLEAN_MARKER);
@@ -559,7 +566,8 @@ impl Boot {
         }
     }
 
-    /// Call once the cluster knows that this node has lost records.
+    /// Removes the `restored` marker file. Call once the cluster knows that this node has lost
+    /// records.
     pub fn remove_restored_marker(&mut self) {
         if self.is_restored() {
             let path = self.root.join(RESTORED_MARKER);
@@ -656,8 +664,8 @@ impl Boot {
         }
     }
 
-    /// Renames an obsolete write-ahead log so that startup ignores it: a partly deleted log is
-    /// unreadable.
+    /// Renames an obsolete write-ahead log before it is deleted. Startup ignores the new name, and
+    /// so never tries to read a partly deleted log.
     fn doom_wal(&mut self, wal_id: u64) {
         let from = self.wal_directory(wal_id);
         let to = self

@@ -1,5 +1,5 @@
-//! Restores the broker's image from a snapshot and the write-ahead logs of earlier runs, hands the
-//! partitions to their shards, and removes those logs once no shard needs them.
+//! Restores the broker's metadata image from a snapshot and the write-ahead logs of earlier runs,
+//! hands the partitions to their shards, and removes those logs once no shard needs them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,7 +23,8 @@ impl Boot {
         self.outputs.push_back(BootOutput::BeginJournal(start));
     }
 
-    /// A shard has read its share of the write-ahead logs.
+    /// Takes the write-ahead logs that one shard has read. After the last shard, restores the
+    /// metadata image from them.
     pub fn replayed(&mut self, now: Now, logs: Vec<(u64, Replayed)>) {
         self.replayed.extend(logs);
         self.replays_missing -= 1;
@@ -53,8 +54,8 @@ impl Boot {
         }
     }
 
-    /// Checks that the image knows every topic with logged records, then starts the survey of the
-    /// directories.
+    /// Checks that the restored image knows every topic that has records in the write-ahead logs,
+    /// then starts inspecting the partition directories.
     fn accept_image(&mut self, image: Arc<Image>, sources: Sources) {
         let lost = sources
             .partitions
@@ -130,8 +131,9 @@ impl Boot {
         self.begin_journal(Arc::clone(image));
     }
 
-    /// Forgets removed topics that no write-ahead log mentions. Their directories are already
-    /// renamed, unless a log directory is offline; in that case nothing is forgotten.
+    /// Returns `image` without its records of deleted topics that no write-ahead log mentions. The
+    /// directories of such topics are already renamed for deletion. That is not certain if a log
+    /// directory is offline, so then all records are kept.
     fn forget_removed(&self, image: &Arc<Image>, sources: &Sources) -> Arc<Image> {
         let logged: BTreeSet<Uuid> = sources.partitions.keys().map(|id| id.topic).collect_tree();
         let has_all = self.offline.is_empty();
@@ -141,7 +143,7 @@ impl Boot {
         Arc::new(image.without_traces(|id| logged.contains(id)))
     }
 
-    /// The journal has made a snapshot durable.
+    /// Continues startup after a metadata snapshot has become durable.
     pub fn snapshot_durable(&mut self, prng: &mut Prng) {
         self.has_snapshot = true;
         self.forget_earlier_lives();

@@ -2,8 +2,8 @@
 //!
 //! Power may fail between a topic's deletion and the renaming of its directories, or while a moving
 //! partition is in two log directories. Such leftovers are removed. All other directories unknown
-//! to the metadata, and the stray segments found by the survey, are kept under names that end in
-//! `-stray`.
+//! to the metadata, and stray segments found in partition directories, are kept under names that
+//! end in `-stray`.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -38,13 +38,13 @@ enum StrayStep {
 /// Remaining cleanup work. Startup resumes when all steps are done.
 #[derive(Debug, Default)]
 pub(super) struct Strays {
-    /// Processed from the end.
+    /// Directories that belong to no partition. They are processed last to first.
     unowned: Vec<Unowned>,
-    /// Executed one at a time.
+    /// Pending disk operations and log events, executed one at a time.
     steps: VecDeque<StrayStep>,
     /// Log directories in which names have changed.
     parents: BTreeSet<FileName>,
-    /// The steps that come last.
+    /// Operations that remove or rename marker files. They run after all other steps.
     marker_removals: Vec<DiskOp>,
     /// Renamed directories to remove.
     deleted: Vec<FileName>,
@@ -66,7 +66,7 @@ fn is_waste(
         return false;
     }
     let is_named = image.topic(topic).is_some_and(|known| &*known.name == topic_name);
-    // Each move, and each replica that this node gives up, raises the move epoch.
+    // A move epoch above 0 means that the replica has moved or was dropped by this node.
     let Some(state) = image.partition(id).filter(|it| is_named && is_in_known && it.move_epoch > 0)
     else {
         return image.removed.contains(&topic);
@@ -133,14 +133,15 @@ impl Boot {
         for (partition, finding) in std::mem::take(&mut self.survey.findings) {
             let (parent, name) = (partition.parent, partition.name);
             let mut directories = self.directories.iter_mut();
-            // The log directory may have failed since the survey.
+            // The log directory may have failed since its partitions were inspected.
             let Some(home) = directories.find(|it| it.directory.path == parent) else { continue };
             if let Finding::StraySegments(files) = finding {
                 self.plan_segments(prng, &parent, &name, &files);
                 continue;
             }
             home.names.remove(&name);
-            // A new topic gets its first checkpoint only after the directory of its predecessor is renamed.
+            // Without logged data, the directory may be left from a deleted topic of the same name:
+            // a new topic gets its first checkpoint only after that directory is renamed.
             let is_new = sources.partitions.get(&partition.id).is_none_or(|it| it.is_empty());
             let may_be_leftover = is_new && finding == Finding::StrayDirectory;
             self.strays.unowned.push(Unowned { parent, name, may_be_leftover });
@@ -190,7 +191,8 @@ impl Boot {
         self.send_recovery(&image, sources);
     }
 
-    /// Renames an unowned directory. `bytes` is its `partition.metadata`, or empty if it has none.
+    /// Renames a directory that belongs to no partition, either for deletion or as a stray. `bytes`
+    /// is the content of its `partition.metadata`, or empty if that file is missing.
     pub(super) fn owner_read(&mut self, prng: &mut Prng, bytes: &[u8]) {
         let node = self.node;
         let Self { strays, directories, .. } = self;

@@ -25,12 +25,12 @@ pub(super) struct Surveyed {
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     waiting: VecDeque<(Surveyed, LogSurvey)>,
-    /// Surveys with a disk request in flight, by request token.
+    /// Partition inspections with a disk request in flight, by request token.
     running: BTreeMap<u32, (Surveyed, LogSurvey)>,
     started: u32,
     /// The partitions with files to set aside.
     pub(super) findings: Vec<(Surveyed, Finding)>,
-    /// State with which startup resumes; `None` after a refusal.
+    /// State with which startup resumes; `None` if startup was refused.
     rest: Option<(Arc<Image>, Sources)>,
 }
 

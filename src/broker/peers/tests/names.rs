@@ -1,4 +1,4 @@
-//! Calls to a name, in a network of scripted nodes.
+//! Tests of calls to a host name, in a network of scripted nodes.
 
 use super::*;
 use crate::connection::Piece;
@@ -97,7 +97,8 @@ impl Network {
         self.results()
     }
 
-    /// An empty `hosts` simulates a failed lookup.
+    /// Delivers a lookup result with the addresses `10.0.0.n` for each `n` in `hosts`. An empty
+    /// `hosts` simulates a failed lookup.
     fn resolve(&mut self, hosts: &[u8]) {
         let found: Vec<SocketAddr> = hosts.iter().map(|it| ([10, 0, 0, *it], 0).into()).collect();
         let result = if found.is_empty() { Err("no response".to_owned()) } else { Ok(found) };

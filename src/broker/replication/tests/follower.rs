@@ -43,7 +43,7 @@ fn respond(fetcher: &mut ReplicaFetcher, session_id: i32) {
     fetcher.fetched(15, session_id);
 }
 
-/// A fetcher whose fetch of 1,000 partitions is parked at 1,000 ms.
+/// A fetcher with 1,000 partitions, whose fetch was sent at 1,000 ms and is waiting at the leader.
 fn parked() -> ReplicaFetcher {
     let mut fetcher = ReplicaFetcher::default();
     (0..1000).for_each(|index| fetcher.follow(at(0), partition(index), LeaderEpoch::new(0)));

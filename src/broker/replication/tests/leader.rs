@@ -1,4 +1,4 @@
-//! The high watermark and the in-sync replicas.
+//! Tests of the high watermark and the in-sync replicas.
 
 use super::*;
 use crate::metadata::PartitionState;
@@ -7,7 +7,8 @@ use crate::protocol::messages::alter_partition::{
 };
 use crate::protocol::{Array, CallFailure, CallResponse, ErrorCode, Writer};
 
-/// Node 1, elected at offset 10, with a lag time of one second.
+/// Test fixture: a partition led by node 1, elected at offset 10, with a maximum follower lag of
+/// one second.
 struct Led {
     leaderships: Leaderships,
     image: Image,
@@ -86,7 +87,7 @@ impl Led {
         self.with(|it, facts| it.check_lag(facts, at(millis + 250)))
     }
 
-    /// The members of the next request.
+    /// The ISR proposed in the next AlterPartition request.
     fn proposed(&mut self) -> Option<Vec<i32>> {
         let call = self.leaderships.next_call(at(self.millis), broker(1))?;
         let request = AlterPartitionRequest::decode(call.newest().1, 3).unwrap();
