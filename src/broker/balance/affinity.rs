@@ -5,14 +5,16 @@ use super::planner::PRESSURE_GAP;
 use super::{BalanceConfig, ShardLoad};
 use crate::types::{Instant, ShardId};
 
-/// A shard accepts moving connections up to this pressure. Above it, the shard may be at most
-/// `EQUAL_PRESSURE` busier than the connection's current shard.
+/// A shard whose pressure (see `ShardLoad::pressure`) is at most this accepts connections from
+/// other shards. A busier shard accepts a connection only if its pressure is at most
+/// `EQUAL_PRESSURE` above that of the connection's current shard.
 const OPEN_PRESSURE: u32 = 600;
 const EQUAL_PRESSURE: u32 = 100;
-/// Caps the back-off after a move at 2^7 intervals.
+/// Limits the delay between two moves of a connection to 2^7 measurement intervals.
 const DOUBLINGS_MAX: u8 = 7;
 
-/// Finds the shard that most questions go to, in constant space (Boyer and Moore's majority vote).
+/// Finds the shard that owns the partitions of most of a connection's requests, in constant space
+/// (Boyer and Moore's majority vote).
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ShardVotes {
     candidate: ShardId,
@@ -49,8 +51,9 @@ pub struct Affinity {
     home: ShardId,
     votes: ShardVotes,
     since: Instant,
-    /// Each move doubles the delay before the next, so that a connection does not chase a producer
-    /// that rotates through partitions. A placement change halves the count.
+    /// Number of the connection's recent moves, halved whenever partitions change shards. Each move
+    /// doubles the delay before the next move, so that the connection does not keep changing shards
+    /// when its producer rotates through partitions.
     moves: u8,
     placement_changes: u64,
     /// Id of the fetch session that moves with the connection, or 0 if there is none.
@@ -77,7 +80,7 @@ impl Affinity {
         self.home
     }
 
-    /// Counts the questions of a request. Returns whether [`Affinity::judge`] is due.
+    /// Adds the votes of one request. Returns `true` if it is time to call [`Affinity::judge`].
     #[inline]
     pub fn count(
         &mut self,
@@ -94,8 +97,9 @@ impl Affinity {
             && now >= self.since.after(config.interval * (1 << self.moves))
     }
 
-    /// Returns the shard to move the connection to from `own`, if any, and resets the votes.
-    /// Without `may_visit`, the only possible target is the home shard.
+    /// Returns the shard that the connection should move to, or `None` if it should stay on its
+    /// current shard, `own`. Resets the votes. If `may_visit` is false, the connection may only
+    /// return to its home shard, the shard that accepted it.
     pub fn judge(
         &mut self,
         now: Instant,

@@ -8,10 +8,12 @@ use crate::types::Instant;
 const NANOS_PER_SECOND: u128 = 1_000_000_000;
 /// Number of measurements after which a load counts as steady.
 const SAMPLES: usize = 3;
-/// Consecutive measurements above a limit that make a shard hot.
+/// Number of consecutive measurements above a limit after which a shard counts as hot (overloaded).
 const HOT_SAMPLES: usize = 2;
 const HOT_CPU: u32 = 780;
-/// A write-ahead log has one commit in flight. If it is never idle, each append waits for two commits.
+/// The share of time with a commit in flight, in thousandths, at which a shard is hot. A
+/// write-ahead log runs one commit at a time, so if it is never idle, each append waits for two
+/// commits.
 const HOT_LOG: u32 = 950;
 /// The CPU use, in thousandths of a core, at which a thread has no capacity left.
 const EXHAUSTED_CPU: u32 = 900;
@@ -50,7 +52,8 @@ pub struct ShardLoad {
     pub is_hot: bool,
     /// Set if the shard is short of CPU or space, not merely limited by its write-ahead log.
     pub is_exhausted: bool,
-    /// Set by the planner: the shard keeps a heavy load, since the machine has no processor to spare.
+    /// Set by the planner if the shard should keep a heavy load instead of spreading it, because
+    /// the machine has no processor to spare.
     pub is_gathering: bool,
     pub busy_partitions: usize,
     pub has_enough_partitions: bool,
@@ -75,7 +78,8 @@ impl ShardLoad {
         }
     }
 
-    /// Combines CPU use, log use and `is_hot` into one figure on the CPU scale.
+    /// Returns a single measure of how busy the shard is, in thousandths of a core. It combines CPU
+    /// use, write-ahead log use and `is_hot`.
     pub fn pressure(&self) -> u32 {
         self.cpu.max(self.log * HOT_CPU / HOT_LOG).max(HOT_CPU * u32::from(self.is_hot))
     }
@@ -108,7 +112,8 @@ impl LoadMeter {
         self.samples.clear();
     }
 
-    /// Records a measurement. The result follows a rising load at once and a falling load slowly.
+    /// Records a measurement and returns the shard's load. The returned load rises at once but
+    /// falls slowly.
     pub fn measure(&mut self, counters: LoadCounters, busy_partitions: usize) -> ShardLoad {
         let last = std::mem::replace(&mut self.last, counters);
         let nanos = counters.at.since(last.at).as_nanos().max(1);

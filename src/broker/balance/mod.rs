@@ -17,7 +17,8 @@ pub use self::meter::{LoadCounters, LoadMeter, ShardLoad, ThreadTimes};
 pub use self::placement::{Placement, home};
 pub use self::planner::{Planner, TransferOrder};
 
-/// Shares of a core's time or of its load are counted in thousandths.
+/// The value that stands for 100 %: shares of a core's time or of its load are counted in
+/// thousandths.
 pub const WHOLE: u32 = 1000;
 
 /// Timing and limits of balancing. The simulator uses smaller values.
@@ -27,10 +28,11 @@ pub struct BalanceConfig {
     pub interval: Duration,
     /// The longest pause after a decision that was undone or had no effect.
     pub pause_max: Duration,
-    /// Maximum partitions per transfer. The target's write-ahead log needs room for one block of
-    /// each.
+    /// Maximum number of partitions per transfer. The limit exists because the target shard's
+    /// write-ahead log needs room for one block per partition.
     pub partitions_max: usize,
-    /// Minimum number of partition questions from a connection before it is considered for a move.
+    /// Minimum number of partition accesses that a connection must make before it may move to
+    /// another shard.
     pub votes_min: u16,
 }
 

@@ -22,12 +22,13 @@ struct Route {
 #[derive(Debug)]
 pub struct Placement {
     shards: u16,
-    /// Only partitions that are paused or away from home.
+    /// Routes of the partitions that are paused or not on their [`home`] shard. Other partitions
+    /// have no entry.
     routes: Map<TopicPartition, Route>,
     paused: Vec<TopicPartition>,
     version: u64,
     changes: u64,
-    /// See [`Placement::surplus`]; by shard.
+    /// The value of [`Placement::surplus`] for each shard.
     surpluses: Vec<i64>,
 }
 
@@ -43,7 +44,8 @@ impl Placement {
         }
     }
 
-    /// Returns the shard for questions about a partition, or `None` while the partition is paused.
+    /// Returns the shard that serves a partition, or `None` while the partition is paused for a
+    /// transfer.
     #[inline]
     pub fn route(&self, id: TopicPartition) -> Option<ShardId> {
         if self.routes.is_empty() {
@@ -63,8 +65,8 @@ impl Placement {
         self.routes.get(&id).copied().unwrap_or_else(at_home)
     }
 
-    /// Number of finished transfers, or `None` during a transfer. Copies with the same version are
-    /// equal.
+    /// Returns the number of finished transfers, or `None` during a transfer. Two shards with the
+    /// same version have identical placement tables.
     pub fn version(&self) -> Option<u64> {
         self.paused.is_empty().then_some(self.version)
     }
@@ -110,7 +112,7 @@ impl Placement {
         }
     }
 
-    /// Number of partitions that the shard owns minus the number whose home it is.
+    /// Number of partitions that the shard owns now, minus the number that [`home`] assigns to it.
     pub fn surplus(&self, shard: ShardId) -> i64 {
         self.surpluses[shard.index()]
     }

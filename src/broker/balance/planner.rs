@@ -13,25 +13,26 @@ use std::sync::Arc;
 use super::{BalanceConfig, ShardLoad, WHOLE};
 use crate::types::{Instant, ShardId, TopicPartition};
 
-/// Limits on the sum of loads that are packed together. The packed load is far below the sum, so it
-/// is not hot.
+/// Limits on the summed loads of shards whose partitions are packed onto one shard. Packing saves
+/// work, so the resulting load is far below the sum and does not overload that shard.
 const PACKED_CPU_MAX: u32 = 700;
 const PACKED_LOG_MAX: u32 = WHOLE;
 const PACKED_PARTITIONS_MAX: usize = 1024;
-/// A trial requires at least this total wait for processors and at most `TRIAL_CPU_MAX` total CPU
-/// use, in thousandths of a core.
+/// Heavy loads are packed onto one shard on trial only if the shards together wait at least this
+/// long for processors and use at most `TRIAL_CPU_MAX`. Both are in thousandths of a core.
 const TRIAL_RUNNABLE_MIN: u32 = 250;
 const TRIAL_CPU_MAX: u32 = 1150;
-/// A trial fails below this percentage of the earlier throughput, and ends after `TRIAL_INTERVALS`.
+/// Packing on trial is undone if throughput falls below this percentage of its earlier value, or at
+/// the latest after `TRIAL_INTERVALS` measurement intervals.
 const TRIAL_BYTES_PERCENT: u64 = 85;
 const TRIAL_INTERVALS: u32 = 100;
-/// Minimum pressure difference between a hot shard and a target of its load.
+/// An overloaded shard passes load only to shards whose pressure is lower by at least this much.
 pub(super) const PRESSURE_GAP: u32 = 250;
-/// At this CPU use a shard may need many targets, so it spreads to all shards with much lower
-/// pressure.
+/// CPU use, in thousandths of a core, at which one target shard may not be enough. The shard then
+/// spreads its load to all shards with much lower pressure.
 const SATURATED_CPU: u32 = 950;
-/// Durations in intervals: the validity of a report, the settling time after a transfer, and the
-/// first pause.
+/// Durations in measurement intervals: how long a load report stays valid, how long a load takes to
+/// settle after a transfer, and the initial length of a back-off.
 const REPORT_INTERVALS: u32 = 10;
 const SETTLING_INTERVALS: u32 = 2;
 const PAUSE_INTERVALS: u32 = 10;
@@ -95,9 +96,10 @@ struct KnownShard {
     reported_at: Instant,
     /// After a transfer, the shard's load is unknown until this time.
     settles_at: Instant,
-    /// Back-off as a source, after a transfer that moved nothing.
+    /// Keeps the shard from giving partitions away for a while after a transfer that moved nothing.
     pause: Pause,
-    /// Back-off as a target, after the shard refused a transfer for lack of room.
+    /// Keeps the shard from receiving partitions for a while after it refused a transfer for lack
+    /// of room.
     refusal: Pause,
     trial: Option<Trial>,
 }
@@ -126,7 +128,8 @@ pub struct Planner {
     orders: VecDeque<TransferOrder>,
     /// Expiry of `orders`: after this time the loads they were planned for are outdated.
     orders_until: Instant,
-    /// Suspends packing after a spread, so that a bursty load stays spread.
+    /// Suspends packing partitions onto fewer shards after a load was spread, so that a bursty load
+    /// stays spread.
     packing: Pause,
 }
 
@@ -168,7 +171,7 @@ impl Planner {
         self.orders_until = Instant::new(u64::MAX);
     }
 
-    /// The next transfer. Call only while none is in progress.
+    /// Returns the next transfer to run. Call only while no transfer is in progress.
     pub fn next(&mut self, now: Instant) -> Option<TransferOrder> {
         if self.orders.is_empty() || now >= self.orders_until {
             self.orders.clear();
@@ -289,8 +292,8 @@ impl Planner {
         self.orders.extend(shards[1..].iter().map(order));
     }
 
-    /// Groups the steady shards by first fit, busiest first. The first shard of each group is its
-    /// target.
+    /// Finds groups of shards with steady loads that fit on one shard (first fit, busiest shard
+    /// first). The first shard of each group receives the partitions of the others.
     fn groups(
         &self,
         now: Instant,

@@ -1,5 +1,5 @@
-//! The requests that transactions need between brokers: markers go to leaders, verifications to
-//! coordinators.
+//! Builds the inter-broker requests of transactions: WriteTxnMarkers for partition leaders, and
+//! AddPartitionsToTxn for coordinators, which verify that a partition is part of a transaction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,8 @@ pub(crate) enum RemoteSubject {
     Verification { transactional_id: Arc<str>, producer: TransactionalProducer, verify_only: bool },
 }
 
-/// Identifies a subject in a response. A key occurs at most once per request.
+/// Matches a [`RemoteSubject`] to its results in the response. A key occurs at most once per
+/// request.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum SubjectKey {
     Producer(i64),
@@ -44,10 +45,11 @@ impl RemoteSubject {
     }
 }
 
-/// Subjects of one kind, each with its partitions by topic.
+/// The operations of one request, either all markers or all verifications, each with its partitions
+/// grouped by topic.
 pub(crate) type Subjects = BTreeMap<SubjectKey, (RemoteSubject, BTreeMap<Arc<str>, Vec<i32>>)>;
 
-/// The error code for each subject, topic and partition.
+/// The error codes of a response, by operation, topic name and partition index.
 pub(crate) type SubjectCodes<'a> = BTreeMap<(SubjectKey, &'a str, i32), i16>;
 
 pub(crate) fn write_markers(subjects: &Subjects) -> Call {
@@ -138,7 +140,8 @@ pub(crate) fn verification_codes(response: CallResponse<'_>) -> SubjectCodes<'_>
     codes
 }
 
-/// Maps a coordinator's error code to a verification error. `code` is `None` if it did not respond.
+/// Maps a coordinator's error code to a verification error. `code` is `None` if the coordinator did
+/// not respond.
 pub(crate) fn verification_error(code: Option<ErrorCode>) -> Option<TransactionError> {
     Some(match code {
         Some(ErrorCode::None) => return None,
@@ -156,10 +159,11 @@ pub(crate) fn verification_error(code: Option<ErrorCode>) -> Option<TransactionE
 
 /// Whether this cluster node rejects inter-broker requests on `listener`.
 ///
-/// Millstream brokers learn the inter-broker listener from ApiVersions. A Kafka broker uses the
+/// Only the inter-broker listener accepts them, since Millstream brokers learn its name from
+/// ApiVersions. If the cluster has a Kafka broker, all listeners accept them: Kafka uses the
 /// listener in its own configuration, which differs during a rolling change of that setting.
 pub(crate) fn refuses_brokers(settings: &BrokerSettings, image: &Image, listener: &str) -> bool {
-    // The journal does not store features, so a broker without features may be of either kind.
+    // The local metadata journal stores no features, so a broker without any may be Millstream.
     let is_kafka = |it: &Broker| {
         !it.is_fenced
             && !it.features.is_empty()

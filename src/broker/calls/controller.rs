@@ -26,11 +26,12 @@ pub(crate) const NO_CONTROLLER: &str =
 
 const CONTROLLER_IS_LATE: &str = "the controller has not answered yet: if this lasts, check that a majority of the voters is running";
 
-/// Timeout for a controller call that may block unrelated requests. It is short because a
-/// connection sends its responses in order.
+/// Timeout for a controller call that may block unrelated requests. It is short because responses
+/// leave a connection in order, so a waiting request delays all later responses.
 pub(crate) const BRIEF_PATIENCE: Duration = Duration::from_millis(500);
 
-/// Wraps a client's request, with its header.
+/// Builds an Envelope call that forwards a client's request, including its header, to the
+/// controller.
 pub(crate) fn envelope(request_data: &[u8], client: IpAddr) -> Call {
     let mut principal = Writer::default();
     principal.encoded(&0_i16.to_be_bytes());
@@ -120,7 +121,8 @@ pub(crate) fn created(topics: &[NewTopic], response: CallResponse<'_>) -> Option
     topics.iter().map(result).collect::<Option<_>>().map(Answer::Created)
 }
 
-/// The answer when no controller has responded in time.
+/// Returns the result of a topic creation that no controller responded to in time: an error for
+/// each topic.
 pub(crate) fn not_created(topics: &[NewTopic], has_controller: bool) -> Answer {
     let error = CreateTopicError::Remote {
         code: ErrorCode::NotController.code(),

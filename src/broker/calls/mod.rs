@@ -1,5 +1,5 @@
-//! The requests that a broker sends to other nodes for its clients, and the reading of their responses.
-//! The shard decides when to send them, and `peers` carries them.
+//! Builds the requests that a broker sends to other nodes on behalf of its clients, and decodes the
+//! responses. The shard decides when to send a request, and `peers` transports it.
 
 pub(crate) mod broker;
 pub(crate) mod controller;

@@ -34,7 +34,8 @@ impl ProducerIds {
         self.left += PRODUCER_IDS_PER_BLOCK;
     }
 
-    /// True if the caller has to fetch a block now, and give it to [`ProducerIds::ordered_arrived`].
+    /// Returns `true` if the caller must now fetch a block of ids from the controller and pass it
+    /// to [`ProducerIds::ordered_arrived`].
     pub fn order(&mut self, now: Instant) -> bool {
         let is_due = self.left <= RESERVE && self.ordered_at.is_none();
         if is_due {

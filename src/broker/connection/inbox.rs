@@ -10,18 +10,18 @@ use crate::types::ClientFault;
 
 /// Size of a frame's length prefix.
 pub const LENGTH_BYTES: usize = 4;
-/// If fewer bytes of a frame are missing, the rest is read into the shared buffer together with the
-/// following frames.
+/// If fewer than this many bytes of a frame are missing, they are read into the shared buffer,
+/// together with any frames that follow.
 const SMALL_REST_BYTES: usize = 16 << 10;
-/// Bounds on one read of a large frame. Within them, the read size equals the bytes received so
-/// far.
+/// Minimum and maximum size of one read of a large frame. Between these bounds, each read is as
+/// large as the part of the frame received so far.
 const READ_BYTES_MIN: usize = 64 << 10;
 const READ_BYTES_MAX: usize = 1 << 20;
 /// Largest buffer that a connection keeps for its next frames.
 const KEPT_BYTES_MAX: usize = 4 << 20;
 
-/// Lengths above this may be the first four bytes of another protocol. PROXY protocol version 2 has
-/// the lowest such value.
+/// A length prefix above this value may really be the first four bytes of another protocol. Of the
+/// protocols detected, PROXY protocol version 2 starts with the lowest value.
 const FOREIGN_LENGTH_MIN: usize = u32::from_be_bytes(*b"\r\n\r\n") as usize - 1;
 
 /// A framing error, which closes the connection.
@@ -50,7 +50,8 @@ pub struct Inbox {
     /// The connection's own buffer. The first `held` bytes are not handled yet.
     storage: Vec<u8>,
     held: usize,
-    /// Set if the current read goes into the shared buffer, after a copy of the held bytes.
+    /// Set if the current read goes into the shared buffer, which then starts with a copy of the
+    /// `held` bytes.
     reads_shared: bool,
 }
 
@@ -153,8 +154,8 @@ fn announced(bytes: &[u8]) -> Option<i32> {
     Some(i32::from_be_bytes(*bytes.first_chunk::<LENGTH_BYTES>()?))
 }
 
-/// Detects a stream of another protocol. If the length is within the limit, the API key must also
-/// be nonzero, since only Produce (key 0) has requests this long.
+/// Detects a client that speaks TLS, HTTP or the PROXY protocol. A frame within the size limit
+/// whose API key is 0 is not examined, because it may be a very long Produce request.
 fn foreign(bytes: &[u8], is_too_long: bool) -> Option<ClientFault> {
     if !is_too_long && bytes.get(LENGTH_BYTES..LENGTH_BYTES + 2).is_none_or(|api| api == [0, 0]) {
         return None;
@@ -295,7 +296,7 @@ mod tests {
             for bytes_max in [BYTES_MAX, i32::MAX as usize] {
                 assert_eq!(of(bytes, bytes_max), Err(FrameError::Foreign(fault)), "{bytes:?}");
             }
-            // The start of a Produce request may have the same length.
+            // A Produce request may start with the same four bytes, as its length.
             let produce = [&bytes[..4], &[0, 0, 0, 3]].concat();
             assert_eq!(of(&produce, i32::MAX as usize), Ok(None), "{bytes:?}");
             assert_eq!(of(&bytes[..4], i32::MAX as usize), Ok(None), "{bytes:?}");

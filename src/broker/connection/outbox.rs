@@ -7,7 +7,7 @@ use crate::metrics::Mark;
 
 #[derive(Debug)]
 enum Segment {
-    /// The next bytes of the outbox's own buffer.
+    /// This many bytes, taken in order from the outbox's own buffer.
     Own(usize),
     Memory(MemoryRange),
     File {
@@ -47,7 +47,8 @@ pub struct Outbox {
     sent: SentBytes,
     /// Total bytes sent.
     sent_bytes: u64,
-    /// End position of each response, on the scale of [`Outbox::sent_bytes`].
+    /// For each queued response, the value that [`Outbox::sent_bytes`] has once the response is
+    /// fully sent, and the mark that identifies its request.
     marks: VecDeque<(u64, Mark)>,
 }
 
@@ -126,8 +127,9 @@ impl Outbox {
         })
     }
 
-    /// Returns the first pieces as ranges that stay valid when the outbox changes. Stops at a file,
-    /// at either limit, or when the copied own bytes would exceed one block.
+    /// Returns the front of the queue as memory ranges that stay valid when the outbox changes.
+    /// Bytes from the outbox's own buffer are copied, at most `BLOCK_BYTES` in total. Stops at that
+    /// limit, at a file range, at `pieces_max` or at `bytes_max`.
     pub fn shared_front(&self, pieces_max: usize, bytes_max: usize) -> Vec<MemoryRange> {
         let (mut ranges, mut bytes_left) = (Vec::new(), bytes_max);
         let (mut own, mut copies) =

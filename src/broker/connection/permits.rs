@@ -14,7 +14,7 @@ const MEDIUM_MISSING_BYTES: usize = 256 << 10;
 /// Time limit for completing a frame while other connections wait for memory.
 const FRAME_MAX: Duration = Duration::from_secs(20);
 
-/// The permits of one shard.
+/// Tracks the request memory of one shard and decides which connections may read.
 #[derive(Debug)]
 pub struct Permits {
     bytes_max: usize,
@@ -54,8 +54,9 @@ impl Permits {
         self.bytes_used = self.bytes_used + after - before;
     }
 
-    /// Maximum size of a read from a connection with an empty inbox. The limit is needed because
-    /// leftover bytes are held without a permit.
+    /// Maximum size of a read from a connection with an empty inbox. The read may end in an
+    /// incomplete frame, which is kept without a permit, so reads are small once the memory is used
+    /// up.
     pub fn read_bytes_max(&self) -> usize {
         if self.bytes_used < self.bytes_max { usize::MAX } else { 2 * SMALL_FRAME_BYTES }
     }
@@ -85,8 +86,8 @@ impl Permits {
         false
     }
 
-    /// Records whether a connection holds an incomplete frame. Only that time counts against the
-    /// client.
+    /// Records whether a connection holds an incomplete frame. Only time with an incomplete frame
+    /// counts toward `FRAME_MAX`.
     pub fn holds(&mut self, connection: ConnectionId, incomplete: bool, now: Instant) {
         if incomplete {
             self.reading.entry(connection).or_insert(now);
@@ -112,8 +113,8 @@ impl Permits {
         }
     }
 
-    /// Returns the next waiting connection that may retry. If its frame does not fit, it becomes
-    /// the favoured connection.
+    /// Returns the next waiting connection that may read again. If the connection's frame does not
+    /// fit in memory, it becomes the one connection that may exceed the limit (`favoured`).
     pub fn take_waiting(&mut self) -> Option<ConnectionId> {
         for medium in [true, false] {
             let queue = if medium { &self.medium } else { &self.large };
@@ -131,8 +132,9 @@ impl Permits {
         None
     }
 
-    /// Returns the connections that exceed `FRAME_MAX` while others wait. Otherwise a client that
-    /// trickles a frame could hold its memory or the favoured slot forever.
+    /// Returns the connections that have taken longer than `FRAME_MAX` for a frame while other
+    /// connections wait for memory. Without this timeout, a client that trickles a frame could hold
+    /// its memory, or the right to exceed the limit, forever.
     pub fn overdue(&self, now: Instant) -> Vec<ConnectionId> {
         if self.medium.is_empty() && self.large.is_empty() {
             return Vec::new();

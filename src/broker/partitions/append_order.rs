@@ -1,6 +1,6 @@
-//! Keeps a connection's batches in request order while some wait for a job or for transaction
-//! verification. Jobs and verifications finish in any order; a batch is appended only after all
-//! earlier batches.
+//! Keeps a connection's batches in request order while some wait for validation on a worker thread
+//! (a job) or for transaction verification. Jobs and verifications finish in any order; a batch is
+//! appended only after all earlier batches.
 
 use std::collections::VecDeque;
 
@@ -10,23 +10,25 @@ use crate::planted::{Bug, planted};
 use crate::store::Reply;
 use crate::types::{ConnectionId, Map, TopicPartition};
 
-/// The source and target of a batch. Order is kept only within one route.
+/// The connection that sent a batch and the partition that it goes to. Order is kept only among
+/// batches with the same route.
 type Route = (ConnectionId, TopicPartition);
 
 #[derive(Debug)]
 struct Waiting {
     reply: Reply,
-    /// `None` while a job prepares the batch.
+    /// `None` while a worker thread validates the batch.
     batch: Option<Prepared>,
-    /// Set until the batch is verified, or found not to be transactional.
+    /// The batch's transaction, until the coordinator has verified it or the batch turns out not to
+    /// be transactional.
     unverified: Option<TransactionalWrite>,
 }
 
-/// Batches that are not appended yet. The first batch of each route waits for a job or a
-/// verification.
+/// Batches that are not appended yet, queued by connection and partition. The first batch of each
+/// queue waits for a worker thread or for a transaction verification.
 ///
-/// Batches stay after their connection closes, since the client may have left without waiting for
-/// responses. Every job and verification finishes, so no batch stays forever.
+/// Batches stay queued after their connection closes, since the client may have left without
+/// waiting for responses. Workers and verifications always finish, so no batch stays forever.
 #[derive(Debug, Default)]
 pub struct AppendOrder {
     routes: Map<Route, VecDeque<Waiting>>,
@@ -46,7 +48,7 @@ impl AppendOrder {
         self.routes.keys().any(|(of, _)| *of == connection)
     }
 
-    /// Queues a batch. `batch` is `None` while a job prepares it.
+    /// Queues a batch. `batch` is `None` while a worker thread validates it.
     pub(crate) fn wait(
         &mut self,
         route: Route,
@@ -57,7 +59,8 @@ impl AppendOrder {
         self.routes.entry(route).or_default().push_back(Waiting { reply, batch, unverified });
     }
 
-    /// Returns a waiting batch if it is valid, and else removes it.
+    /// Finds the waiting batch for `reply`. Returns the batch if `is_valid` is set; otherwise
+    /// removes it from the queue.
     fn judge(&mut self, route: Route, reply: Reply, is_valid: bool) -> Option<&mut Waiting> {
         let waiting = self.routes.get_mut(&route).expect("its batch waits");
         let at = waiting.iter().position(|it| it.reply == reply).expect("its batch waits");
@@ -88,7 +91,8 @@ impl AppendOrder {
         waiting.unverified.clone().map(|transaction| VerificationRequest { transaction, header })
     }
 
-    /// Returns the key for [`AppendOrder::verification_ended`].
+    /// Registers a pending verification for a batch, and returns the key to pass to
+    /// [`AppendOrder::verification_ended`].
     pub(super) fn begin_verification(&mut self, route: Route, reply: Reply) -> u64 {
         self.last_verification += 1;
         self.verifications.insert(self.last_verification, (route, reply));

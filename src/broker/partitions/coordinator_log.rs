@@ -1,4 +1,4 @@
-//! Decodes the batches of a coordinator's partition while it is loaded.
+//! Decodes the batches that a coordinator reads from its partition while loading its state.
 
 use super::job::SMALL_BYTES;
 use crate::coordinator::{APPEND_BYTES_MAX, CoordinatorRecord};

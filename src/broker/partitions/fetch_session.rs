@@ -56,8 +56,9 @@ struct Entry {
     told: Option<Told>,
 }
 
-/// Memory charged for a partition. The topic name counts for every partition although it is shared,
-/// because the name of an unknown topic can be long.
+/// Memory that one partition of a session counts toward the limit. The topic name is counted for
+/// every partition, although they share it, because a client may send a very long name of an
+/// unknown topic.
 fn remembered_bytes(topic: &TopicKey) -> usize {
     let name = match topic {
         TopicKey::Name(name) => name.len(),
@@ -114,8 +115,8 @@ impl FetchSession {
         self.entries.values().map(|entry| &entry.wanted)
     }
 
-    /// Stores a partition's offsets and returns whether they changed since the last response. If
-    /// so, the response must include the partition even without records or an error.
+    /// Stores a partition's offsets. Returns `true` if they differ from those in the last response;
+    /// the next response must then include the partition even if it has no records and no error.
     pub fn is_news(
         &mut self,
         topic: &TopicKey,
@@ -284,9 +285,9 @@ impl FetchSessions {
         }
     }
 
-    /// Evicts an idle session, or else a smaller one (as in Kafka, since larger sessions save
-    /// more). To free memory, only idle sessions are evicted, so that one client cannot evict all
-    /// others.
+    /// Evicts sessions until `new` fits, and returns whether it does. If there are too many
+    /// sessions, evicts an idle one, or else one with fewer partitions than `new`, as Kafka does.
+    /// If memory is short, evicts only idle sessions, so that one client cannot evict all others.
     fn make_room(&mut self, new: &FetchSession, now: Instant) -> bool {
         while self.bytes + new.bytes > REMEMBERED_BYTES_MAX {
             let idle = |session: &FetchSession| now.since(session.last_used) > IDLE;

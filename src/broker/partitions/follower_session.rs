@@ -1,6 +1,7 @@
-//! Fetch sessions of followers, one per connection. A consumer's session reads all its partitions
-//! for each request. A follower's session reads only the due partitions: those named by the
-//! request, woken by their owner, or not idle at the last response.
+//! Fetch sessions of followers, one per connection. Unlike a consumer's session, a follower's
+//! session does not read all its partitions for each request. It reads only the partitions that are
+//! marked as due: those that the request names, that reported a change, or that were not idle at
+//! the last response.
 
 use super::OperationId;
 use super::fetch_session::{EPOCH_FINAL, EPOCH_INITIAL, SessionError};
@@ -11,8 +12,8 @@ use crate::types::{ConnectionId, LeaderEpoch, Map, Offset, PartitionIndex, Topic
 
 /// Maximum partitions in all sessions of a shard, about 64 MiB.
 const PARTITIONS_MAX: usize = 1 << 19;
-/// Read limit for a follower with a full disk. It requests 0 bytes, but may still accept markers
-/// and coordinator records.
+/// Maximum bytes read for a follower whose disk is full. Such a follower requests 0 bytes, but may
+/// still accept transaction markers and coordinator records.
 const FULL_FOLLOWER_BYTES: u64 = 64 << 10;
 
 #[derive(Debug, Default)]
@@ -23,7 +24,8 @@ pub(crate) struct SessionPartition {
     pub(crate) told: Option<(Offset, Offset)>,
     /// Index of the partition's item in the pending fetch.
     pub(crate) item: Option<usize>,
-    /// The size of a read that did not fit into a response.
+    /// Size of the partition's last read, if it was dropped because it did not fit into the
+    /// response.
     pub(crate) backlog_bytes: u64,
     /// Number of the last request that returned records of this partition. The least recently
     /// served partition is read first.
@@ -62,8 +64,8 @@ impl FollowerSession {
         due
     }
 
-    /// Clears the expected sizes after an empty response, so that they do not keep other partitions
-    /// out of the next one.
+    /// Resets `backlog_bytes` of the due partitions after an empty response, so that the room
+    /// reserved for them does not keep other partitions out of the next response.
     pub(crate) fn forget_backlogs(&mut self) {
         for id in &self.due {
             self.partitions.entry(*id).and_modify(|partition| partition.backlog_bytes = 0);
@@ -80,7 +82,7 @@ impl FollowerSession {
         };
         let partition = self.partitions.entry(id).or_default();
         let before = std::mem::replace(&mut partition.position, position);
-        // After either change the follower ignores the previous response.
+        // The follower ignores the last response after either change, so resend the offsets.
         partition.told.take_if(|_| {
             before.leader_epoch != position.leader_epoch
                 || before.lacks_space != position.lacks_space
@@ -113,8 +115,8 @@ impl FollowerSession {
 pub struct FollowerSessions {
     sessions: Map<ConnectionId, FollowerSession>,
     last_id: i32,
-    /// Fetches that read their due partitions at the end of the turn, so that they get all of the
-    /// turn's appends at once.
+    /// Fetches to resume at the end of the event loop iteration. Reading only then lets one
+    /// response carry all appends of the iteration.
     pub woken: Vec<OperationId>,
 }
 
@@ -136,8 +138,8 @@ impl FollowerSessions {
         self.sessions.remove(&connection)
     }
 
-    /// Adopts a session from another shard. All its partitions become due, since their owners would
-    /// wake the old shard.
+    /// Adopts a session from another shard. All its partitions are marked for reading, because
+    /// their change notifications would still go to the old shard.
     pub fn adopt(&mut self, connection: ConnectionId, mut session: FollowerSession) {
         let ids: Vec<TopicPartition> = session.partitions.keys().copied().collect();
         ids.into_iter().for_each(|id| session.set_due(id));

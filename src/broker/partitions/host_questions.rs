@@ -1,4 +1,4 @@
-//! Questions for the coordinator host on the shard that owns a partition.
+//! Requests for the coordinator layer (`shard/coordinators.rs`) of the shard that owns a partition.
 
 use super::questions::Answer;
 use super::verification::VerificationRequest;
@@ -7,22 +7,25 @@ use crate::coordinator::transaction::{TransactionError, TransactionRequest, Tran
 use crate::store::{AppendError, Marker, Reply};
 use crate::types::TopicPartition;
 
-/// A request to the coordinator host about one partition of its shard.
+/// A request about one partition, handled by the coordinator layer of the shard that owns the
+/// partition.
 #[derive(Debug)]
 pub enum CoordinatorRequest {
     /// For a partition of `__consumer_offsets`; answered by [`Answer::Group`].
     Groups(Box<Request>),
     /// For a partition of `__transaction_state`; answered by [`Answer::Transaction`].
     Transactions(Box<TransactionRequest>),
-    /// For any partition, as in WriteTxnMarkers; answered by [`Answer::Appended`].
+    /// Appends a transaction marker to any partition, as WriteTxnMarkers does; answered by
+    /// [`Answer::Appended`].
     Marker(Marker),
-    /// For any partition; answered by [`Answer::Transaction`].
+    /// Verifies that a partition is part of a producer's transaction; answered by
+    /// [`Answer::Transaction`].
     Verify(Box<VerificationRequest>),
 }
 
 impl CoordinatorRequest {
-    /// Returns the answer for a missing partition. Clients then look up the coordinator again,
-    /// which creates the topic.
+    /// Returns the error answer for a request whose coordinator partition does not exist. The
+    /// client then sends FindCoordinator again, which creates the internal topic.
     pub fn without_partition(self) -> Answer {
         match self {
             Self::Groups(request) => {

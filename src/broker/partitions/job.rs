@@ -1,5 +1,5 @@
-//! Jobs: work that is too slow for a shard's turn. Each is a pure function with its inputs, and
-//! runs on a worker thread.
+//! Jobs: work that is too slow for a shard's event loop. Each job is a pure function with its
+//! inputs, and runs on a worker thread.
 
 use super::coordinator_log::{self, LoadedBatches};
 use super::questions::{Ask, AskError, FoundRecord};
@@ -16,8 +16,9 @@ use crate::types::{ConnectionId, ShardId, Timestamp, TopicPartition};
 
 /// Records up to this size are decompressed inline.
 pub(crate) const SMALL_BYTES: usize = 64 << 10;
-/// Limit on the uncompressed size of a batch that is recompressed, since it is held in memory
-/// whole. Twice the maximum batch size applies if that is larger. Kafka has no limit.
+/// Limit on the uncompressed size of a batch that is recompressed, since the whole batch is then
+/// held in memory. If twice the maximum batch size is larger, that is the limit instead. Kafka has
+/// no such limit.
 const RECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug)]
@@ -50,7 +51,7 @@ pub struct Prepared {
 }
 
 impl Prepared {
-    /// The question that appends the batch to partition `id`.
+    /// Converts the batch into an [`Ask::Append`] for partition `id`.
     pub fn into_ask(self, topics: &Topics, id: TopicPartition, now: Timestamp) -> Ask {
         let log_append_time = topics.by_id(id.topic).and_then(|entry| entry.log_append_time(now));
         Ask::Append { header: Box::new(self.header), body: self.body, log_append_time }
@@ -71,17 +72,17 @@ pub enum JobResult {
         /// The job's [`Job::working_bytes_max`].
         working_bytes_max: usize,
     },
-    /// A step of a compaction.
+    /// The result of one step of a compaction.
     Compacted(Box<CompactionWork>),
 }
 
 impl Job {
-    /// Finds the record with a timestamp in its batch.
+    /// Creates a job that searches a batch for the first record at or after a timestamp.
     pub fn find_record(id: TopicPartition, reply: Reply, found: FoundBatch) -> Self {
         Self { id, reply, work: Work::FindRecord(found) }
     }
 
-    /// Validates a batch and converts it to the topic's compression.
+    /// Creates a job that validates a batch and converts it to the topic's compression.
     pub fn prepare(
         (connection, id): (ConnectionId, TopicPartition),
         reply: Reply,
@@ -92,12 +93,13 @@ impl Job {
         Self { id, reply, work: Work::Prepare { connection, bytes, rules, compression } }
     }
 
-    /// Decodes a coordinator's records from the batches in `bytes`.
+    /// Creates a job that decodes a coordinator's records from the batches in `bytes`.
     pub fn load_batches(id: TopicPartition, reply: Reply, bytes: Vec<u8>) -> Self {
         Self { id, reply, work: Work::LoadedBatches(bytes) }
     }
 
-    /// Runs one compaction step for a partition of `shard`. No request waits for it.
+    /// Creates a job that runs one compaction step for a partition of `shard`. No request waits for
+    /// its result.
     pub fn compact(id: TopicPartition, shard: ShardId, step: Box<CompactionStep>) -> Self {
         let reply = Reply::new(shard, Destination::Compaction, 0);
         Self { id, reply, work: Work::Compact(step) }
@@ -226,8 +228,8 @@ fn find_record(found: &FoundBatch) -> Result<Option<FoundRecord>, AskError> {
                 return record(candidate.offset, candidate.timestamp);
             }
             Ok(_) => {}
-            // Return the start of the batch, which skips no matching record. No consumer can read
-            // this batch anyway.
+            // The batch is too large to search. Return its start, which skips no matching record;
+            // no consumer can read this batch anyway.
             Err(SkimError::Decompress(DecompressError::TooLarge)) => {
                 return record(header.base_offset.max(found.log_start), header.base_timestamp);
             }

@@ -1,5 +1,5 @@
-//! The leader's side of replication on one shard: it connects the leaderships with the store, and answers
-//! followers' questions about partitions of this shard.
+//! The leader's side of replication on one shard. Connects each led partition's [`Leadership`] with
+//! the store, and serves followers' reads of this shard's partitions.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,8 @@ pub(super) struct PendingDeletion {
 #[derive(Debug, Default)]
 pub struct Leading {
     pub leaderships: Leaderships,
-    /// The sessions of this shard's connections, whichever shards own their partitions.
+    /// The followers' fetch sessions on this shard's connections. Their partitions may belong to
+    /// any shard.
     pub sessions: FollowerSessions,
     pub throttle: ReplicationThrottle,
     pub space: SpaceWatch,
@@ -51,7 +52,8 @@ pub struct Leading {
     /// Time of the next check for lagging followers.
     pub next_check: Instant,
     deletions: BTreeMap<TopicPartition, Vec<PendingDeletion>>,
-    /// Reads that count against the throttle, and whether their follower is in sync.
+    /// Pending reads that count against the replication throttle, each with a flag that is set if
+    /// its follower is in sync.
     throttled_reads: Vec<(Reply, bool)>,
 }
 
@@ -87,9 +89,9 @@ impl Leading {
 }
 
 impl Partitions<'_> {
-    /// Applies `input` to a partition's leadership, then updates the high watermark, answers
-    /// finished deletions and collects any proposal. Returns `None` if this shard does not lead the
-    /// partition.
+    /// Calls `input` on a partition's leader state. Afterwards updates the high watermark, answers
+    /// DeleteRecords requests that have finished, and queues any proposed ISR change. Returns
+    /// `None` if this shard does not lead the partition.
     pub fn with_leadership<T>(
         &mut self,
         id: TopicPartition,
@@ -173,7 +175,8 @@ impl Partitions<'_> {
         }
     }
 
-    /// The checks of Kafka's `Partition.fetchRecords`, in their order. Returns the follower as registered.
+    /// Validates a follower's fetch with the checks of Kafka's `Partition.fetchRecords`, in the
+    /// same order. Returns the follower's id with its registered broker epoch.
     fn check_follower(&mut self, slot: u32, read: &FollowerRead) -> Result<FollowerId, AskError> {
         let (partition, FollowerRead { follower, position, .. }) =
             (self.store.partition(slot), read);
@@ -209,7 +212,8 @@ impl Partitions<'_> {
         let (id, node, bounds) = (partition.id, read.follower.node, bounds(partition));
         let leadership = self.leading.leaderships.by_partition.get_mut(&id).expect("checked");
         let watcher = FollowerWatcher { shard: reply.shard, connection: read.connection };
-        // The wake is not urgent, or two sessions of one follower would wake each other forever.
+        // Waking the replaced session is not urgent, or two sessions of one follower would wake
+        // each other forever.
         let displaced = leadership.watch(node, watcher);
         let wake = |watcher| FollowerWake { watcher, id, is_urgent: false };
         self.leading.wakes.extend(displaced.map(wake));

@@ -1,6 +1,7 @@
-//! The partition service: answers questions about this shard's partitions, and routes all other
-//! questions to the owning shard. Handlers, coordinators and replication all use it. It knows no
-//! Kafka API and writes no responses; each answer goes to the address in its [`Reply`].
+//! The partition service: serves appends, reads and lookups ([`Ask`]) for this shard's partitions,
+//! and routes those for other partitions to the owning shard. Handlers, coordinators and
+//! replication all use the service. It knows no Kafka API and writes no responses; each answer goes
+//! to the address in the [`Reply`] that came with the request.
 
 mod append_order;
 mod coordinator_log;
@@ -39,10 +40,11 @@ pub use self::topics::{TopicEntry, Topics};
 pub(crate) use self::verification::may_need_verification;
 pub use self::verification::{TransactionalWrite, VerificationRequest, offsets_batch_options};
 
-/// Identifies an operation. Ids are not reused, so a late answer finds no operation.
+/// Identifies a pending request. Ids are not reused, so a late answer cannot reach the wrong
+/// request.
 pub type OperationId = u64;
 
-/// The parts of a shard that the service borrows for one input.
+/// The partition service of one shard: the shard's state, borrowed while one input is handled.
 #[derive(Debug)]
 pub struct Partitions<'a> {
     pub now: Now,

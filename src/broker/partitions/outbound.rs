@@ -1,4 +1,5 @@
-//! The questions, commands and jobs that a turn sends out, and the memory that they borrow.
+//! Queues for the partition requests, controller commands and worker jobs that a shard produces in
+//! one event loop iteration. Also limits the memory of the batches that they carry.
 
 use std::collections::VecDeque;
 
@@ -14,10 +15,11 @@ use crate::types::{ShardId, TopicPartition};
 /// Maximum size of the buffers that hold batch bodies for other shards. A larger body gets a buffer
 /// of its own size.
 const BODY_BUFFER_BYTES: usize = 1 << 20;
-/// Number of body buffers kept for reuse. Together they use at most a quarter of the lending limit.
+/// Maximum number of buffers kept for reuse. Together they use at most a quarter of
+/// `Outbound::lent_bytes_max`.
 const BODY_BUFFERS_MAX: usize = 16;
 
-/// A question on its way to another shard.
+/// A request about a partition, on its way to the shard that owns the partition.
 #[derive(Debug)]
 pub struct Question {
     /// The shard that owns the partition.
@@ -28,26 +30,27 @@ pub struct Question {
     pub reply: Reply,
 }
 
-/// A question held back until its partition's transfer ends.
+/// A request that is held back while its partition moves between shards.
 #[derive(Debug)]
 pub enum HeldQuestion {
     Partition(TopicPartition, Ask, Reply),
     Host(CoordinatorQuestion),
 }
 
-/// The outputs of a turn, and the accounting of memory that this shard lends out: batches for other
-/// shards and for jobs, and the jobs' results.
+/// The work that a shard has queued for other shards, workers and the controller. Also counts the
+/// memory that the shard has lent out: batches handed to other shards or to workers, and the
+/// workers' results.
 #[derive(Debug)]
 pub struct Outbound {
-    /// For other shards.
+    /// Partition requests for other shards.
     pub questions: Vec<Question>,
-    /// For the coordinators of this shard and of others.
+    /// Requests for coordinators on any shard, including this one.
     pub coordinator_questions: Vec<CoordinatorQuestion>,
-    /// Questions for paused partitions, oldest first.
+    /// Requests for partitions that are moving between shards, oldest first.
     pub held: VecDeque<HeldQuestion>,
     /// Number of pending jobs that search for a record.
     pub record_searches: usize,
-    /// For the controller.
+    /// Commands for the controller.
     pub commands: Vec<(Reply, Command)>,
     /// Jobs for the worker threads.
     pub jobs: Vec<Job>,
@@ -66,7 +69,8 @@ pub struct Outbound {
 }
 
 impl Outbound {
-    /// Creates empty queues that lend at most `lent_bytes_max` bytes.
+    /// Creates empty queues. `lent_bytes_max` limits the memory of batches handed to other shards
+    /// and workers.
     pub fn new(lent_bytes_max: usize) -> Self {
         Self {
             questions: Vec::new(),
@@ -85,7 +89,8 @@ impl Outbound {
         }
     }
 
-    /// Queues a question for the shard at `route`, or holds it while its partition has no route.
+    /// Queues a request for the shard `route`. If `route` is `None`, the partition is moving
+    /// between shards, and the request is held back.
     #[inline]
     pub(crate) fn ask_elsewhere(
         &mut self,
@@ -100,8 +105,8 @@ impl Outbound {
         }
     }
 
-    /// Queues a request for the coordinator host that owns a partition. The answer is always
-    /// asynchronous.
+    /// Queues a request for the coordinator layer of the shard that owns partition `id`. The answer
+    /// is always asynchronous.
     pub fn ask_host(&mut self, id: TopicPartition, request: CoordinatorRequest, reply: Reply) {
         self.coordinator_questions.push(CoordinatorQuestion { id, request, reply });
     }
@@ -116,7 +121,8 @@ impl Outbound {
         !self.questions.is_empty() || !self.jobs.is_empty() || !self.events.is_empty()
     }
 
-    /// Bytes lent out, counted in whole buffers, plus the memory reserved for pending jobs.
+    /// Memory of the batches that other shards and workers still hold, counted in whole buffers,
+    /// plus the memory reserved for pending jobs.
     pub fn lent_bytes(&mut self) -> usize {
         self.lent.retain(|buffer| !buffer.is_unshared());
         self.made.retain(|range| !range.is_unshared());
@@ -126,11 +132,11 @@ impl Outbound {
         buffers.chain(made).sum::<usize>() + self.working_bytes
     }
 
-    /// Whether `bytes` more may be lent. A request above the limit is allowed if nothing else is
-    /// lent.
+    /// Whether another `bytes` of batches may be handed to other shards or workers. A request above
+    /// the limit is allowed if no other memory is lent out.
     ///
-    /// Returned memory goes to waiting requests first. A request that does not fit yet blocks no
-    /// others, since a stalled partition may hold its memory for a long time.
+    /// A waiting request that fits now has priority over new requests. A waiting request that does
+    /// not fit yet blocks no others, since a stalled partition may hold its memory for a long time.
     pub fn may_lend(&mut self, bytes: usize) -> bool {
         let lent = self.lent_bytes();
         let fits = |bytes| lent == 0 || lent + bytes <= self.lent_bytes_max;
@@ -153,13 +159,14 @@ impl Outbound {
         self.jobs.push(job);
     }
 
-    /// Releases a finished job's working memory, and counts its result `made` instead.
+    /// Releases a finished job's working memory, and instead counts `made`, the batch that the job
+    /// produced.
     pub fn prepared(&mut self, working_bytes_max: usize, made: Option<&MemoryRange>) {
         self.working_bytes -= working_bytes_max;
         self.made.extend(made.filter(|_| working_bytes_max > 0).cloned());
     }
 
-    /// Counts a recompressed batch as lent until it is released.
+    /// Counts a recompressed batch toward the memory limit until its last reference is dropped.
     pub fn keep(&mut self, made: &MemoryRange) {
         self.made.push(made.clone());
     }

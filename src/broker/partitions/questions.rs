@@ -1,5 +1,5 @@
-//! The questions about partitions that shards exchange, and their answers. A shard uses the same
-//! types for its own partitions.
+//! The requests about partitions that shards send to each other, and their answers. A shard uses
+//! the same types for its own partitions.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::types::{
     ConnectionId, Instant, LeaderEpoch, NodeId, Offset, ProducerEpoch, ProducerId, Timestamp,
 };
 
-/// A question about a partition, for the shard that owns it.
+/// A request about a partition, for the shard that owns the partition.
 #[derive(Debug)]
 pub enum Ask {
     /// Append a validated batch.
@@ -26,7 +26,8 @@ pub enum Ask {
         /// Give all records this timestamp.
         log_append_time: Option<Timestamp>,
     },
-    /// Reject a batch for lack of in-sync replicas, and expect its retry.
+    /// Record that this batch was rejected for lack of in-sync replicas, so that the partition
+    /// expects the producer to retry it.
     RefuseUnreplicated(Box<BatchHeader>),
     /// Append a marker.
     EndTransaction(Marker),
@@ -51,15 +52,15 @@ pub enum Ask {
     Watch { fetch: u64, bytes: u64 },
     /// Wake a fetch once the last stable offset is above `offset`.
     WatchStable { fetch: u64, offset: Offset },
-    /// Cancel a fetch's watch.
+    /// Cancel an earlier [`Ask::Watch`] or [`Ask::WatchStable`] of this fetch.
     Unwatch { fetch: u64 },
     /// Return the partition's [`Bounds`].
     Bounds {
         /// As for [`Ask::Read`].
         current_leader_epoch: LeaderEpoch,
     },
-    /// Return the bounds with the latest offset as the high watermark. For a follower that is the
-    /// log end offset.
+    /// Return the bounds for a lookup of the latest offset. If `is_replica` is set, their
+    /// `high_watermark` field holds the log end offset.
     Latest { current_leader_epoch: LeaderEpoch, is_replica: bool },
     /// Find a record by timestamp.
     Find {
@@ -92,7 +93,7 @@ pub enum Ask {
 #[derive(Debug)]
 pub struct FollowerRead {
     pub follower: FollowerId,
-    /// The connection of the follower's session, on the asking shard.
+    /// The follower's connection, on the shard that sent this request.
     pub connection: ConnectionId,
     pub position: FetchPosition,
     /// 0 reads nothing; otherwise the first batch is read whole.
@@ -101,12 +102,13 @@ pub struct FollowerRead {
     pub waits_for_more: bool,
 }
 
-/// The reason that a question failed.
+/// The reason that an [`Ask`] failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AskError {
     /// This shard does not host or does not lead the partition.
     NotHere,
-    /// A new leader's high watermark may be below one that a client has seen (KIP-207).
+    /// The leader is newly elected, and its high watermark may still be below one that a client has
+    /// seen (KIP-207).
     OffsetNotAvailable,
     /// The consumer should read from this follower.
     Nearer { bounds: Bounds, follower: NodeId },
@@ -139,10 +141,11 @@ pub struct ReadResult {
     pub bounds: Bounds,
     pub parts: Parts,
     pub aborted: Vec<AbortedTransaction>,
-    /// Total bytes that had become visible in the partition at the time of the read, since startup.
+    /// Total bytes that had become visible to consumers in this partition between startup and the
+    /// read.
     pub visible_bytes: u64,
-    /// Base offset of the segment that holds the high watermark, or the last stable offset if that
-    /// is lower.
+    /// Base offset of the segment that contains the last stable offset. Without open transactions,
+    /// that offset is the high watermark.
     pub newest_segment: Offset,
 }
 
@@ -163,7 +166,7 @@ pub struct ActiveProducer {
     pub epoch: ProducerEpoch,
     /// The sequence of the last record; -1 when no batch is remembered.
     pub last_sequence: i32,
-    /// The timestamp of its last batch.
+    /// The timestamp of the producer's last batch.
     pub last_timestamp: Timestamp,
     pub coordinator_epoch: i32,
     pub transaction_first_offset: Option<Offset>,
@@ -186,8 +189,8 @@ pub enum Answer {
     Appended(AppendAnswer),
     /// Answers [`Ask::Read`].
     Read(Result<ReadResult, AskError>),
-    /// Answers an [`Ask::Replicate`] that returns no records. An idle partition need not be read
-    /// again until it wakes the session.
+    /// Answers an [`Ask::Replicate`] that returns no records. If `is_idle` is set, the partition
+    /// need not be read again until it notifies the follower's fetch session of a change.
     Unread {
         bounds: Bounds,
         is_idle: bool,

@@ -1,4 +1,4 @@
-//! Answers questions about partitions of this shard.
+//! Serves appends, reads and lookups ([`Ask`]) for the partitions of this shard.
 
 use super::Partitions;
 use super::job::{Job, JobResult};
@@ -17,8 +17,8 @@ use crate::trace::Event;
 use crate::types::{LeaderEpoch, Offset, TopicPartition};
 
 impl Partitions<'_> {
-    /// Returns the answer, or `None` if there is none yet. A pending answer arrives through a store
-    /// event or a job.
+    /// Serves a request for a partition of this shard. Returns the answer, or `None` if there is
+    /// none yet. A pending answer arrives later, through a store event or a worker's result.
     pub fn serve(&mut self, id: TopicPartition, ask: Ask, reply: Reply) -> Option<Answer> {
         let Some(slot) = self.store.slot(id) else { return not_here(&ask, self.is_offline(id)) };
         match ask {
@@ -60,7 +60,7 @@ impl Partitions<'_> {
         }
     }
 
-    /// Serves the questions that are off the hot path.
+    /// Serves the kinds of [`Ask`] that are off the hot path.
     #[inline(never)]
     fn serve_rare(
         &mut self,
@@ -111,15 +111,15 @@ impl Partitions<'_> {
                 Some(Answer::EpochEnd(checked.map(|()| epoch_end(partition, epoch))))
             }
             Ask::Size => Some(Answer::Size(Ok(self.size(slot)))),
-            // Any replica answers, as in Kafka: a client may name the broker.
+            // As in Kafka, followers answer too, because a client may ask a specific broker.
             Ask::Producers => Some(Answer::Producers(Ok(producers(partition)))),
             other => unreachable!("{other:?} is not rare"),
         }
     }
 
-    /// Serves a consumer that names its rack. The leader may redirect it to a follower. A follower
-    /// serves reads only while in sync, and sends the consumer back to the leader if the offset is
-    /// invalid.
+    /// Serves a consumer that names its rack. The leader may redirect the consumer to a follower. A
+    /// follower serves reads only while in sync, and sends the consumer back to the leader if the
+    /// offset is invalid.
     fn read_from_rack(
         &mut self,
         slot: u32,
@@ -168,8 +168,8 @@ impl Partitions<'_> {
         self.image.partition(id).is_some_and(|state| self.image.is_offline(state))
     }
 
-    /// Reads for a consumer. If `current` is `Some`, even with an unknown epoch, only the leader
-    /// serves the read.
+    /// Reads for a consumer. `current` is the leader epoch that the client knows. If it is `Some`,
+    /// even with the value -1, only the leader serves the read; with `None`, a follower does too.
     #[inline]
     fn read(
         &mut self,
@@ -180,7 +180,7 @@ impl Partitions<'_> {
     ) -> Option<Answer> {
         let partition = self.store.partition(slot);
         let end = if read_committed { partition.last_stable() } else { partition.high_watermark() };
-        // Newer records go to another leader; here the consumer would stall or reset its position.
+        // This leader may be deposed and miss new records: make the consumer look for the leader.
         if offset >= end.offset && partition.replica.is_stranded() {
             return Some(Answer::Read(Err(AskError::NotHere)));
         }
@@ -242,7 +242,8 @@ impl Partitions<'_> {
         let deleted = match self.store.delete_records(slot, offset, reply) {
             Ok(Deletion::Done(start)) => Ok(start),
             Ok(Deletion::Pending) => return None,
-            // The client retries: the offset may be one that the previous leader has reported.
+            // A new leader may lag the offset that its predecessor reported, so let the client
+            // retry.
             Err(_) if self.store.partition(slot).replica.is_catching_up() => Err(AskError::NotHere),
             Err(DeleteError::OffsetOutOfRange) => {
                 Err(AskError::OffsetOutOfRange(bounds(self.store.partition(slot))))
@@ -443,16 +444,17 @@ fn latest(partition: &Partition, is_replica: bool) -> Result<Bounds, AskError> {
     if is_early { Err(AskError::OffsetNotAvailable) } else { Ok(bounds) }
 }
 
-/// Returns the end of `epoch` in the log. In a cluster the current epoch starts at the election,
-/// even if the log has no records.
+/// Returns the latest leader epoch up to `epoch`, and its end offset. In a cluster, the current
+/// epoch starts at the election, so an earlier epoch has an end even if the log has no records.
 fn epoch_end_in_log(partition: &Partition, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
     let (current, end) = (partition.leader_epoch, partition.end().offset);
     let is_earlier = partition.replica.role != ReplicaRole::Standalone && epoch < current;
     partition.epochs.end_of(epoch, current, end).or(is_earlier.then_some((epoch, end)))
 }
 
-/// Returns the end of `epoch` for clients. A cluster uses the log end, since a consumer would
-/// mistake a new leader's lagging high watermark for a truncation.
+/// Returns the end of `epoch` as reported to clients. A standalone broker caps it at the high
+/// watermark. A cluster caps it at the log end, since a consumer would mistake a new leader's
+/// lagging high watermark for a truncation.
 fn epoch_end(partition: &Partition, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
     if partition.replica.role != ReplicaRole::Standalone {
         return epoch_end_in_log(partition, epoch).filter(|_| epoch.get() >= 0);

@@ -1,4 +1,4 @@
-//! The topics of the image with their settings resolved, as this broker sees them.
+//! The topics of the metadata image, each with its effective settings on this broker.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -54,8 +54,9 @@ impl TopicEntry {
         }
     }
 
-    /// Whether a partition has fewer in-sync replicas than `min.insync.replicas`, so that records
-    /// with acks=all are refused. In a cluster the partition's leader decides that at the append.
+    /// Whether a standalone broker must refuse records with acks=all, because the partition has
+    /// fewer in-sync replicas than `min.insync.replicas`. Always false in a cluster, where the
+    /// leader checks this when it appends.
     pub fn lacks_replicas(&self, partition: i32) -> bool {
         let state = usize::try_from(partition).ok().and_then(|it| self.topic.partitions.get(it));
         let in_sync = state.map_or(0, |state| state.in_sync_replicas.len());

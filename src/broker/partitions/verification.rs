@@ -1,5 +1,5 @@
-//! Verification requests, which a transactional write sends to its partition before the append
-//! (`shard/verification.rs`).
+//! Requests to verify, before a transactional write is appended, that its partition is part of the
+//! transaction. `shard/verification.rs` handles them.
 
 use std::sync::Arc;
 
@@ -38,7 +38,8 @@ pub fn offsets_batch_options(producer: TransactionalProducer) -> BatchOptions {
     BatchOptions { producer, transactional: true, ..Default::default() }
 }
 
-/// Whether a batch may need a verification. Only the partition's owner can rule it out.
+/// Whether a batch may need to be verified with the transaction coordinator. For a transactional
+/// batch, only the shard that owns the partition can rule that out.
 pub(crate) fn may_need_verification(
     store: &Store,
     id: TopicPartition,
@@ -50,7 +51,8 @@ pub(crate) fn may_need_verification(
 }
 
 impl Partitions<'_> {
-    /// Begins the verification of a batch that waits in the append order under `reply`.
+    /// Starts the transaction verification of a batch that waits in [`super::AppendOrder`]. `reply`
+    /// identifies the batch.
     pub fn verify_batch(
         &mut self,
         route: (ConnectionId, TopicPartition),
