@@ -380,8 +380,9 @@ impl Shard {
             return now;
         }
         let (now, jump) = self.clock.read(now);
-        let told = jump.map(|by| Effect::Log(Event::ClockSetForward { by }));
-        self.effects.extend(told);
+        if let Some(by) = jump {
+            self.effects.push(Effect::Log(Event::ClockSetForward { by }));
+        }
         now
     }
 
