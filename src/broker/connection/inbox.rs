@@ -89,9 +89,23 @@ impl Inbox {
         // up front.
         let more = missing.min(self.held.clamp(READ_BYTES_MIN, READ_BYTES_MAX));
         if self.storage.len() < self.held + more {
-            self.storage.resize(self.held + more, 0);
+            self.grow(self.held + more, self.held + missing);
         }
         &mut self.storage[self.held..self.held + more]
+    }
+
+    /// Lengthens the buffer to `len`, for a frame of `frame_bytes`. For a large frame, the capacity
+    /// doubles so that it ends at the frame's length. The allocator keeps earlier buffers for a while,
+    /// and any other series would take up to three times the frame instead of two.
+    fn grow(&mut self, len: usize, frame_bytes: usize) {
+        if frame_bytes > KEPT_BYTES_MAX && len > self.storage.capacity() {
+            let mut capacity = frame_bytes;
+            while capacity / 2 >= len {
+                capacity /= 2;
+            }
+            self.storage.reserve_exact(capacity - self.storage.len());
+        }
+        self.storage.resize(len, 0);
     }
 
     /// Shortcut for [`Inbox::space`] on an empty inbox: the read uses the whole shared buffer.
@@ -300,6 +314,25 @@ mod tests {
             let produce = [&bytes[..4], &[0, 0, 0, 3]].concat();
             assert_eq!(of(&produce, i32::MAX as usize), Ok(None), "{bytes:?}");
             assert_eq!(of(&bytes[..4], i32::MAX as usize), Ok(None), "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn the_buffers_of_a_large_frame_add_up_to_twice_its_length_whatever_arrives_first() {
+        const FRAME_BYTES: usize = 20 << 20;
+        for first_bytes in [10, 70_000, 90_000, 120_000] {
+            let (mut inbox, mut first) = (Inbox::default(), vec![0; first_bytes]);
+            first[..LENGTH_BYTES].copy_from_slice(&(FRAME_BYTES as u32).to_be_bytes());
+            inbox.keep(&first);
+            let mut capacities = std::collections::BTreeSet::new();
+            while inbox.missing_bytes() > 0 {
+                let bytes = inbox.space(&mut []).len();
+                inbox.received(bytes);
+                assert!(inbox.capacity_bytes() <= 2 * inbox.held_bytes());
+                capacities.insert(inbox.capacity_bytes());
+            }
+            let bytes: usize = capacities.iter().sum();
+            assert!(bytes <= 2 * (FRAME_BYTES + LENGTH_BYTES), "{capacities:?}");
         }
     }
 }
