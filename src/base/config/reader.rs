@@ -168,7 +168,7 @@ impl<'a> Reader<'a> {
 }
 
 /// Parses the value of a setting. Values that request an unsupported feature
-/// ([`Effect::Refused`](super::Effect::Refused)) are rejected, whatever their source.
+/// ([`Effect::Refused`](super::Effect::Refused)) are rejected, from every source of settings.
 pub(super) fn parse(
     definition: &Definition,
     name: &str,

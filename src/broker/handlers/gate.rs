@@ -17,9 +17,9 @@ use crate::types::{ClientFault, ConnectionId};
 /// The reason to disconnect a client, and its text for the log.
 pub type Refusal = (ClientFault, &'static str);
 
-/// Size limit for requests other than Produce, since only records are large. A longer request would
-/// name so many topics, partitions or settings that it would stall the core. Kafka has a single
-/// limit, `socket.request.max.bytes`.
+/// Size limit for requests other than Produce, since only records are large. Handling the topics,
+/// partitions or settings of a longer request would stall the core. Kafka has a single limit,
+/// `socket.request.max.bytes`.
 const BODY_BYTES_MAX: usize = 8 << 20;
 
 /// The decoded header of a request.

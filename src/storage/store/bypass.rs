@@ -229,8 +229,8 @@ impl Store {
         partition.needed_generation().is_some() && !partition.must_carry()
     }
 
-    /// Whether so many bytes wait for the partition's next segment sync that further appends are
-    /// held back.
+    /// Whether the bytes that wait for the partition's next segment sync have reached their limit.
+    /// Further appends are then held back.
     pub(super) fn bypass_is_full(&self, slot: u32) -> bool {
         self.bypass.busy.get(&slot).is_some_and(|it| self.is_full(slot, it))
     }
