@@ -12,7 +12,7 @@ pub use millstream_broker::{
     balance, calls, connection, handlers, node, partitions, peers, replication, shard,
 };
 pub use millstream_control::{consensus, controller, coordinator, membership, metadata};
-pub use millstream_server::runtime;
+pub use millstream_server as runtime;
 pub use millstream_storage::{log, partition, store, wal};
 pub use millstream_tools::{client, load, verification};
 pub use millstream_wire::{prng, protocol, types};

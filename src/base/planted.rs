@@ -3,7 +3,7 @@
 
 macro_rules! bugs {
     ($($(#[$doc:meta])* $bug:ident),* $(,)?) => {
-        /// A deliberate bug that a test can switch on. The simulator's checks in `sim/check/` catch
+        /// A deliberate bug that a test can switch on. The simulator's checks in `simulator/check/` catch
         /// each one, except the `Quorum*` and `Controller*` bugs, which unit tests catch.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         #[non_exhaustive]

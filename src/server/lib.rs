@@ -1,9 +1,45 @@
-//! The threads, sockets, files and clocks around the shards.
+//! The broker's I/O: executes the shards' effects and makes no decisions of its own.
 
-pub mod runtime;
+mod admin;
+mod blocking;
+mod broker;
+mod cached_pages;
+mod claim;
+mod client_metrics;
+mod clock;
+mod connect;
+mod exposition;
+mod file;
+mod freeing;
+mod lag;
+mod log;
+mod mesh;
+mod observer;
+mod pump;
+mod read_pacer;
+mod refusal;
+mod ring;
+mod slots;
+mod socket;
+mod status;
+mod wake;
+mod workers;
+mod zero_copy;
 
 use millstream_base::{config, io, metrics, record, trace};
 use millstream_broker::{balance, connection, handlers, partitions, peers, replication, shard};
 use millstream_control::{consensus, coordinator, metadata};
 use millstream_storage::store;
 use millstream_wire::{protocol, types};
+
+pub use admin::Admin;
+pub use blocking::{for_ring, perform};
+pub use broker::{Broker, StartError, Stopper};
+pub use claim::{Claim, Opening};
+pub use file::{Closer, run_closer};
+pub use lag::{AskLeaders, RemoteLogs, RemoteQuestion};
+pub use observer::{CoreReport, Observer, SendCounts};
+pub use refusal::Refusal;
+pub use ring::{Completion, Ring, RingOp};
+pub use status::{ApiStatus, CoreStatus, Durations, MemberStatus, SlowStatus, Status};
+pub use zero_copy::SendOutcome;

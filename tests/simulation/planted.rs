@@ -4,7 +4,7 @@
 use std::time::Instant;
 
 use millstream_base::planted::Bug;
-use millstream_sim::sim::{FIRST_CLUSTER_SEED, FIRST_REPLICATED_SEED, has_transactions};
+use millstream_sim::{FIRST_CLUSTER_SEED, FIRST_REPLICATED_SEED, has_transactions};
 
 use crate::run::{ASSERTION, Case, DISK, parallel};
 

@@ -8,7 +8,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use millstream_base::planted::{Bug, plant};
-use millstream_sim::sim::{self, FIRST_CLUSTER_SEED, Narrator, RunReport, Violation};
+use millstream_sim::{self as sim, FIRST_CLUSTER_SEED, Narrator, RunReport, Violation};
 
 /// Faults planned per seed.
 const FAULTS: u32 = 20;

@@ -19,7 +19,7 @@ mod shrink;
 
 use std::process::ExitCode;
 
-use millstream_sim::sim::Narrator;
+use millstream_sim::Narrator;
 use run::{Arguments, Case};
 
 fn main() -> ExitCode {

@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Instant;
 
-use millstream_sim::sim::{FIRST_CLUSTER_SEED, FIRST_REPLICATED_SEED, RunReport};
+use millstream_sim::{FIRST_CLUSTER_SEED, FIRST_REPLICATED_SEED, RunReport};
 
 use crate::run::{Case, parallel};
 use crate::{corpus, shrink};

@@ -1,7 +1,7 @@
 //! Shrinks the fault list of a failing run: removes halves, then smaller parts, then single faults,
 //! as long as the same property fails.
 
-use millstream_sim::sim::{Narrator, Violation};
+use millstream_sim::{Narrator, Violation};
 
 use crate::run::Case;
 

@@ -25,6 +25,12 @@ impl Source {
     pub fn module(&self) -> Option<&str> {
         let mut names = self.path.strip_prefix("src/")?.split('/');
         let first = names.next()?;
+        // Each of these crates is one module.
+        match first {
+            "server" => return Some("runtime"),
+            "simulator" => return Some("sim"),
+            _ => {}
+        }
         let is_crate = Path::new("src").join(first).join("Cargo.toml").exists();
         Some(if is_crate { names.next()? } else { first }.trim_end_matches(".rs"))
     }

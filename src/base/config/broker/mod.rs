@@ -9,7 +9,7 @@ mod following;
 mod network;
 mod operation;
 mod quotas;
-mod replication;
+mod replicas;
 mod solitude;
 mod sources;
 mod storage;
@@ -23,7 +23,7 @@ pub use self::coordination::{
 pub use self::network::NetworkSettings;
 pub use self::operation::{LogFormat, OperationSettings};
 pub use self::quotas::QuotaSettings;
-pub use self::replication::ReplicationSettings;
+pub use self::replicas::ReplicationSettings;
 pub use self::sources::{Machine, Sources};
 pub use self::storage::{CompactionSettings, StorageSettings, Validation};
 use super::alteration::fitting;
@@ -215,7 +215,7 @@ impl BrokerSettings {
             sends_zero_copy: reader.boolean("socket.send.zero.copy.enable")?,
             cluster,
             needs_other_nodes: cluster::needs_other_nodes(&reader, node_id, &listeners)?,
-            replication: replication::read(&reader, notices)?,
+            replication: replicas::read(&reader, notices)?,
             listeners: listeners.for_clients,
             storage: storage::read(&reader, network.request_bytes_max)?,
             network,

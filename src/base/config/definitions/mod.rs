@@ -11,7 +11,7 @@ mod own;
 mod quorum;
 mod quotas;
 mod reasons;
-mod replication;
+mod replicas;
 mod sasl;
 mod share_groups;
 mod storage;
@@ -34,7 +34,7 @@ static BROKER_TABLES: &[&[Definition]] = &[
     storage::ROWS,
     storage::FLUSH_ROWS,
     compaction::ROWS,
-    replication::ROWS,
+    replicas::ROWS,
     network::ROWS,
     groups::ROWS,
     share_groups::ROWS,

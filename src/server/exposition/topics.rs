@@ -1,0 +1,106 @@
+//! Topic metrics, summed over partitions.
+
+use std::sync::Arc;
+
+use super::{Page, bounded};
+use crate::observer::CoreReport;
+use crate::shard::PartitionReport;
+
+/// Sums over the partitions of one topic.
+#[derive(Default)]
+struct Topic {
+    partitions: i64,
+    segments: i64,
+    starts: i64,
+    ends: i64,
+    size_bytes: i64,
+    appended_bytes: i64,
+    removed_segments: i64,
+    removed_bytes: i64,
+    compacted_bytes: i64,
+    /// The largest dirty ratio among the topic's partitions.
+    dirty_ratio: Option<f64>,
+}
+
+impl Topic {
+    fn of(partition: &PartitionReport) -> Self {
+        let removed = &partition.removed;
+        // Only the leader reports partition counts and offsets, so that a sum over all nodes counts
+        // them once. Every replica reports its disk space.
+        let led = i64::from(partition.is_leader);
+        Self {
+            partitions: led,
+            segments: partition.segments as i64,
+            starts: led * partition.log_start_offset.get(),
+            ends: led * partition.high_watermark.get(),
+            size_bytes: partition.size_bytes as i64,
+            appended_bytes: partition.appended_bytes as i64,
+            removed_segments: removed.segments as i64,
+            removed_bytes: removed.bytes as i64,
+            compacted_bytes: removed.compacted_bytes as i64,
+            dirty_ratio: partition.dirty_ratio,
+        }
+    }
+
+    fn add(&mut self, other: &Self) {
+        self.partitions += other.partitions;
+        self.segments += other.segments;
+        self.starts += other.starts;
+        self.ends += other.ends;
+        self.size_bytes += other.size_bytes;
+        self.appended_bytes += other.appended_bytes;
+        self.removed_segments += other.removed_segments;
+        self.removed_bytes += other.removed_bytes;
+        self.compacted_bytes += other.compacted_bytes;
+        self.dirty_ratio = self.dirty_ratio.into_iter().chain(other.dirty_ratio).reduce(f64::max);
+    }
+}
+
+type Column = (&'static str, &'static str, &'static str, fn(&Topic) -> i64);
+#[rustfmt::skip]
+const COLUMNS: [Column; 10] = [
+    ("partitions", "gauge", "Partitions of a topic.", |topic| topic.partitions),
+    ("log_start_offsets", "gauge", "Log start offsets of a topic's partitions, added up.",
+        |topic| topic.starts),
+    ("high_watermarks", "gauge", "High watermarks of a topic's partitions, added up.",
+        |topic| topic.ends),
+    ("log_start_offset_sum", "gauge", "The same as millstream_topic_log_start_offsets.",
+        |topic| topic.starts),
+    ("high_watermark_sum", "gauge", "The same as millstream_topic_high_watermarks.",
+        |topic| topic.ends),
+    ("size_bytes", "gauge", "Bytes of a topic's segments.", |topic| topic.size_bytes),
+    ("appended_bytes_total", "counter", "Bytes appended.", |topic| topic.appended_bytes),
+    ("removed_segments_total", "counter", "Segments that retention removed.",
+        |topic| topic.removed_segments),
+    ("removed_bytes_total", "counter", "Bytes that retention removed.",
+        |topic| topic.removed_bytes),
+    ("compacted_bytes_total", "counter", "Bytes that compaction removed.",
+        |topic| topic.compacted_bytes),
+];
+
+impl Page {
+    pub(super) fn topics(&mut self, reports: &[Arc<CoreReport>]) {
+        let partitions = || reports.iter().flat_map(|report| &report.shard.partitions);
+        let topics = partitions().map(|report| (&*report.topic.name, Topic::of(report)));
+        let topics = bounded(topics, Topic::add);
+        let help = "Partitions that are led here.";
+        let led = partitions().filter(|report| report.is_leader).count();
+        self.single("millstream_partitions", "gauge", help, led);
+        let segments: i64 = topics.values().map(|topic| topic.segments).sum();
+        self.single("millstream_segments", "gauge", "Segments of all partitions.", segments);
+        for (name, kind, help, value) in COLUMNS {
+            let name = format!("millstream_topic_{name}");
+            self.head(&name, kind, help);
+            for (topic, figures) in &topics {
+                self.sample(&name, &format!("{{topic=\"{topic}\"}}"), value(figures));
+            }
+        }
+        let name = "millstream_topic_dirty_ratio";
+        self.head(name, "gauge", "The part that compaction has not seen, of the worst partition.");
+        for (topic, figures) in &topics {
+            if let Some(ratio) = figures.dirty_ratio {
+                self.sample(name, &format!("{{topic=\"{topic}\"}}"), ratio);
+            }
+        }
+    }
+}

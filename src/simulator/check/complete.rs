@@ -1,0 +1,82 @@
+//! Each replica that may be elected has all committed records on its disk. A record is committed once the
+//! high watermark of any replica has passed it.
+
+use std::collections::BTreeMap;
+
+use crate::partition::Partition;
+use crate::types::{LeaderEpoch, NodeId, Offset, TopicPartition};
+
+#[derive(Clone, Copy, Debug, Default)]
+struct CommittedEnd {
+    offset: Offset,
+    /// The leader epoch of the last committed record.
+    epoch: Option<LeaderEpoch>,
+    witness: NodeId,
+    /// The epoch of the last unclean election, and the offset below which all replicas still agree.
+    unclean: Option<(LeaderEpoch, Offset)>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct CommittedEnds(BTreeMap<TopicPartition, CommittedEnd>);
+
+/// The leader epoch of the record before `end`; `None` if that record is deleted or may have been
+/// compacted.
+fn epoch_before(replica: &Partition, end: Offset) -> Option<LeaderEpoch> {
+    let is_kept = end > replica.log.start_offset().max(replica.first_dirty_offset);
+    is_kept.then(|| replica.epochs.epoch_at(Offset::new(end.get() - 1))).flatten()
+}
+
+impl CommittedEnds {
+    pub(crate) fn end(&self, id: TopicPartition) -> Offset {
+        self.0.get(&id).map_or(Offset::ZERO, |end| end.offset)
+    }
+
+    /// Records a replica's high watermark. Returns whether it is the highest so far.
+    pub(crate) fn note(&mut self, witness: NodeId, replica: &Partition) -> bool {
+        let (known, offset) =
+            (self.0.entry(replica.id).or_default(), replica.high_watermark().offset);
+        let is_current = |(since, _)| replica.is_leader() && replica.leader_epoch >= since;
+        let has_risen = offset > known.offset && known.unclean.is_none_or(is_current);
+        if has_risen {
+            *known =
+                CommittedEnd { offset, epoch: epoch_before(replica, offset), witness, ..*known };
+        }
+        has_risen
+    }
+
+    /// Records an unclean election. Returns the offset below which it cannot have lost a record.
+    pub(crate) fn elected_uncleanly(
+        &mut self,
+        id: TopicPartition,
+        epoch: LeaderEpoch,
+        leader: Option<&Partition>,
+    ) -> Offset {
+        let known = self.0.entry(id).or_default();
+        let kept = leader.map_or(Offset::ZERO, |leader| leader.high_watermark().offset);
+        let kept = known.unclean.map_or(kept, |(_, agreed)| agreed.min(kept));
+        *known = CommittedEnd { unclean: Some((epoch, kept)), ..CommittedEnd::default() };
+        kept
+    }
+
+    pub(crate) fn check(
+        &self,
+        id: TopicPartition,
+        replica: Option<&Partition>,
+    ) -> Result<(), String> {
+        let Some(CommittedEnd { offset, epoch, witness, .. }) = self.0.get(&id) else {
+            return Ok(());
+        };
+        let durable = replica.map_or(Offset::ZERO, |replica| replica.durable_end().offset);
+        if durable < *offset {
+            return Err(format!(
+                "has {durable} of the {offset} offsets that node {witness} committed"
+            ));
+        }
+        match (replica.and_then(|replica| epoch_before(replica, *offset)), *epoch) {
+            (Some(own), Some(epoch)) if own != epoch => Err(format!(
+                "its record before {offset} has epoch {own}, and node {witness} committed one of {epoch}"
+            )),
+            _ => Ok(()),
+        }
+    }
+}

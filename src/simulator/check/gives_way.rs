@@ -1,0 +1,39 @@
+//! A full disk does not block a partition that other brokers could serve: the replica on the full
+//! disk gives up leadership and leaves the in-sync set.
+
+use crate::metadata::PartitionState;
+use crate::shard::Shard;
+use crate::types::{NodeId, TopicPartition};
+
+pub(crate) const WITHIN_NANOS: u64 = 10_000_000_000;
+
+/// Checks that the replica on `node` has given up its roles if its disk is full. `state` is the
+/// partition's newest metadata. Assumes that all other nodes are healthy.
+pub(crate) fn check(
+    (node, shard): (NodeId, &Shard),
+    (id, state): (TopicPartition, &PartitionState),
+    in_sync_min: usize,
+) -> Result<(), &'static str> {
+    let store = shard.store();
+    let Some(slot) = store.slot(id) else { return Ok(()) };
+    let directory = store.partition(slot).log.log_directory().id;
+    let is_full = store.directories().any(|it| it.is_full && it.directory.id == directory);
+    // A broker without space for its journal (its local metadata log) cannot apply new metadata, so
+    // it is exempt if its state is outdated.
+    let known = shard.image().partition(id).map(|known| known.partition_epoch);
+    let others = state.in_sync_replicas.iter().filter(|replica| **replica != node).count();
+    if !is_full || known != Some(state.partition_epoch) || others < in_sync_min {
+        return Ok(());
+    }
+    // A follower is exempt while its appended records cannot become durable, since it then stops
+    // fetching.
+    let may_fetch =
+        store.partitions().filter_map(|it| store.slot(it.id)).all(|it| store.is_settled(it));
+    if state.leader == node {
+        Err("still leads")
+    } else if may_fetch && state.in_sync_replicas.contains(&node) {
+        Err("stays in sync for")
+    } else {
+        Ok(())
+    }
+}

@@ -1,0 +1,47 @@
+//! A `read_committed` reader sees no record of an open or aborted transaction, and every record of
+//! a committed one.
+
+use core::ops::Range;
+
+use super::atomic;
+use crate::model::{Identity, Key, Model};
+use crate::transactions::KnownTransaction;
+
+pub(super) fn check(transaction: &KnownTransaction) -> Result<(), String> {
+    if transaction.is_committed() && !transaction.may_commit {
+        return Err("its producer has not asked to commit".to_owned());
+    }
+    Ok(())
+}
+
+/// Records that a reader received `record`. `is_hidden` is set if the list of aborted transactions
+/// covers it.
+pub(crate) fn received(
+    model: &mut Model,
+    key: Key,
+    offset: i64,
+    record: Identity,
+    is_hidden: bool,
+) {
+    let Some(number) = model.transactions.of_record.get(&record) else { return };
+    let verb = if is_hidden { "hidden" } else { "shown" };
+    atomic::observe(model, *number, !is_hidden, || format!("offset {offset} of {key:?} is {verb}"));
+}
+
+/// Checks that a reader skipped no acknowledged record in `range`. `shown` lists the offsets that
+/// the reader saw, in ascending order. A skipped record must be aborted, unless compaction may have
+/// removed it.
+pub(crate) fn passed(model: &mut Model, key: Key, range: Range<i64>, shown: &[i64]) {
+    let Some(partition) = model.partitions.get(&key) else { return };
+    let missing = partition.acknowledged.range(range).filter(|(offset, record)| {
+        shown.binary_search(offset).is_err() && !record.shares_key() && !record.is_tombstone()
+    });
+    let missing: Vec<_> = missing.map(|(offset, record)| (*offset, *record)).collect();
+    for (offset, record) in missing {
+        let evidence = || format!("offset {offset} of {key:?} is missing");
+        match model.transactions.of_record.get(&record) {
+            Some(number) => atomic::observe(model, *number, false, evidence),
+            None => model.broken("isolated", evidence()),
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! The last stable offset never decreases and never exceeds the high watermark, and
+//! `read_committed` fetches stop at it.
+
+use crate::model::Key;
+use crate::protocol::messages::fetch::PartitionData;
+use crate::transactions::TransactionModel;
+
+/// Checks a fetch response whose batches end at `read_to`. `known` is the last stable offset that
+/// was known when the request was sent.
+pub(crate) fn check(
+    model: &mut TransactionModel,
+    key: Key,
+    data: &PartitionData<'_>,
+    known: i64,
+    read_to: i64,
+) -> Result<(), String> {
+    let (stable, end) = (data.last_stable_offset, data.high_watermark);
+    if !(known..=end).contains(&stable) {
+        return Err(format!("{key:?} is stable up to {stable}, expected {known} to {end}"));
+    }
+    if read_to > stable {
+        return Err(format!("{key:?} is stable up to {stable}, and shows records up to {read_to}"));
+    }
+    // Do not remember a last stable offset that is only the log start offset: a power cut may move
+    // the log start back, and so expose an open transaction again.
+    if stable > data.log_start_offset {
+        let highest = model.stable.entry(key).or_default();
+        *highest = stable.max(*highest);
+    }
+    Ok(())
+}

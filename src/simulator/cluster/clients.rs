@@ -1,0 +1,312 @@
+//! Connects the clients of the single-broker simulation to a cluster. Each client sees one
+//! connection. Its queued requests are routed to their brokers together, as a wave, and the
+//! responses return in request order. The clients' clocks run [`CLUSTER_PACE`] times slower than
+//! the cluster's.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use super::layout::{CLIENT_PORT, CONTROLLER_PORT, endpoint, node_id, node_index};
+use super::network::{SocketId, SocketUser};
+use super::routes::{FramedRequest, frames};
+use super::{ClusterEvent, ClusterWorld, MILLISECOND};
+use crate::client::{
+    Client, Consumer, Deleter, Member, Mover, Operator, OperatorRules, Prober, Producer,
+    SESSION_MILLIS, View, Wants, transactional_clients,
+};
+use crate::metadata::{Image, NO_LEADER};
+use crate::model::{CLUSTER_PACE, Cleanup};
+use crate::protocol::ApiKey;
+use crate::types::{NodeId, Timestamp, TopicPartition};
+use crate::world::EPOCH_MILLIS;
+
+/// Number of client hosts; more than one, so that a network partition can separate clients.
+pub(super) const CLIENT_HOSTS: usize = 2;
+const REQUEST_TIMEOUT_NANOS: u64 = 1200 * MILLISECOND;
+/// Timeout for a response that carries a group assignment. It is shorter than the session timeout,
+/// after which the partitions may belong to another member.
+const ASSIGNMENT_TIMEOUT_NANOS: u64 = SESSION_MILLIS * CLUSTER_PACE * MILLISECOND * 3 / 4;
+
+#[derive(Clone, Copy, Debug)]
+struct AwaitedResponse {
+    node: usize,
+    socket: SocketId,
+    /// For a Produce request with `acks=1`: its partition, version and send time.
+    unreplicated_produce: Option<(TopicPartition, i16, u64)>,
+}
+
+#[derive(Debug)]
+pub(super) struct RoutedClient {
+    pub(super) client: Client,
+    is_connected: bool,
+    /// Requests that wait to be routed to brokers together, as the next wave.
+    queued: Vec<u8>,
+    wave: VecDeque<AwaitedResponse>,
+    /// The open socket to each node.
+    sockets: BTreeMap<usize, SocketId>,
+    metadata: Option<Arc<Image>>,
+    /// The broker to which the last batch of each partition was sent.
+    leaders: BTreeMap<TopicPartition, NodeId>,
+    refresh_at: u64,
+    route_at: Option<u64>,
+    wake_at: Option<u64>,
+}
+
+impl RoutedClient {
+    /// The broker to produce to. If the client's metadata has no leader for the partition, the
+    /// client refreshes the metadata. If there is still none, the client keeps its previous broker,
+    /// so that it never returns to an earlier leader.
+    fn leader_of(&mut self, id: TopicPartition, newest: &Arc<Image>, any: NodeId) -> NodeId {
+        let leader =
+            |image: &Image| Some(image.partition(id)?.leader).filter(|it| *it != NO_LEADER);
+        if self.metadata.as_deref().and_then(leader).is_none() {
+            self.metadata = Some(Arc::clone(newest));
+        }
+        let last = self.leaders.entry(id).or_insert(any);
+        *last = self.metadata.as_deref().and_then(leader).unwrap_or(*last);
+        *last
+    }
+
+    /// The longest pause before the client's queued requests are sent. Pauses limit the number of
+    /// events in a run.
+    fn pause_nanos_max(&self, winding_down: bool) -> u64 {
+        match self.client {
+            Client::Consumer(_) | Client::Scripted(_) if winding_down && self.client.is_done() => {
+                600 * MILLISECOND
+            }
+            Client::Producer(_) | Client::Consumer(_) => 150 * MILLISECOND,
+            _ => 30 * MILLISECOND,
+        }
+    }
+}
+
+impl ClusterWorld<'_> {
+    pub(super) fn make_clients(&mut self) {
+        let layout = self.layout.clone();
+        let segment_bytes = self.nodes[0].settings.topic_defaults.segments.bytes_max;
+        let (view, _) = &mut self.view();
+        // Runs with unclean elections have only plain producers, since other clients would report
+        // lost records.
+        let is_clean = !layout.elects_uncleanly;
+        let mut all = Vec::new();
+        for index in 0..if layout.has_transactions { 1 } else { 2 } {
+            let idempotent = is_clean && view.prng.percent(if index == 0 { 80 } else { 35 });
+            let mut producer = Producer::new(index, idempotent, segment_bytes, view);
+            if index > 0 && !idempotent && view.prng.percent(85) {
+                producer.acks = 1;
+            }
+            all.push(Client::Producer(Box::new(producer)));
+        }
+        let voters = layout.controllers().filter(|_| layout.changes_voters);
+        all.push(Client::scripted(Operator::new(OperatorRules {
+            brokers: layout.brokers().map(|node| node_id(node).get()).collect(),
+            replicas_min: layout.replicas_min,
+            voters: voters.map(|it| (node_id(it).get(), endpoint(it, CONTROLLER_PORT))).collect(),
+        })));
+        if is_clean {
+            all.push(Client::Consumer(Box::new(Consumer::new(view))));
+            all.push(Client::scripted(Prober::default()));
+            if matches!(layout.cleanup, Cleanup::Deletion | Cleanup::CompactionAndDeletion) {
+                all.push(Client::Deleter(Box::new(Deleter::new(view))));
+            }
+        }
+        for (group, is_classic) in layout.members {
+            view.model.groups.entry(group).or_default();
+            all.push(Client::Member(Box::new(Member::new(all.len() as u32, group, is_classic))));
+        }
+        if layout.directories.len() > 1 {
+            all.push(Client::Mover(Box::new(Mover::new(layout.directories))));
+        }
+        if layout.has_transactions {
+            all.extend(transactional_clients(view.model, all.len() as u32, view.prng));
+        }
+        all.into_iter().for_each(|client| self.add_client(client));
+    }
+
+    fn add_client(&mut self, client: Client) {
+        self.clients.push(RoutedClient {
+            client,
+            is_connected: false,
+            queued: Vec::new(),
+            wave: VecDeque::new(),
+            sockets: BTreeMap::new(),
+            metadata: None,
+            leaders: BTreeMap::new(),
+            refresh_at: 0,
+            route_at: None,
+            wake_at: None,
+        });
+        self.plan_routing(self.clients.len() - 1, 100 * MILLISECOND);
+    }
+
+    fn view(&mut self) -> (View<'_>, &mut [RoutedClient]) {
+        let view = View {
+            now: self.now / CLUSTER_PACE,
+            timestamp: Timestamp::new(EPOCH_MILLIS + (self.now / MILLISECOND) as i64),
+            prng: &mut self.prng,
+            model: &mut self.model,
+            winding_down: self.winding_down,
+        };
+        (view, &mut self.clients)
+    }
+
+    fn with_client(&mut self, index: usize, act: impl FnOnce(&mut Client, &mut View<'_>) -> Wants) {
+        let (mut view, clients) = self.view();
+        let wants = act(&mut clients[index].client, &mut view);
+        if wants.disconnect {
+            return self.disconnect_client(index);
+        }
+        let routed = &mut self.clients[index];
+        routed.queued.extend(wants.bytes);
+        if let Some(nanos) = wants.wake_after.map(|nanos| nanos * CLUSTER_PACE)
+            && routed.wake_at.is_none_or(|planned| self.now + nanos < planned)
+        {
+            routed.wake_at = Some(self.now + nanos);
+            self.after(nanos, ClusterEvent::WakeClient(index));
+        }
+        let routed = &self.clients[index];
+        if routed.route_at.is_none() && !routed.queued.is_empty() {
+            let nanos = self.prng.below(routed.pause_nanos_max(self.winding_down));
+            self.plan_routing(index, nanos);
+        }
+    }
+
+    fn plan_routing(&mut self, index: usize, nanos: u64) {
+        self.clients[index].route_at = Some(self.now + nanos);
+        self.after(nanos, ClusterEvent::RouteClient(index));
+    }
+
+    pub(super) fn wake_client(&mut self, index: usize) {
+        let routed = &mut self.clients[index];
+        if routed.wake_at.take_if(|at| *at == self.now).is_some() && routed.is_connected {
+            self.with_client(index, Client::woken);
+        }
+    }
+
+    pub(super) fn route_client(&mut self, index: usize) {
+        let routed = &mut self.clients[index];
+        if routed.route_at.take_if(|at| *at == self.now).is_none() {
+            return;
+        }
+        if !std::mem::replace(&mut routed.is_connected, true) {
+            self.with_client(index, Client::connected);
+        } else if !routed.wave.is_empty() || self.send_wave(index).is_none() {
+            self.disconnect_client(index);
+        }
+    }
+
+    /// Sends the queued requests. Returns `None` if one of them cannot be routed to a broker.
+    fn send_wave(&mut self, index: usize) -> Option<()> {
+        let serving = self.layout.brokers().filter(|node| self.nodes[*node].is_serving());
+        let serving: Vec<usize> = serving.collect();
+        let any = *serving.get(self.prng.below(serving.len().max(1) as u64) as usize)?;
+        let newest = self.model.image()?;
+        let routed = &mut self.clients[index];
+        if routed.refresh_at <= self.now {
+            routed.refresh_at = self.now + self.prng.below(400 * MILLISECOND);
+            let first = self.nodes[any].shard(0)?;
+            let offered = Arc::clone(first.cluster_image().unwrap_or(first.image()));
+            // A client never goes back to an older leader (KIP-320).
+            let known = routed.metadata.take().filter(|it| it.at.index > offered.at.index);
+            routed.metadata = known.or(Some(offered));
+        }
+        let own = routed.metadata.clone()?;
+        // Read from followers only if log start offsets never move, since replicas would differ in
+        // them.
+        let reads_followers =
+            matches!(routed.client, Client::Consumer(_)) && !self.layout.cleanup.moves_starts();
+        let mut timeout = REQUEST_TIMEOUT_NANOS >> self.prng.below(2);
+        for frame in frames(&std::mem::take(&mut routed.queued)) {
+            let request = FramedRequest::new(frame);
+            let route = if request.api == ApiKey::Fetch {
+                let follower = (reads_followers && self.prng.percent(25)).then(|| node_id(any));
+                request.narrow_fetch(&newest, follower, &mut self.prng)
+            } else if let Some(zombie) = self.zombie_for(&request) {
+                Some((zombie, frame.to_vec()))
+            } else if let Some(id) = request.produced(&newest)
+                && !self.layout.elects_uncleanly
+            {
+                Some((self.clients[index].leader_of(id, &newest, node_id(any)), frame.to_vec()))
+            } else {
+                let is_fresh = request.is_read() || self.layout.elects_uncleanly;
+                let target = request.target(if is_fresh { &newest } else { &own });
+                let has_leader = |id: &_| is_fresh || node_index(*id).is_some();
+                target.filter(has_leader).map(|id| (id, frame.to_vec()))
+            };
+            let (target, bytes) = route.unwrap_or_else(|| (node_id(any), frame.to_vec()));
+            self.send_request(index, node_index(target)?, &request, bytes);
+            if request.is_assigning() {
+                timeout = ASSIGNMENT_TIMEOUT_NANOS;
+            }
+        }
+        self.plan_routing(index, timeout);
+        Some(())
+    }
+
+    /// A fenced broker that still believes it leads the request's partition. A producer with
+    /// `acks=1` does not notice the failover, and keeps sending there.
+    fn zombie_for(&self, request: &FramedRequest<'_>) -> Option<NodeId> {
+        self.seen.fenced.iter().copied().filter(|_| request.is_acks_one()).find(|id| {
+            let node = node_index(*id).map(|index| &self.nodes[index]);
+            let first = node.filter(|node| node.is_serving()).and_then(|node| node.shard(0));
+            first.is_some_and(|first| request.target(first.image()) == Some(*id))
+        })
+    }
+
+    fn send_request(&mut self, index: usize, node: usize, of: &FramedRequest<'_>, bytes: Vec<u8>) {
+        let from = (self.nodes.len() + index % CLIENT_HOSTS, SocketUser::Client(index));
+        let known = self.clients[index].sockets.get(&node).copied();
+        let socket = known.unwrap_or_else(|| self.connect(from, node, CLIENT_PORT));
+        let id = self.model.image().filter(|_| of.is_acks_one()).and_then(|it| of.produced(&it));
+        let unreplicated_produce = id.map(|id| (id, of.version, self.now));
+        let routed = &mut self.clients[index];
+        routed.sockets.insert(node, socket);
+        routed.wave.push_back(AwaitedResponse { node, socket, unreplicated_produce });
+        self.send(socket, bytes);
+    }
+
+    pub(super) fn client_reads(&mut self, index: usize, socket: SocketId) {
+        while let Some(awaited) = self.clients[index].wave.front().copied() {
+            let received = &mut self.network.sockets[awaited.socket].received;
+            let Some(frame) = frames(received).next().map(<[u8]>::to_vec) else { break };
+            received.drain(..frame.len());
+            let routed = &mut self.clients[index];
+            routed.wave.pop_front();
+            routed.route_at = routed.route_at.filter(|_| !routed.wave.is_empty());
+            let node = &self.nodes[awaited.node];
+            if let Some((id, version, sent)) = awaited.unreplicated_produce
+                && node.is_serving()
+                && node.replica(id).is_some()
+                && !self.model.deleted.contains(&id.topic)
+            {
+                let result =
+                    self.seen.duties.check((awaited.node, id), &frame[4..], (version, sent));
+                self.model.judge("session", result);
+            }
+            self.with_client(index, |client, view| client.received(view, &frame));
+        }
+        if self.network.sockets[socket].has_ended {
+            self.disconnect_client(index);
+        }
+    }
+
+    pub(super) fn disconnect_client(&mut self, index: usize) {
+        let routed = &mut self.clients[index];
+        (routed.is_connected, routed.refresh_at) = (false, 0);
+        routed.queued.clear();
+        routed.wave.clear();
+        // Only a producer's requests may still arrive: sequence numbers guard against late batches,
+        // but a late offset commit would overwrite a newer one.
+        let may_arrive_late = matches!(routed.client, Client::Producer(_));
+        for socket in std::mem::take(&mut routed.sockets).into_values() {
+            if !may_arrive_late {
+                self.network.drop_unread(socket);
+            }
+            self.close(socket);
+        }
+        let (mut view, clients) = self.view();
+        clients[index].client.disconnected(&mut view);
+        let nanos = self.prng.below(100 * MILLISECOND);
+        self.plan_routing(index, nanos);
+    }
+}

@@ -1,0 +1,245 @@
+//! Waits for the cluster to heal, and checks the final contents of its replicas.
+
+use std::collections::BTreeMap;
+
+use super::faults::{ClusterFault, Repair};
+use super::layout::{node_id, node_index};
+use super::network::Obstacle;
+use super::{ClusterEvent, ClusterWorld, MILLISECOND};
+use crate::check::kept::Starts;
+use crate::check::{self, Contents, contents, equal, gives_way, healed, partitions_in, repaired};
+use crate::client::{Client, TOPICS};
+use crate::metadata::{IN_SYNC_MIN_SETTING, Image};
+use crate::report::{RunReport, Violation};
+use crate::types::{NodeId, TopicPartition};
+
+const CHECK_NANOS: u64 = 50 * MILLISECOND;
+
+/// A state that the cluster has to reach by itself.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Expectation {
+    Health,
+    HealthBefore(ClusterFault),
+    /// The node that this network obstacle cuts off has left the in-sync sets of the partitions in
+    /// which it lags.
+    OutOfSync(usize, Obstacle),
+    /// The full disk of this node blocks no partition that other nodes could serve.
+    GivenWay(usize),
+    /// The cluster is healthy, all clients are done, and all replicas have caught up.
+    End,
+}
+
+/// The log start offset and the batches of each replica.
+type ReplicaLogs = BTreeMap<TopicPartition, Vec<(NodeId, i64, Vec<u8>)>>;
+
+impl ClusterWorld<'_> {
+    /// Suspends further faults until `expectation` is met. The first check is `nanos` from now.
+    pub(super) fn expect(&mut self, expectation: Expectation, nanos: u64) {
+        self.tell(|_| format!("EXPECTING {expectation:?}"));
+        let within = match expectation {
+            Expectation::OutOfSync(..) => healed::OUT_OF_SYNC_WITHIN_NANOS,
+            Expectation::GivenWay(_) => gives_way::WITHIN_NANOS,
+            _ => healed::WITHIN_NANOS,
+        };
+        self.expected = Some((expectation, self.now + nanos + within));
+        self.model.cluster.get_or_insert_default().is_healing = true;
+        self.nodes.iter_mut().for_each(|node| node.doom = None);
+        self.after(nanos, ClusterEvent::CheckExpectation);
+    }
+
+    pub(super) fn check_expectation(&mut self) {
+        let (expectation, deadline) = self.expected.expect("a check is planned only for one");
+        let result = match expectation {
+            Expectation::OutOfSync(node, _) => self.check_out_of_sync(node),
+            Expectation::GivenWay(_) => Ok(()),
+            _ => self.check_health(),
+        };
+        let result = result.map_err(Violation::of("healed")).and_then(|()| match expectation {
+            Expectation::End => self.check_end(),
+            Expectation::GivenWay(node) => {
+                self.check_given_way(node).map_err(Violation::of("gives_way"))
+            }
+            _ => self.check_repaired().map_err(Violation::of("repaired")),
+        });
+        match result {
+            Err(late) if self.now > deadline => {
+                return self.model.broken(late.property, late.message);
+            }
+            Err(_) => return self.after(CHECK_NANOS, ClusterEvent::CheckExpectation),
+            Ok(()) => self.model.cluster.get_or_insert_default().is_healing = self.winding_down,
+        }
+        (self.seen.unknown_loss, self.seen.may_refuse_start) = (None, None);
+        match expectation {
+            Expectation::Health => self.plan_next_fault(),
+            Expectation::HealthBefore(fault) => self.inject(fault),
+            Expectation::OutOfSync(_, obstacle) => {
+                self.repair(Repair::Network(obstacle));
+                self.plan_next_fault();
+            }
+            Expectation::GivenWay(node) => {
+                self.repair(Repair::Disks(node));
+                self.plan_next_fault();
+            }
+            Expectation::End => self.is_finished = true,
+        }
+    }
+
+    fn check_repaired(&mut self) -> Result<(), String> {
+        let Some((node, rot)) = &self.seen.rotten_segment else { return Ok(()) };
+        repaired::check_file(self.nodes[*node].disks.disk(0), rot)?;
+        self.seen.rotten_segment = None;
+        Ok(())
+    }
+
+    fn check_out_of_sync(&self, node: usize) -> Result<(), String> {
+        let image = self.model.image().ok_or("no metadata is committed")?;
+        for (id, state) in partitions_in(&image) {
+            let end = |node: usize| Some(self.nodes[node].replica(id)?.end().offset);
+            let lags = end(node) < node_index(state.leader).and_then(end);
+            if lags
+                && !self.nodes[node].is_transferring(id)
+                && state.in_sync_replicas.contains(&node_id(node))
+            {
+                let (node, name) = (node_id(node), self.name_of(id));
+                return Err(format!("node {node} cannot fetch {name}, and stays in sync"));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_given_way(&self, index: usize) -> Result<(), String> {
+        let image = self.model.image().ok_or("no metadata is committed")?;
+        let (node, own) = (&self.nodes[index], node_id(index));
+        for shard in node.shards().filter(|_| node.is_serving()) {
+            for (id, state) in partitions_in(&image) {
+                let topic = image.topic(id.topic).expect("it has the partition");
+                let own_min =
+                    topic.settings.get(IN_SYNC_MIN_SETTING).and_then(|it| it.parse().ok());
+                let in_sync_min = own_min.unwrap_or(self.layout.min_in_sync);
+                gives_way::check((own, shard), (id, state), in_sync_min).map_err(|what| {
+                    format!("node {own} has a full disk, and {what} {}", self.name_of(id))
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_health(&self) -> Result<(), String> {
+        let image = self.model.image().ok_or("no metadata is committed")?;
+        self.active_controller().ok_or("the quorum has no leader")?;
+        for (index, node) in self.nodes.iter().enumerate() {
+            let id = node_id(index);
+            let process = node.process.as_ref().filter(|it| it.paused_until <= self.now);
+            let process = process.filter(|_| self.open_faults == 0).ok_or("a fault lasts")?;
+            if process.stopping.is_some() {
+                return Err(format!("node {id} does not stop"));
+            }
+            if self.layout.is_broker(index) && !(node.is_serving() && image.is_active(id)) {
+                return Err(format!("broker {id} does not serve"));
+            }
+            let first = node.shard(0).expect("it is not stopping");
+            healed::check_node(first, &image, self.layout.is_controller(index))
+                .map_err(|what| format!("node {id} {what}"))?;
+        }
+        partitions_in(&image).try_for_each(|(id, state)| {
+            healed::check_partition(state).map_err(|what| format!("{} {what}", self.name_of(id)))
+        })
+    }
+
+    fn check_end(&mut self) -> Result<(), Violation> {
+        let image = self.model.image().expect("the cluster is healthy");
+        let mut shards = self.nodes.iter().flat_map(|node| node.shards());
+        shards.try_for_each(check::ends::check).map_err(Violation::of("ends"))?;
+        self.check_caught_up(&image).map_err(Violation::of("healed"))?;
+        let mut clients = self.clients.iter().map(|routed| &routed.client);
+        let known = &mut self.model.transactions;
+        known.have_ended |= known.delayed.is_empty() && !clients.clone().any(Client::may_transact);
+        check::processed::check_end(&self.model).map_err(Violation::of("processed"))?;
+        match clients.position(|client| !client.is_done()) {
+            Some(index) => Err(Violation::of("finish")(format!("client {index} does not finish"))),
+            None => Ok(()),
+        }
+    }
+
+    fn check_caught_up(&self, image: &Image) -> Result<(), String> {
+        for index in self.layout.brokers() {
+            let (node, own) = (&self.nodes[index], node_id(index));
+            let mut shards = node.shards();
+            shards.try_for_each(|shard| healed::check_shard(own, shard, image))?;
+            for (id, state) in partitions_in(image).filter(|(_, it)| it.replicas.contains(&own)) {
+                let leader = node_index(state.leader).and_then(|it| self.nodes[it].replica(id));
+                healed::check_replica(node.replica(id), leader)
+                    .map_err(|what| format!("{} on node {own} {what}", self.name_of(id)))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads all replicas directly from their stores. This bypasses the shards, which cannot
+    /// continue afterwards.
+    fn read_replicas(&mut self, image: &Image) -> Result<ReplicaLogs, String> {
+        let mut logs = ReplicaLogs::new();
+        for (id, state) in partitions_in(image) {
+            for replica in &state.replicas {
+                let name = format!("{} on node {replica}", self.name_of(id));
+                let node = &mut self.nodes[node_index(*replica).expect("a broker")];
+                let clock = node.clock(self.now);
+                let broker = &mut node.process.as_mut().expect("it serves").broker;
+                let shard = broker.shard(0).expect("it serves").placement().owner(id).get();
+                let store = broker.shard(shard).expect("it serves").store_mut();
+                let slot = store.slot(id).ok_or_else(|| format!("{name} is missing"))?;
+                let start = store.partition(slot).log.start_offset().get();
+                let bytes = contents::read_all(store, slot, &mut node.disks, clock);
+                let bytes = bytes.map_err(|what| format!("{name}: {what}"))?;
+                logs.entry(id).or_default().push((*replica, start, bytes));
+            }
+        }
+        Ok(logs)
+    }
+
+    /// Whether the run may end now. The replicas can be read only while no disk request is in flight.
+    pub(super) fn may_finish(&mut self) -> bool {
+        if !self.is_finished || !self.nodes.iter().all(|node| node.is_idle()) {
+            return false;
+        }
+        if self.check_health().is_err() || self.check_end().is_err() {
+            self.is_finished = false;
+            self.after(CHECK_NANOS, ClusterEvent::CheckExpectation);
+        }
+        self.is_finished
+    }
+
+    pub(super) fn finish(&mut self) -> Result<RunReport, Violation> {
+        let image = self.model.image().expect("the cluster is healthy");
+        let mut logs = self.read_replicas(&image).map_err(Violation::of("contents"))?;
+        let is_internal = |id: &TopicPartition| {
+            image.topic(id.topic).is_some_and(|topic| !TOPICS.contains(&&*topic.name))
+        };
+        for (id, replicas) in &logs {
+            equal::check(replicas, is_internal(id) || self.layout.cleanup.compacts())
+                .map_err(|what| Violation::of("equal")(format!("{}: {what}", self.name_of(*id))))?;
+        }
+        logs.retain(|id, _| !is_internal(id) && !self.model.deleted.contains(&id.topic));
+        for rank in 0..logs.values().map(Vec::len).max().unwrap_or(1) {
+            self.check_promises(&logs, rank)?;
+        }
+        self.report.count_clients(&self.model);
+        self.report.cluster.millis = self.now / MILLISECOND;
+        self.nodes.iter().for_each(|node| self.report.disk.add(&node.disks.counts()));
+        Ok(self.report)
+    }
+
+    /// Checks replica number `rank` of each partition: every replica on its own must have all
+    /// records that were acknowledged or shown.
+    fn check_promises(&self, logs: &ReplicaLogs, rank: usize) -> Result<(), Violation> {
+        let (mut all, mut starts) = (Contents::new(), Starts::new());
+        for (id, replicas) in logs {
+            let (_, start, bytes) = &replicas[rank % replicas.len()];
+            let key = (id.topic, id.partition.get());
+            let log = contents::decode(bytes, self.layout.cleanup.compacts());
+            all.insert(key, log.map_err(Violation::of("contents"))?);
+            starts.insert(key, *start);
+        }
+        check::promises(&self.model, &all, &starts)
+    }
+}

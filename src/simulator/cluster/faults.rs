@@ -1,0 +1,360 @@
+//! The faults of a simulated cluster. Faults may overlap, and each is repaired when its duration
+//! ends.
+
+use super::clients::CLIENT_HOSTS;
+use super::ending::Expectation;
+use super::layout::node_id;
+use super::network::{AffectedTraffic, Obstacle, SocketUser};
+use super::nodes::Crash;
+use super::{ClusterEvent, ClusterWorld, MILLISECOND};
+use crate::disks::Disks;
+use crate::io::FileName;
+use crate::prng::Prng;
+use crate::world::CAPACITY;
+
+const FAULTS: usize = 12;
+/// Time within which a broker has checked its free space.
+const FULL_DISK_NOTICED_MILLIS: u64 = 600;
+/// Largest clock error. Brokers refuse records that are an hour ahead of their clock.
+const CLOCK_ERROR_MILLIS_MAX: u64 = 55 * 60_000;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ClusterFaultKind {
+    /// The process is killed between two of its effects.
+    Kill,
+    PowerCut,
+    /// The process is killed, and the power fails during its next startup.
+    PowerCutInStart,
+    /// All nodes lose power at once.
+    Blackout,
+    /// A controlled shutdown.
+    Stop,
+    Pause,
+    /// Half of all connections break.
+    Disconnect,
+    /// A node, and perhaps further hosts, are cut off from the others.
+    Partition,
+    OneWayPartition,
+    /// A node reaches brokers and clients, but no other controller.
+    LostControllers,
+    /// A node of a healthy cluster cannot fetch until it has left the in-sync sets.
+    LostLeaders,
+    Delay,
+    SlowDisk,
+    FullDisk,
+    FailingDisk,
+    /// A node of a healthy cluster restarts with empty disks.
+    EmptiedDisk,
+    /// A node of a healthy cluster restarts from a backup that was taken while it ran, like a
+    /// volume snapshot.
+    RestoredDisk,
+    ClockJump,
+    /// The disks stop completing requests.
+    StalledDisk,
+    /// A sector of a segment is corrupted on a running node of a healthy cluster.
+    RottenSegment,
+    /// A sector of a file that startup reads is corrupted while the node is down.
+    RottenFile,
+}
+
+impl ClusterFaultKind {
+    /// All kinds in declaration order, with their weights. Kinds of weight 0 occur only in runs
+    /// with [`has_worn_disks`].
+    pub(super) const ALL: [(Self, usize); 21] = [
+        (Self::Kill, 6),
+        (Self::PowerCut, 6),
+        (Self::PowerCutInStart, 2),
+        (Self::Blackout, 1),
+        (Self::Stop, 4),
+        (Self::Pause, 3),
+        (Self::Disconnect, 2),
+        (Self::Partition, 4),
+        (Self::OneWayPartition, 3),
+        (Self::LostControllers, 3),
+        (Self::LostLeaders, 1),
+        (Self::Delay, 3),
+        (Self::SlowDisk, 3),
+        (Self::FullDisk, 1),
+        (Self::FailingDisk, 1),
+        (Self::EmptiedDisk, 2),
+        (Self::RestoredDisk, 1),
+        (Self::ClockJump, 1),
+        (Self::StalledDisk, 0),
+        (Self::RottenSegment, 0),
+        (Self::RottenFile, 0),
+    ];
+
+    fn loses_data(self) -> bool {
+        matches!(
+            self,
+            Self::EmptiedDisk | Self::RestoredDisk | Self::RottenSegment | Self::RottenFile
+        )
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ClusterFault {
+    pub kind: ClusterFaultKind,
+    /// The time since the previous fault.
+    pub after_millis: u64,
+    pub lasts_millis: u64,
+    /// Seeds the choice of the node and other details, independently of the run's other faults.
+    seed: u16,
+}
+
+impl ClusterFault {
+    /// Whether this is a full-disk fault that starts in a healthy cluster and lasts until the
+    /// disk's replicas have given up leadership and left the in-sync sets.
+    fn stays_full(self) -> bool {
+        self.kind == ClusterFaultKind::FullDisk && self.seed.is_multiple_of(2)
+    }
+}
+
+#[derive(Debug)]
+pub(super) enum Repair {
+    Network(Obstacle),
+    Disks(usize),
+}
+
+/// Whether a run has stalling disks, corrupt sectors and frequent scrubbing.
+pub(super) fn has_worn_disks(seed: u64) -> bool {
+    Prng::new(seed ^ 0x5c7b).percent(30)
+}
+
+/// The faults of a seed. Each seed omits some kinds, so that the others overlap more often.
+pub fn cluster_faults(seed: u64) -> Vec<ClusterFault> {
+    let mut prng = Prng::new(seed ^ 0x5eed);
+    let mut kinds = vec![ClusterFaultKind::Kill];
+    for (kind, weight) in
+        ClusterFaultKind::ALL.into_iter().filter(|it| it.1 > 0 && prng.percent(60))
+    {
+        kinds.extend(core::iter::repeat_n(kind, weight));
+    }
+    if has_worn_disks(seed) {
+        use ClusterFaultKind::{RestoredDisk, RottenFile, RottenSegment, StalledDisk};
+        kinds.extend([StalledDisk, RottenSegment, RottenFile, RestoredDisk].repeat(5));
+    }
+    let pause_millis_max = [400, 800, 1300][prng.below(3) as usize];
+    let fault = |_| {
+        let after_max = if prng.percent(25) { 60 } else { pause_millis_max };
+        let lasts_max = [50, 500, 1000, 2500][prng.below(4) as usize];
+        ClusterFault {
+            kind: kinds[prng.below(kinds.len() as u64) as usize],
+            after_millis: prng.below(after_max),
+            lasts_millis: 1 + prng.below(lasts_max),
+            seed: prng.next_u64() as u16,
+        }
+    };
+    (0..FAULTS).map(fault).collect()
+}
+
+impl ClusterWorld<'_> {
+    pub(super) fn plan_next_fault(&mut self) {
+        let millis = self.planned.front().map_or(500, |fault| fault.after_millis);
+        self.after(millis * MILLISECOND, ClusterEvent::Fault);
+    }
+
+    pub(super) fn next_fault(&mut self) {
+        let Some(fault) = self.planned.pop_front() else {
+            self.winding_down = true;
+            return self.expect(Expectation::End, 0);
+        };
+        match fault.kind {
+            kind if kind.loses_data() && self.layout.changes_voters => self.plan_next_fault(),
+            kind if kind.loses_data()
+                || kind == ClusterFaultKind::LostLeaders
+                || fault.stays_full() =>
+            {
+                self.expect(Expectation::HealthBefore(fault), 0);
+            }
+            _ => {
+                if self.check_health().is_ok() {
+                    self.take_backups();
+                }
+                self.inject(fault);
+            }
+        }
+    }
+
+    pub(super) fn inject(&mut self, fault: ClusterFault) {
+        use ClusterFaultKind as Kind;
+        let prng = &mut Prng::new(u64::from(fault.seed));
+        let (any, hits_controller) = (prng.below(self.nodes.len() as u64), prng.percent(25));
+        let node = self.active_controller().filter(|_| hits_controller).unwrap_or(any as usize);
+        if fault.kind.loses_data() && !self.may_lose_disk(node) {
+            return self.plan_next_fault();
+        }
+        let ClusterFault { kind, lasts_millis, .. } = fault;
+        self.tell(|_| format!("FAULT {kind:?} of node {} for {lasts_millis} ms", node_id(node)));
+        self.report.cluster.faults[kind as usize] += 1;
+        let nanos = lasts_millis * MILLISECOND;
+        let crash = Crash { cuts_power: kind != Kind::Kill, down_nanos: nanos };
+        match kind {
+            Kind::Kill | Kind::PowerCut => self.nodes[node].doom = Some((prng.below(40), crash)),
+            Kind::PowerCutInStart => {
+                self.crash(node, Crash { cuts_power: false, down_nanos: MILLISECOND });
+                self.nodes[node].doom = Some((prng.below(300), crash));
+            }
+            Kind::Blackout => (0..self.nodes.len()).for_each(|node| {
+                self.crash(node, Crash { down_nanos: prng.below(nanos), ..crash });
+            }),
+            Kind::Stop => self.stop(node, nanos),
+            Kind::Pause => {
+                let process = self.nodes[node].process.iter_mut();
+                process.for_each(|process| process.paused_until = self.now + nanos);
+            }
+            Kind::Disconnect => self.break_connections(prng),
+            Kind::Partition | Kind::OneWayPartition | Kind::LostControllers | Kind::Delay => {
+                self.obstruct(fault, node, prng);
+            }
+            Kind::LostLeaders => {
+                let (from, traffic) = (1 << node, AffectedTraffic::RequestsToBrokers);
+                let obstacle = Obstacle { from, to: !from, traffic, delay_nanos: None };
+                self.network.obstacles.push(obstacle);
+                self.open_faults += 1;
+                return self.expect(Expectation::OutOfSync(node, obstacle), nanos);
+            }
+            Kind::SlowDisk | Kind::FullDisk | Kind::FailingDisk => {
+                return self.harm_disk(fault, node, prng);
+            }
+            Kind::EmptiedDisk | Kind::RestoredDisk => {
+                self.crash(node, Crash { cuts_power: prng.percent(50), ..crash });
+                self.replace_disks(node, kind == Kind::RestoredDisk, prng);
+                if self.seen.unknown_loss.is_some() || !self.keeps_two_copies() {
+                    return self.expect(Expectation::Health, nanos);
+                }
+            }
+            Kind::StalledDisk => {
+                let lasts_millis = 1000 + lasts_millis;
+                self.nodes[node].stalled_until = self.now + lasts_millis * MILLISECOND;
+                self.plan_repair(ClusterFault { lasts_millis, ..fault }, Repair::Disks(node));
+            }
+            Kind::RottenSegment => return self.rot_segment(node, prng),
+            Kind::RottenFile => return self.rot_file(node, crash, prng),
+            Kind::ClockJump => {
+                let ahead = prng.below(2 * CLOCK_ERROR_MILLIS_MAX) as i64;
+                self.nodes[node].clock_ahead_millis = ahead - CLOCK_ERROR_MILLIS_MAX as i64;
+                self.model.transactions.clocks_differ = true;
+            }
+        }
+        self.plan_next_fault();
+    }
+
+    /// Replaces a stopped node's disks with empty ones or, if `restores` is set, with its backup.
+    /// The marker file `restored` is sometimes omitted, as an operator might forget it.
+    pub(super) fn replace_disks(&mut self, index: usize, restores: bool, prng: &mut Prng) {
+        let (node, directories) = (&mut self.nodes[index], &self.layout.directories);
+        self.report.disk.add(&node.disks.counts());
+        node.disks = Disks::new(directories, CAPACITY, prng);
+        let Some(backup) = node.backup.take().filter(|_| restores) else { return };
+        node.disks = backup;
+        if prng.percent(70) {
+            node.disks.touch(&directories[0], "restored");
+        } else {
+            self.seen.unknown_loss = Some(index);
+        }
+    }
+
+    /// Copies the disks of a healthy cluster, if a later fault will restore one.
+    pub(super) fn take_backups(&mut self) {
+        let is_wanted = self.planned.iter().any(|it| it.kind == ClusterFaultKind::RestoredDisk);
+        for node in self.nodes.iter_mut().filter(|_| is_wanted) {
+            let backup =
+                node.backup.insert(Disks::new(&self.layout.directories, CAPACITY, &mut self.prng));
+            for directory in &self.layout.directories {
+                node.disks.copy_to(backup, &FileName::new(directory));
+            }
+        }
+    }
+
+    /// Whether `node` can lose its disk safely: the other nodes have all records and form a
+    /// majority of the voters.
+    fn may_lose_disk(&self, node: usize) -> bool {
+        let Some(image) = self.model.image() else { return false };
+        let mut states = image.topics().flat_map(|topic| &topic.partitions);
+        self.layout.replicas_min > 1
+            && states.all(|state| state.in_sync_replicas.len() > 1)
+            && (!self.layout.is_controller(node) || self.layout.controllers().count() > 2)
+    }
+
+    /// Whether committed records always have a second copy. If not, further faults could leave a
+    /// replica with an emptied disk as the last one eligible to lead (KIP-966).
+    fn keeps_two_copies(&self) -> bool {
+        self.layout.min_in_sync > 1
+    }
+
+    fn break_connections(&mut self, prng: &mut Prng) {
+        for socket in (1..self.network.sockets.len()).step_by(2) {
+            if self.network.sockets[socket].user != SocketUser::Nobody && prng.percent(50) {
+                self.reset(socket);
+            }
+        }
+    }
+
+    fn obstruct(&mut self, fault: ClusterFault, node: usize, prng: &mut Prng) {
+        let hosts = self.nodes.len() + CLIENT_HOSTS;
+        let mut some = |percent| {
+            (0..hosts).filter(|_| prng.percent(percent)).fold(0, |all, host| all | 1 << host)
+        };
+        // Hosts on neither side can reach both sides.
+        let inside: u32 = 1 << node | some(15);
+        let mut sides = [inside, !inside & some(80)];
+        sides.rotate_left(prng.below(2) as usize);
+        let traffic = match fault.kind {
+            ClusterFaultKind::LostControllers => AffectedTraffic::Controllers,
+            ClusterFaultKind::Delay if prng.percent(40) => AffectedTraffic::Controllers,
+            _ => AffectedTraffic::All,
+        };
+        let is_delay = fault.kind == ClusterFaultKind::Delay;
+        let delay_nanos = is_delay.then(|| (50 * MILLISECOND) << prng.below(4));
+        for way in 0..if fault.kind == ClusterFaultKind::OneWayPartition { 1 } else { 2 } {
+            let obstacle = Obstacle { from: sides[way], to: sides[1 - way], traffic, delay_nanos };
+            self.tell(|_| format!("  {obstacle}"));
+            self.network.obstacles.push(obstacle);
+            self.plan_repair(fault, Repair::Network(obstacle));
+        }
+    }
+
+    fn harm_disk(&mut self, fault: ClusterFault, node: usize, prng: &mut Prng) {
+        let disks = &mut self.nodes[node].disks;
+        let disk = disks.disk(prng.below(self.layout.directories.len() as u64) as usize);
+        match fault.kind {
+            ClusterFaultKind::SlowDisk => disk.faults.slow = 10 + prng.below(90),
+            ClusterFaultKind::FullDisk => disk.set_capacity(disk.used() + prng.below(50_000)),
+            _ => (disk.faults.sync_failures, disk.faults.write_failures) = (200_000, 50_000),
+        }
+        // The other voters must be able to commit changes without this node.
+        let has_quorum = !self.layout.is_controller(node) || self.layout.controllers().count() > 2;
+        if fault.stays_full() && has_quorum {
+            self.open_faults += 1;
+            let nanos = (FULL_DISK_NOTICED_MILLIS + fault.lasts_millis) * MILLISECOND;
+            return self.expect(Expectation::GivenWay(node), nanos);
+        }
+        self.plan_repair(fault, Repair::Disks(node));
+        self.plan_next_fault();
+    }
+
+    fn plan_repair(&mut self, fault: ClusterFault, repair: Repair) {
+        self.open_faults += 1;
+        self.after(fault.lasts_millis * MILLISECOND, ClusterEvent::Repair(repair));
+    }
+
+    pub(super) fn repair(&mut self, repair: Repair) {
+        self.open_faults -= 1;
+        match repair {
+            Repair::Network(obstacle) => {
+                self.tell(|_| format!("REPAIRED {obstacle}"));
+                self.network.obstacles.retain(|other| *other != obstacle);
+                self.retransmit();
+            }
+            Repair::Disks(node) => {
+                self.tell(|_| format!("REPAIRED disks of node {}", node_id(node)));
+                self.nodes[node].disks.mend(CAPACITY);
+                // An offline directory comes back only with a restart.
+                if !self.nodes[node].has_sound_disks() {
+                    self.stop(node, MILLISECOND);
+                }
+            }
+        }
+    }
+}

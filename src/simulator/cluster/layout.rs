@@ -1,0 +1,232 @@
+//! The nodes of a simulated cluster and their settings, derived from the seed.
+
+use super::faults::has_worn_disks;
+use crate::balance::BalanceConfig;
+use crate::balancing;
+use crate::broker::LISTENER;
+use crate::client::SESSION_MILLIS;
+use crate::config::{BrokerSettings, Endpoint};
+use crate::handlers::Identity;
+use crate::model::{CLUSTER_PACE, Cleanup};
+use crate::prng::Prng;
+use crate::settings::{cleanup, compression, has_transactions, members, resolve};
+use crate::types::{Address, NodeId};
+
+pub(super) const CLIENT_PORT: u16 = 9092;
+pub(super) const CONTROLLER_PORT: u16 = 9093;
+const BROKER_PORT: u16 = 9094;
+/// A host name that resolves to the addresses of all controllers.
+pub(super) const SHARED_NAME: &str = "controllers";
+const RACK_AWARE: &str =
+    "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";
+/// The possible clusters, with one letter per node: `b` for broker, `c` for controller, `x` for
+/// both.
+const SHAPES: [&str; 12] =
+    ["x", "xx", "xxx", "xxx", "xxx", "xxx", "xbb", "cbb", "cbbb", "xxxb", "ccxbb", "xxxxx"];
+
+#[derive(Clone, Debug)]
+pub(super) struct ClusterLayout {
+    roles: &'static str,
+    /// The node that begins as a standalone broker and later joins the cluster, if any.
+    pub(super) grows_from: Option<usize>,
+    /// No reassignment goes below this number of replicas.
+    pub(super) replicas_min: usize,
+    pub(super) min_in_sync: usize,
+    pub(super) elects_uncleanly: bool,
+    /// If set, the run removes and adds quorum voters. Such runs never empty a disk, because the
+    /// quorum could then lose its majority.
+    pub(super) changes_voters: bool,
+    pub(super) session_millis: u64,
+    pub(super) directories: Vec<String>,
+    pub(super) cleanup: Cleanup,
+    pub(super) members: Vec<(&'static str, bool)>,
+    pub(super) has_transactions: bool,
+    pub(super) balance: Option<BalanceConfig>,
+    has_broker_listener: bool,
+    /// If set, every second broker still uses the client listener for inter-broker traffic, as in
+    /// the middle of a rolling change.
+    changes_broker_listener: bool,
+    has_shared_name: bool,
+    has_racks: bool,
+    segment_bytes: u64,
+    common_settings: Vec<String>,
+    cluster_settings: Vec<String>,
+}
+
+pub(super) fn node_id(node: usize) -> NodeId {
+    NodeId::new(node as i32 + 1)
+}
+
+pub(super) fn node_index(id: NodeId) -> Option<usize> {
+    usize::try_from(id.get() - 1).ok()
+}
+
+pub(super) fn node_named(host: &str) -> Option<usize> {
+    node_index(NodeId::new(host.strip_prefix("node")?.parse().ok()?))
+}
+
+pub(super) fn listener_name(port: u16) -> &'static str {
+    match port {
+        CONTROLLER_PORT => "CONTROLLER",
+        BROKER_PORT => "BROKERS",
+        _ => LISTENER,
+    }
+}
+
+pub(super) fn endpoint(node: usize, port: u16) -> Endpoint {
+    Endpoint { name: listener_name(port).to_owned(), host: format!("node{}", node_id(node)), port }
+}
+
+impl ClusterLayout {
+    pub(super) fn new(seed: u64) -> Self {
+        let mut prng = Prng::new(seed ^ 0x1a70);
+        let roles = SHAPES[prng.below(SHAPES.len() as u64) as usize];
+        let factor = roles.matches(['x', 'b']).count().min(if prng.percent(80) { 3 } else { 2 });
+        let elects_uncleanly = !has_transactions(seed) && prng.percent(15);
+        let (cleanup, mut common_settings) = cleanup(seed);
+        let (mut members, for_members) = members(seed, cleanup);
+        members.retain(|_| !elects_uncleanly);
+        common_settings.extend(for_members);
+        common_settings.extend(compression(seed).map(|codec| format!("compression.type={codec}")));
+        common_settings.extend([
+            format!("num.partitions={}", 1 + prng.below(3)),
+            format!("group.consumer.session.timeout.ms={}", SESSION_MILLIS * CLUSTER_PACE),
+            "group.consumer.min.session.timeout.ms=1".to_owned(),
+            "group.consumer.min.heartbeat.interval.ms=1".to_owned(),
+            "group.consumer.heartbeat.interval.ms=100".to_owned(),
+            "offsets.topic.num.partitions=2".to_owned(),
+            "transaction.state.log.num.partitions=2".to_owned(),
+            "transaction.abort.timed.out.transaction.cleanup.interval.ms=200".to_owned(),
+        ]);
+        let directories = &["/data", "/b"][..1 + usize::from(prng.percent(20))];
+        let combined = if prng.percent(50) { roles.find('x') } else { roles.rfind('x') };
+        let mut of_names = Prng::new(seed ^ 0x9a3e);
+        let mut layout = Self {
+            roles,
+            grows_from: combined.filter(|_| prng.percent(15)),
+            replicas_min: factor.min(if prng.percent(70) { 2 } else { 1 }),
+            min_in_sync: factor.min(if prng.percent(65) { 2 } else { 1 }),
+            elects_uncleanly,
+            changes_voters: prng.percent(30),
+            session_millis: 400 << prng.below(2),
+            directories: directories.iter().map(|path| (*path).to_owned()).collect(),
+            cleanup,
+            members,
+            has_transactions: has_transactions(seed),
+            balance: balancing::config(seed),
+            has_broker_listener: prng.percent(50),
+            changes_broker_listener: of_names.percent(30),
+            has_shared_name: of_names.percent(30) && roles.matches(['x', 'c']).count() > 2,
+            has_racks: false,
+            segment_bytes: 8 << 10 << prng.below(3),
+            common_settings,
+            cluster_settings: Vec::new(),
+        };
+        layout.cluster_settings = layout.choose_cluster_settings(factor, &mut prng);
+        layout
+            .cluster_settings
+            .extend(has_worn_disks(seed).then(|| "scrub.interval.ms=700".into()));
+        layout.has_racks = has_worn_disks(seed) && prng.percent(50);
+        layout.cluster_settings.extend(layout.has_racks.then(|| RACK_AWARE.to_owned()));
+        layout
+    }
+
+    fn choose_cluster_settings(&self, factor: usize, prng: &mut Prng) -> Vec<String> {
+        let names_ids = prng.percent(50);
+        let controllers = self.controllers().map(node_id).map(|id| match names_ids {
+            true => format!("{id}@node{id}:{CONTROLLER_PORT}"),
+            false => format!("node{id}:{CONTROLLER_PORT}"),
+        });
+        let key = if names_ids { "voters" } else { "bootstrap.servers" };
+        let controllers = match self.has_shared_name && !names_ids {
+            true => format!("{SHARED_NAME}:{CONTROLLER_PORT}"),
+            false => controllers.collect::<Vec<_>>().join(","),
+        };
+        vec![
+            format!("controller.quorum.{key}={controllers}"),
+            "controller.listener.names=CONTROLLER".to_owned(),
+            "controller.quorum.election.timeout.ms=150".to_owned(),
+            "controller.quorum.election.backoff.max.ms=150".to_owned(),
+            "controller.quorum.fetch.timeout.ms=400".to_owned(),
+            "controller.quorum.request.timeout.ms=500".to_owned(),
+            format!("metadata.log.max.record.bytes.between.snapshots={}", 1000 << prng.below(6)),
+            format!("broker.session.timeout.ms={}", self.session_millis),
+            format!("default.replication.factor={factor}"),
+            format!("min.insync.replicas={}", self.min_in_sync),
+            format!("unclean.leader.election.enable={}", self.elects_uncleanly),
+            format!("controlled.shutdown.enable={}", prng.percent(85)),
+            format!("leader.imbalance.check.interval.seconds={}", 1 << prng.below(6)),
+            format!("replica.lag.time.max.ms={}", 300 << prng.below(3)),
+            "replica.fetch.wait.max.ms=200".to_owned(),
+            format!("replica.fetch.backoff.ms={}", 20 << prng.below(3)),
+            format!("replica.fetch.max.bytes={}", 4000 << prng.below(5)),
+            "replica.socket.timeout.ms=1000".to_owned(),
+        ]
+    }
+
+    pub(super) fn nodes(&self) -> usize {
+        self.roles.len()
+    }
+
+    pub(super) fn is_broker(&self, node: usize) -> bool {
+        self.roles.as_bytes()[node] != b'c'
+    }
+
+    pub(super) fn is_controller(&self, node: usize) -> bool {
+        self.roles.as_bytes()[node] != b'b'
+    }
+
+    pub(super) fn brokers(&self) -> impl Iterator<Item = usize> {
+        (0..self.nodes()).filter(|node| self.is_broker(*node))
+    }
+
+    pub(super) fn controllers(&self) -> impl Iterator<Item = usize> {
+        (0..self.nodes()).filter(|node| self.is_controller(*node))
+    }
+
+    pub(super) fn identity(&self, node: usize, is_standalone: bool) -> Identity {
+        let rack = self.has_racks.then(|| format!("rack{}", node % 2));
+        let mut identity = Identity { node: node_id(node), rack, ..Identity::default() };
+        if self.is_broker(node) {
+            identity.endpoints.push(endpoint(node, CLIENT_PORT));
+            if self.has_broker_listener && !is_standalone {
+                identity.endpoints.push(endpoint(node, BROKER_PORT));
+            }
+        }
+        if self.is_controller(node) && !is_standalone {
+            let own = endpoint(node, CONTROLLER_PORT);
+            identity.own_controller = Some(Address { host: own.host.clone(), port: own.port });
+            identity.controller_endpoints.push(own);
+        }
+        identity
+    }
+
+    pub(super) fn settings(&self, node: usize, is_standalone: bool) -> BrokerSettings {
+        let identity = self.identity(node, is_standalone);
+        let endpoints = identity.endpoints.iter().chain(&identity.controller_endpoints);
+        let listeners = endpoints.map(|it| format!("{}://{}:{}", it.name, it.host, it.port));
+        let mut all = self.common_settings.clone();
+        all.extend([
+            format!("node.id={}", identity.node),
+            format!("log.dirs={}", self.directories.join(",")),
+            format!("listeners={}", listeners.collect::<Vec<_>>().join(",")),
+        ]);
+        if !is_standalone {
+            let roles = match (self.is_broker(node), self.is_controller(node)) {
+                (true, true) => "broker,controller",
+                (true, false) => "broker",
+                (false, _) => "controller",
+            };
+            let protocols = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,BROKERS:PLAINTEXT";
+            all.push(format!("process.roles={roles}"));
+            all.push(format!("listener.security.protocol.map={protocols}"));
+            let lags = self.changes_broker_listener && node % 2 == 1;
+            let endpoints = &identity.endpoints;
+            let between_brokers = if lags { endpoints.first() } else { endpoints.last() };
+            let between_brokers = between_brokers.map(|it| &it.name);
+            all.extend(between_brokers.map(|name| format!("inter.broker.listener.name={name}")));
+            all.extend_from_slice(&self.cluster_settings);
+        }
+        resolve(&all.iter().map(String::as_str).collect::<Vec<_>>(), self.segment_bytes)
+    }
+}

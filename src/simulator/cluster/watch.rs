@@ -1,0 +1,155 @@
+//! Inspects a shard after each of its event loop turns, to check the properties that no client can
+//! observe.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::layout::{node_id, node_index};
+use super::{ClusterWorld, ShardPlace};
+use crate::check::complete::CommittedEnds;
+use crate::check::one_leader::QuorumLeaders;
+use crate::check::same_image::ImageHistory;
+use crate::check::session::LeaderDuties;
+use crate::check::{decided, decisions, memory, partitions_in, repaired, replicated};
+use crate::io::simulated::Rot;
+use crate::metadata::{Image, NO_LEADER, PartitionState};
+use crate::types::{NodeId, TopicPartition, Uuid};
+
+#[derive(Debug, Default)]
+pub(super) struct Observations {
+    images: ImageHistory,
+    leaders: QuorumLeaders,
+    committed: CommittedEnds,
+    /// All topics that have appeared in committed metadata.
+    topics: BTreeSet<Uuid>,
+    /// A node that may have lost records without noticing, and so remains an eligible leader. Until
+    /// it has caught up, it is exempt from the check that eligible leaders have all committed
+    /// records.
+    pub(super) unknown_loss: Option<usize>,
+    /// A node with a damaged file, which may refuse to start.
+    pub(super) may_refuse_start: Option<usize>,
+    pub(super) rotten_segment: Option<(usize, Rot)>,
+    pub(super) fenced: BTreeSet<NodeId>,
+    pub(super) duties: LeaderDuties,
+}
+
+impl ClusterWorld<'_> {
+    /// The node that leads the quorum in the highest epoch.
+    pub(super) fn active_controller(&self) -> Option<usize> {
+        let leaders = self.nodes.iter().enumerate().filter_map(|(index, node)| {
+            let quorum = node.shard(0)?.quorum()?;
+            quorum.is_leader().then(|| (quorum.epoch(), index))
+        });
+        leaders.max().map(|(_, index)| index)
+    }
+
+    pub(super) fn watch(&mut self, place: ShardPlace) {
+        let broker = self.nodes[place.node].process.as_mut().map(|process| &mut process.broker);
+        self.model.judge("memory", memory::check(broker));
+        if place.shard == 0 {
+            self.watch_metadata(place.node);
+        }
+        let result = decided::check(&mut self.model, &self.seen.topics);
+        self.model.judge("decided", result);
+        let (Some(shard), Some(image)) =
+            (self.nodes[place.node].shard(place.shard), self.model.image())
+        else {
+            return;
+        };
+        self.model.judge("repaired", repaired::check_alarms(&self.model, shard.store()));
+        let has_session = shard.store().has_session(self.nodes[place.node].clock(self.now).instant);
+        for partition in shard.store().partitions() {
+            self.seen.duties.note(place.node, partition, has_session, self.now);
+            let id = partition.id;
+            let Some(state) = image.partition(id) else { continue };
+            let has_risen = self.seen.committed.note(node_id(place.node), partition);
+            let result = self.check_complete(id, state, Some(place.node).filter(|_| !has_risen));
+            self.model.judge("complete", result);
+            if partition.is_leader() && !self.layout.elects_uncleanly {
+                let result = replicated::check(&self.model, partition, self.seen.committed.end(id));
+                self.model.judge("replicated", result);
+            }
+        }
+    }
+
+    /// Checks that the replicas that may be elected leader have all committed records. If `only` is
+    /// set, checks only the replica on that node.
+    fn check_complete(
+        &self,
+        id: TopicPartition,
+        state: &PartitionState,
+        only: Option<usize>,
+    ) -> Result<(), String> {
+        let eligible =
+            state.eligible_leaders.iter().filter(|id| node_index(**id) != self.seen.unknown_loss);
+        let candidates = state.in_sync_replicas.iter().chain(eligible);
+        for index in candidates.filter_map(|id| node_index(*id)) {
+            let node = &self.nodes[index];
+            if only.is_none_or(|only| only == index)
+                && node.is_serving()
+                && node.has_sound_disks()
+                && !node.is_transferring(id)
+            {
+                self.seen.committed.check(id, node.replica(id)).map_err(|what| {
+                    format!("node {} may lead {}, but {what}", node_id(index), self.name_of(id))
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn watch_metadata(&mut self, index: usize) {
+        let node = &self.nodes[index];
+        let Some(shard) = node.shard(0) else { return };
+        if let Some(quorum) = shard.quorum() {
+            self.model.judge("one_leader", self.seen.leaders.check(node_id(index), quorum));
+        }
+        if node.process.as_ref().is_some_and(|process| process.is_standalone) && node.is_serving() {
+            return self.publish(Arc::clone(shard.image()));
+        }
+        let Some(image) = shard.cluster_image().filter(|image| image.at.index > 0).cloned() else {
+            return;
+        };
+        let before = self.seen.images.newest().cloned();
+        self.model.judge("same_image", self.seen.images.check(node_id(index), &image));
+        if before.as_ref().is_none_or(|before| before.at.index < image.at.index) {
+            let before = before.unwrap_or_else(|| Arc::new(Image::new(image.cluster_id)));
+            self.publish(Arc::clone(&image));
+            self.image_committed(&before, &image);
+        }
+    }
+
+    fn publish(&mut self, image: Arc<Image>) {
+        self.seen.topics.extend(image.topics().map(|topic| topic.id));
+        self.model.cluster.get_or_insert_default().image = Some(image);
+    }
+
+    fn image_committed(&mut self, before: &Image, image: &Image) {
+        self.tell_changes(before, image);
+        self.model.judge("decisions", decisions::check(before, image));
+        self.seen.fenced =
+            image.brokers.values().filter(|it| it.is_fenced).map(|it| it.id).collect();
+        for (id, state) in partitions_in(image) {
+            let Some(old) = before.partition(id) else { continue };
+            let is_elected = state.leader_epoch != old.leader_epoch && state.leader != NO_LEADER;
+            self.report.cluster.count_change(old, state);
+            if is_elected && state.is_recovering && self.layout.elects_uncleanly {
+                self.elected_uncleanly(id, state);
+            }
+            self.model.judge("complete", self.check_complete(id, state, None));
+        }
+    }
+
+    /// Handles an unclean election: removes from the model the acknowledged records that the new
+    /// leader may lack.
+    fn elected_uncleanly(&mut self, id: TopicPartition, state: &PartitionState) {
+        self.report.cluster.unclean_elections += 1;
+        let leader = node_index(state.leader).and_then(|node| self.nodes[node].replica(id));
+        let kept = self.seen.committed.elected_uncleanly(id, state.leader_epoch, leader);
+        let known = self.model.partitions.entry((id.topic, id.partition.get())).or_default();
+        known.acknowledged.retain(|offset, _| *offset < kept.get());
+        // Disconnect all clients, to drop acknowledgements of the old leader that are still in
+        // flight.
+        (0..self.clients.len()).for_each(|client| self.disconnect_client(client));
+    }
+}
