@@ -2,19 +2,38 @@
 //! feeds them inputs and executes their queued outputs in order.
 
 mod boot;
+mod cluster;
+mod director;
 mod journal;
 mod member;
 
 use crate::config::BrokerSettings;
 use crate::controller::{Candidate, Policy};
-use crate::metadata::Topic;
+use crate::handlers::{ClusterView, Identity};
+use crate::metadata::{Image, Topic};
+use crate::partitions::Topics;
 use crate::store::Store;
 use crate::types::{NodeId, TopicPartition};
 
 pub(crate) use self::boot::with_replacement_step;
 pub use self::boot::{BOOT_DISK, Boot, BootOutput, DIRECTORIES_DISK, FoundDirectory};
+pub use self::cluster::{ClusterNode, Deferred, NodeOutput, NodeRequest, QUORUM_DISK};
+pub use self::director::{Director, Proposal};
 pub use self::journal::{JOURNAL_DISK, Journal, JournalOutput, JournalStart};
 pub use self::member::{MemberOutput, Membership, NodeParts};
+
+/// The state of the first shard that the machines of this module borrow for one call.
+#[derive(Debug)]
+pub struct LocalState<'a> {
+    pub identity: &'a Identity,
+    pub settings: &'a BrokerSettings,
+    /// The image that the first shard has applied.
+    pub image: &'a Image,
+    /// The view most recently sent to the shards.
+    pub view: &'a ClusterView,
+    pub topics: &'a Topics,
+    pub store: &'a mut Store,
+}
 
 /// The name of a file while it is being written.
 fn temporary(name: &str) -> String {

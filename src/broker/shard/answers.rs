@@ -1,14 +1,14 @@
 //! Routes answers to the requests that wait for them, on this shard or another.
 
 use super::balancing::BalanceMessage;
-use super::cluster::QUORUM_DISK;
-use super::{Effect, Message, Shard};
+use super::coordinators::CoordinatorHost;
+use super::{Effect, Message, Shard, directories, moves};
 use crate::controller;
 use crate::coordinator::transaction::TransactionResponse;
 use crate::io::DiskResult;
-use crate::node::{BOOT_DISK, DIRECTORIES_DISK, JOURNAL_DISK};
+use crate::node::{BOOT_DISK, DIRECTORIES_DISK, JOURNAL_DISK, QUORUM_DISK};
 use crate::partitions::{
-    Answer, Ask, CoordinatorQuestion, HeldQuestion, Job, JobResult, Outbound, Prepared, Question,
+    Answer, CoordinatorQuestion, HeldQuestion, Job, JobResult, Outbound, Prepared, Question,
 };
 use crate::protocol::ApiKey;
 use crate::record::Invalid;
@@ -44,29 +44,42 @@ impl Shard {
             let pushed = self.parts.pushed_metrics.drain(..).map(Box::new);
             self.effects.extend(pushed.map(Effect::ClientMetrics));
         }
-        self.parts.store.take_requests(&mut self.disk_requests);
-        if !self.disk_requests.is_empty() {
-            self.effects.extend(self.disk_requests.drain(..).map(Effect::Disk));
-        }
+        self.parts.store.take_requests(&mut self.effects.disk_requests);
+        self.effects.submit_disk_requests();
     }
 
     fn route_to_host(&mut self, now: Now, question: CoordinatorQuestion) {
         match self.parts.placement.route(question.id) {
             Some(own) if own == self.parts.shard => {
-                self.host_asked(now, question.id, question.request, question.reply);
+                self.with_coordinators(now, |host| host.asked(now, question));
             }
-            Some(other) => self.send(other, Message::AskHost(question)),
+            Some(other) => self.effects.send(other, Message::AskHost(question)),
             None => self.parts.outbound.held.push_back(HeldQuestion::Host(question)),
         }
     }
 
-    /// Serves a request for a partition of this shard, and delivers the answer if it is available
-    /// at once.
-    #[inline]
-    pub(super) fn serve_partition(&mut self, now: Now, id: TopicPartition, ask: Ask, reply: Reply) {
-        if let Some(answer) = self.parts.partitions(now).serve(id, ask, reply) {
+    /// Passes an input to the coordinators' host, and delivers the answers that result from it. A
+    /// delivery may call this function again; `depth` keeps the steps of the two calls apart.
+    #[inline(never)]
+    pub(super) fn with_coordinators(
+        &mut self,
+        now: Now,
+        input: impl FnOnce(&mut CoordinatorHost<'_>),
+    ) {
+        let depth = self.coordinators.depth();
+        input(&mut self.coordinator_host());
+        while let Some((reply, answer)) = self.coordinator_host().next_answer(now, depth) {
             self.deliver(now, reply, answer);
         }
+    }
+
+    fn coordinator_host(&mut self) -> CoordinatorHost<'_> {
+        self.coordinators.host(&mut self.parts, &mut self.effects, &mut self.metrics)
+    }
+
+    /// Unloads the coordinators of partitions that this shard no longer leads in the same epoch.
+    pub(super) fn uncoordinate_lost(&mut self, now: Now) {
+        self.with_coordinators(now, |host| host.unload_lost());
     }
 
     fn store_event(&mut self, now: Now, event: StoreEvent) {
@@ -85,7 +98,7 @@ impl Shard {
                 self.look_again(now, waiter.fetch);
             }
             StoreEvent::Readable(waiter) => {
-                self.send(waiter.shard, Message::Readable { fetch: waiter.fetch });
+                self.effects.send(waiter.shard, Message::Readable { fetch: waiter.fetch });
             }
             StoreEvent::Read(reply, id, answer) => {
                 let answer = self.parts.partitions(now).read_ended(id, reply, answer);
@@ -94,22 +107,34 @@ impl Shard {
                 }
             }
             StoreEvent::Room => self.wake_without_room(now),
-            StoreEvent::MetadataIsOld if !self.stopping => {
+            StoreEvent::MetadataIsOld if !self.parts.stopping => {
                 self.with_journal(now, |it, _| it.write_snapshot())
             }
             StoreEvent::MetadataIsOld => {}
             StoreEvent::Plenty => self.with_journal(now, |it, _| it.retry_snapshot()),
-            StoreEvent::Log(event) => self.effects.push(Effect::Log(event)),
-            StoreEvent::Drained => self.send(ShardId::FIRST, Message::Drained),
+            StoreEvent::Log(event) => self.effects.log(event),
+            StoreEvent::Drained => self.effects.send(ShardId::FIRST, Message::Drained),
             StoreEvent::Removed => self.partitions_removed(now),
-            StoreEvent::Copied(id, target) => self.partition_copied(now, id, target),
-            StoreEvent::DirectoryFailed(it, error) => self.directory_failed(now, &it, error),
-            StoreEvent::Truncated(id) => self.truncated(now, id),
+            StoreEvent::Copied(id, target) => {
+                if let Some(command) = moves::completion(&self.parts.image, id, target) {
+                    self.route_command(now, None, command);
+                }
+            }
+            StoreEvent::DirectoryFailed(it, error) => {
+                self.effects.log(directories::failure_event(&self.parts.image, &it, error));
+                self.uncoordinate_lost(now);
+                self.effects.send(ShardId::FIRST, Message::DirectoryFailed { id: it.id });
+            }
+            StoreEvent::Truncated(id) => {
+                if !self.roles().truncated(now, id) {
+                    self.coordinators.start_all(&mut self.parts);
+                }
+            }
             StoreEvent::TransferDurable(id, source) => {
-                self.tell(source, BalanceMessage::Durable(id))
+                self.effects.send_balance(source, BalanceMessage::Durable(id))
             }
             StoreEvent::WantsCopy { id, offset, attempt } => {
-                self.ask_for_copy(now, id, offset, attempt)
+                self.replica_host().ask_for_copy(now, id, offset, attempt)
             }
             StoreEvent::Stopped => self.store_stopped(now),
         }
@@ -118,7 +143,7 @@ impl Shard {
     /// Routes an answer to the destination in `reply`.
     pub(super) fn deliver(&mut self, now: Now, reply: Reply, answer: Answer) {
         if reply.shard != self.parts.shard {
-            self.send(reply.shard, Message::Answer { reply, answer });
+            self.effects.send(reply.shard, Message::Answer { reply, answer });
             return;
         }
         match reply.to {
@@ -131,9 +156,11 @@ impl Shard {
                 self.settled(now, id, settled);
             }
             Destination::Connection => self.silently_appended(now, ConnectionId::new(reply.key)),
-            Destination::Coordinators => self.host_answered(now, reply.key, answer),
+            Destination::Coordinators => {
+                self.with_coordinators(now, |host| host.answered(now, reply.key, answer))
+            }
             Destination::Verification => self.batch_verified(now, reply.key, answer),
-            Destination::Lookup => self.looked_up(answer),
+            Destination::Lookup => self.lookups.looked_up(answer),
             Destination::Compaction => unreachable!("a compaction asks no partition"),
         }
     }
@@ -141,11 +168,11 @@ impl Shard {
     /// Routes the controller's answer to the destination in `reply`.
     pub(super) fn deliver_command(&mut self, now: Now, reply: Reply, answer: controller::Answer) {
         if reply.shard != self.parts.shard {
-            self.send(reply.shard, Message::Commanded { reply, answer });
+            self.effects.send(reply.shard, Message::Commanded { reply, answer });
             return;
         }
         if reply.to == Destination::Coordinators {
-            return self.host_commanded(now, reply.key, &answer);
+            return self.with_coordinators(now, |host| host.commanded(reply.key, &answer));
         }
         let id = reply.key;
         let Some(operation) = self.operations.get_mut(id) else { return };
@@ -170,10 +197,12 @@ impl Shard {
                 let answer = self.parts.partitions(now).record_found(id, found);
                 self.deliver(now, reply, answer);
             }
-            JobResult::LoadedBatches(read) => self.batches_loaded(now, reply.key, read),
+            JobResult::LoadedBatches(read) => {
+                self.with_coordinators(now, |host| host.batches_loaded(now, reply.key, read))
+            }
             JobResult::Compacted(work) => {
                 if let Err(fault) = self.parts.store.compaction_computed(id, *work, now) {
-                    self.fail(fault);
+                    self.effects.fail(fault);
                 }
             }
             JobResult::Prepared { connection, prepared, working_bytes_max } => {
@@ -236,8 +265,12 @@ impl Shard {
 
     pub(super) fn message(&mut self, now: Now, from: ShardId, message: Message) {
         match message {
-            Message::Ask { id, ask, reply } => self.serve_partition(now, id, ask, reply),
-            Message::AskHost(it) => self.host_asked(now, it.id, it.request, it.reply),
+            Message::Ask { id, ask, reply } => {
+                if let Some(answer) = self.parts.partitions(now).serve(id, ask, reply) {
+                    self.deliver(now, reply, answer);
+                }
+            }
+            Message::AskHost(it) => self.with_coordinators(now, |host| host.asked(now, it)),
             Message::Balance(message) => self.balance_message(now, from, *message),
             Message::Answer { reply, answer } => self.deliver(now, reply, answer),
             Message::Readable { fetch } => self.look_again(now, fetch),
@@ -246,7 +279,7 @@ impl Shard {
             Message::Commanded { reply, answer } => self.deliver_command(now, reply, answer),
             Message::Image { image, changed } => self.apply_image(now, image, &changed),
             Message::ImageApplied { index } => self.image_applied(now, index),
-            Message::Replay { directories } => self.replay(now, directories),
+            Message::Replay { directories } => self.startup.replay(directories, &mut self.effects),
             Message::Replayed { logs } => self.with_boot(now, |boot, _| boot.replayed(now, logs)),
             Message::Recover { image, sources, fences, directories } => {
                 self.recover(now, image, *sources, &fences, &directories);
@@ -265,12 +298,12 @@ impl Shard {
                 self.throttle.quotas.used_elsewhere(&usage, now.instant);
             }
             Message::Connected { connection, address, is_served } => {
-                self.connected(now, (from, connection), address, is_served);
+                let Self { admission, parts, effects, .. } = self;
+                admission.connected(now, (from, connection), address, is_served, parts, effects);
             }
             Message::Admitted { connection, verdict } => self.admitted(now, connection, verdict),
             Message::Disconnected { connection, address } => {
-                self.admission.gone((from, connection), address);
-                self.admit_connections(now);
+                self.admission.disconnected(now, (from, connection), address, &mut self.effects);
             }
             Message::Drained => self.with_boot(now, |boot, _| boot.shard_drained()),
             Message::DirectoryFailed { id } => self.set_directory_offline(now, id),
@@ -280,8 +313,13 @@ impl Shard {
 
     pub(super) fn disk_answered(&mut self, now: Now, owner: Owner, token: u32, result: DiskResult) {
         match owner {
-            Owner::Replay(key) => self.replay_answered(now, key, token, result),
-            Owner::Recovery(key) => self.recovery_answered(now, key, token, result),
+            Owner::Replay(key) => {
+                self.startup.replay_answered(key, token, result, &mut self.effects)
+            }
+            Owner::Recovery(key) => {
+                let Self { startup, parts, effects, .. } = self;
+                startup.recovery_answered(now, key, token, result, parts, effects);
+            }
             Owner::Outside(BOOT_DISK) => {
                 self.with_boot(now, |it, prng| it.disk_answered(prng, token, result))
             }
@@ -291,15 +329,19 @@ impl Shard {
             Owner::Outside(JOURNAL_DISK) => {
                 self.with_journal(now, |it, store| it.disk_answered(store, token, result))
             }
-            Owner::Outside(QUORUM_DISK) => self.quorum_disk_answered(now, token, result),
-            Owner::Outside(_) => self.loading_part_read(now, token, result),
+            Owner::Outside(QUORUM_DISK) => {
+                self.with_node(now, |node, _| node.quorum.disk_answered(now, token, result))
+            }
+            Owner::Outside(_) => {
+                self.with_coordinators(now, |host| host.loading_part_read(now, token, result))
+            }
             _ => {
                 if let Err(fault) = self.parts.store.completed(owner, token, result, now) {
-                    self.fail(fault);
+                    self.effects.fail(fault);
                 }
             }
         }
         self.metadata_decided(now);
-        self.start_progressed(now);
+        self.startup.progressed(&mut self.parts, &mut self.effects);
     }
 }

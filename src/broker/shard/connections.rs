@@ -8,12 +8,15 @@ use std::sync::Arc;
 use slab::Slab;
 use smallvec::SmallVec;
 
+use super::SHARED_BUFFER_BYTES;
 use super::unsent::Unsent;
 use crate::balance::Affinity;
-use crate::connection::{Inbox, Outbox, Permits, Pipeline};
-use crate::handlers::{Access, LARGE_RESPONSE_BYTES, Party, PendingWrites, Session};
+use crate::connection::{Inbox, LENGTH_BYTES, Outbox, Permits, Pipeline};
+use crate::handlers::{self, Access, LARGE_RESPONSE_BYTES, Party, PendingWrites, Session};
+use crate::node::Deferred;
 use crate::partitions::OperationId;
 use crate::planted::{Bug, planted};
+use crate::protocol::ApiKey;
 use crate::types::{ConnectionId, Instant, Map};
 
 /// Limit on pending requests per connection.
@@ -163,6 +166,8 @@ pub(super) struct Connections {
     /// Caches the most recently used slot, since a request looks up its connection about twenty
     /// times.
     last_slot: usize,
+    /// The read buffer that all connections share.
+    pub(super) shared: Vec<u8>,
     pub(super) permits: Permits,
     /// Unsent responses. Their bytes also count in `permits`.
     pub(super) unsent: Unsent,
@@ -182,6 +187,7 @@ impl Connections {
             connections: Slab::new(),
             slots: Map::default(),
             last_slot: 0,
+            shared: vec![0; SHARED_BUFFER_BYTES],
             permits: Permits::new(request_bytes_max),
             unsent: Unsent::new(request_bytes_max / UNSENT_SHARE),
             without_room: Vec::new(),
@@ -384,5 +390,68 @@ impl Connections {
         gone.sort_unstable();
         gone.dedup();
         gone
+    }
+
+    /// The buffer for the connection's next read. `None` pauses reading.
+    #[inline]
+    pub(super) fn space(&mut self, id: ConnectionId) -> Option<&mut [u8]> {
+        let slot = self.slot(id)?;
+        let (open, permits) = (&mut self.connections[slot].1, &mut self.permits);
+        if !open.is_open() {
+            open.asleep = true;
+            return None;
+        }
+        let held = open.inbox.held_bytes();
+        if held > 0 && !permits.may_read(id, held, open.inbox.missing_bytes()) {
+            open.paused.permit = true;
+            open.asleep = true;
+            return None;
+        }
+        let shared_bytes = self.shared.len().min(permits.read_bytes_max());
+        let shared = &mut self.shared[..shared_bytes];
+        if held == 0 {
+            // Read into the shared buffer: the start of a request needs no memory reservation.
+            open.inbox.read_shared();
+            return Some(shared);
+        }
+        let before = open.inbox.capacity_bytes();
+        // Count the buffer before it is used, so that the same memory is not granted twice.
+        open.inbox.space(shared);
+        permits.changed(before, open.inbox.capacity_bytes());
+        Some(open.inbox.space(shared))
+    }
+
+    /// Reserves the pipeline position of a response that the shard sends later.
+    pub(super) fn defer(
+        &mut self,
+        connection: ConnectionId,
+        api: ApiKey,
+        memory_bytes: usize,
+    ) -> Deferred {
+        let open = self.get_mut(connection).expect("it has sent the request");
+        open.waiting_bytes += memory_bytes;
+        open.pending_writes.begin(handlers::access(api));
+        Deferred { connection, api, turn: open.pipeline.begin(), memory_bytes }
+    }
+
+    /// Whether the client has sent another request after a deferred one.
+    pub(super) fn holds_up_others(&self, deferred: &Deferred) -> bool {
+        self.get(deferred.connection).is_some_and(|open| {
+            open.inbox.held_bytes() > 0 || !open.pipeline.is_last(deferred.turn)
+        })
+    }
+
+    /// Whether a producer or consumer uses the connection, judging by its past and buffered
+    /// requests.
+    pub(super) fn carries_data(&self, connection: ConnectionId) -> bool {
+        let Some(open) = self.get(connection) else { return false };
+        let mut rest = open.inbox.held();
+        let mut apis = core::iter::from_fn(|| {
+            // The API key follows the length; the request need not be complete.
+            let (length, frame) = rest.split_first_chunk::<LENGTH_BYTES>()?;
+            rest = frame.get(u32::from_be_bytes(*length) as usize..).unwrap_or_default();
+            ApiKey::from_key(i16::from_be_bytes(*frame.first_chunk()?))
+        });
+        open.session.has_carried_data || apis.any(handlers::is_of_data_path)
     }
 }

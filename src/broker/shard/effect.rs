@@ -1,14 +1,16 @@
 //! Actions that a shard asks its driver to perform.
 
+use core::fmt::Display;
 use core::net::SocketAddr;
 
 use crate::handlers::PushedMetrics;
 use crate::io::DiskRequest;
 use crate::partitions::Job;
+use crate::peers::{PeerEffect, Peers};
 use crate::trace::Event;
 use crate::types::{ConnectionId, ShardId, Timestamp};
 
-use super::balancing::TransferredConnection;
+use super::balancing::{BalanceMessage, TransferredConnection};
 use super::message::Message;
 
 /// An action for the driver, the event loop that performs the shard's I/O. The driver executes
@@ -58,4 +60,84 @@ pub enum Exit {
     Stopped,
     /// A fatal error. The process must exit at once, without acknowledging anything more.
     Failed(String),
+}
+
+/// The outputs that the driver has not taken yet. All parts of a shard write to this one queue, so
+/// their effects keep their order.
+#[derive(Debug)]
+pub(super) struct Effects {
+    queue: Vec<Effect>,
+    /// These join the queue when the shard settles, after the other effects of the input.
+    pub(super) disk_requests: Vec<DiskRequest>,
+    /// Connections with new bytes to send.
+    pub(super) flushes: Vec<ConnectionId>,
+    shards: u16,
+}
+
+impl Effects {
+    pub(super) fn new(shards: u16) -> Self {
+        Self { queue: Vec::new(), disk_requests: Vec::new(), flushes: Vec::new(), shards }
+    }
+
+    #[inline]
+    pub(super) fn push(&mut self, effect: Effect) {
+        self.queue.push(effect);
+    }
+
+    #[inline]
+    pub(super) fn extend(&mut self, effects: impl Iterator<Item = Effect>) {
+        self.queue.extend(effects);
+    }
+
+    pub(super) fn log(&mut self, event: Event) {
+        self.push(Effect::Log(event));
+    }
+
+    pub(super) fn fail(&mut self, reason: impl Display) {
+        self.push(Effect::Exit(Exit::Failed(reason.to_string())));
+    }
+
+    pub(super) fn send(&mut self, to: ShardId, message: Message) {
+        self.push(Effect::Send { to, message });
+    }
+
+    pub(super) fn send_balance(&mut self, to: ShardId, message: BalanceMessage) {
+        self.send(to, Message::Balance(Box::new(message)));
+    }
+
+    /// Sends a message to every shard, including this one.
+    pub(super) fn send_to_all(&mut self, message: impl Fn() -> Message) {
+        for shard in (0..self.shards).map(ShardId::new) {
+            self.send(shard, message());
+        }
+    }
+
+    pub(super) fn send_to_others(&mut self, own: ShardId, message: impl Fn() -> Message) {
+        for shard in (0..self.shards).map(ShardId::new).filter(|shard| *shard != own) {
+            self.send(shard, message());
+        }
+    }
+
+    #[inline]
+    pub(super) fn submit_disk_requests(&mut self) {
+        if !self.disk_requests.is_empty() {
+            self.queue.extend(self.disk_requests.drain(..).map(Effect::Disk));
+        }
+    }
+
+    /// Queues the outputs of the connections to other nodes.
+    pub(super) fn take_from_peers(&mut self, peers: &mut Peers) {
+        self.flushes.append(&mut peers.flushes);
+        self.queue.extend(peers.effects.drain(..).map(|effect| match effect {
+            PeerEffect::Resolve(host) => Effect::Resolve(host),
+            PeerEffect::Connect(connection, address) => Effect::Connect { connection, address },
+            PeerEffect::Close(connection) => Effect::Close(connection),
+            PeerEffect::Problem(text) => Effect::Log(Event::ClusterProblem(text)),
+        }));
+    }
+
+    #[inline]
+    pub(super) fn move_into(&mut self, out: &mut Vec<Effect>) {
+        out.append(&mut self.queue);
+    }
 }

@@ -1,8 +1,10 @@
 //! Applies metadata images: creates, updates and removes this shard's partitions.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Effect, Message, Shard};
+use super::replica_host::check_followers;
+use super::{Message, Shard, directories, moves};
 use crate::metadata::{Image, Topic, resource_type};
 use crate::node::directory_name;
 use crate::partition::Partition;
@@ -10,11 +12,27 @@ use crate::quota::Limits;
 use crate::trace::Event;
 use crate::types::{Now, PartitionIndex, ShardId, TopicPartition, Uuid};
 
+/// The work of applied images that waits until the directories of removed replicas are gone.
+#[derive(Debug, Default)]
+pub(super) struct PendingImages {
+    /// Topics with a new replica that needs the name of such a directory.
+    deferred_topics: BTreeSet<Uuid>,
+    /// Indexes of the images that this shard has not yet confirmed to the first shard.
+    unacknowledged: Vec<u64>,
+}
+
 impl Shard {
     /// Applies an image, and confirms it to the first shard once it has taken full effect.
     pub(super) fn apply_image(&mut self, now: Now, image: Arc<Image>, changed: &[Uuid]) {
-        self.leave_directories(now, &image);
-        self.end_move(now, &image);
+        for id in directories::offline(&image, self.parts.identity.node) {
+            if self.parts.store.log_directory(id).is_some() {
+                self.parts.store.set_offline(id, now);
+                self.uncoordinate_lost(now);
+            }
+        }
+        if moves::end_if_decided(now, &mut self.parts.store, &image) {
+            self.uncoordinate_lost(now);
+        }
         for id in changed {
             match image.topic(*id) {
                 None => self.drop_topic(now, *id),
@@ -37,18 +55,18 @@ impl Shard {
         let configured =
             altered || !image.has_same_settings(&self.parts.image, resource_type::GROUP);
         let before = std::mem::replace(&mut self.parts.image, image);
-        if self.parts.cluster.is_member && self.serving {
-            self.take_roles(now, &changed);
+        if self.parts.cluster.is_member && self.parts.serving {
+            self.roles().take_all(now, &changed);
             if before.brokers != self.parts.image.brokers {
-                self.check_followers(now);
+                check_followers(now, &mut self.parts, &self.connections);
             }
             self.uncoordinate_lost(now);
         }
         self.seal_strays(now, &before);
-        self.tell_coordinators(topics_created, configured);
-        self.unacknowledged.push(index);
-        if self.serving {
-            self.coordinate_all();
+        self.coordinators.metadata_changed(&self.parts, topics_created, configured);
+        self.images.unacknowledged.push(index);
+        if self.parts.serving {
+            self.coordinators.start_all(&mut self.parts);
         }
         self.partitions_removed(now);
     }
@@ -79,7 +97,7 @@ impl Shard {
             // The settings were valid with the configuration file of that time. A changed file must
             // not prevent startup.
             let problem = errors.to_string();
-            self.effects.push(Effect::Log(Event::AlterationsUnused { problem }));
+            self.effects.log(Event::AlterationsUnused { problem });
             before.altered_fitting(&for_all, &for_this)
         });
         let storage = &settings.storage;
@@ -89,15 +107,16 @@ impl Shard {
             self.parts.store.set_compaction(&storage.compaction, cores);
         }
         self.parts.settings = Arc::new(settings);
-        self.pace_moves();
-        self.limit_connections();
+        moves::pace(&mut self.parts);
+        let network = &self.parts.settings.network;
+        self.admission.configure(network, &mut self.connections, &mut self.effects);
         true
     }
 
     fn drop_topic(&mut self, now: Now, topic: Uuid) {
         let Some(entry) = self.parts.topics.by_id(topic) else { return };
         let topic = Arc::clone(&entry.topic);
-        self.coordinators_without_topic(now, &topic);
+        self.with_coordinators(now, |host| host.topic_deleted(&topic));
         self.parts.placement.forget_topic(topic.id);
         for partition in partitions_of(&topic) {
             self.drop_replica(now, partition);
@@ -114,7 +133,7 @@ impl Shard {
     }
 
     fn drop_replica(&mut self, now: Now, id: TopicPartition) {
-        self.drop_role(id);
+        self.roles().give_up(id);
         match self.is_stray(id) {
             true => self.parts.store.set_aside(id, now),
             false => self.parts.store.remove(id, now),
@@ -135,7 +154,7 @@ impl Shard {
         let image = Arc::clone(&self.parts.image);
         for (id, mark) in image.stray_marks() {
             if before.stray_mark(id) != Some(mark) && self.is_stray(id) {
-                self.drop_role(id);
+                self.roles().give_up(id);
                 self.parts.store.seal_stray(id, now);
             }
         }
@@ -157,7 +176,7 @@ impl Shard {
             if !here {
                 continue;
             }
-            if self.serving {
+            if self.parts.serving {
                 self.parts.store.want_move(id, state.next_log_directory);
             }
             let settings = entry.partition_settings(id.partition);
@@ -167,7 +186,7 @@ impl Shard {
                     self.parts.store.partition_mut(slot).settings = settings;
                 }
                 None if generation > 0 && self.parts.store.is_removing() => {
-                    self.deferred_topics.insert(topic.id);
+                    self.images.deferred_topics.insert(topic.id);
                 }
                 None => {
                     let name = directory_name(topic, id);
@@ -185,18 +204,18 @@ impl Shard {
         if self.parts.store.is_removing() {
             return;
         }
-        while !self.stopping
-            && let Some(id) = self.deferred_topics.pop_first()
+        while !self.parts.stopping
+            && let Some(id) = self.images.deferred_topics.pop_first()
         {
             let Some(topic) = self.parts.image.topic(id).cloned() else { continue };
             self.take_topic(now, &topic);
-            if self.serving {
-                self.take_roles(now, &[id]);
-                self.coordinate_all();
+            if self.parts.serving {
+                self.roles().take_all(now, &[id]);
+                self.coordinators.start_all(&mut self.parts);
             }
         }
-        for index in std::mem::take(&mut self.unacknowledged) {
-            self.send(ShardId::FIRST, Message::ImageApplied { index });
+        for index in std::mem::take(&mut self.images.unacknowledged) {
+            self.effects.send(ShardId::FIRST, Message::ImageApplied { index });
         }
     }
 }

@@ -1,12 +1,11 @@
-//! Disconnects clients for invalid requests. Each disconnect is counted, and logged with the
-//! information that the client's operator needs to fix it.
+//! The reasons to disconnect a client. Each is logged with the information that the client's
+//! operator needs to fix it.
 
-use super::{Effect, Shard};
 use crate::connection::FrameError;
-use crate::handlers::supported_versions;
+use crate::handlers::{Refusal, Session, supported_versions};
 use crate::protocol::{ApiKey, ErrorCode, RequestHeader};
 use crate::trace::{DisconnectedClient, Event};
-use crate::types::{ClientFault, ConnectionId, Now};
+use crate::types::ClientFault;
 
 const TLS: &str = "it speaks TLS, which this listener does not: set security.protocol=PLAINTEXT in \
                    the client";
@@ -19,16 +18,19 @@ const NOT_READING: &str = "it did not read its responses while other clients wai
 /// Client ids are truncated to this many characters in log lines, since an id can be 32 KiB long.
 const CLIENT_CHARS_MAX: usize = 256;
 
-impl Shard {
-    /// Disconnects a client that sent an invalid frame. `rest` is the bytes after the length
-    /// prefix.
-    pub(super) fn refuse_frame(
-        &mut self,
-        now: Now,
-        connection: ConnectionId,
-        error: FrameError,
-        rest: &[u8],
-    ) {
+/// A client's fault that ends its connection.
+pub(super) struct Disconnect<'a> {
+    pub(super) fault: ClientFault,
+    problem: String,
+    /// The header of the offending request, if it can be read.
+    header: Option<RequestHeader<'a>>,
+}
+
+impl<'a> Disconnect<'a> {
+    /// An invalid frame. `rest` is the bytes after the length prefix, and `max` is
+    /// `socket.request.max.bytes`.
+    #[cold]
+    pub(super) fn for_frame(error: FrameError, rest: &'a [u8], max: usize) -> Self {
         match error {
             FrameError::Foreign(fault) => {
                 let problem = match fault {
@@ -36,30 +38,22 @@ impl Shard {
                     ClientFault::Http => HTTP,
                     _ => PROXY,
                 };
-                self.refuse(now, connection, fault, problem.to_owned(), None);
+                Self { fault, problem: problem.to_owned(), header: None }
             }
             FrameError::Length(length) => {
                 let problem = format!("it sent a request of {length} bytes");
-                self.refuse(now, connection, ClientFault::Malformed, problem, None);
+                Self { fault: ClientFault::Malformed, problem, header: None }
             }
             FrameError::TooLong { bytes } => {
-                let max = self.parts.settings.network.request_bytes_max;
                 let problem =
                     format!("its request of {bytes} bytes exceeds socket.request.max.bytes={max}");
                 let header = RequestHeader::split_frame(rest).ok().map(|(header, _)| header);
-                self.refuse(now, connection, ClientFault::TooLarge, problem, header.as_ref());
+                Self { fault: ClientFault::TooLarge, problem, header }
             }
         }
     }
 
-    /// Disconnects a client because of a request.
-    pub(super) fn refuse_request(
-        &mut self,
-        now: Now,
-        connection: ConnectionId,
-        (fault, problem): (ClientFault, &'static str),
-        frame: &[u8],
-    ) {
+    pub(super) fn for_request((fault, problem): Refusal, frame: &'a [u8]) -> Self {
         let header = RequestHeader::split_frame(frame).ok().map(|(header, _)| header);
         let api = header.as_ref().and_then(RequestHeader::api);
         let versions = api.and_then(|api| Some((api, supported_versions(api)?)));
@@ -73,55 +67,36 @@ impl Shard {
             (ClientFault::Unacknowledged, ..) => unacknowledged(problem),
             _ => problem.to_owned(),
         };
-        self.refuse(now, connection, fault, problem, header.as_ref());
+        Self { fault, problem, header }
     }
 
-    /// Disconnects a client whose `acks=0` produce request failed, since there is no response to
-    /// carry the error.
-    pub(super) fn refuse_unacknowledged(
-        &mut self,
-        now: Now,
-        connection: ConnectionId,
-        (api, version): (ApiKey, i16),
-        error: ErrorCode,
-    ) {
+    /// A failed produce request with `acks=0`, which has no response to carry the error.
+    #[cold]
+    pub(super) fn unacknowledged(api: ApiKey, version: i16, error: ErrorCode) -> Self {
         let header = RequestHeader {
             request_api_key: api.key(),
             request_api_version: version,
             ..RequestHeader::default()
         };
         let problem = unacknowledged(error.name());
-        self.refuse(now, connection, ClientFault::Unacknowledged, problem, Some(&header));
+        Self { fault: ClientFault::Unacknowledged, problem, header: Some(header) }
     }
 
-    /// Disconnects a client at once to free the memory of its responses.
-    pub(super) fn evict(&mut self, now: Now, connection: ConnectionId) {
-        self.refuse(now, connection, ClientFault::NotReading, NOT_READING.to_owned(), None);
-        self.close(now, connection);
+    /// The client's unread responses hold memory that other clients wait for.
+    pub(super) fn not_reading() -> Self {
+        Self { fault: ClientFault::NotReading, problem: NOT_READING.to_owned(), header: None }
     }
 
-    /// Logs and counts a client's fault, and closes the connection once the responses to its
-    /// earlier requests are sent.
-    fn refuse(
-        &mut self,
-        now: Now,
-        connection: ConnectionId,
-        fault: ClientFault,
-        problem: String,
-        header: Option<&RequestHeader<'_>>,
-    ) {
-        let Some(open) = self.connections.get(connection) else { return };
-        self.metrics.disconnected[fault as usize] += 1;
-        let client = header.and_then(|header| header.client_id).unwrap_or(&open.session.client);
-        let client = DisconnectedClient {
+    pub(super) fn into_event(self, session: &Session) -> Event {
+        let Self { fault, problem, header } = self;
+        let client = header.as_ref().and_then(|it| it.client_id).unwrap_or(&session.client);
+        Event::ClientDisconnected(Box::new(DisconnectedClient {
             fault,
             problem,
-            peer: open.session.peer,
+            peer: session.peer,
             client: client.chars().take(CLIENT_CHARS_MAX).collect(),
             request: header.map(|it| (it.request_api_key, it.request_api_version)),
-        };
-        self.effects.push(Effect::Log(Event::ClientDisconnected(Box::new(client))));
-        self.close_when_answered(now, connection);
+        }))
     }
 }
 

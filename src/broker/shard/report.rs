@@ -1,20 +1,23 @@
 //! Snapshots of a shard's state, for monitoring.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Shard;
+use super::{Connections, Coordinators, Following, Parts, Timing};
 use crate::coordinator::group::{GroupReport, Groups};
 use crate::coordinator::transaction::{TransactionCensus, Transactions};
+use crate::handlers::Operations;
 use crate::io::FileName;
 use crate::log::Removed;
 use crate::metadata::{Image, Topic};
 use crate::metrics::{Histogram, Metrics, SlowRequest};
+use crate::node::ClusterNode;
 use crate::partition::Partition;
 use crate::replication::ReplicationFigures;
 use crate::store::Skip;
 use crate::types::{
-    Address, NodeId, Now, Offset, PartitionIndex, ShardId, Timestamp, TopicPartition,
+    Address, Instant, NodeId, Now, Offset, PartitionIndex, ShardId, Timestamp, TopicPartition,
 };
 
 /// Limit on committed offsets per report. Groups beyond the limit are reported without offsets.
@@ -182,17 +185,53 @@ pub struct PartitionReport {
     pub dirty_ratio: Option<f64>,
 }
 
-impl Shard {
-    pub fn stage(&self) -> Stage {
-        match (self.stopping, self.serving) {
-            (true, _) => Stage::Stopping,
-            (false, false) => Stage::Starting,
-            (false, true) => Stage::Serving,
+/// The figures that earlier reports have seen, for those that are measured between two reports.
+#[derive(Debug, Default)]
+pub(super) struct ReportHistory {
+    /// For each partition whose last stable offset lags its high watermark: when a report first saw
+    /// that offset.
+    unstable_since: BTreeMap<(TopicPartition, Offset), Instant>,
+    /// The total bytes appended to each partition, and how many of them were appended while this
+    /// node was the leader.
+    led_bytes: BTreeMap<TopicPartition, (u64, u64)>,
+}
+
+/// One partition's entries of a [`ReportHistory`], which move with it to another shard.
+#[derive(Debug)]
+pub(super) struct PartitionHistory {
+    unstable_since: Option<((TopicPartition, Offset), Instant)>,
+    led_bytes: Option<(u64, u64)>,
+}
+
+impl ReportHistory {
+    pub(super) fn remove(&mut self, id: TopicPartition) -> PartitionHistory {
+        PartitionHistory {
+            unstable_since: self.unstable_since.extract_if(.., |key, _| key.0 == id).next(),
+            led_bytes: self.led_bytes.remove(&id),
         }
     }
 
-    /// Builds a report. The cost is linear in the number of partitions and committed offsets.
-    pub fn report(&mut self, now: Now) -> Report {
+    pub(super) fn insert(&mut self, id: TopicPartition, history: PartitionHistory) {
+        self.unstable_since.extend(history.unstable_since);
+        self.led_bytes.extend(history.led_bytes.map(|it| (id, it)));
+    }
+}
+
+/// The state that a [`Report`] is built from.
+pub(super) struct Reporter<'a> {
+    pub(super) history: &'a mut ReportHistory,
+    pub(super) parts: &'a mut Parts,
+    pub(super) connections: &'a Connections,
+    pub(super) operations: &'a Operations,
+    pub(super) coordinators: &'a Coordinators,
+    pub(super) following: &'a Following,
+    pub(super) node: Option<&'a ClusterNode>,
+    pub(super) metrics: &'a Metrics,
+    pub(super) timing: &'a Timing,
+}
+
+impl Reporter<'_> {
+    pub(super) fn report(&mut self, now: Now) -> Report {
         let lent = self.parts.outbound.lent_bytes();
         let unstable = self.unstable_partitions(now);
         let partitions = self.partition_reports(now);
@@ -243,7 +282,7 @@ impl Shard {
             transactions: self.transaction_census(),
             unstable,
             node: self.parts.settings.node_id,
-            replication: self.replication_figures(),
+            replication: self.following.figures(self.parts),
             cluster: self.cluster_report(now),
             brokers: self.broker_addresses(),
         }
@@ -259,7 +298,8 @@ impl Shard {
     }
 
     fn cluster_report(&self, now: Now) -> Option<ClusterReport> {
-        let (quorum, settings) = (self.quorum()?, &self.parts.settings);
+        let (node, settings) = (self.node?, &self.parts.settings);
+        let (quorum, image) = (&node.quorum, node.image());
         let mut report = ClusterReport {
             controller: quorum.leader().map(|(node, _)| node),
             epoch: quorum.epoch(),
@@ -268,7 +308,6 @@ impl Shard {
             out_of_sync: self.out_of_sync(now),
             ..ClusterReport::default()
         };
-        let Some(image) = self.cluster_image() else { return Some(report) };
         report.fenced_brokers = image.brokers.values().filter(|broker| broker.is_fenced).count();
         report.brokers = image.brokers.len() - report.fenced_brokers;
         for state in image.topics().flat_map(|topic| &topic.partitions) {
@@ -288,7 +327,7 @@ impl Shard {
     /// The reason why this node is out of sync, if any. A node without a controller counts as out
     /// of sync, because the ISRs in its metadata may be outdated.
     fn out_of_sync(&self, now: Now) -> Option<String> {
-        let (quorum, image) = (self.quorum()?, self.cluster_image()?);
+        let (quorum, image) = (&self.node?.quorum, self.node?.image());
         let (node, settings) = (self.parts.settings.node_id, self.parts.settings.cluster.as_ref()?);
         let has_session = self.parts.cluster.session_until.is_some_and(|end| now.instant < end);
         if quorum.leader().is_none() {
@@ -327,7 +366,7 @@ impl Shard {
     /// long it has not moved. That time is measured by comparing with earlier reports, so that
     /// appends need no clock and client timestamps have no influence.
     fn unstable_partitions(&mut self, now: Now) -> Vec<UnstablePartition> {
-        let before = std::mem::take(&mut self.unstable_since);
+        let before = std::mem::take(&mut self.history.unstable_since);
         let timeout_ms_max = self.parts.settings.transactions.timeout_ms_max.unsigned_abs();
         let late = Duration::from_millis(timeout_ms_max.into()) + LATE_AFTER;
         let led = self
@@ -341,7 +380,7 @@ impl Shard {
             let lag = lag.filter(|lag| *lag > 0)?;
             let name = (Arc::clone(self.parts.image.topic(id.topic)?), id.partition);
             let since = before.get(&(id, stable)).copied().unwrap_or(now.instant);
-            self.unstable_since.insert((id, stable), since);
+            self.history.unstable_since.insert((id, stable), since);
             let stalled = now.instant.since(since);
             Some(UnstablePartition { name, lag, stalled, is_late: stalled > late })
         });
@@ -367,13 +406,13 @@ impl Shard {
 
     fn partition_reports(&mut self, now: Now) -> Vec<PartitionReport> {
         let (before, is_alone) =
-            (std::mem::take(&mut self.led_bytes), self.parts.settings.cluster.is_none());
+            (std::mem::take(&mut self.history.led_bytes), self.parts.settings.cluster.is_none());
         // All bytes since the previous report are attributed to the current role.
         let mut appended_bytes = |partition: &Partition| {
             let (seen, led) = before.get(&partition.id).copied().unwrap_or_default();
             let all = partition.log.appended_bytes();
             let led = led + if partition.is_leader() { all.saturating_sub(seen) } else { 0 };
-            self.led_bytes.insert(partition.id, (all, led));
+            self.history.led_bytes.insert(partition.id, (all, led));
             led
         };
         let image = &self.parts.image;

@@ -1,17 +1,25 @@
 //! The request path: splits received bytes into requests, runs their handlers and queues the
 //! responses.
 
+use core::net::SocketAddr;
+use std::sync::Arc;
+
 use super::backlog::Work;
 use super::connections::Connection;
+use super::refusals::Disconnect;
 use super::{Effect, Message, Shard};
+use crate::balance::Affinity;
 use crate::connection::{LENGTH_BYTES, Received, Response, Turn, next_frame, write_out};
 use crate::handlers::{
     self, Access, Asked, Handled, Kind, LARGE_RESPONSE_BYTES, Operation, Party, Refusal, Route,
     Settled, Subject,
 };
 use crate::metrics::{Mark, Stamps};
+use crate::node::Deferred;
 use crate::partitions::OperationId;
 use crate::protocol::{ApiKey, CallFailure};
+use crate::quota::Verdict;
+use crate::trace::Event;
 use crate::types::{ClientFault, ConnectionId, Now, ShardId};
 
 /// The outcome of handling a frame.
@@ -24,20 +32,58 @@ enum Flow {
     Gone,
 }
 
-/// A request whose response is written by a controller or by the quorum.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Deferred {
-    pub(super) connection: ConnectionId,
-    pub(super) api: ApiKey,
-    turn: Turn,
-    memory_bytes: usize,
-}
-
 /// A request that waits for the controller is assumed to use this multiple of its size in memory,
 /// because a few bytes can decode to a large struct.
 const COMMAND_TIMES: usize = 8;
 
 impl Shard {
+    pub(super) fn opened(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        peer: SocketAddr,
+        listener: Arc<str>,
+    ) {
+        let settings = &self.parts.settings;
+        let mut names = settings.cluster.iter().flat_map(|it| &it.controller_listener_names);
+        let party = if names.any(|name| **name == *listener) {
+            Party::ControllerClient
+        } else {
+            Party::Client
+        };
+        let is_limited = party == Party::Client && !self.parts.is_kept_for_brokers(&listener);
+        self.metrics.connections_opened += 1;
+        let affinity = Affinity::new(self.parts.shard, now.instant);
+        let session = self.connections.new_session(peer, listener, party);
+        self.connections.open(connection, session, affinity, now.instant);
+        if is_limited {
+            self.connections.report_for_admission(
+                connection,
+                false,
+                &settings.network,
+                &mut self.effects,
+            );
+        }
+        if party == Party::Client
+            && let Some(open) = self.connections.get_mut(connection)
+        {
+            self.throttle.opened(now, connection, open);
+        }
+    }
+
+    /// Applies the first shard's verdict on a connection.
+    pub(super) fn admitted(&mut self, now: Now, connection: ConnectionId, verdict: Verdict) {
+        let Some(address) = self.connections.confirm(connection) else { return };
+        match verdict {
+            Verdict::Serve => self.resume(now, connection),
+            Verdict::Refuse => {
+                self.metrics.connections_refused += 1;
+                self.parts.outbound.events.push(Event::TooManyConnections { address });
+                self.close(now, connection);
+            }
+        }
+    }
+
     pub(super) fn received(&mut self, now: Now, connection: ConnectionId, bytes: usize) {
         // Record the previous read's requests, in case the driver did not report its duration.
         self.received_took(now, 0);
@@ -49,7 +95,7 @@ impl Shard {
         self.metrics.received_bytes += bytes as u64;
         match open.inbox.received(bytes) {
             Received::Shared(filled) => {
-                let shared = std::mem::take(&mut self.shared);
+                let shared = std::mem::take(&mut self.connections.shared);
                 let handled = self.requests(now, connection, &shared[..filled]);
                 if let Some(open) = self.connections.get_mut(connection) {
                     let before = open.inbox.capacity_bytes();
@@ -57,7 +103,7 @@ impl Shard {
                     let after = open.inbox.capacity_bytes();
                     self.connections.permits.changed(before, after);
                 }
-                self.shared = shared;
+                self.connections.shared = shared;
                 if handled > 0 {
                     self.frame_done(now, connection);
                 }
@@ -106,7 +152,7 @@ impl Shard {
                 Ok(None) => break,
                 Err(error) => {
                     let rest = bytes.get(handled + LENGTH_BYTES..).unwrap_or_default();
-                    self.refuse_frame(now, connection, error, rest);
+                    self.refuse(now, connection, Disconnect::for_frame(error, rest, bytes_max));
                     break;
                 }
             };
@@ -155,9 +201,9 @@ impl Shard {
         *session = context.fetch_session.unwrap_or(*session);
         if !matches!(handled, Handled::NoRoom | Handled::Close(_) | Handled::Refuse(..)) {
             open.session.know_client(asked.client_id);
-            self.charge_request(now, connection, &asked, frame.len());
+            self.throttle.charge_request(now, &open.session, &asked, frame.len());
             if self.balancing.is_on() && !votes.is_empty() {
-                self.count_votes(now, connection, votes);
+                self.balancing.count_votes(now, connection, open, votes, &self.parts);
             }
         }
         self.follow_up(now, connection, (&asked, frame), handled, is_tight)
@@ -182,11 +228,12 @@ impl Shard {
                 }
                 let Some(open) = self.connections.get_mut(connection) else { return Flow::Gone };
                 let turn = open.pipeline.begin();
-                self.answered_at_once(now, asked.api, connection, frame.len());
+                self.timing.answered_at_once(now, (connection, asked.api), Some(open), frame.len());
                 self.respond(now, connection, turn, asked.api);
             }
             Handled::Silent => {
-                self.answered_at_once(now, asked.api, connection, frame.len());
+                let open = self.connections.get_mut(connection);
+                self.timing.answered_at_once(now, (connection, asked.api), open, frame.len());
                 self.throttle_silently(now, connection, asked.api);
             }
             Handled::Pending(kind) => self.wait(now, connection, asked, kind, frame.len()),
@@ -228,49 +275,23 @@ impl Shard {
                 self.forward(now, connection, asked, frame);
                 Ok(())
             }
-            Route::Envelope => self.open_envelope(now, connection, asked, body),
-            route => self.serve_node(now, connection, (asked, body), route, None),
+            route => self.serve_node(now, connection, (asked, body), route),
         });
         let Err(reason) = taken else { return Flow::Next };
         self.refuse_request(now, connection, reason, frame);
         Flow::Gone
     }
 
-    /// Reserves the pipeline position of a response that [`Shard::respond_deferred`] sends later.
-    pub(super) fn defer(
-        &mut self,
-        connection: ConnectionId,
-        api: ApiKey,
-        memory_bytes: usize,
-    ) -> Deferred {
+    /// Sends an admitted request on to the active controller.
+    fn forward(&mut self, now: Now, connection: ConnectionId, asked: &Asked<'_>, frame: &[u8]) {
         let open = self.connections.get_mut(connection).expect("it has sent the request");
-        open.waiting_bytes += memory_bytes;
-        open.pending_writes.begin(handlers::access(api));
-        Deferred { connection, api, turn: open.pipeline.begin(), memory_bytes }
+        open.session.know_client(asked.client_id);
+        self.timing.answered_at_once(now, (connection, asked.api), Some(open), frame.len());
+        let deferred = self.connections.defer(connection, asked.api, frame.len());
+        self.errands.forward(now, deferred, frame);
     }
 
-    /// Whether the client has sent another request after a deferred one.
-    pub(super) fn holds_up_others(&self, deferred: &Deferred) -> bool {
-        self.connections.get(deferred.connection).is_some_and(|open| {
-            open.inbox.held_bytes() > 0 || !open.pipeline.is_last(deferred.turn)
-        })
-    }
-
-    /// Whether a producer or consumer uses the connection, judging by its past and buffered
-    /// requests.
-    pub(super) fn carries_data(&self, connection: ConnectionId) -> bool {
-        let Some(open) = self.connections.get(connection) else { return false };
-        let mut rest = open.inbox.held();
-        let mut apis = core::iter::from_fn(|| {
-            // The API key follows the length; the request need not be complete.
-            let (length, frame) = rest.split_first_chunk::<LENGTH_BYTES>()?;
-            rest = frame.get(u32::from_be_bytes(*length) as usize..).unwrap_or_default();
-            ApiKey::from_key(i16::from_be_bytes(*frame.first_chunk()?))
-        });
-        open.session.has_carried_data || apis.any(handlers::is_of_data_path)
-    }
-
-    /// Sends a response reserved by [`Shard::defer`]. Must not be called while a request is being
+    /// Sends a response reserved by `Connections::defer`. Must not be called while a request is being
     /// handled, because it goes on to handle the connection's next request.
     pub(super) fn respond_deferred(&mut self, now: Now, deferred: Deferred, bytes: Vec<u8>) {
         let Deferred { connection, api, turn, memory_bytes } = deferred;
@@ -322,7 +343,8 @@ impl Shard {
     /// Sends the frame in the responder as the response to the request at position `turn` in the
     /// connection's pipeline.
     fn respond(&mut self, now: Now, connection: ConnectionId, turn: Turn, api: ApiKey) {
-        self.throttle_answer(now, connection, api);
+        let Self { connections, parts, metrics, .. } = self;
+        self.throttle.throttle_answer(now, (connection, api), connections, parts, metrics);
         if self.parts.responder.bytes().len() > LARGE_RESPONSE_BYTES || api == ApiKey::Metadata {
             self.note_large_response(connection, api);
         }
@@ -341,11 +363,16 @@ impl Shard {
         self.flush(connection);
     }
 
+    fn throttle_silently(&mut self, now: Now, connection: ConnectionId, api: ApiKey) {
+        let Self { throttle, connections, parts, .. } = self;
+        throttle.throttle_silently(now, (connection, api), connections, parts);
+    }
+
     fn flush(&mut self, connection: ConnectionId) {
         let Some(open) = self.connections.get_mut(connection) else { return };
         if !open.flushing && !open.outbox.is_empty() {
             open.flushing = true;
-            self.flushes.push(connection);
+            self.effects.flushes.push(connection);
         }
         if open.is_miscounted() {
             self.recount(connection);
@@ -358,7 +385,7 @@ impl Shard {
             return;
         }
         let operation = self.operations.remove(id).expect("it has just been settled");
-        self.answered(now, &operation);
+        self.timing.answered(now, &operation, &self.connections, &mut self.metrics);
         let Operation { connection, turn, memory_bytes, api, version, .. } = operation;
         let Some(open) = self.connections.get_mut(connection) else { return };
         open.waiting.retain(|waiting| *waiting != id);
@@ -375,7 +402,11 @@ impl Shard {
             Settled::Unacknowledged(error) => {
                 open.pipeline.respond(turn, None, &mut open.outbox);
                 self.flush(connection);
-                return self.refuse_unacknowledged(now, connection, (api, version), error);
+                return self.refuse(
+                    now,
+                    connection,
+                    Disconnect::unacknowledged(api, version, error),
+                );
             }
         }
         self.close_if_answered(now, connection);
@@ -440,11 +471,25 @@ impl Shard {
         }
     }
 
-    /// Closes a connection after sending the responses to its earlier requests.
-    pub(super) fn close_when_answered(&mut self, now: Now, connection: ConnectionId) {
-        if let Some(open) = self.connections.get_mut(connection) {
-            open.closing = true;
-        }
+    #[cold]
+    fn refuse_request(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        reason: Refusal,
+        frame: &[u8],
+    ) {
+        self.refuse(now, connection, Disconnect::for_request(reason, frame));
+    }
+
+    /// Logs and counts a client's fault, and closes the connection once the responses to its
+    /// earlier requests are sent.
+    #[cold]
+    pub(super) fn refuse(&mut self, now: Now, connection: ConnectionId, reason: Disconnect<'_>) {
+        let Some(open) = self.connections.get_mut(connection) else { return };
+        self.metrics.disconnected[reason.fault as usize] += 1;
+        self.effects.log(reason.into_event(&open.session));
+        open.closing = true;
         self.close_if_answered(now, connection);
     }
 
@@ -469,13 +514,13 @@ impl Shard {
         let Some(closed) = self.connections.remove(connection) else {
             return self.peer_failed(now, connection, CallFailure::Closed);
         };
-        self.forget_muted(connection, closed.muted_until);
+        self.throttle.forget_muted(connection, closed.muted_until);
         if closed.session.party == Party::ControllerClient {
-            self.controller_connection_closed(now, connection);
+            self.with_node(now, |node, _| node.connection_closed(now, connection));
         }
         if closed.is_counted {
             let message = Message::Disconnected { connection, address: closed.session.peer.ip() };
-            self.send(ShardId::FIRST, message);
+            self.effects.send(ShardId::FIRST, message);
         }
         for id in closed.waiting {
             if let Some(mut operation) = self.operations.remove(id) {

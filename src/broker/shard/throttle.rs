@@ -3,14 +3,15 @@
 
 use core::time::Duration;
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::{Message, Shard};
+use super::connections::{Connection, Connections};
+use super::{Effects, Message, Parts};
 use crate::controller::Allowance;
-use crate::handlers::{Asked, Party};
+use crate::handlers::{Asked, Party, Session};
+use crate::metrics::Metrics;
 use crate::protocol::ApiKey;
-use crate::quota::{self, Kind, Limits, Quotas, Usage, Windows};
+use crate::quota::{self, Kind, Quotas, Usage, Windows};
 use crate::types::{ConnectionId, Instant, Now, ShardId};
 
 /// Kafka's principal name for an unauthenticated client.
@@ -61,19 +62,12 @@ impl Throttle {
         let muted = self.muted.first().map(|(until, _)| *until);
         [muted, self.quotas.deadline()].into_iter().flatten().min()
     }
-}
-
-impl Shard {
-    /// Replaces the quota limits.
-    pub fn set_quotas(&mut self, limits: Limits) {
-        self.throttle.quotas.set_limits(limits);
-    }
 
     /// Charges the duration of an event loop iteration to the clients whose requests it handled,
     /// weighted by request count and size. Reading the clock for each request would be too
     /// expensive.
-    pub fn turn_took(&mut self, now: Now, nanos: u64) {
-        let Throttle { quotas, work, .. } = &mut self.throttle;
+    pub(super) fn turn_took(&mut self, now: Now, nanos: u64) {
+        let Self { quotas, work, .. } = self;
         let all: u64 = work.iter().map(|(_, weight)| weight).sum();
         for (client, weight) in work.drain(..) {
             // Convert to percent of a second, so that the rate per second is a percentage.
@@ -84,77 +78,92 @@ impl Shard {
 
     /// Applies the connection rate quota. A connection from an address above its quota is paused
     /// for a while, then closed (KIP-612).
-    pub(super) fn comes_from(&mut self, now: Now, connection: ConnectionId, address: IpAddr) {
-        if self.throttle.quotas.is_empty() {
+    pub(super) fn opened(&mut self, now: Now, connection: ConnectionId, open: &mut Connection) {
+        if self.quotas.is_empty() {
             return;
         }
-        let Some(wait) = self.throttle.quotas.connected(address, now.instant) else { return };
-        if let Some(open) = self.connections.get_mut(connection) {
+        if let Some(wait) = self.quotas.connected(open.session.peer.ip(), now.instant) {
             open.refused = true;
-            self.mute(now, connection, wait);
+            self.mute(now, connection, open, wait);
         }
     }
 
     /// Charges a request to its client's quotas.
+    #[inline]
     pub(super) fn charge_request(
         &mut self,
         now: Now,
-        connection: ConnectionId,
+        session: &Session,
         asked: &Asked<'_>,
         bytes: usize,
     ) {
-        if self.throttle.quotas.is_empty() {
+        if self.quotas.is_empty() {
             return;
         }
-        let Some(open) = self.connections.get_mut(connection) else { return };
-        let Throttle { quotas, work, .. } = &mut self.throttle;
+        let Self { quotas, work, .. } = self;
         if asked.api == ApiKey::Produce {
-            quotas.charge(Kind::Produce, USER, &open.session.client, bytes as f64, now.instant);
+            quotas.charge(Kind::Produce, USER, &session.client, bytes as f64, now.instant);
         }
         if quotas.has(Kind::RequestTime) {
             let weight = 1 + bytes / BYTES_PER_WEIGHT;
-            work.push((Arc::clone(&open.session.client), weight as u64));
+            work.push((Arc::clone(&session.client), weight as u64));
         }
     }
 
     /// On the active controller: charges the partitions that a request created or deleted to the
     /// client's quota, and sets the response's throttle time.
-    pub(super) fn throttle_mutations(&mut self, now: Now, asked: &Asked<'_>) {
-        let mutations = std::mem::take(&mut self.parts.mutations);
-        if !MUTATING.contains(&asked.api) || self.throttle.quotas.is_empty() {
+    pub(super) fn charge_mutations(&mut self, now: Now, asked: &Asked<'_>, parts: &mut Parts) {
+        let mutations = std::mem::take(&mut parts.mutations);
+        if !MUTATING.contains(&asked.api) || self.quotas.is_empty() {
             return;
         }
         let client = quota::distinct(asked.client_id.unwrap_or_default());
-        self.throttle.quotas.mutated(USER, client, mutations.partitions, now.instant);
+        self.quotas.mutated(USER, client, mutations.partitions, now.instant);
         if mutations.waits {
-            let wait = self.throttle.quotas.mutation_wait(USER, client, now.instant);
-            self.parts.responder.set_throttle_time(wait);
+            let wait = self.quotas.mutation_wait(USER, client, now.instant);
+            parts.responder.set_throttle_time(wait);
         }
     }
 
     /// If the client is over its quota, sets the throttle time in the pending response and stops
     /// reading from the connection for that long.
-    pub(super) fn throttle_answer(&mut self, now: Now, connection: ConnectionId, api: ApiKey) {
-        if self.throttle.quotas.is_empty() {
+    #[inline]
+    pub(super) fn throttle_answer(
+        &mut self,
+        now: Now,
+        (connection, api): (ConnectionId, ApiKey),
+        connections: &mut Connections,
+        parts: &mut Parts,
+        metrics: &mut Metrics,
+    ) {
+        if self.quotas.is_empty() {
             return;
         }
-        let bytes = self.parts.responder.len();
-        let wait = self.wait_for_quota(now, connection, api, bytes);
+        let Some(open) = connections.get_mut(connection) else { return };
+        let wait = self.wait_for_quota(now, &open.session, api, parts.responder.len(), parts);
         if !wait.is_zero() {
-            self.metrics.throttled += 1;
-            self.parts.responder.set_throttle_time(wait);
-            self.mute(now, connection, wait);
+            metrics.throttled += 1;
+            parts.responder.set_throttle_time(wait);
+            self.mute(now, connection, open, wait);
         }
     }
 
     /// Like [`Self::throttle_answer`], for a request without a response.
-    pub(super) fn throttle_silently(&mut self, now: Now, connection: ConnectionId, api: ApiKey) {
-        if self.throttle.quotas.is_empty() {
+    #[inline]
+    pub(super) fn throttle_silently(
+        &mut self,
+        now: Now,
+        (connection, api): (ConnectionId, ApiKey),
+        connections: &mut Connections,
+        parts: &mut Parts,
+    ) {
+        if self.quotas.is_empty() {
             return;
         }
-        let wait = self.wait_for_quota(now, connection, api, 0);
+        let Some(open) = connections.get_mut(connection) else { return };
+        let wait = self.wait_for_quota(now, &open.session, api, 0, parts);
         if !wait.is_zero() {
-            self.mute(now, connection, wait);
+            self.mute(now, connection, open, wait);
         }
     }
 
@@ -162,12 +171,15 @@ impl Shard {
     fn wait_for_quota(
         &mut self,
         now: Now,
-        connection: ConnectionId,
+        session: &Session,
         api: ApiKey,
         bytes: usize,
+        parts: &mut Parts,
     ) -> Duration {
-        let Some(open) = self.connections.of_client(connection) else { return Duration::ZERO };
-        let (quotas, client, now) = (&mut self.throttle.quotas, &open.session.client, now.instant);
+        if session.party != Party::Client {
+            return Duration::ZERO;
+        }
+        let (quotas, client, now) = (&mut self.quotas, &session.client, now.instant);
         let bandwidth = match api {
             ApiKey::Produce => quotas.throttle(Kind::Produce, USER, client, now),
             ApiKey::Fetch => {
@@ -175,7 +187,7 @@ impl Shard {
                 quotas.throttle(Kind::Fetch, USER, client, now)
             }
             _ if MUTATING.contains(&api) => {
-                let mutations = std::mem::take(&mut self.parts.mutations);
+                let mutations = std::mem::take(&mut parts.mutations);
                 quotas.mutated(USER, client, mutations.partitions, now);
                 let wait = mutations.waits.then(|| quotas.mutation_wait(USER, client, now));
                 wait.unwrap_or_default()
@@ -187,46 +199,37 @@ impl Shard {
         Duration::from_millis(u64::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(0))
     }
 
-    fn mute(&mut self, now: Now, connection: ConnectionId, wait: Duration) {
-        let Some(open) = self.connections.get_mut(connection) else { return };
+    fn mute(&mut self, now: Now, connection: ConnectionId, open: &mut Connection, wait: Duration) {
         let until = now.instant.after(wait);
         if open.muted_until.is_some_and(|before| before >= until) {
             return;
         }
         if let Some(before) = open.muted_until.replace(until) {
-            self.throttle.muted.remove(&(before, connection));
+            self.muted.remove(&(before, connection));
         }
         open.paused.quota = true;
-        self.throttle.muted.insert((until, connection));
+        self.muted.insert((until, connection));
     }
 
     /// Removes a closed connection from the muted set.
     pub(super) fn forget_muted(&mut self, connection: ConnectionId, until: Option<Instant>) {
         if let Some(until) = until {
-            self.throttle.muted.remove(&(until, connection));
+            self.muted.remove(&(until, connection));
         }
     }
 
-    /// Unmutes connections whose throttle has ended, and reports quota usage to the other shards.
-    pub(super) fn tick_quotas(&mut self, now: Now) {
-        while let Some(&(until, connection)) = self.throttle.muted.first()
-            && until <= now.instant
-        {
-            self.throttle.muted.pop_first();
-            let Some(open) = self.connections.get_mut(connection) else { continue };
-            open.muted_until = None;
-            open.paused.quota = false;
-            if open.refused {
-                self.close(now, connection);
-            } else {
-                self.resume(now, connection);
-            }
-        }
-        if let Some(usage) = self.throttle.quotas.take_usage(now.instant) {
-            let others = (0..self.parts.shards).map(ShardId::new);
-            for shard in others.filter(|shard| *shard != self.parts.shard).collect::<Vec<_>>() {
-                self.send(shard, Message::Used { usage: Usage::clone(&usage) });
-            }
+    /// Removes and returns the next connection whose throttle has ended.
+    #[inline]
+    pub(super) fn next_unmuted(&mut self, now: Now) -> Option<ConnectionId> {
+        self.muted.first().filter(|(until, _)| *until <= now.instant)?;
+        self.muted.pop_first().map(|(_, connection)| connection)
+    }
+
+    /// Reports quota usage to the other shards, if a report is due.
+    #[inline]
+    pub(super) fn share_usage(&mut self, now: Now, own: ShardId, effects: &mut Effects) {
+        if let Some(usage) = self.quotas.take_usage(now.instant) {
+            effects.send_to_others(own, || Message::Used { usage: Usage::clone(&usage) });
         }
     }
 }

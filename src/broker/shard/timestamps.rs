@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use super::{Effect, Shard};
+use super::{Effect, Effects, Parts};
 use crate::partitions::{Answer, Ask};
 use crate::store::{Destination, Reply};
 use crate::types::{Instant, Now, Offset, Timestamp, TopicPartition};
@@ -36,34 +36,32 @@ impl Lookups {
         let has_work = !self.waiting.is_empty() && !self.reading;
         has_work.then_some(Instant::new(0))
     }
-}
 
-impl Shard {
     /// Queues a lookup. [`Effect::Timestamps`] carries the result.
-    pub(super) fn look_up(&mut self, mut records: Vec<(TopicPartition, Offset)>) {
+    pub(super) fn push(&mut self, mut records: Vec<(TopicPartition, Offset)>) {
         let mut found = Vec::new();
-        if self.lookups.waiting.len() >= WAITING_MAX {
+        if self.waiting.len() >= WAITING_MAX {
             found = vec![None; records.len()];
             records.clear();
         }
-        self.lookups.waiting.push_back(Lookup { records, found });
+        self.waiting.push_back(Lookup { records, found });
     }
 
     /// Advances the pending lookups.
-    pub(super) fn tick_lookups(&mut self, now: Now) {
+    pub(super) fn tick(&mut self, now: Now, parts: &mut Parts, effects: &mut Effects) {
         for _ in 0..LOOKS_PER_TURN {
-            if self.lookups.reading {
+            if self.reading {
                 return;
             }
-            let Some(first) = self.lookups.waiting.front() else { return };
+            let Some(first) = self.waiting.front() else { return };
             let Some(&(id, offset)) = first.records.get(first.found.len()) else {
-                let done = self.lookups.waiting.pop_front().expect("just there");
-                self.effects.push(Effect::Timestamps(done.found));
+                let done = self.waiting.pop_front().expect("just there");
+                effects.push(Effect::Timestamps(done.found));
                 continue;
             };
-            let reply = Reply::new(self.parts.shard, Destination::Lookup, 0);
-            self.lookups.reading = true;
-            if let Some(answer) = self.parts.partitions(now).ask(id, Ask::At { offset }, reply) {
+            let reply = Reply::new(parts.shard, Destination::Lookup, 0);
+            self.reading = true;
+            if let Some(answer) = parts.partitions(now).ask(id, Ask::At { offset }, reply) {
                 self.looked_up(answer);
             }
         }
@@ -76,8 +74,8 @@ impl Shard {
             Answer::Found(Ok(None)) => Some(NOT_WRITTEN_YET),
             _ => None,
         };
-        self.lookups.reading = false;
-        let first = self.lookups.waiting.front_mut().expect("a record of it was read");
+        self.reading = false;
+        let first = self.waiting.front_mut().expect("a record of it was read");
         first.found.push(found.filter(|timestamp| *timestamp >= Timestamp::new(0)));
     }
 }

@@ -1,8 +1,8 @@
 //! Request latency metrics and the list of the slowest requests.
 
-use super::Shard;
+use super::connections::{Connection, Connections};
 use crate::handlers::Operation;
-use crate::metrics::{SlowRequest, SlowRequests, Stamps, Times};
+use crate::metrics::{Metrics, SlowRequest, SlowRequests, Stamps, Times};
 use crate::protocol::ApiKey;
 use crate::types::{ConnectionId, Now};
 
@@ -24,65 +24,78 @@ pub(super) struct Timing {
     pub(super) slow: SlowRequests,
 }
 
-impl Shard {
-    /// Reports how long the last [`Input::Received`](super::Input::Received) took. Each request
-    /// completed during that input is recorded with this duration, since reading the clock per
-    /// request would be too expensive.
-    pub fn received_took(&mut self, now: Now, nanos: u64) {
-        for at in 0..self.timing.at_once.len() {
-            let AtOnce { api, connection, bytes, room } = self.timing.at_once[at];
-            let times = Times { room, answer: nanos, ..Times::default() };
-            match room {
-                0 => self.metrics.answered_at_once(api.key(), nanos),
-                _ => self.metrics.answered(api.key(), &times),
-            }
-            self.note_if_slow(now, api, connection, (bytes, 0), times, None);
-        }
-        self.timing.at_once.clear();
+impl Timing {
+    #[inline]
+    pub(super) fn has_untimed(&self) -> bool {
+        !self.at_once.is_empty()
     }
 
-    /// Whether the driver should call [`Shard::received_took`].
-    pub fn has_answered_at_once(&self) -> bool {
-        !self.timing.at_once.is_empty()
+    /// Records each request that the last input completed with the duration of that input.
+    #[inline]
+    pub(super) fn input_took(
+        &mut self,
+        now: Now,
+        nanos: u64,
+        connections: &Connections,
+        metrics: &mut Metrics,
+    ) {
+        for at in 0..self.at_once.len() {
+            let AtOnce { api, connection, bytes, room } = self.at_once[at];
+            let times = Times { room, answer: nanos, ..Times::default() };
+            match room {
+                0 => metrics.answered_at_once(api.key(), nanos),
+                _ => metrics.answered(api.key(), &times),
+            }
+            if self.slow.is_slow(api.key(), times.own(), now.instant) {
+                self.add_slow(now, api, connections.get(connection), (bytes, 0), times, None);
+            }
+        }
+        self.at_once.clear();
     }
 
     /// Records a request that completed without waiting.
+    #[inline]
     pub(super) fn answered_at_once(
         &mut self,
         now: Now,
-        api: ApiKey,
-        connection: ConnectionId,
+        (connection, api): (ConnectionId, ApiKey),
+        open: Option<&mut Connection>,
         bytes: usize,
     ) {
-        let open = self.connections.get_mut(connection);
         let since = open.and_then(|open| open.without_room_since.take());
         let room = since.map_or(0, |since| now.instant.since(since).as_nanos() as u64);
-        self.timing.at_once.push(AtOnce { api, connection, bytes, room });
+        self.at_once.push(AtOnce { api, connection, bytes, room });
     }
 
     /// Records the latency of a request that had to wait.
-    pub(super) fn answered(&mut self, now: Now, operation: &Operation) {
-        let times = operation.times(now.instant);
-        self.metrics.answered(operation.api.key(), &times);
-        let stamps = Some(&operation.stamps);
-        let size = (operation.bytes, operation.kind.partitions());
-        self.note_if_slow(now, operation.api, operation.connection, size, times, stamps);
+    #[inline]
+    pub(super) fn answered(
+        &mut self,
+        now: Now,
+        operation: &Operation,
+        connections: &Connections,
+        metrics: &mut Metrics,
+    ) {
+        let (api, times) = (operation.api, operation.times(now.instant));
+        metrics.answered(api.key(), &times);
+        if self.slow.is_slow(api.key(), times.own(), now.instant) {
+            let size = (operation.bytes, operation.kind.partitions());
+            let open = connections.get(operation.connection);
+            self.add_slow(now, api, open, size, times, Some(&operation.stamps));
+        }
     }
 
-    fn note_if_slow(
+    /// Adds a request to the slowest requests, unless its connection has closed.
+    fn add_slow(
         &mut self,
         now: Now,
         api: ApiKey,
-        connection: ConnectionId,
+        open: Option<&Connection>,
         (bytes, partitions): (usize, usize),
         times: Times,
         stamps: Option<&Stamps>,
     ) {
-        if !self.timing.slow.is_slow(api.key(), times.own(), now.instant) {
-            return;
-        }
-        // Skip requests whose connection has closed.
-        let Some(open) = self.connections.get(connection) else { return };
+        let Some(open) = open else { return };
         let slow = SlowRequest {
             api: api.key(),
             at: now.timestamp,
@@ -94,6 +107,6 @@ impl Shard {
             during_checkpoint: stamps.is_some_and(|it| it.waited_for_checkpoint(&times)),
             requests: 1,
         };
-        self.timing.slow.add(slow, now.instant);
+        self.slow.add(slow, now.instant);
     }
 }

@@ -4,10 +4,10 @@
 
 use super::Shard;
 use super::backlog::Work;
+use super::refusals::Disconnect;
 use crate::handlers::{self, Asked, LARGE_RESPONSE_BYTES, Party, Settled};
 use crate::partitions::OperationId;
 use crate::protocol::ApiKey;
-use crate::store::StoreFigures;
 use crate::types::{ConnectionId, Now};
 
 /// While memory is tight, reading pauses for a client with more unsent bytes than this.
@@ -51,15 +51,6 @@ impl Shard {
     pub fn work_took(&mut self, now: Now, nanos: u64) {
         self.backlog.took(nanos);
         self.received_took(now, nanos);
-    }
-
-    pub fn store_figures(&self) -> &StoreFigures {
-        self.parts.store.figures()
-    }
-
-    /// Whether another node is at the other end of a connection.
-    pub fn is_of_node(&self, connection: ConnectionId) -> bool {
-        self.connections.of_client(connection).is_none()
     }
 
     pub(super) fn work_off_slice(&mut self, now: Now) {
@@ -208,7 +199,8 @@ impl Shard {
                 break;
             }
             self.connections.unsent.note_stall();
-            self.evict(now, connection);
+            self.refuse(now, connection, Disconnect::not_reading());
+            self.close(now, connection);
         }
         if !self.connections.unsent.is_tight {
             self.connections.unsent.large_apis.clear();
@@ -228,5 +220,20 @@ impl Shard {
         {
             self.settled(now, id, settled);
         }
+    }
+
+    /// Resumes or closes connections whose throttle has ended, and reports quota usage.
+    pub(super) fn tick_quotas(&mut self, now: Now) {
+        while let Some(connection) = self.throttle.next_unmuted(now) {
+            let Some(open) = self.connections.get_mut(connection) else { continue };
+            open.muted_until = None;
+            open.paused.quota = false;
+            if open.refused {
+                self.close(now, connection);
+            } else {
+                self.resume(now, connection);
+            }
+        }
+        self.throttle.share_usage(now, self.parts.shard, &mut self.effects);
     }
 }

@@ -1,11 +1,12 @@
 //! Transfers a connection to another shard. The connection handles no further request until all
 //! responses are sent. It then moves with its socket, its unhandled bytes and its fetch session.
 
+use super::Balancing;
 use crate::balance::{Affinity, ShardVotes};
 use crate::handlers::{Party, Session};
 use crate::partitions::{FetchSession, FollowerSession};
-use crate::shard::connections::Paused;
-use crate::shard::{Effect, Parts, SHARED_BUFFER_BYTES, Shard};
+use crate::shard::connections::{Connection, Connections, Paused};
+use crate::shard::{Effect, Effects, Parts, SHARED_BUFFER_BYTES};
 use crate::types::{ConnectionId, Instant, Now, ShardId};
 
 /// Maximum number of connections, across all shards, that move to their partitions' shards per
@@ -18,9 +19,20 @@ const PATIENCE_INTERVALS: u32 = 10;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LeavingConnection {
-    connection: ConnectionId,
+    pub(super) connection: ConnectionId,
     target: ShardId,
     gives_up_at: Instant,
+}
+
+/// The outcome of [`LeavingConnection::try_leave`].
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Departure {
+    Pending,
+    /// The connection stays, and must be resumed.
+    Cancelled,
+    Closed,
+    /// The connection is on its way, and its memory is free.
+    Left,
 }
 
 /// The state of a connection in transit between two shards, without its socket.
@@ -34,7 +46,7 @@ pub struct TransferredConnection {
     follower_session: Option<FollowerSession>,
 }
 
-impl Shard {
+impl Balancing {
     /// Counts the shards that a request used, and starts a transfer if another shard suits the
     /// connection better.
     #[inline(never)]
@@ -42,99 +54,100 @@ impl Shard {
         &mut self,
         now: Now,
         connection: ConnectionId,
+        open: &mut Connection,
         votes: ShardVotes,
+        parts: &Parts,
     ) {
-        let (config, balancing) = (self.balancing.config(), &mut self.balancing);
-        let Some(open) = self.connections.get_mut(connection) else { return };
-        let (affinity, Parts { shard, shards, placement, .. }) = (&mut open.affinity, &self.parts);
-        let may_visit = balancing.dismissed * usize::from(*shards) < VISITORS_MAX;
+        let config = self.config();
+        let (affinity, Parts { shard, shards, placement, .. }) = (&mut open.affinity, parts);
+        let may_visit = self.dismissed * usize::from(*shards) < VISITORS_MAX;
         if affinity.count(now.instant, votes, placement.changes(), &config)
-            && !self.stopping
-            && let Some(target) = affinity.judge(now.instant, *shard, &balancing.loads, may_visit)
+            && !parts.stopping
+            && let Some(target) = affinity.judge(now.instant, *shard, &self.loads, may_visit)
         {
-            balancing.dismissed += usize::from(target != affinity.home());
+            self.dismissed += usize::from(target != affinity.home());
             open.paused.transfer = true;
             let gives_up_at = now.instant.after(config.interval * PATIENCE_INTERVALS);
-            balancing.leaving.push(LeavingConnection { connection, target, gives_up_at });
+            self.leaving.push(LeavingConnection { connection, target, gives_up_at });
         }
     }
+}
 
+impl LeavingConnection {
     /// Whether nothing on this shard refers to the connection any more.
-    pub(super) fn may_leave(&self, leaving: &LeavingConnection) -> bool {
-        self.connections.get(leaving.connection).is_some_and(|open| {
+    pub(super) fn may_leave(&self, connections: &Connections, parts: &Parts) -> bool {
+        connections.get(self.connection).is_some_and(|open| {
             open.pipeline.is_empty()
                 && open.outbox.is_empty()
                 && open.pending_writes.is_empty()
                 && open.is_counted == open.is_confirmed
                 // A batch may still be queued although its request has timed out.
-                && !self.parts.append_order.has(leaving.connection)
+                && !parts.append_order.has(self.connection)
                 && open.paused == Paused { transfer: true, ..Paused::default() }
         })
     }
 
-    /// Moves the connections that are ready to their target shards. Runs only at the end of an
-    /// event loop iteration, so that the driver has no pending input for a moved connection.
-    pub(super) fn hand_connections_over(&mut self, now: Now) {
-        for leaving in std::mem::take(&mut self.balancing.leaving) {
-            let (connection, may_leave) = (leaving.connection, self.may_leave(&leaving));
-            let Some(open) = self.connections.get_mut(connection) else { continue };
-            let is_fit =
-                !open.closing && !open.ended && open.inbox.held_bytes() <= SHARED_BUFFER_BYTES;
-            if !is_fit || self.stopping || now.instant >= leaving.gives_up_at {
-                open.paused.transfer = false;
-                self.resume(now, connection);
-            } else if may_leave {
-                self.hand_connection_over(now, leaving);
-            } else {
-                self.balancing.leaving.push(leaving);
-            }
+    pub(super) fn try_leave(
+        &self,
+        now: Now,
+        connections: &mut Connections,
+        parts: &mut Parts,
+        effects: &mut Effects,
+    ) -> Departure {
+        let (connection, may_leave) = (self.connection, self.may_leave(connections, parts));
+        let Some(open) = connections.get_mut(connection) else { return Departure::Closed };
+        let is_fit = !open.closing && !open.ended && open.inbox.held_bytes() <= SHARED_BUFFER_BYTES;
+        if !is_fit || parts.stopping || now.instant >= self.gives_up_at {
+            open.paused.transfer = false;
+            return Departure::Cancelled;
         }
-    }
-
-    fn hand_connection_over(&mut self, now: Now, leaving: LeavingConnection) {
-        let LeavingConnection { connection, target, .. } = leaving;
-        let open = self.connections.remove(connection).expect("it is leaving");
+        if !may_leave {
+            return Departure::Pending;
+        }
+        let open = connections.remove(connection).expect("it is leaving");
         let state = Box::new(TransferredConnection {
             unhandled: open.inbox.held().to_vec(),
-            fetch_session: self.parts.sessions.take(open.affinity.fetch_session),
-            follower_session: self.parts.leading.sessions.take(connection),
+            fetch_session: parts.sessions.take(open.affinity.fetch_session),
+            follower_session: parts.leading.sessions.take(connection),
             session: open.session,
             is_counted: open.is_counted,
             affinity: open.affinity,
         });
-        self.effects.push(Effect::HandOver { connection, to: target, state });
-        self.review_unsent();
-        self.wake_permits(now);
+        effects.push(Effect::HandOver { connection, to: self.target, state });
+        Departure::Left
     }
+}
 
-    pub(in crate::shard) fn adopt(
-        &mut self,
+impl TransferredConnection {
+    /// Opens the connection on the target shard.
+    pub(super) fn arrive(
+        self,
         now: Now,
         connection: ConnectionId,
-        state: TransferredConnection,
+        connections: &mut Connections,
+        parts: &mut Parts,
+        effects: &mut Effects,
     ) {
-        let TransferredConnection { session, mut affinity, unhandled, .. } = state;
-        if let Some(session) = state.fetch_session {
-            let is_kept = self.parts.sessions.adopt(affinity.fetch_session, session);
-            affinity.has_lost_session = !is_kept && affinity.home() != self.parts.shard;
+        let Self { session, mut affinity, unhandled, .. } = self;
+        if let Some(session) = self.fetch_session {
+            let is_kept = parts.sessions.adopt(affinity.fetch_session, session);
+            affinity.has_lost_session = !is_kept && affinity.home() != parts.shard;
         }
         let is_limited = session.party != Party::ControllerClient
-            && !self.is_kept_for_brokers(&session.listener);
-        self.connections.open(connection, session, affinity, now.instant);
-        let open = self.connections.get_mut(connection).expect("just opened");
-        (open.is_counted, open.is_confirmed) = (state.is_counted, state.is_counted);
+            && !parts.is_kept_for_brokers(&session.listener);
+        connections.open(connection, session, affinity, now.instant);
+        let open = connections.get_mut(connection).expect("just opened");
+        (open.is_counted, open.is_confirmed) = (self.is_counted, self.is_counted);
         open.inbox.keep(&unhandled);
         let (bytes, is_incomplete) = (open.inbox.capacity_bytes(), open.inbox.missing_bytes() > 0);
-        self.connections.permits.changed(0, bytes);
-        self.connections.permits.holds(connection, bytes > 0 && is_incomplete, now.instant);
+        connections.permits.changed(0, bytes);
+        connections.permits.holds(connection, bytes > 0 && is_incomplete, now.instant);
         if is_limited {
             // Limits may have been set while the connection was in transit.
-            self.count_served(connection);
+            connections.report_for_admission(connection, true, &parts.settings.network, effects);
         }
-        if let Some(session) = state.follower_session {
-            self.parts.leading.sessions.adopt(connection, session);
+        if let Some(session) = self.follower_session {
+            parts.leading.sessions.adopt(connection, session);
         }
-        self.metrics.connection_transfers += 1;
-        self.resume(now, connection);
     }
 }

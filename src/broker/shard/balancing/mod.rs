@@ -3,18 +3,21 @@
 
 mod connections;
 mod partitions;
+mod planning;
 
 use std::sync::Arc;
 
-use self::connections::LeavingConnection;
 pub use self::connections::TransferredConnection;
-use self::partitions::{OutgoingTransfer, TransferredReplica};
-use super::{Effect, Message, Shard};
+use self::connections::{Departure, LeavingConnection};
+use self::partitions::{OutgoingTransfer, TransferHost, TransferredReplica};
+use self::planning::{Planning, PlanningNews};
+use super::{Connections, Effect, Effects, Parts, Shard};
 use crate::balance::{
-    BalanceConfig, LoadCounters, LoadMeter, Planner, ShardLoad, ThreadTimes, TransferOrder,
+    BalanceConfig, LoadCounters, LoadMeter, ShardLoad, ThreadTimes, TransferOrder,
 };
+use crate::metrics::Metrics;
 use crate::store::TransferRoom;
-use crate::types::{Instant, Now, ShardId, TopicPartition};
+use crate::types::{ConnectionId, Instant, Now, ShardId, TopicPartition};
 
 /// No further partitions are packed onto a shard once it owns this many more than it was assigned
 /// by default.
@@ -59,16 +62,6 @@ pub enum BalanceMessage {
     Durable(TopicPartition),
 }
 
-/// Balancing state that only the first shard has.
-#[derive(Debug)]
-struct Planning {
-    planner: Planner,
-    /// The transfer in progress, and the number of shards that have yet to resume.
-    transfer: Option<(TransferOrder, u16)>,
-    /// If set, no new transfer begins, and the shards stop after the current one.
-    is_stopping: bool,
-}
-
 #[derive(Debug, Default)]
 pub(super) struct Balancing {
     /// `None` if balancing is disabled.
@@ -79,6 +72,7 @@ pub(super) struct Balancing {
     received_bytes: u64,
     /// The loads of all shards, as of this shard's last report.
     loads: Arc<[ShardLoad]>,
+    /// Present only on the first shard.
     planning: Option<Planning>,
     outgoing: Option<OutgoingTransfer>,
     leaving: Vec<LeavingConnection>,
@@ -90,11 +84,8 @@ pub(super) struct Balancing {
 impl Balancing {
     pub(super) fn new(config: Option<BalanceConfig>, shard: ShardId, shards: u16) -> Self {
         let config = config.filter(|_| shards > 1);
-        let planning = config.filter(|_| shard == ShardId::FIRST).map(|config| Planning {
-            planner: Planner::new(config, shards),
-            transfer: None,
-            is_stopping: false,
-        });
+        let planning =
+            config.filter(|_| shard == ShardId::FIRST).map(|it| Planning::new(it, shards));
         Self { config, planning, ..Self::default() }
     }
 
@@ -107,43 +98,37 @@ impl Balancing {
     /// images are not published during a transfer, so that source and target shard have the same
     /// image.
     pub(super) fn is_transferring(&self) -> bool {
-        self.planning.as_ref().is_some_and(|it| it.transfer.is_some())
+        self.planning.as_ref().is_some_and(Planning::is_transferring)
     }
 
     fn config(&self) -> BalanceConfig {
         self.config.expect("balancing is on")
     }
 
-    fn planning(&mut self) -> &mut Planning {
-        self.planning.as_mut().expect("only the first shard plans")
-    }
-}
-
-impl Shard {
-    /// Advances load balancing at the end of an event loop iteration. Load measurements need no
-    /// timer, because an idle shard has nothing to report.
-    pub(super) fn tick_balancing(&mut self, now: Now) {
-        if self.balancing.measures_at <= now.instant && self.serving && !self.stopping {
-            self.balancing.measures_at = now.instant.after(self.balancing.config().interval);
-            self.effects.push(Effect::MeasureCpu);
-        }
-        if self.balancing.outgoing.is_some() {
-            self.continue_transfer(now);
-        }
-        if !self.balancing.leaving.is_empty() {
-            self.hand_connections_over(now);
-        }
+    /// On the first shard: lets no further transfer begin.
+    pub(super) fn end_transfers(&mut self) {
+        self.planning.iter_mut().for_each(|it| it.is_stopping = true);
     }
 
-    pub(super) fn balancing_deadline(&self) -> Option<Instant> {
-        if self.balancing.leaving.iter().any(|it| self.may_leave(it)) {
+    #[inline]
+    pub(super) fn deadline(&self, connections: &Connections, parts: &Parts) -> Option<Instant> {
+        if self.leaving.iter().any(|it| it.may_leave(connections, parts)) {
             return Some(Instant::new(0));
         }
-        self.balancing.outgoing.as_ref()?.deadline()
+        self.outgoing.as_ref()?.deadline()
     }
 
-    pub(super) fn cpu_measured(&mut self, now: Now, thread: ThreadTimes) {
-        let (store, balancing) = (&mut self.parts.store, &mut self.balancing);
+    /// Measures the load of this shard, and reports it to the first shard unless this shard is idle.
+    pub(super) fn cpu_measured(
+        &mut self,
+        now: Now,
+        thread: ThreadTimes,
+        parts: &mut Parts,
+        connections: &Connections,
+        metrics: &Metrics,
+        effects: &mut Effects,
+    ) {
+        let store = &mut parts.store;
         let counters = LoadCounters {
             at: now.instant,
             thread,
@@ -152,92 +137,124 @@ impl Shard {
             shortages: store.figures().shortages,
         };
         let load = ShardLoad {
-            has_enough_partitions: self.parts.placement.surplus(self.parts.shard)
-                >= SURPLUS_PARTITIONS_MAX,
-            has_enough_connections: self.connections.len() >= CONNECTIONS_MAX,
-            has_enough_sessions: self.parts.sessions.is_full(),
-            lacks_memory: self.connections.permits.is_half_used(),
-            ..balancing.meter.measure(counters, store.busy_partitions().count())
+            has_enough_partitions: parts.placement.surplus(parts.shard) >= SURPLUS_PARTITIONS_MAX,
+            has_enough_connections: connections.len() >= CONNECTIONS_MAX,
+            has_enough_sessions: parts.sessions.is_full(),
+            lacks_memory: connections.permits.is_half_used(),
+            ..self.meter.measure(counters, store.busy_partitions().count())
         };
         store.age_usage();
-        balancing.dismissed = 0;
-        let received_bytes = self.metrics.received_bytes;
+        self.dismissed = 0;
+        let received_bytes = metrics.received_bytes;
         let was_asked =
-            std::mem::replace(&mut balancing.received_bytes, received_bytes) < received_bytes;
+            std::mem::replace(&mut self.received_bytes, received_bytes) < received_bytes;
         if was_asked || load.busy_partitions > 0 {
-            self.tell(ShardId::FIRST, BalanceMessage::Load(load));
+            effects.send_balance(ShardId::FIRST, BalanceMessage::Load(load));
+        }
+    }
+}
+
+impl Shard {
+    /// Advances load balancing at the end of an event loop iteration. Load measurements need no
+    /// timer, because an idle shard has nothing to report.
+    pub(super) fn tick_balancing(&mut self, now: Now) {
+        if self.balancing.measures_at <= now.instant && self.parts.is_running() {
+            self.balancing.measures_at = now.instant.after(self.balancing.config().interval);
+            self.effects.push(Effect::MeasureCpu);
+        }
+        if self.balancing.outgoing.is_some() {
+            self.transfer_host().continue_transfer(now);
+        }
+        if !self.balancing.leaving.is_empty() {
+            self.hand_connections_over(now);
         }
     }
 
-    pub(super) fn tell(&mut self, to: ShardId, message: BalanceMessage) {
-        self.send(to, Message::Balance(Box::new(message)));
+    fn transfer_host(&mut self) -> TransferHost<'_> {
+        let Self { balancing, parts, following, coordinators, history, metrics, effects, .. } =
+            self;
+        TransferHost { balancing, parts, following, coordinators, history, metrics, effects }
     }
 
     pub(super) fn balance_message(&mut self, now: Now, from: ShardId, message: BalanceMessage) {
         match message {
-            BalanceMessage::Load(load) => {
-                let planner = &mut self.balancing.planning().planner;
-                planner.report(now.instant, from, load);
-                let loads = planner.loads(now.instant);
-                self.tell(from, BalanceMessage::Loads(loads));
-                self.order_next_transfer(now);
-            }
+            BalanceMessage::Load(_)
+            | BalanceMessage::Declined
+            | BalanceMessage::Refused
+            | BalanceMessage::Resumed { .. } => self.plan(now, from, message),
             BalanceMessage::Loads(loads) => self.balancing.loads = loads,
-            BalanceMessage::Begin(order) => self.begin_transfer(order),
-            BalanceMessage::Declined => self.transfer_ended(now, false),
+            BalanceMessage::Begin(order) => self.transfer_host().begin_transfer(order),
             BalanceMessage::Pause { ids, target, room } => {
-                self.pause(now, from, &ids, target, room)
+                self.transfer_host().pause(now, from, &ids, target, room)
             }
-            BalanceMessage::Refused => self.balancing.planning().planner.refused(now.instant, from),
-            BalanceMessage::Paused { has_room } => self.paused(now, has_room),
-            BalanceMessage::Partitions(replicas) => self.take_partitions(now, from, replicas),
+            BalanceMessage::Paused { has_room } => self.transfer_host().paused(now, has_room),
+            BalanceMessage::Partitions(replicas) => {
+                self.transfer_host().take_partitions(now, from, replicas)
+            }
             BalanceMessage::Resume(moved) => self.resume_partitions(now, from, &moved),
-            BalanceMessage::Resumed { has_moved } => {
-                let (_, missing) = self.balancing.planning().transfer.as_mut().expect("ordered");
-                *missing -= 1;
-                if *missing == 0 {
-                    self.transfer_ended(now, has_moved);
-                }
-            }
             BalanceMessage::Durable(id) => self.parts.store.forget_departure(id, from),
         }
     }
 
-    fn order_next_transfer(&mut self, now: Now) {
-        let has_one_image = self.director().journal.has_published_all();
-        let (shards, planning) = (self.parts.shards, self.balancing.planning());
-        if !has_one_image || planning.transfer.is_some() || planning.is_stopping {
-            return;
+    fn plan(&mut self, now: Now, from: ShardId, message: BalanceMessage) {
+        let Some(planning) = &mut self.balancing.planning else { return };
+        let Some(news) = planning.receive(now, from, message, &mut self.effects) else { return };
+        if matches!(news, PlanningNews::TransferEnded) {
+            let is_stopping = planning.is_stopping;
+            self.publish(now);
+            if is_stopping {
+                self.stop_all();
+            }
         }
-        if let Some(order) = planning.planner.next(now.instant) {
-            planning.transfer = Some((order, shards));
-            self.tell(order.source, BalanceMessage::Begin(order));
+        if let (Some(planning), Some(director)) = (&mut self.balancing.planning, &self.director)
+            && director.journal.has_published_all()
+        {
+            planning.order_next(now, &mut self.effects);
         }
     }
 
-    fn transfer_ended(&mut self, now: Now, has_moved: bool) {
-        let planning = self.balancing.planning();
-        let (order, _) = planning.transfer.take().expect("ordered");
-        planning.planner.ended(now.instant, order, has_moved);
-        let is_stopping = planning.is_stopping;
-        self.publish(now);
-        if is_stopping {
-            self.stop_all();
+    fn resume_partitions(&mut self, now: Now, owner: ShardId, moved: &[TopicPartition]) {
+        moved.iter().for_each(|id| self.parts.placement.set_owner(*id, owner));
+        // A delivered answer may trigger new requests. They queue here, as the pause is still on.
+        while let Some(message) = self.transfer_host().next_held_question() {
+            self.message(now, self.parts.shard, message);
         }
-        self.order_next_transfer(now);
+        self.transfer_host().resume(now, !moved.is_empty());
     }
 
-    /// On the first shard: stops all shards as soon as no transfer is in progress.
-    pub(super) fn stop_all(&mut self) {
-        self.balancing.planning.iter_mut().for_each(|it| it.is_stopping = true);
-        if !self.balancing.is_transferring() {
-            self.send_to_all(|| Message::Stop);
+    /// Moves the connections that are ready to their target shards. Runs only at the end of an
+    /// event loop iteration, so that the driver has no pending input for a moved connection.
+    fn hand_connections_over(&mut self, now: Now) {
+        for leaving in std::mem::take(&mut self.balancing.leaving) {
+            match leaving.try_leave(now, &mut self.connections, &mut self.parts, &mut self.effects)
+            {
+                Departure::Pending => self.balancing.leaving.push(leaving),
+                Departure::Cancelled => self.resume(now, leaving.connection),
+                Departure::Closed => {}
+                Departure::Left => {
+                    self.review_unsent();
+                    self.wake_permits(now);
+                }
+            }
         }
+    }
+
+    pub(super) fn adopt(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        state: TransferredConnection,
+    ) {
+        state.arrive(now, connection, &mut self.connections, &mut self.parts, &mut self.effects);
+        self.metrics.connection_transfers += 1;
+        self.resume(now, connection);
     }
 
     /// On the first shard: forces a transfer regardless of load.
     #[cfg(feature = "simulation")]
     pub fn insist_on_transfer(&mut self, order: TransferOrder) {
-        self.balancing.planning().planner.insist(order);
+        if let Some(planning) = &mut self.balancing.planning {
+            planning.planner.insist(order);
+        }
     }
 }

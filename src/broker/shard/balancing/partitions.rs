@@ -8,14 +8,17 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use super::BalanceMessage;
+use super::{BalanceMessage, Balancing};
 use crate::balance::TransferOrder;
+use crate::metrics::Metrics;
 use crate::partitions::HeldQuestion;
 use crate::planted::{Bug, planted};
 use crate::replication::Leadership;
-use crate::shard::{Message, Shard};
+use crate::shard::replica_host::{Following, Roles};
+use crate::shard::report::{PartitionHistory, ReportHistory};
+use crate::shard::{Coordinators, Effects, Message, Parts};
 use crate::store::{TransferRoom, TransferredPartition};
-use crate::types::{Instant, Now, Offset, ShardId, TopicPartition};
+use crate::types::{Instant, Now, ShardId, TopicPartition};
 
 /// One transfer moves at most 1/4 of a shard's memory for in-memory tails (the partitions' newest
 /// records). The target shard reserves twice the transfer's size, since the tails keep growing
@@ -36,8 +39,7 @@ const PATIENCE_INTERVALS_MAX: u32 = 2;
 pub struct TransferredReplica {
     stored: TransferredPartition,
     leadership: Option<Leadership>,
-    led_bytes: Option<(u64, u64)>,
-    unstable_since: Option<((TopicPartition, Offset), Instant)>,
+    history: PartitionHistory,
 }
 
 /// The source shard's state during a transfer.
@@ -60,7 +62,22 @@ impl OutgoingTransfer {
     }
 }
 
-impl Shard {
+/// The balancing state, together with all state that a shard keeps for a partition.
+pub(super) struct TransferHost<'a> {
+    pub(super) balancing: &'a mut Balancing,
+    pub(super) parts: &'a mut Parts,
+    pub(super) following: &'a mut Following,
+    pub(super) coordinators: &'a Coordinators,
+    pub(super) history: &'a mut ReportHistory,
+    pub(super) metrics: &'a mut Metrics,
+    pub(super) effects: &'a mut Effects,
+}
+
+impl TransferHost<'_> {
+    fn roles(&mut self) -> Roles<'_> {
+        Roles { following: self.following, parts: self.parts }
+    }
+
     /// Returns the partition's index in the store, if the partition may be transferred and has no
     /// ISR change or deletion pending.
     fn transferable_slot(&self, id: TopicPartition) -> Option<u32> {
@@ -85,7 +102,7 @@ impl Shard {
             true
         });
         if ids.is_empty() {
-            return self.tell(ShardId::FIRST, BalanceMessage::Declined);
+            return self.effects.send_balance(ShardId::FIRST, BalanceMessage::Declined);
         }
         let growth_bytes = GROWTH_BYTES_MAX.min(tail_bytes_max / MEMORY_SHARE);
         let room = TransferRoom {
@@ -96,7 +113,7 @@ impl Shard {
         };
         let (ids, target): (Arc<[_]>, _) = (ids.into(), order.target);
         let pause = || BalanceMessage::Pause { ids: Arc::clone(&ids), target, room };
-        self.send_to_all(|| Message::Balance(Box::new(pause())));
+        self.effects.send_to_all(|| Message::Balance(Box::new(pause())));
         let (room, unpaused) = (Some(room), self.parts.shards);
         self.balancing.outgoing =
             Some(OutgoingTransfer { target, ids, room, unpaused, gives_up_at: None });
@@ -112,11 +129,11 @@ impl Shard {
     ) {
         self.parts.placement.pause(ids);
         let has_room = target != self.parts.shard
-            || self.serving && self.parts.store.expect_partitions(room, now.instant);
+            || self.parts.serving && self.parts.store.expect_partitions(room, now.instant);
         if !has_room {
-            self.tell(ShardId::FIRST, BalanceMessage::Refused);
+            self.effects.send_balance(ShardId::FIRST, BalanceMessage::Refused);
         }
-        self.tell(source, BalanceMessage::Paused { has_room });
+        self.effects.send_balance(source, BalanceMessage::Paused { has_room });
     }
 
     pub(super) fn paused(&mut self, now: Now, has_room: bool) {
@@ -169,7 +186,7 @@ impl Shard {
             let fits =
                 |slot: &u32| room.as_mut().is_some_and(|it| it.take(store.transfer_room(*slot)));
             let Some(slot) = slot.filter(fits) else {
-                self.take_role(now, id);
+                self.roles().take(now, id);
                 continue;
             };
             self.following.release(now.instant, id);
@@ -177,14 +194,13 @@ impl Shard {
             replicas.push(TransferredReplica {
                 stored: self.parts.store.give_away(slot, target),
                 leadership: self.parts.leading.leaderships.by_partition.remove(&id),
-                led_bytes: self.led_bytes.remove(&id),
-                unstable_since: self.unstable_since.extract_if(.., |key, _| key.0 == id).next(),
+                history: self.history.remove(id),
             });
         }
         if !replicas.is_empty() {
             self.balancing.meter.reset();
         }
-        self.tell(target, BalanceMessage::Partitions(replicas));
+        self.effects.send_balance(target, BalanceMessage::Partitions(replicas));
     }
 
     pub(super) fn take_partitions(
@@ -195,28 +211,28 @@ impl Shard {
     ) {
         let ids: Arc<[_]> = all.iter().map(|it| it.stored.id()).collect();
         let mut partitions = Vec::new();
-        for TransferredReplica { stored, leadership, led_bytes, unstable_since } in all {
+        for TransferredReplica { stored, leadership, history } in all {
             let id = stored.id();
             self.parts.placement.set_owner(id, self.parts.shard);
             self.parts.leading.leaderships.by_partition.extend(leadership.map(|it| (id, it)));
-            self.led_bytes.extend(led_bytes.map(|it| (id, it)));
-            self.unstable_since.extend(unstable_since);
+            self.history.insert(id, history);
             partitions.push(stored);
         }
         self.parts.store.take_over(source, partitions);
         for &id in &*ids {
-            self.take_role(now, id);
+            self.roles().take(now, id);
             // The source may have had changes pending for the followers.
             self.parts.leading.wake_followers(id);
             self.balancing.meter.reset();
         }
         self.metrics.partition_transfers += ids.len() as u64;
-        self.send_to_all(|| Message::Balance(Box::new(BalanceMessage::Resume(Arc::clone(&ids)))));
+        self.effects
+            .send_to_all(|| Message::Balance(Box::new(BalanceMessage::Resume(Arc::clone(&ids)))));
     }
 
-    pub(super) fn resume_partitions(&mut self, now: Now, owner: ShardId, moved: &[TopicPartition]) {
-        moved.iter().for_each(|id| self.parts.placement.set_owner(*id, owner));
-        // A delivered answer may trigger new requests. They queue here, as the pause is still on.
+    /// Sends held questions to their partitions' owners, up to the first question for this shard.
+    /// The shard serves that question and calls again.
+    pub(super) fn next_held_question(&mut self) -> Option<Message> {
         loop {
             let held = &mut self.parts.outbound.held;
             let next = if planted(Bug::OvertakeHeldQuestions) {
@@ -224,22 +240,23 @@ impl Shard {
             } else {
                 held.pop_front()
             };
-            let (id, message) = match next {
-                Some(HeldQuestion::Partition(id, ask, reply)) => {
-                    (id, Message::Ask { id, ask, reply })
-                }
-                Some(HeldQuestion::Host(question)) => (question.id, Message::AskHost(question)),
-                None => break,
+            let (id, message) = match next? {
+                HeldQuestion::Partition(id, ask, reply) => (id, Message::Ask { id, ask, reply }),
+                HeldQuestion::Host(question) => (question.id, Message::AskHost(question)),
             };
             match self.parts.placement.owner(id) {
-                own if own == self.parts.shard => self.message(now, own, message),
-                other => self.send(other, message),
+                own if own == self.parts.shard => return Some(message),
+                other => self.effects.send(other, message),
             }
         }
+    }
+
+    /// Ends the pause. Call once no question is held any more.
+    pub(super) fn resume(&mut self, now: Now, has_moved: bool) {
         self.parts.placement.resume();
-        if self.parts.cluster.is_member && self.serving {
-            self.share_throttles(now);
+        if self.parts.cluster.is_member && self.parts.serving {
+            self.roles().share_throttles(now);
         }
-        self.tell(ShardId::FIRST, BalanceMessage::Resumed { has_moved: !moved.is_empty() });
+        self.effects.send_balance(ShardId::FIRST, BalanceMessage::Resumed { has_moved });
     }
 }

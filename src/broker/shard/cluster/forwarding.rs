@@ -16,16 +16,17 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::Caller;
 use crate::calls;
 use crate::calls::controller::BRIEF_PATIENCE;
 use crate::controller::{Answer, Command, NewTopic};
-use crate::handlers::{self, Access, Asked, ClusterView, Handled};
+use crate::handlers::{self, Access, Asked, ClusterView, Handled, Operations};
 use crate::membership;
-use crate::peers::Lane;
+use crate::node::{ClusterNode, Deferred};
+use crate::peers::{Lane, Peers};
 use crate::planted::{Bug, planted};
 use crate::protocol::{ApiKey, CallFailure, CallResponse, CallResult, ErrorCode};
-use crate::shard::Shard;
-use crate::shard::requests::Deferred;
+use crate::shard::{Connections, Effects, Parts};
 use crate::store::{Destination, Reply};
 use crate::types::{ConnectionId, Instant, NodeId, Now, Offset, ProducerId};
 
@@ -59,12 +60,13 @@ enum ErrandKind {
 }
 
 #[derive(Debug)]
-enum ErrandResult {
+pub(super) enum ErrandResult {
     Response(Deferred, Vec<u8>),
     Command(Reply, Answer),
     Disconnect(ConnectionId),
     ProducerIdsAhead(ProducerId),
-    Unawaited,
+    /// No request waits for the errand, or the errand continues.
+    Nothing,
 }
 
 #[derive(Debug)]
@@ -86,6 +88,8 @@ struct Errand {
 pub(in crate::shard) struct Errands {
     all: BTreeMap<u64, Errand>,
     next: u64,
+    /// The lowest key that the current review has not reached.
+    unreviewed: u64,
     /// Set while all connections to the controller have a call in flight; the next response frees
     /// one.
     is_blocked: bool,
@@ -150,22 +154,10 @@ impl Errands {
         };
         self.all.values().map(due).min()
     }
-}
 
-impl Shard {
-    /// Sends an admitted request on to the active controller.
-    pub(in crate::shard) fn forward(
-        &mut self,
-        now: Now,
-        connection: ConnectionId,
-        asked: &Asked<'_>,
-        frame: &[u8],
-    ) {
-        let open = self.connections.get_mut(connection).expect("it has sent the request");
-        open.session.know_client(asked.client_id);
-        self.answered_at_once(now, asked.api, connection, frame.len());
-        let deferred = self.defer(connection, asked.api, frame.len());
-        self.errands.push(now, ErrandKind::Forward(deferred, frame.to_vec()), PATIENCE);
+    /// Queues a client's request, with its header, for the active controller.
+    pub(in crate::shard) fn forward(&mut self, now: Now, deferred: Deferred, frame: &[u8]) {
+        self.push(now, ErrandKind::Forward(deferred, frame.to_vec()), PATIENCE);
     }
 
     /// Forwards a command to the active controller. Returns the command instead if it concerns this
@@ -189,21 +181,72 @@ impl Shard {
             ) => return Some(command),
             (command, _) => unreachable!("the request of {command:?} is forwarded as a whole"),
         };
-        self.errands.push(now, kind, PATIENCE);
+        self.push(now, kind, PATIENCE);
         None
     }
 
-    pub(super) fn drive_errands(&mut self, now: Now) {
-        let is_broker = self.parts.settings.cluster.as_ref().is_some_and(|it| it.is_broker);
-        if is_broker && self.serving && self.parts.producer_ids.order(now.instant) {
-            self.errands.push(now, ErrandKind::ProducerIds(None), PATIENCE);
+    pub(super) fn answered(&mut self, now: Now, key: u64, result: CallResult<'_>) {
+        let Some(errand) = self.all.get_mut(&key) else { return };
+        let is_unawaited = matches!(errand.kind, ErrandKind::ProducerIds(None));
+        let pause = if is_unawaited { RETRY_UNAWAITED } else { RETRY };
+        (errand.send_at, errand.has_failed) = (Some(now.instant.after(pause)), true);
+        if matches!(
+            (&errand.kind, &result),
+            (ErrandKind::CreateTopics(..), Err(CallFailure::Refused))
+        ) {
+            errand.overdue_at = None;
         }
-        let since = self.errands.leaderless_since.or(Some(now.instant));
-        self.errands.leaderless_since = since.filter(|_| self.parts.cluster.controller.is_none());
-        self.errands.is_blocked = false;
-        let mut next = 0;
-        while let Some((&key, errand)) = self.errands.all.range(next..).next() {
-            next = key + 1;
+        let Ok(response) = result else { return };
+        if let ErrandKind::Answered(_, end) = &mut errand.kind {
+            *end = membership::high_watermark(response);
+            errand.send_at.take_if(|_| end.is_some());
+        } else if let Some((result, is_change)) = errand.kind.result(response) {
+            // DescribeQuorum does not show progress: a leader without a majority answers it too.
+            if !matches!(&errand.kind, ErrandKind::Forward(it, _) if it.api == ApiKey::DescribeQuorum)
+            {
+                (self.completed_at, self.away) = (Some(now.instant), None);
+            }
+            self.remove(key);
+            let end = (!is_change).then_some(Offset::new(0));
+            self.push(now, ErrandKind::Answered(result, end), APPLY_WAIT_MAX);
+        }
+    }
+
+    /// Begins the review of all errands at the end of an event loop iteration. Returns whether there
+    /// are any.
+    pub(super) fn begin_review(&mut self, now: Now, parts: &mut Parts) -> bool {
+        let is_broker = parts.settings.cluster.as_ref().is_some_and(|it| it.is_broker);
+        if is_broker && parts.serving && parts.producer_ids.order(now.instant) {
+            self.push(now, ErrandKind::ProducerIds(None), PATIENCE);
+        }
+        let since = self.leaderless_since.or(Some(now.instant));
+        self.leaderless_since = since.filter(|_| parts.cluster.controller.is_none());
+        (self.is_blocked, self.unreviewed) = (false, 0);
+        !self.all.is_empty()
+    }
+}
+
+/// The errands, together with the shard state that their review works on.
+pub(super) struct ErrandHost<'a> {
+    pub(super) errands: &'a mut Errands,
+    pub(super) parts: &'a mut Parts,
+    pub(super) connections: &'a Connections,
+    pub(super) operations: &'a mut Operations,
+    pub(super) peers: &'a mut Peers,
+    pub(super) node: Option<&'a ClusterNode>,
+    pub(super) effects: &'a mut Effects,
+}
+
+impl ErrandHost<'_> {
+    fn caller(&mut self) -> Caller<'_> {
+        Caller { peers: self.peers, parts: self.parts, node: self.node, effects: self.effects }
+    }
+
+    /// Continues the review: sends the calls that are due, up to the first errand that ends. The
+    /// shard delivers that errand's result and calls again.
+    pub(super) fn next_result(&mut self, now: Now) -> Option<ErrandResult> {
+        while let Some((&key, errand)) = self.errands.all.range(self.errands.unreviewed..).next() {
+            self.errands.unreviewed = key + 1;
             let is_wanted = match errand.kind {
                 ErrandKind::Forward(ref it, _) => self.connections.get(it.connection).is_some(),
                 ErrandKind::CreateTopics(reply, _) | ErrandKind::ProducerIds(reply) => reply
@@ -219,11 +262,12 @@ impl Shard {
             if !is_wanted {
                 self.errands.remove(key);
             } else if is_done || is_expired || self.gives_up(now, key) {
-                self.end_errand(now, key);
+                return Some(self.end_errand(now, key));
             } else if send_at.is_some_and(|at| at <= now.instant) && !self.errands.is_blocked {
                 self.send_errand(now, key);
             }
         }
+        None
     }
 
     /// Whether the request behind the controller call `key` should get an early response, to
@@ -241,8 +285,8 @@ impl Shard {
                 let is_outage = since.is_some_and(|since| now.instant.since(since) >= PATIENCE);
                 is_overdue
                     && (controller.is_none() || errand.has_failed && errand.send_at.is_some())
-                    && self.holds_up_others(deferred)
-                    && (is_outage || self.carries_data(deferred.connection))
+                    && self.connections.holds_up_others(deferred)
+                    && (is_outage || self.connections.carries_data(deferred.connection))
             }
             _ => false,
         };
@@ -254,7 +298,7 @@ impl Shard {
 
     fn send_errand(&mut self, now: Now, key: u64) {
         let Some((_, address)) = self.parts.cluster.controller.clone() else { return };
-        let Some(lane) = self.free_lane(Lane::Controller, &address) else {
+        let Some(lane) = self.caller().free_lane(Lane::Controller, &address) else {
             self.errands.is_blocked = true;
             return;
         };
@@ -274,46 +318,19 @@ impl Shard {
             ),
             ErrandKind::Answered(..) => membership::describe_quorum(),
         };
-        self.call(now, lane, &address, call, CALL_TIMEOUT, key);
+        self.caller().call(now, lane, &address, call, CALL_TIMEOUT, key);
     }
 
-    pub(super) fn errand_answered(&mut self, now: Now, key: u64, result: CallResult<'_>) {
-        let Some(errand) = self.errands.all.get_mut(&key) else { return };
-        let is_unawaited = matches!(errand.kind, ErrandKind::ProducerIds(None));
-        let pause = if is_unawaited { RETRY_UNAWAITED } else { RETRY };
-        (errand.send_at, errand.has_failed) = (Some(now.instant.after(pause)), true);
-        if matches!(
-            (&errand.kind, &result),
-            (ErrandKind::CreateTopics(..), Err(CallFailure::Refused))
-        ) {
-            errand.overdue_at = None;
-        }
-        let Ok(response) = result else { return };
-        if let ErrandKind::Answered(_, end) = &mut errand.kind {
-            *end = membership::high_watermark(response);
-            errand.send_at.take_if(|_| end.is_some());
-        } else if let Some((result, is_change)) = errand.kind.result(response) {
-            // DescribeQuorum does not show progress: a leader without a majority answers it too.
-            if !matches!(&errand.kind, ErrandKind::Forward(it, _) if it.api == ApiKey::DescribeQuorum)
-            {
-                (self.errands.completed_at, self.errands.away) = (Some(now.instant), None);
-            }
-            self.errands.remove(key);
-            let end = (!is_change).then_some(Offset::new(0));
-            self.errands.push(now, ErrandKind::Answered(result, end), APPLY_WAIT_MAX);
-        }
-    }
-
-    fn end_errand(&mut self, now: Now, key: u64) {
+    fn end_errand(&mut self, now: Now, key: u64) -> ErrandResult {
         let errand = self.errands.remove(key);
         let has_controller = self.parts.cluster.controller.is_some();
         let is_taken = errand.send_at.is_none() && has_controller;
-        let result = match errand.kind {
+        match errand.kind {
             ErrandKind::Answered(result, _) => result,
             ErrandKind::Forward(deferred, request) if !is_taken => {
                 self.without_controller(now, deferred, &request)
             }
-            ErrandKind::CreateTopics(None, _) => ErrandResult::Unawaited,
+            ErrandKind::CreateTopics(None, _) => ErrandResult::Nothing,
             ErrandKind::CreateTopics(Some(reply), ref topics) => {
                 let answer = calls::controller::not_created(topics, has_controller);
                 self.errands.keep_unawaited(key, errand);
@@ -323,15 +340,8 @@ impl Shard {
                 self.errands
                     .all
                     .insert(key, Errand { kind, expires: now.instant.after(PATIENCE), ..errand });
-                return;
+                ErrandResult::Nothing
             }
-        };
-        match result {
-            ErrandResult::Response(deferred, frame) => self.respond_deferred(now, deferred, frame),
-            ErrandResult::Command(reply, answer) => self.deliver_command(now, reply, answer),
-            ErrandResult::Disconnect(connection) => self.close(now, connection),
-            ErrandResult::ProducerIdsAhead(first) => self.parts.producer_ids.ordered_arrived(first),
-            ErrandResult::Unawaited => {}
         }
     }
 
@@ -368,7 +378,7 @@ impl ErrandKind {
                 let answer = calls::controller::created(topics, response)?;
                 match reply {
                     Some(reply) => (ErrandResult::Command(*reply, answer), true),
-                    None => (ErrandResult::Unawaited, false),
+                    None => (ErrandResult::Nothing, false),
                 }
             }
             Self::ProducerIds(reply) => {

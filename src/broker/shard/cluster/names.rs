@@ -6,18 +6,19 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use super::Caller;
 use crate::config::Endpoint;
-use crate::peers::{Lane, NameLookup, Peer, PeerIdentity};
-use crate::shard::Shard;
+use crate::node::ClusterNode;
+use crate::peers::{Lane, Peer, PeerIdentity};
 use crate::types::{Address, NodeId, Now};
 
 /// How often the registrations are searched for new names and for restarted nodes.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
 
-impl Shard {
+impl Caller<'_> {
     pub(super) fn peer(&self, address: Address, node: Option<NodeId>) -> Peer {
-        let cluster = match &self.node {
+        let cluster = match self.node {
             Some(own) => own.quorum.cluster_id(),
             None => Some(self.parts.image.cluster_id),
         };
@@ -30,14 +31,13 @@ impl Shard {
     pub(super) fn node_behind(&self, lane: Lane, to: &Address) -> Option<NodeId> {
         match lane {
             Lane::Fetcher(leader) => Some(leader),
-            Lane::Quorum(_) => self.quorum()?.controller_at(to),
+            Lane::Quorum(_) => self.node?.quorum.controller_at(to),
             Lane::Heartbeat | Lane::Controller(_) | Lane::InSync => {
                 let controller = self.parts.cluster.controller.as_ref();
                 controller.filter(|(_, address)| address == to).map(|(node, _)| *node)
             }
             Lane::Probe(_) | Lane::Repair | Lane::Markers(_) | Lane::Verification(_) => {
-                let node = self.node.as_ref();
-                let head = node.and_then(|node| node.active.as_ref()).map(|it| it.head());
+                let head = self.node.and_then(ClusterNode::controller_image);
                 let is_there = |at: &Endpoint| at.port == to.port && at.host == to.host;
                 let brokers = head.unwrap_or(&self.parts.image).brokers.values();
                 let mut there = brokers.filter(|it| it.endpoints.iter().any(is_there));
@@ -46,22 +46,10 @@ impl Shard {
         }
     }
 
-    pub(in crate::shard) fn name_resolved(&mut self, now: Now, lookup: &NameLookup) {
-        if let (Some(node), Ok(found)) = (&mut self.node, &lookup.result) {
-            let factor = self.parts.settings.topic_creation.replication_factor;
-            node.quorum.set_replication_factor(usize::try_from(factor).unwrap_or(1));
-            node.quorum.resolved(now, &lookup.host, found.iter().map(|it| it.ip()).collect());
-        }
-        self.peers.resolved(now.instant, lookup);
-        self.complete_calls(now);
-    }
-
-    pub(super) fn watch_names(&mut self, now: Now) {
-        if now.instant < self.peers.watch_at {
-            return;
-        }
+    /// Refreshes the names of all nodes. Call once `Peers::watch_at` is due.
+    pub(in crate::shard) fn watch_names(&mut self, now: Now) {
         self.peers.watch_at = now.instant.after(WATCH_INTERVAL);
-        let (Some(node), Some(settings)) = (&self.node, &self.parts.settings.cluster) else {
+        let (Some(node), Some(settings)) = (self.node, &self.parts.settings.cluster) else {
             return;
         };
         // Per host: a number that changes on a node's restart, and whether it has a controller.
@@ -72,7 +60,7 @@ impl Shard {
         };
         let voters = settings.voters.iter().map(|(_, address)| address);
         voters.chain(&settings.bootstrap_servers).for_each(|at| add(&at.host, 0, true));
-        let image = node.loader.image();
+        let image = node.image();
         for controller in image.controllers.values() {
             let generation = controller.incarnation.halves().0 as i64;
             controller.endpoints.iter().for_each(|at| add(&at.host, generation, true));
@@ -90,6 +78,6 @@ impl Shard {
                 if is_seeking && is_controller { Duration::ZERO } else { LOOKUP_INTERVAL };
             self.peers.watch(now.instant, host, generation, age_max);
         }
-        self.take_peer_effects();
+        self.effects.take_from_peers(self.peers);
     }
 }

@@ -5,6 +5,7 @@ use core::ops::Bound;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use super::ReplicaHost;
 use crate::peers::Lane;
 use crate::planted::{Bug, planted};
 use crate::protocol::messages::fetch::{FetchResponse, PartitionData};
@@ -12,9 +13,9 @@ use crate::protocol::messages::list_offsets::ListOffsetsResponse;
 use crate::protocol::{CallResponse, CallResult, ErrorCode, Records};
 use crate::replication::{
     FetcherCall, FetcherContext, FollowerLog, FollowerStep, LogRepair, OffsetLookup,
-    ReplicaFetcher, ReplicationThrottle, UnfitBatch,
+    ReplicaFetcher, ReplicationFigures, ReplicationThrottle, UnfitBatch,
 };
-use crate::shard::{Effect, Parts, Shard};
+use crate::shard::{Effects, Parts};
 use crate::store::Store;
 use crate::trace::Event;
 use crate::types::{
@@ -32,7 +33,7 @@ pub(in crate::shard) struct Following {
     fetchers: BTreeMap<NodeId, ReplicaFetcher>,
     leaders: Map<TopicPartition, (NodeId, LeaderEpoch)>,
     pub(super) throttle: ReplicationThrottle,
-    pub(super) bytes_in: u64,
+    bytes_in: u64,
     last_token: u64,
 }
 
@@ -71,13 +72,30 @@ impl Following {
         self.fetchers.values().filter_map(ReplicaFetcher::deadline).min()
     }
 
-    pub(super) fn lag_max(&self, store: &Store) -> u64 {
+    fn lag_max(&self, store: &Store) -> u64 {
         let all = self.fetchers.values().flat_map(ReplicaFetcher::leader_high_watermarks);
         let lags = all.filter_map(|(id, high_watermark)| {
             let end = store.partition(store.slot(id)?).end().offset;
             u64::try_from(high_watermark.get().saturating_sub(end.get())).ok()
         });
         lags.max().unwrap_or(0)
+    }
+
+    pub(in crate::shard) fn figures(&self, parts: &Parts) -> ReplicationFigures {
+        let (store, leading) = (&parts.store, &parts.leading);
+        let count = |is_leader| store.partitions().filter(|it| it.is_leader() == is_leader).count();
+        ReplicationFigures {
+            leaders: count(true) as u64,
+            followers: count(false) as u64,
+            bytes_in: self.bytes_in,
+            bytes_out: leading.bytes_out,
+            follower_lag_max: self.lag_max(store),
+            truncations: store.figures().truncations,
+            scrubbed_bytes: store.figures().scrubbed_bytes,
+            repairs: store.figures().repairs,
+            damaged_places: store.damaged_places() as u64,
+            ..leading.leaderships.figures(&parts.image)
+        }
     }
 }
 
@@ -89,22 +107,14 @@ struct FetcherHost<'a> {
     throttle: &'a mut ReplicationThrottle,
     bytes_in: &'a mut u64,
     parts: &'a mut Parts,
-    effects: &'a mut Vec<Effect>,
+    effects: &'a mut Effects,
 }
 
-impl Shard {
+impl ReplicaHost<'_> {
     fn fetcher_host(&mut self, now: Now, leader: NodeId) -> Option<FetcherHost<'_>> {
-        let Following { fetchers, throttle, bytes_in, .. } = &mut self.following;
-        let (fetcher, parts) = (fetchers.get_mut(&leader)?, &mut self.parts);
-        Some(FetcherHost {
-            now,
-            leader,
-            fetcher,
-            throttle,
-            bytes_in,
-            parts,
-            effects: &mut self.effects,
-        })
+        let Following { fetchers, throttle, bytes_in, .. } = &mut *self.following;
+        let (fetcher, parts) = (fetchers.get_mut(&leader)?, &mut *self.parts);
+        Some(FetcherHost { now, leader, fetcher, throttle, bytes_in, parts, effects: self.effects })
     }
 
     pub(super) fn tick_following(&mut self, now: Now) {
@@ -114,11 +124,13 @@ impl Shard {
         {
             after = Bound::Excluded(leader);
             if fetcher.is_empty() {
-                self.hang_up(|lane, _| lane == Lane::Fetcher(leader));
+                self.caller().hang_up(|lane, _| lane == Lane::Fetcher(leader));
                 self.following.fetchers.remove(&leader);
                 continue;
             }
-            if fetcher.wants_interrupt(now.instant) && self.clear_lane(now, Lane::Fetcher(leader)) {
+            if fetcher.wants_interrupt(now.instant)
+                && self.caller().clear_lane(now, Lane::Fetcher(leader))
+            {
                 self.following.fetchers.entry(leader).or_default().interrupt(now.instant);
             }
             self.call_leader(now, leader);
@@ -140,7 +152,7 @@ impl Shard {
             return host.call_failed(&"it has not registered a listener");
         };
         self.following.last_token = token;
-        self.call(now, Lane::Fetcher(leader), &address, call, timeout, token);
+        self.caller().call(now, Lane::Fetcher(leader), &address, call, timeout, token);
     }
 
     pub(super) fn leader_answered(
@@ -219,7 +231,7 @@ impl FetcherHost<'_> {
     fn call_failed(&mut self, why: &dyn Display) {
         if self.fetcher.failed(self.now.instant, self.parts.settings.replication.fetch_backoff) {
             let problem = format!("cannot replicate from node {}: {why}", self.leader);
-            self.effects.push(Effect::Log(Event::ClusterProblem(problem)));
+            self.effects.log(Event::ClusterProblem(problem));
         }
     }
 
@@ -233,7 +245,7 @@ impl FetcherHost<'_> {
             let topic = self.parts.image.topic(id.topic).map_or("", |topic| &topic.name);
             let problem =
                 format!("cannot replicate topic {topic} from node {}: {why}", self.leader);
-            self.effects.push(Effect::Log(Event::ClusterProblem(problem)));
+            self.effects.log(Event::ClusterProblem(problem));
         }
     }
 
@@ -350,9 +362,9 @@ impl FetcherHost<'_> {
     fn copy_again(&mut self, id: TopicPartition, slot: u32) {
         let log = &self.parts.store.partition(slot).log;
         let (directory, start, leader) = (log.directory(), log.start_offset(), self.leader);
-        self.effects.push(Effect::Log(Event::Cluster(format!(
+        self.effects.log(Event::Cluster(format!(
             "{directory}: copying it again, since node {leader} has compacted records that it lacks"
-        ))));
+        )));
         self.parts.store.begin_anew(slot, start, self.now);
         self.fetcher.set_step(id, FollowerStep::Rest);
     }
@@ -389,11 +401,11 @@ impl FetcherHost<'_> {
         let text = format!(
             "{directory}: the log end moves from {end} to {offset} to follow node {leader}"
         );
-        self.effects.push(Effect::Log(if offset.max(partition.log.start_offset()) < shown {
+        self.effects.log(if offset.max(partition.log.start_offset()) < shown {
             Event::ClusterProblem(format!("{text}; committed records before {shown} may be lost"))
         } else {
             Event::Cluster(text)
-        }));
+        });
         match repair {
             LogRepair::Truncate(_) => store.truncate(slot, offset, self.now),
             LogRepair::BeginAnew(_) => store.begin_anew(slot, offset, self.now),

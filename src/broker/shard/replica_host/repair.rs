@@ -2,15 +2,15 @@
 
 use core::time::Duration;
 
+use super::ReplicaHost;
 use crate::peers::Lane;
 use crate::protocol::CallResult;
 use crate::replication::{copied_batches, fetch_copy};
-use crate::shard::Shard;
 use crate::types::{Now, Offset, TopicPartition};
 
 const COPY_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Shard {
+impl ReplicaHost<'_> {
     pub(in crate::shard) fn begin_scrubbing(&mut self, now: Now) {
         let settings = &self.parts.settings.replication;
         let rate = settings.scrub_bytes_per_second.div_ceil(self.parts.shards.into());
@@ -29,14 +29,22 @@ impl Shard {
             let mut others =
                 state.in_sync_replicas.iter().filter(|it| **it != self.parts.identity.node);
             let index = (attempt as usize).checked_rem(others.clone().count())?;
-            Some((self.broker_peer(*others.nth(index)?)?, state.leader_epoch))
+            Some((*others.nth(index)?, state.leader_epoch))
         });
+        let source = source.and_then(|(id, epoch)| Some((self.caller().broker_peer(id)?, epoch)));
         let Some((peer, epoch)) = source else { return self.parts.store.copy_arrived(&[]) };
-        self.call_peer(now, Lane::Repair, peer, fetch_copy(id, epoch, offset), COPY_TIMEOUT, 0);
+        self.caller().call_peer(
+            now,
+            Lane::Repair,
+            peer,
+            fetch_copy(id, epoch, offset),
+            COPY_TIMEOUT,
+            0,
+        );
     }
 
     pub(super) fn copy_answered(&mut self, result: CallResult<'_>) {
         self.parts.store.copy_arrived(result.ok().and_then(copied_batches).unwrap_or_default());
-        self.hang_up(|lane, _| lane == Lane::Repair);
+        self.caller().hang_up(|lane, _| lane == Lane::Repair);
     }
 }

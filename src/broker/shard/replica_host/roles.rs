@@ -1,20 +1,27 @@
 //! Makes each replica a leader or a follower according to the image.
 
+use super::Following;
 use crate::metadata::PartitionState;
 use crate::planted::{Bug, planted};
 use crate::replication::{LeaderPolicy, Leadership};
-use crate::shard::Shard;
+use crate::shard::Parts;
 use crate::shard::images::partitions_of;
 use crate::types::{Now, TopicPartition, Uuid};
 
-impl Shard {
+/// The state that leaders and followers keep outside the store, together with the store.
+pub(in crate::shard) struct Roles<'a> {
+    pub(in crate::shard) following: &'a mut Following,
+    pub(in crate::shard) parts: &'a mut Parts,
+}
+
+impl Roles<'_> {
     /// Updates the roles of all replicas in `topics`.
-    pub(in crate::shard) fn take_roles(&mut self, now: Now, topics: &[Uuid]) {
+    pub(in crate::shard) fn take_all(&mut self, now: Now, topics: &[Uuid]) {
         self.parts.store.set_session(self.parts.cluster.session_until.unwrap_or_default());
         for topic in topics {
             let Some(topic) = self.parts.image.topic(*topic) else { continue };
             for id in partitions_of(topic) {
-                self.take_role(now, id);
+                self.take(now, id);
             }
         }
         self.share_throttles(now);
@@ -22,10 +29,10 @@ impl Shard {
 
     /// Updates a replica's role. Does nothing during a truncation, even if this node is elected
     /// meanwhile.
-    pub(in crate::shard) fn take_role(&mut self, now: Now, id: TopicPartition) {
+    pub(in crate::shard) fn take(&mut self, now: Now, id: TopicPartition) {
         let store = &self.parts.store;
         let Some(slot) = store.slot(id).filter(|slot| !store.is_truncating(*slot)) else { return };
-        if !self.parts.cluster.is_member || !self.serving {
+        if !self.parts.cluster.is_member || !self.parts.serving {
             return;
         }
         let image = std::sync::Arc::clone(&self.parts.image);
@@ -46,15 +53,28 @@ impl Shard {
     }
 
     /// Removes a partition's leader and follower state outside the store.
-    pub(in crate::shard) fn drop_role(&mut self, id: TopicPartition) {
+    pub(in crate::shard) fn give_up(&mut self, id: TopicPartition) {
         self.parts.leading.resign(id);
         self.following.unfollow(id);
+    }
+
+    /// Resumes leading or following a partition after its truncation has finished. Returns whether
+    /// the replica follows a leader.
+    pub(in crate::shard) fn truncated(&mut self, now: Now, id: TopicPartition) -> bool {
+        // Refresh the disk-full flag, which is not updated during a truncation.
+        if let Some(slot) = self.parts.store.slot(id) {
+            self.note_space(slot);
+        }
+        self.take(now, id);
+        let Some(leader) = self.following.leader_of(id) else { return false };
+        self.following.follow(now.instant, id, leader);
+        true
     }
 
     fn lead(&mut self, now: Now, slot: u32, id: TopicPartition, state: &PartitionState) {
         let leaderships = &mut self.parts.leading.leaderships;
         if leaderships.by_partition.get(&id).is_none_or(|it| it.epoch != state.leader_epoch) {
-            self.drop_role(id);
+            self.give_up(id);
             // A re-elected leader's log is unchanged, so producers may keep waiting. Internal
             // topics resign anyway: a reloaded coordinator would miss appends that still wait for
             // room.
@@ -89,7 +109,7 @@ impl Shard {
         if leader.is_some() && self.following.leader_of(id) == leader {
             return;
         }
-        self.drop_role(id);
+        self.give_up(id);
         self.parts.store.resign(slot, now);
         let partition = self.parts.store.partition(slot);
         let high_watermark = partition.high_watermark().offset;

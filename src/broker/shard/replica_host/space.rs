@@ -1,41 +1,38 @@
 //! Handles replicas in a full log directory: followers report it to their leaders, and leaders hand
 //! their partitions over.
 
+use super::Roles;
 use crate::planted::{Bug, planted};
-use crate::shard::{Effect, Message, Shard};
+use crate::shard::{Effects, Message, Parts};
 use crate::trace::Event;
 use crate::types::{Now, TopicPartition};
 
-impl Shard {
-    /// Reports to all shards which directories refuse this shard's appends.
-    pub(in crate::shard) fn watch_space(&mut self, now: Now) {
-        if !self.serving || self.stopping {
-            return;
-        }
-        let (store, space) = (&self.parts.store, &mut self.parts.leading.space);
-        let mut news = Vec::new();
-        for id in store.refusing_directories(now.instant) {
-            news.extend(space.found_full(now.instant, id).then_some((id, true)));
-        }
-        while let Some(id) = space.next_recovered(now.instant) {
-            news.push((id, false));
-        }
-        for (id, is_full) in news {
-            self.send_to_all(|| Message::DirectoryFull { id, is_full });
-        }
+/// Reports to all shards which directories refuse this shard's appends.
+#[inline]
+pub(super) fn report_refusals(now: Now, parts: &mut Parts, effects: &mut Effects) {
+    let (store, space) = (&parts.store, &mut parts.leading.space);
+    let mut news = Vec::new();
+    for id in store.refusing_directories(now.instant) {
+        news.extend(space.found_full(now.instant, id).then_some((id, true)));
     }
+    while let Some(id) = space.next_recovered(now.instant) {
+        news.push((id, false));
+    }
+    for (id, is_full) in news {
+        effects.send_to_all(|| Message::DirectoryFull { id, is_full });
+    }
+}
 
-    pub(super) fn review_space(&mut self, now: Now) {
-        if !self.parts.leading.space.begin_review(now.instant) {
-            return;
-        }
+impl Roles<'_> {
+    /// Updates the disk-full state of all replicas.
+    pub(in crate::shard) fn review_space(&mut self, now: Now, effects: &mut Effects) {
         let all: Vec<TopicPartition> = self.parts.store.partitions().map(|it| it.id).collect();
         let count = all.into_iter().filter(|id| self.review_replica(now, *id)).count();
         if count > 0 {
-            self.effects.push(Effect::Log(Event::Cluster(format!(
+            effects.log(Event::Cluster(format!(
                 "a log directory is full: asking the controller to move the leadership of {count} \
                  partition(s) to other brokers"
-            ))));
+            )));
         }
     }
 

@@ -6,16 +6,16 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::transactions::MarkerOutcome;
+use super::{CoordinatorHost, Wait};
 use crate::calls;
 use crate::calls::broker::{RemoteSubject, Subjects};
 use crate::coordinator::transaction::TransactionResponse;
 use crate::partitions::Answer;
-use crate::peers::{Lane, Peer};
+use crate::peers::Lane;
 use crate::planted::{Bug, planted};
 use crate::protocol::{CallResult, ErrorCode};
-use crate::shard::Shard;
-use crate::shard::coordinators::Wait;
-use crate::shard::transactions::MarkerOutcome;
+use crate::shard::cluster::Caller;
 use crate::types::{Address, Instant, NodeId, Now, TopicPartition};
 
 /// Timeout of a WriteTxnMarkers call. It is long because a marker waits for the high watermark,
@@ -28,7 +28,7 @@ const SUBJECTS_MAX: usize = 100;
 const PARTITIONS_MAX: usize = 10_000;
 
 #[derive(Debug)]
-struct RemoteItem {
+pub(in crate::shard) struct RemoteItem {
     subject: RemoteSubject,
     topic: Arc<str>,
     partition: i32,
@@ -37,7 +37,7 @@ struct RemoteItem {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Destination {
+pub(in crate::shard) struct Destination {
     broker: NodeId,
     is_marker: bool,
 }
@@ -52,8 +52,82 @@ pub(in crate::shard) struct RemoteTransactions {
 }
 
 impl RemoteTransactions {
-    pub(super) fn deadline(&self) -> Option<Instant> {
+    #[inline]
+    pub(in crate::shard) fn is_idle(&self) -> bool {
+        self.queued.is_empty() && self.sent.is_empty()
+    }
+
+    pub(in crate::shard) fn deadline(&self) -> Option<Instant> {
         self.has_news.then_some(Instant::new(0))
+    }
+
+    /// Takes the queued items for [`Self::send`]. First fails the calls to fenced brokers, so that
+    /// they are retried at the new leaders at once.
+    pub(in crate::shard) fn take_queued(
+        &mut self,
+        caller: &mut Caller<'_>,
+    ) -> BTreeMap<Destination, Vec<RemoteItem>> {
+        self.has_news = false;
+        let brokers = &caller.parts.image.brokers;
+        let sent = self.sent.values();
+        let lost = sent.filter(|(to, ..)| brokers.get(&to.broker).is_none_or(|it| it.is_fenced));
+        let lost: Vec<Address> = lost.map(|(_, address, _)| address.clone()).collect();
+        if !lost.is_empty() {
+            caller.hang_up(|lane, to| {
+                matches!(lane, Lane::Markers(_) | Lane::Verification(_)) && lost.contains(to)
+            });
+        }
+        std::mem::take(&mut self.queued)
+    }
+
+    /// Sends as many items as the free lanes take, and queues the rest again. Returns all items if
+    /// the broker is fenced or unknown.
+    pub(in crate::shard) fn send(
+        &mut self,
+        now: Now,
+        to: Destination,
+        mut items: Vec<RemoteItem>,
+        caller: &mut Caller<'_>,
+    ) -> Vec<RemoteItem> {
+        let broker = caller.parts.image.brokers.get(&to.broker).filter(|it| !it.is_fenced);
+        let Some(peer) = broker.and_then(|_| caller.broker_peer(to.broker)) else { return items };
+        let kind = if to.is_marker { Lane::Markers } else { Lane::Verification };
+        while !items.is_empty()
+            && let Some(lane) = caller.free_lane(kind, &peer.address)
+        {
+            let (subjects, taken) = take_request(&mut items);
+            let (call, timeout) = match to.is_marker {
+                true => (calls::broker::write_markers(&subjects), MARKER_TIMEOUT),
+                false => (calls::broker::add_partitions(&subjects), VERIFICATION_TIMEOUT),
+            };
+            self.next += 1;
+            self.sent.insert(self.next, (to, peer.address.clone(), taken));
+            caller.call_peer(now, lane, peer.clone(), call, timeout, self.next);
+        }
+        if !items.is_empty() {
+            self.queued.entry(to).or_default().extend(items);
+        }
+        Vec::new()
+    }
+
+    /// Returns the items of a completed call, each with its error code if the response has one.
+    pub(in crate::shard) fn answered(
+        &mut self,
+        token: u64,
+        result: CallResult<'_>,
+    ) -> Vec<(RemoteItem, Option<ErrorCode>)> {
+        let (to, _, items) = self.sent.remove(&token).expect("each call is answered once");
+        let read = if to.is_marker {
+            calls::broker::marker_codes
+        } else {
+            calls::broker::verification_codes
+        };
+        let codes = result.map(read).unwrap_or_default();
+        let code_of = |item: &RemoteItem| {
+            ErrorCode::from_code(*codes.get(&(item.subject.key(), &item.topic, item.partition))?)
+        };
+        let codes: Vec<_> = items.iter().map(code_of).collect();
+        items.into_iter().zip(codes).collect()
     }
 }
 
@@ -80,10 +154,10 @@ fn take_request(queued: &mut Vec<RemoteItem>) -> (Subjects, Vec<RemoteItem>) {
     (subjects, taken)
 }
 
-impl Shard {
+impl CoordinatorHost<'_> {
     /// Queues a marker or verification (`subject`) concerning partition `about`, to be sent to the
     /// broker that leads partition `led`. Returns `false` if that leader is not another broker.
-    pub(in crate::shard) fn ask_remote(
+    pub(super) fn ask_remote(
         &mut self,
         led: TopicPartition,
         subject: RemoteSubject,
@@ -103,83 +177,22 @@ impl Shard {
             partition: about.partition.get(),
             wait,
         };
-        self.remote_transactions.queued.entry(destination).or_default().push(item);
-        self.remote_transactions.has_news = true;
+        self.coordinators.remote.queued.entry(destination).or_default().push(item);
+        self.coordinators.remote.has_news = true;
         true
     }
 
-    fn unfenced_peer(&self, broker: NodeId) -> Option<Peer> {
-        self.parts.image.brokers.get(&broker).filter(|it| !it.is_fenced)?;
-        self.broker_peer(broker)
-    }
-
-    pub(super) fn send_remote_transactions(&mut self, now: Now) {
-        self.remote_transactions.has_news = false;
-        self.give_up_fenced_brokers();
-        for (to, mut items) in std::mem::take(&mut self.remote_transactions.queued) {
-            let Some(peer) = self.unfenced_peer(to.broker) else {
-                items.into_iter().for_each(|item| self.remote_item_answered(now, &item, None));
-                continue;
-            };
-            let kind = if to.is_marker { Lane::Markers } else { Lane::Verification };
-            while !items.is_empty()
-                && let Some(lane) = self.free_lane(kind, &peer.address)
-            {
-                let (subjects, taken) = take_request(&mut items);
-                let (call, timeout) = match to.is_marker {
-                    true => (calls::broker::write_markers(&subjects), MARKER_TIMEOUT),
-                    false => (calls::broker::add_partitions(&subjects), VERIFICATION_TIMEOUT),
-                };
-                self.remote_transactions.next += 1;
-                let token = self.remote_transactions.next;
-                self.remote_transactions.sent.insert(token, (to, peer.address.clone(), taken));
-                self.call_peer(now, lane, peer.clone(), call, timeout, token);
-            }
-            if !items.is_empty() {
-                self.remote_transactions.queued.entry(to).or_default().extend(items);
-            }
-        }
-    }
-
-    /// Fails the calls to fenced brokers at once, so that they are retried at the new leaders.
-    fn give_up_fenced_brokers(&mut self) {
-        let brokers = &self.parts.image.brokers;
-        let sent = self.remote_transactions.sent.values();
-        let lost = sent.filter(|(to, ..)| brokers.get(&to.broker).is_none_or(|it| it.is_fenced));
-        let lost: Vec<Address> = lost.map(|(_, address, _)| address.clone()).collect();
-        if !lost.is_empty() {
-            self.hang_up(|lane, to| {
-                matches!(lane, Lane::Markers(_) | Lane::Verification(_)) && lost.contains(to)
-            });
-        }
-    }
-
-    pub(super) fn remote_transactions_answered(
+    pub(in crate::shard) fn remote_item_answered(
         &mut self,
         now: Now,
-        token: u64,
-        result: CallResult<'_>,
+        item: &RemoteItem,
+        code: Option<ErrorCode>,
     ) {
-        let (to, _, items) =
-            self.remote_transactions.sent.remove(&token).expect("each call is answered once");
-        let read = if to.is_marker {
-            calls::broker::marker_codes
-        } else {
-            calls::broker::verification_codes
-        };
-        let codes = result.map(read).unwrap_or_default();
-        for item in &items {
-            let code = codes.get(&(item.subject.key(), &item.topic, item.partition));
-            self.remote_item_answered(now, item, code.and_then(|code| ErrorCode::from_code(*code)));
-        }
-    }
-
-    fn remote_item_answered(&mut self, now: Now, item: &RemoteItem, code: Option<ErrorCode>) {
         if let RemoteSubject::Verification { producer, .. } = item.subject {
             let error = calls::broker::verification_error(code);
             let response =
                 error.map_or(TransactionResponse::Granted(producer), TransactionResponse::Refused);
-            return self.host_answered(now, item.wait, Answer::Transaction(Box::new(response)));
+            return self.answered(now, item.wait, Answer::Transaction(Box::new(response)));
         }
         let Some(Wait::SentMarker(id, marker)) = self.coordinators.take_wait(item.wait) else {
             return;

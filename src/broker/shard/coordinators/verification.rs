@@ -8,8 +8,7 @@
 
 use std::sync::Arc;
 
-use super::Shard;
-use super::coordinators::Wait;
+use super::{CoordinatorHost, Wait, led_slot};
 use crate::calls::broker::RemoteSubject;
 use crate::coordinator::transaction::{
     ProducerRequest, TransactionError, TransactionProtocol, TransactionRequest, TransactionResponse,
@@ -29,7 +28,7 @@ pub(super) struct PendingVerification {
     reply: Reply,
 }
 
-impl Shard {
+impl CoordinatorHost<'_> {
     /// Verifies with the transaction coordinator that partition `id` is part of a batch's
     /// transaction. Replies with the coordinator's error, or with a grant once the store can decide
     /// on the batch.
@@ -42,7 +41,7 @@ impl Shard {
     ) {
         let (producer, protocol) = (request.producer(), request.transaction.protocol);
         let granted = TransactionResponse::Granted(producer);
-        let Some(slot) = self.led_slot(id) else {
+        let Some(slot) = led_slot(&self.parts.store, id) else {
             // Record the refusal, or the producer's next batch could be taken for its first.
             if let Some(slot) = self.parts.store.slot(id)
                 && request.header.base_sequence >= 0
@@ -50,11 +49,11 @@ impl Shard {
                 self.parts.store.partition_mut(slot).producers.refused(&request.header, now);
             }
             let refused = TransactionResponse::Refused(TransactionError::NotLeader);
-            return self.deliver(now, reply, Answer::Transaction(Box::new(refused)));
+            return self.deliver(reply, Answer::Transaction(Box::new(refused)));
         };
         let producers = &mut self.parts.store.partition_mut(slot).producers;
         if !producers.needs_verification(&request.header) {
-            return self.deliver(now, reply, Answer::Transaction(Box::new(granted)));
+            return self.deliver(reply, Answer::Transaction(Box::new(granted)));
         }
         let guard = producers.begin_verification(producer.id, producer.epoch);
         let transactional_id = Arc::clone(&request.transaction.transactional_id);
@@ -83,7 +82,7 @@ impl Shard {
         match coordinator {
             Some(led) if self.ask_remote(led, remote, id, reply.key) => {}
             Some(id) => self.parts.outbound.ask_host(id, question, reply),
-            None => self.deliver(now, reply, question.without_partition()),
+            None => self.deliver(reply, question.without_partition()),
         }
     }
 
@@ -108,6 +107,6 @@ impl Shard {
                 producers.verified(guard, is_v2);
             }
         }
-        self.deliver(now, reply, Answer::Transaction(Box::new(response)));
+        self.deliver(reply, Answer::Transaction(Box::new(response)));
     }
 }

@@ -5,8 +5,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::coordinators::Wait;
-use super::{Effect, Shard};
+use super::{CoordinatorHost, Wait};
 use crate::handlers::CoordinatorKind;
 use crate::io::{DiskDone, DiskOp, DiskQueue, DiskResult};
 use crate::log::Part;
@@ -60,7 +59,7 @@ impl Loading {
     }
 }
 
-impl Shard {
+impl CoordinatorHost<'_> {
     /// Reads the next chunk of batches for one of the coordinators that are loading.
     pub(super) fn load_next_piece(&mut self, now: Now) {
         self.coordinators.retry_due(now.instant);
@@ -77,8 +76,7 @@ impl Shard {
             last_fetched_epoch: LeaderEpoch::UNKNOWN,
             read_committed: false,
         };
-        let reply = self.reply_to_host(Wait::Load(id));
-        self.serve_partition(now, id, ask, reply);
+        self.ask_partition(now, id, ask, Wait::Load(id));
     }
 
     pub(super) fn loading(&mut self, id: TopicPartition) -> Option<&mut Loading> {
@@ -118,7 +116,7 @@ impl Shard {
                     self.coordinators.reading.insert(token, (key, len));
                     let owner = Owner::Outside(OUTSIDE).encode();
                     let op = DiskOp::Read { file, position, len };
-                    return DiskQueue::new(owner, &mut self.disk_requests).push(token, op);
+                    return DiskQueue::new(owner, &mut self.effects.disk_requests).push(token, op);
                 }
             }
         }
@@ -135,7 +133,7 @@ impl Shard {
     }
 
     /// Handles a completed disk read for a coordinator that is loading.
-    pub(super) fn loading_part_read(&mut self, now: Now, token: u32, result: DiskResult) {
+    pub(in crate::shard) fn loading_part_read(&mut self, now: Now, token: u32, result: DiskResult) {
         let asked = self.coordinators.reading.remove(&token);
         let (key, len) = asked.expect("the disk answers what was asked");
         let Some(Wait::Load(id)) = self.coordinators.take_wait(key) else { return };
@@ -152,7 +150,7 @@ impl Shard {
     }
 
     /// Replays a chunk of decoded records into a coordinator that is loading.
-    pub(super) fn batches_loaded(&mut self, now: Now, key: u64, read: LoadedBatches) {
+    pub(in crate::shard) fn batches_loaded(&mut self, now: Now, key: u64, read: LoadedBatches) {
         let Some(Wait::Load(id)) = self.coordinators.take_wait(key) else { return };
         if read.damaged > 0 {
             if self.awaits_repair(id) {
@@ -189,7 +187,7 @@ impl Shard {
         let Some(coordinator) = self.coordinators.by_partition.get_mut(&id) else { return };
         let Some(loading) = coordinator.loading.take() else { return };
         let image = Arc::clone(&self.parts.image);
-        self.with_guest(now, id, |guest| guest.loaded(now, &loading, &image));
+        self.with_guest(id, |guest| guest.loaded(now, &loading, &image));
     }
 
     fn records_ignored(&mut self, id: TopicPartition, problem: String) {
@@ -197,7 +195,7 @@ impl Shard {
         if self.coordinators.kind(id) == Some(CoordinatorKind::Transactions) {
             return self.log_transactions(TransactionEvent::RecordsIgnored { partition, problem });
         }
-        self.effects.push(Effect::Log(Event::GroupRecordsIgnored { partition, problem }));
+        self.effects.log(Event::GroupRecordsIgnored { partition, problem });
     }
 
     /// Schedules a retry of a failed read. The coordinator stays in the loading state, since
@@ -213,6 +211,6 @@ impl Shard {
         if self.coordinators.kind(id) == Some(CoordinatorKind::Transactions) {
             return self.log_transactions(TransactionEvent::NotLoaded { partition, problem });
         }
-        self.effects.push(Effect::Log(Event::GroupsLost { partition, problem }));
+        self.effects.log(Event::GroupsLost { partition, problem });
     }
 }

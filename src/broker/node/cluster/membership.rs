@@ -1,0 +1,66 @@
+//! Lends the node's [`Membership`] the quorum, the journal and the state of the first shard.
+
+use super::ClusterNode;
+use crate::metadata::Broker;
+use crate::node::{Director, LocalState, MemberOutput, Membership, NodeParts};
+
+impl ClusterNode {
+    pub fn has_membership(&self) -> bool {
+        self.membership.is_some()
+    }
+
+    /// Starts registering the node. Call once all partitions are recovered, and execute the
+    /// journal's outputs afterwards.
+    pub fn begin_membership(
+        &mut self,
+        broker: Broker,
+        director: &mut Director,
+        local: LocalState<'_>,
+    ) {
+        let mut incarnation = self.incarnation;
+        let (membership, mut parts) = self.membership_parts(director, local);
+        *membership = Some(Membership::begin(&mut parts, broker, &mut incarnation));
+        // Setting the incarnation id fences this node's other incarnations, so skip it if
+        // unchanged.
+        if std::mem::replace(&mut self.incarnation, incarnation) != incarnation {
+            self.active.iter_mut().for_each(|active| active.set_own_incarnation(incarnation));
+        }
+    }
+
+    /// Borrows the membership, if it has begun, and the parts that it works on.
+    pub fn membership<'a>(
+        &'a mut self,
+        director: &'a mut Director,
+        local: LocalState<'a>,
+    ) -> Option<(&'a mut Membership, NodeParts<'a>)> {
+        let (membership, parts) = self.membership_parts(director, local);
+        Some((membership.as_mut()?, parts))
+    }
+
+    pub fn next_member_output(&mut self) -> Option<MemberOutput> {
+        self.membership.as_mut()?.next_output()
+    }
+
+    fn membership_parts<'a>(
+        &'a mut self,
+        director: &'a mut Director,
+        local: LocalState<'a>,
+    ) -> (&'a mut Option<Membership>, NodeParts<'a>) {
+        let LocalState { identity, settings, image, view, topics, store } = local;
+        let Director { boot, journal, .. } = director;
+        let Self { quorum, loader, membership, .. } = self;
+        let parts = NodeParts {
+            identity,
+            settings,
+            image,
+            view,
+            topics,
+            store,
+            boot,
+            journal,
+            quorum,
+            loader,
+        };
+        (membership, parts)
+    }
+}

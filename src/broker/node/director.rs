@@ -1,0 +1,96 @@
+//! Holds startup ([`Boot`]) and the local metadata log ([`Journal`]). A standalone broker decides
+//! its metadata changes here. In a cluster, the changes are copied from the cluster's metadata log
+//! instead (`member.rs`).
+
+use super::{Boot, Journal, LocalState, policy};
+use crate::controller::{self, Answer, Command, Decision};
+use crate::handlers::Identity;
+use crate::metadata::Broker;
+use crate::prng::Prng;
+use crate::store::Reply;
+use crate::types::{BrokerEpoch, Uuid};
+
+/// The outcome of [`Director::propose`].
+#[derive(Debug)]
+pub enum Proposal {
+    /// The journal is closing. Its final checkpoint may already be taken, so a later entry would be
+    /// lost.
+    Dropped,
+    /// The command changes nothing, so its answer can be delivered at once.
+    Answered(Answer),
+    /// The journal has the change, or the command waits for room in the write-ahead log. Execute
+    /// the journal's outputs.
+    Pending,
+}
+
+#[derive(Debug)]
+pub struct Director {
+    pub boot: Boot,
+    pub journal: Journal,
+    prng: Prng,
+    /// Commands that found no room in the write-ahead log.
+    waiting: Vec<(Option<Reply>, Command)>,
+    has_applied_entry: bool,
+}
+
+impl Director {
+    pub fn new(boot: Boot, journal: Journal, prng: Prng) -> Self {
+        Self { boot, journal, prng, waiting: Vec::new(), has_applied_entry: false }
+    }
+
+    /// Decides a command, and writes the resulting change to the journal.
+    pub fn propose(
+        &mut self,
+        reply: Option<Reply>,
+        command: &Command,
+        local: LocalState<'_>,
+    ) -> Proposal {
+        if self.journal.is_closing() {
+            return Proposal::Dropped;
+        }
+        let policy = policy(local.identity.node, local.settings, local.store);
+        let Decision { records, answer } =
+            controller::decide(self.journal.head(), &policy, &mut self.prng, command);
+        if records.is_empty() {
+            return Proposal::Answered(answer);
+        }
+        if !self.journal.write(local.store, records, reply.map(|reply| (reply, answer))) {
+            // Discard the decision; the command is decided again when there is room.
+            self.waiting.push((reply, command.clone()));
+        }
+        Proposal::Pending
+    }
+
+    /// Takes the commands that found no room, so that they can be proposed again.
+    #[inline]
+    pub fn take_waiting(&mut self) -> Option<Vec<(Option<Reply>, Command)>> {
+        (!self.waiting.is_empty()).then(|| std::mem::take(&mut self.waiting))
+    }
+
+    /// Records that all shards have applied an entry of the journal. Returns whether it is the first
+    /// entry of this run.
+    pub fn entry_applied(&mut self) -> bool {
+        !std::mem::replace(&mut self.has_applied_entry, true)
+    }
+
+    /// The broker's registration for this run. Call after the recovery.
+    pub fn registration(&mut self, identity: &Identity) -> Broker {
+        Broker {
+            id: identity.node,
+            incarnation: Uuid::from_random(|| self.prng.next_u64()),
+            epoch: BrokerEpoch::new(0),
+            endpoints: identity.endpoints.clone(),
+            rack: identity.rack.clone(),
+            log_directories: self.boot.directory_states(),
+            ..Broker::default()
+        }
+    }
+
+    /// Records the failure of a log directory. Returns the command that marks it as offline in the
+    /// metadata image, through which all shards learn of the failure.
+    pub fn directory_failed(&mut self, log_directory: Uuid) -> Option<Command> {
+        self.boot.directory_failed(log_directory);
+        // Before recovery has finished, the broker has not registered its directories.
+        self.boot.is_recovered().then_some(Command::SetOffline { log_directory })
+    }
+}

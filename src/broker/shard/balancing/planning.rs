@@ -1,0 +1,79 @@
+//! The first shard's part in balancing: it collects the loads of all shards, and orders one
+//! partition transfer at a time.
+
+use super::BalanceMessage;
+use crate::balance::{BalanceConfig, Planner, TransferOrder};
+use crate::shard::Effects;
+use crate::types::{Now, ShardId};
+
+/// The progress that a message to the first shard has caused.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum PlanningNews {
+    LoadReported,
+    TransferEnded,
+}
+
+#[derive(Debug)]
+pub(super) struct Planning {
+    pub(super) planner: Planner,
+    shards: u16,
+    /// The transfer in progress, and the number of shards that have yet to resume.
+    transfer: Option<(TransferOrder, u16)>,
+    /// If set, no new transfer begins, and the shards stop after the current one.
+    pub(super) is_stopping: bool,
+}
+
+impl Planning {
+    pub(super) fn new(config: BalanceConfig, shards: u16) -> Self {
+        Self { planner: Planner::new(config, shards), shards, transfer: None, is_stopping: false }
+    }
+
+    pub(super) fn is_transferring(&self) -> bool {
+        self.transfer.is_some()
+    }
+
+    /// Handles a message that is addressed to the first shard.
+    pub(super) fn receive(
+        &mut self,
+        now: Now,
+        from: ShardId,
+        message: BalanceMessage,
+        effects: &mut Effects,
+    ) -> Option<PlanningNews> {
+        match message {
+            BalanceMessage::Load(load) => {
+                self.planner.report(now.instant, from, load);
+                effects.send_balance(from, BalanceMessage::Loads(self.planner.loads(now.instant)));
+                Some(PlanningNews::LoadReported)
+            }
+            BalanceMessage::Refused => {
+                self.planner.refused(now.instant, from);
+                None
+            }
+            BalanceMessage::Declined => Some(self.end_transfer(now, false)),
+            BalanceMessage::Resumed { has_moved } => {
+                let (_, missing) = self.transfer.as_mut().expect("ordered");
+                *missing -= 1;
+                (*missing == 0).then(|| self.end_transfer(now, has_moved))
+            }
+            other => unreachable!("{other:?} is not addressed to the planner"),
+        }
+    }
+
+    fn end_transfer(&mut self, now: Now, has_moved: bool) -> PlanningNews {
+        let (order, _) = self.transfer.take().expect("ordered");
+        self.planner.ended(now.instant, order, has_moved);
+        PlanningNews::TransferEnded
+    }
+
+    /// Orders the next transfer, if one is due. Call only while all shards have the same image.
+    pub(super) fn order_next(&mut self, now: Now, effects: &mut Effects) {
+        if self.transfer.is_some() || self.is_stopping {
+            return;
+        }
+        if let Some(order) = self.planner.next(now.instant) {
+            self.transfer = Some((order, self.shards));
+            effects.send_balance(order.source, BalanceMessage::Begin(order));
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Creates group coordinators and executes their effects.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use super::CoordinatorHost;
+use crate::config::GroupSettings;
+use crate::coordinator::group::{Effect, Groups, Settings, SettingsOfGroups};
+use crate::metadata::resource_type;
+use crate::partitions::{Answer, offsets_batch_options};
+use crate::record::{BatchOptions, Codec, Compression};
+use crate::shard::Parts;
+use crate::store::Marker;
+use crate::types::{CollectTree as _, Now, TopicPartition};
+
+pub(super) fn new_guest(parts: &mut Parts) -> Box<Groups> {
+    let image = Arc::clone(&parts.image);
+    Box::new(Groups::new(settings(parts), image, parts.prng.fork()))
+}
+
+/// The broker's group settings, with the overrides of individual groups.
+pub(super) fn settings(parts: &Parts) -> Settings {
+    let (broker, image) = (&parts.settings, &parts.image);
+    let own = image.resources(resource_type::GROUP).map(|group| {
+        let settings = image.settings(resource_type::GROUP, group).expect("it has some");
+        // The overrides were valid when set; if they no longer are, use the broker's defaults.
+        let settings = GroupSettings::resolve(settings, broker).unwrap_or(broker.group_defaults);
+        (group.to_owned(), settings)
+    });
+    let own = Arc::new(own.collect_tree());
+    Settings {
+        classic: broker.classic_groups,
+        consumer: Arc::new(broker.consumer_groups.clone()),
+        streams: broker.streams_groups,
+        groups: SettingsOfGroups { defaults: broker.group_defaults, own },
+        offsets: broker.offsets,
+    }
+}
+
+impl CoordinatorHost<'_> {
+    /// Executes effects up to the first response, and leaves the rest as a step.
+    pub(super) fn carry_out_for_groups(
+        &mut self,
+        now: Now,
+        id: TopicPartition,
+        mut effects: VecDeque<Effect>,
+    ) {
+        while let Some(effect) = effects.pop_front() {
+            match effect {
+                Effect::Respond { reply, response } => {
+                    self.carry_out(id, effects);
+                    return self.respond(reply, Answer::Group(Box::new(response)));
+                }
+                Effect::Append { id: append, records } => {
+                    let producer = self
+                        .coordinators
+                        .machine::<Groups>(id)
+                        .and_then(|groups| groups.producer_of(append));
+                    let codec = Codec::from_id(self.parts.settings.offsets_codec);
+                    let options = BatchOptions {
+                        compression: Compression::new(codec.unwrap_or_default()),
+                        ..producer.map(offsets_batch_options).unwrap_or_default()
+                    };
+                    if let Some(result) =
+                        self.append_records(now, id, append, &records, options, false)
+                        && let Some(groups) = self.coordinators.machine::<Groups>(id)
+                    {
+                        // Queue the new effects last, to keep appends in the order of their ids.
+                        let mut more = Vec::new();
+                        groups.appended(now, append, result, &mut more);
+                        effects.extend(more);
+                    }
+                }
+            }
+        }
+        self.coordinators.schedule(id);
+    }
+
+    /// Reports a committed marker to the partition's group coordinator, if it has one.
+    pub(super) fn end_group_transaction(&mut self, id: TopicPartition, marker: Marker) {
+        let Marker { producer_id, committed, .. } = marker;
+        match self.loading(id) {
+            // No offsets are appended during the load, so only a producer's first marker matters.
+            Some(loading) => _ = loading.ended.entry(producer_id).or_insert(committed),
+            None => self.with_machine(id, |it: &mut Groups, _: &mut Vec<Effect>| {
+                it.end_transaction(producer_id, committed)
+            }),
+        }
+    }
+}

@@ -1,0 +1,297 @@
+//! The shard's group and transaction coordinators: one state machine for each partition of
+//! `__consumer_offsets` and `__transaction_state` that this shard leads. [`Coordinators`] holds the
+//! machines and their pending operations. [`CoordinatorHost`] routes requests and responses, appends
+//! records, reports commits and runs timers.
+
+mod groups;
+mod guest;
+mod host;
+mod loading;
+mod remote;
+mod transactions;
+mod verification;
+
+use core::any::Any;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use self::guest::{Guest, downcast};
+pub(super) use self::host::CoordinatorHost;
+use self::host::Step;
+use self::loading::Loading;
+use self::remote::RemoteTransactions;
+use self::verification::PendingVerification;
+use super::images::partitions_of;
+use super::{Effects, Parts};
+use crate::coordinator::group::Groups;
+use crate::coordinator::transaction::MarkerId;
+use crate::coordinator::{AppendId, ReplyId};
+use crate::handlers::CoordinatorKind;
+use crate::metadata::Image;
+use crate::metrics::Metrics;
+use crate::planted::{Bug, planted};
+use crate::store::{Marker, Reply, Store};
+use crate::types::{Instant, LeaderEpoch, TopicPartition};
+
+/// A pending operation of the coordinator layer, kept so that its result can be dispatched.
+#[derive(Debug)]
+enum Wait {
+    /// A coordinator's append, with its size in bytes if it had to wait for room.
+    Append(TopicPartition, AppendId, usize),
+    /// A read from a partition whose coordinator is loading.
+    Load(TopicPartition),
+    /// A marker that the transaction coordinator of this partition has sent.
+    SentMarker(TopicPartition, MarkerId),
+    /// A marker that is being appended to this partition, and the reply address of its sender.
+    ReceivedMarker(TopicPartition, Marker, Reply),
+    Verification(Box<PendingVerification>),
+    /// A block of producer ids from the controller.
+    ProducerIds,
+}
+
+/// The coordinator of one partition.
+#[derive(Debug)]
+struct Coordinator {
+    machine: Box<dyn Guest>,
+    /// The leader epoch at takeover. A later epoch means that another broker may have led in
+    /// between.
+    leader_epoch: Option<LeaderEpoch>,
+    /// Load progress; `None` once loaded.
+    loading: Option<Loading>,
+    /// The state machine's deadline, as currently recorded in [`Coordinators::due`].
+    due: Option<Instant>,
+}
+
+/// All coordinators of a shard.
+#[derive(Debug, Default)]
+pub(super) struct Coordinators {
+    by_partition: BTreeMap<TopicPartition, Coordinator>,
+    /// The deadlines of all coordinators that have one.
+    due: BTreeSet<(Instant, TopicPartition)>,
+    /// Partitions whose coordinator is loading and ready to read its next chunk of batches.
+    to_load: VecDeque<TopicPartition>,
+    /// Partitions that could not be read, and when to try again.
+    to_retry: BTreeSet<(Instant, TopicPartition)>,
+    /// The reply address of each request that a coordinator has not responded to yet.
+    asked: BTreeMap<u64, Reply>,
+    waits: BTreeMap<u64, Wait>,
+    queued_bytes: usize,
+    /// Disk reads in flight for loading coordinators, by request token: the key in `waits` and the
+    /// number of bytes requested.
+    reading: BTreeMap<u32, (u64, usize)>,
+    /// Transactional ids that wait for a block of producer ids, with their coordinators.
+    lack_producer_ids: Vec<(TopicPartition, Arc<str>)>,
+    /// The last key allocated for `asked` or `waits`.
+    next: u64,
+    pub(super) remote: RemoteTransactions,
+    /// The host's remaining work, with the next step last. Empty between inputs of the shard.
+    steps: Vec<Step>,
+}
+
+impl Coordinators {
+    pub(super) fn host<'a>(
+        &'a mut self,
+        parts: &'a mut Parts,
+        effects: &'a mut Effects,
+        metrics: &'a mut Metrics,
+    ) -> CoordinatorHost<'a> {
+        CoordinatorHost { coordinators: self, parts, effects, metrics }
+    }
+
+    /// The number of steps that earlier inputs of the host have left.
+    pub(super) fn depth(&self) -> usize {
+        self.steps.len()
+    }
+
+    /// Starts a coordinator for each partition of the internal topics that this shard leads and
+    /// does not coordinate yet.
+    pub(super) fn start_all(&mut self, parts: &mut Parts) {
+        for kind in [CoordinatorKind::Groups, CoordinatorKind::Transactions] {
+            let Some(entry) = parts.topics.by_name(kind.topic_name()) else { continue };
+            let partitions = entry.topic.partitions.len();
+            for id in partitions_of(&entry.topic) {
+                self.start(id, kind, partitions, parts);
+            }
+        }
+    }
+
+    /// Starts loading the coordinator of a led partition. `partitions` is the topic's partition
+    /// count.
+    fn start(
+        &mut self,
+        id: TopicPartition,
+        kind: CoordinatorKind,
+        partitions: usize,
+        parts: &mut Parts,
+    ) {
+        let Some(slot) = led_slot(&parts.store, id) else { return };
+        if parts.stopping || self.by_partition.contains_key(&id) {
+            return;
+        }
+        let partition = parts.store.partition(slot);
+        let end = if planted(Bug::LoadToHighWatermark) {
+            partition.high_watermark().offset
+        } else {
+            partition.end().offset
+        };
+        let loading = Some(Loading::new(partition.log.start_offset(), end));
+        let machine: Box<dyn Guest> = match kind {
+            CoordinatorKind::Groups => groups::new_guest(parts),
+            CoordinatorKind::Transactions => transactions::new_guest(parts, partitions),
+        };
+        self.by_partition.insert(
+            id,
+            Coordinator {
+                machine,
+                leader_epoch: leader_epoch(&parts.image, id),
+                loading,
+                due: None,
+            },
+        );
+        self.to_load.push_back(id);
+    }
+
+    /// Passes the new metadata image to all coordinators, and changed settings to the group
+    /// coordinators.
+    pub(super) fn metadata_changed(
+        &mut self,
+        parts: &Parts,
+        topics_created: bool,
+        configured: bool,
+    ) {
+        let settings = configured.then(|| groups::settings(parts));
+        let image = &parts.image;
+        for coordinator in self.by_partition.values_mut() {
+            coordinator.machine.metadata_changed(image, topics_created);
+            if let Some(settings) = &settings
+                && let Some(groups) = downcast::<Groups>(&mut *coordinator.machine)
+            {
+                groups.configure(settings.clone());
+            }
+        }
+    }
+
+    fn next(&mut self) -> u64 {
+        self.next += 1;
+        self.next
+    }
+
+    /// Registers a pending operation, and returns the key under which its result will arrive.
+    fn wait(&mut self, wait: Wait) -> u64 {
+        let key = self.next();
+        self.waits.insert(key, wait);
+        key
+    }
+
+    fn take_wait(&mut self, key: u64) -> Option<Wait> {
+        let wait = self.waits.remove(&key);
+        if let Some(Wait::Append(_, _, queued_bytes)) = wait {
+            self.queued_bytes -= queued_bytes;
+        }
+        wait
+    }
+
+    /// Whether a transaction verification for partition `id` is waiting for the transaction
+    /// coordinator.
+    pub(super) fn is_verifying(&self, id: TopicPartition) -> bool {
+        self.waits.values().any(|wait| matches!(wait, Wait::Verification(it) if it.id == id))
+    }
+
+    /// Forgets the pending appends, reads and sent markers of a partition's coordinator.
+    fn end_waits(&mut self, id: TopicPartition) {
+        let of_partition = self.waits.iter().filter(|(_, wait)| match wait {
+            Wait::Append(of, ..) | Wait::Load(of) | Wait::SentMarker(of, _) => *of == id,
+            Wait::ReceivedMarker(..) | Wait::Verification(_) | Wait::ProducerIds => false,
+        });
+        let keys: Vec<u64> = of_partition.map(|(key, _)| *key).collect();
+        for key in keys {
+            self.take_wait(key);
+        }
+    }
+
+    /// Updates the partition's entry in `due` from its coordinator's current deadline.
+    fn schedule(&mut self, id: TopicPartition) {
+        let Some(coordinator) = self.by_partition.get_mut(&id) else { return };
+        let next = coordinator.machine.deadline();
+        let before = std::mem::replace(&mut coordinator.due, next);
+        if before != next {
+            before.map(|before| self.due.remove(&(before, id)));
+            next.map(|next| self.due.insert((next, id)));
+        }
+    }
+
+    /// Returns the partition's coordinator state machine, if it has the type `G`.
+    fn machine<G: Guest>(&mut self, id: TopicPartition) -> Option<&mut G> {
+        downcast(&mut *self.by_partition.get_mut(&id)?.machine)
+    }
+
+    /// Iterates over all coordinator state machines of the type `G`.
+    pub(super) fn machines<G: Any>(&self) -> impl Iterator<Item = &G> {
+        self.by_partition.values().filter_map(|it| (&*it.machine as &dyn Any).downcast_ref())
+    }
+
+    fn kind(&self, id: TopicPartition) -> Option<CoordinatorKind> {
+        self.by_partition.get(&id).map(|coordinator| coordinator.machine.kind())
+    }
+
+    /// Stores a request's reply address, and returns the id with which the coordinator will respond
+    /// to the request.
+    fn register(&mut self, reply: Reply) -> ReplyId {
+        let key = self.next();
+        self.asked.insert(key, reply);
+        ReplyId(key)
+    }
+
+    /// Schedules the load of a partition to continue after `pause`.
+    fn retry_later(&mut self, now: Instant, pause: Duration, id: TopicPartition) {
+        self.to_retry.insert((now.after(pause), id));
+    }
+
+    /// Queues the partitions whose retry is due for loading.
+    fn retry_due(&mut self, now: Instant) {
+        let due = self.to_retry.extract_if(.., |(instant, _)| *instant <= now);
+        self.to_load.extend(due.map(|(_, id)| id));
+    }
+
+    /// When the next load step or coordinator timer is due.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        if !self.to_load.is_empty() {
+            return Some(Instant::new(0));
+        }
+        match (self.due.first(), self.to_retry.first()) {
+            (Some(due), Some(retry)) => Some(due.0.min(retry.0)),
+            (due, retry) => due.or(retry).map(|(instant, _)| *instant),
+        }
+    }
+}
+
+/// Returns the partition's index in the store, if this shard is currently serving as its leader.
+fn led_slot(store: &Store, id: TopicPartition) -> Option<u32> {
+    store.slot(id).filter(|it| store.leads(*it) && !store.partition(*it).replica.is_stranded())
+}
+
+fn leader_epoch(image: &Image, id: TopicPartition) -> Option<LeaderEpoch> {
+    image.partition(id).map(|state| state.leader_epoch)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partition_that_could_not_be_read_is_read_again_after_a_while() {
+        let (mut coordinators, id) = (Coordinators::default(), TopicPartition::default());
+        let failed = Instant::new(7);
+        let pause = Duration::from_secs(5);
+        coordinators.retry_later(failed, pause, id);
+        let due = failed.after(pause);
+        assert_eq!(coordinators.deadline(), Some(due));
+        coordinators.retry_due(Instant::new(due.get() - 1));
+        assert!(coordinators.to_load.is_empty());
+        coordinators.retry_due(due);
+        assert_eq!(coordinators.to_load, [id]);
+        coordinators.to_load.clear();
+        assert_eq!(coordinators.deadline(), None, "once for each failure");
+    }
+}

@@ -1,0 +1,174 @@
+//! The methods that a driver calls between inputs: it takes the shard's outputs, reports how long
+//! the shard's work took, and reads the shard's state.
+
+use std::sync::Arc;
+
+use super::report::Reporter;
+use super::{Effect, Report, Shard, Stage};
+use crate::balance::Placement;
+use crate::connection::Outbox;
+use crate::consensus::Quorum;
+use crate::metadata::Image;
+use crate::metrics::Metrics;
+use crate::node::ClusterNode;
+use crate::quota::Limits;
+use crate::replication::ReplicationFigures;
+use crate::store::{Store, StoreFigures};
+use crate::types::{ConnectionId, Now, ShardId};
+
+impl Shard {
+    /// Moves the connections with new bytes to send into `out`.
+    pub fn take_flushes(&mut self, out: &mut Vec<ConnectionId>) {
+        for connection in self.effects.flushes.drain(..) {
+            if let Some(open) = self.connections.get_mut(connection) {
+                open.flushing = false;
+                out.push(connection);
+            } else if self.peers.outbox(connection).is_some() {
+                out.push(connection);
+            }
+        }
+    }
+
+    /// Moves the pending effects into `out`.
+    pub fn take_effects(&mut self, out: &mut Vec<Effect>) {
+        self.effects.move_into(out);
+    }
+
+    /// The buffer for the connection's next read. `None` means: do not read until
+    /// [`Effect::Resume`].
+    pub fn space(&mut self, connection: ConnectionId) -> Option<&mut [u8]> {
+        match self.connections.get_mut(connection) {
+            Some(_) => self.connections.space(connection),
+            None => self.peers.space(connection),
+        }
+    }
+
+    /// The bytes that a connection has to send.
+    pub fn outbox(&self, connection: ConnectionId) -> Option<&Outbox> {
+        self.connections
+            .get(connection)
+            .map(|open| &open.outbox)
+            .or_else(|| self.peers.outbox(connection))
+    }
+
+    pub fn id(&self) -> ShardId {
+        self.parts.shard
+    }
+
+    /// This shard's view of which shard owns each partition.
+    pub fn placement(&self) -> &Placement {
+        &self.parts.placement
+    }
+
+    pub fn metrics(&self) -> &Metrics {
+        &self.metrics
+    }
+
+    /// The number of open connections.
+    pub fn connections(&self) -> usize {
+        self.connections.len()
+    }
+
+    /// The store, for measurements and checks.
+    pub fn store(&self) -> &Store {
+        &self.parts.store
+    }
+
+    /// The store, for a simulation that reads back the remaining data.
+    #[cfg(feature = "simulation")]
+    pub fn store_mut(&mut self) -> &mut Store {
+        &mut self.parts.store
+    }
+
+    /// Bytes of this shard's memory that other cores and threads hold.
+    #[cfg(feature = "simulation")]
+    pub fn lent_bytes(&mut self) -> usize {
+        self.parts.outbound.lent_bytes()
+    }
+
+    /// The image that this shard has applied last.
+    pub fn image(&self) -> &Arc<Image> {
+        &self.parts.image
+    }
+
+    /// Replaces the quota limits.
+    pub fn set_quotas(&mut self, limits: Limits) {
+        self.throttle.quotas.set_limits(limits);
+    }
+
+    /// Charges the duration of an event loop iteration to the clients whose requests it handled.
+    pub fn turn_took(&mut self, now: Now, nanos: u64) {
+        self.throttle.turn_took(now, nanos);
+    }
+
+    pub fn store_figures(&self) -> &StoreFigures {
+        self.parts.store.figures()
+    }
+
+    /// Whether another node is at the other end of a connection.
+    pub fn is_of_node(&self, connection: ConnectionId) -> bool {
+        self.connections.of_client(connection).is_none()
+    }
+
+    /// Reports how long the last [`Input::Received`](super::Input::Received) took. Each request
+    /// completed during that input is recorded with this duration, since reading the clock per
+    /// request would be too expensive.
+    pub fn received_took(&mut self, now: Now, nanos: u64) {
+        if self.has_answered_at_once() {
+            self.timing.input_took(now, nanos, &self.connections, &mut self.metrics);
+        }
+    }
+
+    /// Whether the driver should call [`Shard::received_took`].
+    pub fn has_answered_at_once(&self) -> bool {
+        self.timing.has_untimed()
+    }
+
+    /// Whether the shard may accept connections: only a few await admission.
+    pub fn may_accept(&self) -> bool {
+        self.connections.may_accept()
+    }
+
+    /// Whether `listener` is exempt from connection limits. As in Kafka, the inter-broker listener
+    /// is exempt if clients have another listener, so that clients cannot lock out followers.
+    pub fn is_kept_for_brokers(&self, listener: &str) -> bool {
+        self.parts.is_kept_for_brokers(listener)
+    }
+
+    pub fn stage(&self) -> Stage {
+        match (self.parts.stopping, self.parts.serving) {
+            (true, _) => Stage::Stopping,
+            (false, false) => Stage::Starting,
+            (false, true) => Stage::Serving,
+        }
+    }
+
+    /// Builds a report. The cost is linear in the number of partitions and committed offsets.
+    pub fn report(&mut self, now: Now) -> Report {
+        let mut reporter = Reporter {
+            history: &mut self.history,
+            parts: &mut self.parts,
+            connections: &self.connections,
+            operations: &self.operations,
+            coordinators: &self.coordinators,
+            following: &self.following,
+            node: self.node.as_deref(),
+            metrics: &self.metrics,
+            timing: &self.timing,
+        };
+        reporter.report(now)
+    }
+
+    pub fn replication_figures(&self) -> ReplicationFigures {
+        self.following.figures(&self.parts)
+    }
+
+    /// The committed cluster image. `None` except on the first shard of a cluster node.
+    pub fn cluster_image(&self) -> Option<&Arc<Image>> {
+        self.node.as_deref().map(ClusterNode::image)
+    }
+
+    pub fn quorum(&self) -> Option<&Quorum> {
+        self.node.as_ref().map(|node| &node.quorum)
+    }
+}

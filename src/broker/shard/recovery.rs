@@ -1,0 +1,145 @@
+//! A shard's part in broker startup: replays write-ahead logs of previous runs, recovers its
+//! partitions, and opens its own write-ahead log.
+
+use std::collections::BTreeMap;
+
+use super::images::partitions_of;
+use super::{Effects, Message, Parts};
+use crate::io::{DiskQueue, DiskResult, FileName};
+use crate::node::{FoundDirectory, directory_name};
+use crate::store::{Owner, Recovery, Returning, Sources};
+use crate::trace::Event;
+use crate::types::{Lsn, Now, ShardId, Uuid};
+use crate::wal::{Replay, Replayed};
+
+/// Startup progress of a shard.
+#[derive(Debug, Default)]
+pub(super) struct Startup {
+    replays: BTreeMap<u32, (u64, Replay)>,
+    replayed: Vec<(u64, Replayed)>,
+    recovery: Option<Recovery>,
+    fences: Vec<(u64, Lsn)>,
+}
+
+impl Startup {
+    /// Replays write-ahead logs of previous runs.
+    pub(super) fn replay(&mut self, directories: Vec<(u64, FileName)>, effects: &mut Effects) {
+        for (key, (wal_id, directory)) in (0..).zip(directories) {
+            let mut replay = Replay::new(directory);
+            let owner = Owner::Replay(key).encode();
+            replay.start(&mut DiskQueue::new(owner, &mut effects.disk_requests));
+            self.replays.insert(key, (wal_id, replay));
+        }
+        self.replays_progressed(effects);
+    }
+
+    pub(super) fn replay_answered(
+        &mut self,
+        key: u32,
+        token: u32,
+        result: DiskResult,
+        effects: &mut Effects,
+    ) {
+        let (wal_id, replay) = self.replays.get_mut(&key).expect("it asked");
+        let wal_id = *wal_id;
+        let mut queue = DiskQueue::new(Owner::Replay(key).encode(), &mut effects.disk_requests);
+        match replay.completed(token, result, &mut queue) {
+            Ok(None) => {}
+            Ok(Some(replayed)) => {
+                self.replays.remove(&key);
+                self.replayed.push((wal_id, replayed));
+                self.replays_progressed(effects);
+            }
+            Err(error) => effects.fail(error),
+        }
+    }
+
+    fn replays_progressed(&mut self, effects: &mut Effects) {
+        if self.replays.is_empty() {
+            let logs = std::mem::take(&mut self.replayed);
+            effects.send(ShardId::FIRST, Message::Replayed { logs });
+        }
+    }
+
+    pub(super) fn recovery_answered(
+        &mut self,
+        now: Now,
+        key: u32,
+        token: u32,
+        result: DiskResult,
+        parts: &mut Parts,
+        effects: &mut Effects,
+    ) {
+        let recovery = self.recovery.as_mut().expect("it asked");
+        if let Err(fault) = parts.store.recovery_completed(recovery, key, token, result, now) {
+            effects.fail(fault);
+        }
+    }
+
+    /// Notifies the first shard once the partitions are recovered and the write-ahead log is open.
+    #[inline]
+    pub(super) fn progressed(&mut self, parts: &mut Parts, effects: &mut Effects) {
+        let done = self.recovery.as_ref().is_some_and(Recovery::is_done);
+        if done && parts.store.is_open() && parts.store.is_kept() {
+            self.recovery = None;
+            let fences = std::mem::take(&mut self.fences);
+            parts.store.recovered(&fences);
+            let partitions = parts.store.partitions().count();
+            effects.log(Event::Recovered { partitions });
+            let has_lost_records = !parts.store.has_recovered_all();
+            effects.send(ShardId::FIRST, Message::Recovered { has_lost_records });
+        }
+    }
+
+    /// Recovers the partitions of the current image that this shard owns.
+    pub(super) fn recover(
+        &mut self,
+        now: Now,
+        mut sources: Sources,
+        fences: &[(u64, Lsn)],
+        directories: &[FoundDirectory],
+        parts: &mut Parts,
+        effects: &mut Effects,
+    ) {
+        let (mut returning, mut offline) = (Vec::new(), Vec::new());
+        for topic in parts.image.topics() {
+            let entry = parts.topics.by_id(topic.id).expect("updated");
+            for (id, state) in partitions_of(topic).zip(&topic.partitions) {
+                let is_elsewhere = parts.cluster.is_member && state.log_directory == Uuid::ZERO;
+                if is_elsewhere || parts.placement.owner(id) != parts.shard {
+                    continue;
+                }
+                let name = directory_name(topic, id);
+                let log_directory = state.log_directory;
+                let mut source = sources.partitions.remove(&id).unwrap_or_default();
+                source.keep_generation(id, state.replica_generation);
+                let Some(home) = directories.iter().find(|it| it.directory.id == log_directory)
+                else {
+                    offline.push(source);
+                    continue;
+                };
+                returning.push(Returning {
+                    id,
+                    settings: entry.partition_settings(id.partition),
+                    leader_epoch: state.leader_epoch,
+                    source,
+                    has_directory: home.names.contains(&name),
+                    log_directory,
+                    name,
+                });
+            }
+        }
+        self.fences = fences.to_vec();
+        let directories = directories.iter().map(|found| found.directory.clone());
+        if parts.cluster.is_member {
+            parts.store.join_cluster();
+        }
+        parts.store.open(now, directories.collect());
+        parts.store.keep(offline.into_iter());
+        let mut recovery = Recovery::new(returning, sources.logs_bytes);
+        if let Err(fault) = parts.store.recover(&mut recovery) {
+            return effects.fail(fault);
+        }
+        self.recovery = Some(recovery);
+    }
+}
