@@ -67,8 +67,8 @@ impl Director {
         (!self.waiting.is_empty()).then(|| std::mem::take(&mut self.waiting))
     }
 
-    /// Records that all shards have applied an entry of the journal. Returns whether it is the first
-    /// entry of this run.
+    /// Records that all shards have applied an entry of the journal. Returns whether it is the
+    /// first entry of this run.
     pub fn entry_applied(&mut self) -> bool {
         !std::mem::replace(&mut self.has_applied_entry, true)
     }

@@ -51,7 +51,7 @@ impl Shard {
     fn route_to_host(&mut self, now: Now, question: CoordinatorQuestion) {
         match self.parts.placement.route(question.id) {
             Some(own) if own == self.parts.shard => {
-                self.with_coordinators(now, |host| host.asked(now, question));
+                self.with_coordinators(now, move |host| host.asked(now, question));
             }
             Some(other) => self.effects.send(other, Message::AskHost(question)),
             None => self.parts.outbound.held.push_back(HeldQuestion::Host(question)),
@@ -79,7 +79,7 @@ impl Shard {
 
     /// Unloads the coordinators of partitions that this shard no longer leads in the same epoch.
     pub(super) fn uncoordinate_lost(&mut self, now: Now) {
-        self.with_coordinators(now, |host| host.unload_lost());
+        self.with_coordinators(now, move |host| host.unload_lost());
     }
 
     fn store_event(&mut self, now: Now, event: StoreEvent) {
@@ -157,7 +157,7 @@ impl Shard {
             }
             Destination::Connection => self.silently_appended(now, ConnectionId::new(reply.key)),
             Destination::Coordinators => {
-                self.with_coordinators(now, |host| host.answered(now, reply.key, answer))
+                self.with_coordinators(now, move |host| host.answered(now, reply.key, answer))
             }
             Destination::Verification => self.batch_verified(now, reply.key, answer),
             Destination::Lookup => self.lookups.looked_up(answer),
@@ -172,7 +172,7 @@ impl Shard {
             return;
         }
         if reply.to == Destination::Coordinators {
-            return self.with_coordinators(now, |host| host.commanded(reply.key, &answer));
+            return self.with_coordinators(now, move |host| host.commanded(reply.key, &answer));
         }
         let id = reply.key;
         let Some(operation) = self.operations.get_mut(id) else { return };
@@ -198,7 +198,7 @@ impl Shard {
                 self.deliver(now, reply, answer);
             }
             JobResult::LoadedBatches(read) => {
-                self.with_coordinators(now, |host| host.batches_loaded(now, reply.key, read))
+                self.with_coordinators(now, move |host| host.batches_loaded(now, reply.key, read))
             }
             JobResult::Compacted(work) => {
                 if let Err(fault) = self.parts.store.compaction_computed(id, *work, now) {
@@ -270,7 +270,7 @@ impl Shard {
                     self.deliver(now, reply, answer);
                 }
             }
-            Message::AskHost(it) => self.with_coordinators(now, |host| host.asked(now, it)),
+            Message::AskHost(it) => self.with_coordinators(now, move |host| host.asked(now, it)),
             Message::Balance(message) => self.balance_message(now, from, *message),
             Message::Answer { reply, answer } => self.deliver(now, reply, answer),
             Message::Readable { fetch } => self.look_again(now, fetch),
@@ -330,10 +330,10 @@ impl Shard {
                 self.with_journal(now, |it, store| it.disk_answered(store, token, result))
             }
             Owner::Outside(QUORUM_DISK) => {
-                self.with_node(now, |node, _| node.quorum.disk_answered(now, token, result))
+                self.with_node(now, move |node, _| node.quorum.disk_answered(now, token, result))
             }
             Owner::Outside(_) => {
-                self.with_coordinators(now, |host| host.loading_part_read(now, token, result))
+                self.with_coordinators(now, move |host| host.loading_part_read(now, token, result))
             }
             _ => {
                 if let Err(fault) = self.parts.store.completed(owner, token, result, now) {

@@ -1,5 +1,5 @@
-//! Feeds the machines of `node` and executes their outputs. Only the first shard has these machines,
-//! so on other shards the methods here do nothing, or send their input to the first shard.
+//! Feeds the machines of `node` and executes their outputs. Only the first shard has these
+//! machines, so on other shards the methods here do nothing or pass their input on.
 
 use std::sync::Arc;
 

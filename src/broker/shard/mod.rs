@@ -289,7 +289,7 @@ impl Shard {
         self.admission.decide(now, &mut self.effects);
         self.parts.store.tick(now);
         if self.coordinators.deadline().is_some_and(|due| due <= now.instant) {
-            self.with_coordinators(now, |host| host.tick(now));
+            self.with_coordinators(now, move |host| host.tick(now));
         }
         if self.lookups.deadline().is_some() {
             self.lookups.tick(now, &mut self.parts, &mut self.effects);

@@ -1,5 +1,5 @@
-//! The request path: splits received bytes into requests, runs their handlers and queues the
-//! responses.
+//! The request path: opens and closes connections, splits received bytes into requests, runs their
+//! handlers and queues the responses.
 
 use core::net::SocketAddr;
 use std::sync::Arc;
@@ -291,8 +291,8 @@ impl Shard {
         self.errands.forward(now, deferred, frame);
     }
 
-    /// Sends a response reserved by `Connections::defer`. Must not be called while a request is being
-    /// handled, because it goes on to handle the connection's next request.
+    /// Sends a response reserved by `Connections::defer`. Must not be called while a request is
+    /// being handled, because it goes on to handle the connection's next request.
     pub(super) fn respond_deferred(&mut self, now: Now, deferred: Deferred, bytes: Vec<u8>) {
         let Deferred { connection, api, turn, memory_bytes } = deferred;
         let Some(open) = self.connections.get_mut(connection) else { return };

@@ -58,7 +58,8 @@ pub enum NodeOutput {
     Stopped,
 }
 
-/// Execute the outputs after each call.
+/// The quorum and the machines that depend on it. The caller must execute the outputs after each
+/// call.
 #[derive(Debug)]
 pub struct ClusterNode {
     pub quorum: Quorum,

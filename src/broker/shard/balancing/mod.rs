@@ -118,7 +118,7 @@ impl Balancing {
         self.outgoing.as_ref()?.deadline()
     }
 
-    /// Measures the load of this shard, and reports it to the first shard unless this shard is idle.
+    /// Measures this shard's load, and reports it to the first shard unless this shard is idle.
     pub(super) fn cpu_measured(
         &mut self,
         now: Now,

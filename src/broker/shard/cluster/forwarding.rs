@@ -212,8 +212,8 @@ impl Errands {
         }
     }
 
-    /// Begins the review of all errands at the end of an event loop iteration. Returns whether there
-    /// are any.
+    /// Begins the review of all errands at the end of an event loop iteration. Returns whether
+    /// there are any.
     pub(super) fn begin_review(&mut self, now: Now, parts: &mut Parts) -> bool {
         let is_broker = parts.settings.cluster.as_ref().is_some_and(|it| it.is_broker);
         if is_broker && parts.serving && parts.producer_ids.order(now.instant) {

@@ -25,8 +25,8 @@ pub(in crate::shard) struct ControllerListener<'a> {
 }
 
 impl ControllerListener<'_> {
-    /// Hands an admitted request to the quorum or the controller. `envelope` is the correlation id of
-    /// the Envelope that it came in.
+    /// Hands an admitted request to the quorum or the controller. `envelope` is the correlation id
+    /// of the Envelope that it came in.
     pub(in crate::shard) fn serve(
         &mut self,
         (asked, body): (&Asked<'_>, &[u8]),

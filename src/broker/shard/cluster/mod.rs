@@ -1,5 +1,5 @@
 //! The cluster side of a shard. Every shard calls other nodes for its own clients and partitions;
-//! the first shard also runs the quorum, the controller and the node's membership (`first_shard.rs`).
+//! the first shard also runs the quorum, the controller and the membership (`first_shard.rs`).
 //!
 //! Inputs only feed these state machines. Their outputs are executed at the end of the event loop
 //! iteration, so that one write and one round of calls serve all inputs of the iteration.

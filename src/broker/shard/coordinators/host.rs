@@ -144,12 +144,10 @@ impl CoordinatorHost<'_> {
                     it.handle(now, *request, reply, out)
                 });
             }
-            (CoordinatorRequest::Marker(marker), _) => self.ask_partition(
-                now,
-                id,
-                Ask::EndTransaction(marker),
-                Wait::ReceivedMarker(id, marker, reply),
-            ),
+            (CoordinatorRequest::Marker(marker), _) => {
+                let wait = Wait::ReceivedMarker(id, marker, reply);
+                self.ask_partition(now, id, Ask::EndTransaction(marker), wait);
+            }
             (CoordinatorRequest::Verify(request), _) => self.verify(now, id, *request, reply),
             (request, _) => self.deliver(reply, request.without_partition()),
         }

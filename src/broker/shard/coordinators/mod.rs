@@ -1,7 +1,7 @@
 //! The shard's group and transaction coordinators: one state machine for each partition of
 //! `__consumer_offsets` and `__transaction_state` that this shard leads. [`Coordinators`] holds the
-//! machines and their pending operations. [`CoordinatorHost`] routes requests and responses, appends
-//! records, reports commits and runs timers.
+//! machines and their pending operations. [`CoordinatorHost`] routes requests and responses,
+//! appends records, reports commits and runs timers.
 
 mod groups;
 mod guest;

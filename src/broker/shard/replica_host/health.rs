@@ -37,7 +37,7 @@ impl ShardHealth {
     }
 
     /// Checks the followers' contact while the controller session has lapsed, and once after it has
-    /// returned. Returns whether a check ran, which may have changed the partitions that are served.
+    /// returned. Returns whether a check ran; a check can strand a leader or end that state.
     #[inline]
     pub(in crate::shard) fn watch_session(
         &mut self,
