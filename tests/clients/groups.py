@@ -29,6 +29,7 @@ BROKER = (
 class Member:
     def __init__(self, name, protocol, broker, topic, output):
         self.output, self.errors = output, output.with_suffix(".errors")
+        self.parsed_places, self.parsed_bytes = [], 0
         command = [*command_of(name), "join", broker.bootstrap, topic, topic]
         environment = {**ENVIRONMENT, "GROUP_PROTOCOL": protocol}
         with open(output, "wb") as out, open(self.errors, "wb") as errors:
@@ -58,8 +59,13 @@ class Member:
     def places(self):
         """Partition and offset of each record that it has processed, a torn last line aside. Java's
         logging may write to the same place."""
-        lines = [line for line in self.output.read_text().split("\n")[:-1] if line.startswith("{")]
-        return [(line["p"], line["o"]) for line in map(json.loads, lines)]
+        with open(self.output, "rb") as output:
+            output.seek(self.parsed_bytes)
+            *lines, torn = output.read().split(b"\n")
+            self.parsed_bytes = output.tell() - len(torn)
+        records = (json.loads(line) for line in lines if line.startswith(b"{"))
+        self.parsed_places += [(record["p"], record["o"]) for record in records]
+        return self.parsed_places
 
 
 def wait_for(members, count, what):

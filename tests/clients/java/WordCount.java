@@ -3,6 +3,7 @@ import java.time.Duration;
 import java.util.Arrays;
 import java.util.Properties;
 import org.apache.kafka.common.serialization.Serdes;
+import org.apache.kafka.streams.CloseOptions;
 import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.kstream.Consumed;
@@ -40,7 +41,12 @@ public class WordCount {
         streams.start();
         System.in.transferTo(OutputStream.nullOutputStream());
         // Each consumer may wait 30 seconds for a coordinator that has just been killed.
-        if (!streams.close(Duration.ofSeconds(90))) {
+        var options = CloseOptions.timeout(Duration.ofSeconds(90));
+        // By default a classic member stays in its group, which then waits 45 seconds for its session to end.
+        if (args[4].equals("classic")) {
+            options = options.withGroupMembershipOperation(CloseOptions.GroupMembershipOperation.LEAVE_GROUP);
+        }
+        if (!streams.close(options)) {
             System.exit(1);
         }
     }
