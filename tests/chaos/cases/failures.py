@@ -47,7 +47,7 @@ def kills_with_large_batches(cluster):
     return kills(cluster, HEAVY)
 
 
-@case("chaos")
+@case("long")
 def freezes(cluster):
     """SIGSTOP of the active controller, and of another node."""
     cluster.found()
@@ -85,7 +85,7 @@ def stranded_leader(cluster):
     return compare_replicas(cluster)
 
 
-@case("chaos")
+@case("long")
 def one_way_partitions(cluster):
     """A node only sends, only receives, or serves its followers and cannot follow."""
     cluster.found()
@@ -143,7 +143,7 @@ def full_disk(cluster):
     return traffic.finish()
 
 
-@case("chaos")
+@case("long")
 def emptied_disk(cluster):
     """The founder returns with an empty disk: it founds no second cluster, and gets its replicas back."""
     founder, second, _ = cluster.found()
@@ -164,7 +164,7 @@ def restore(node):
     (node.folder / "backup").rename(node.data)
 
 
-@case("chaos")
+@case("long")
 def restored_disk(cluster):
     """A leader returns at once with an old copy of its disk."""
     cluster.found()
@@ -299,7 +299,7 @@ def many_power_cuts(cluster):
     return power_cuts(cluster, 20)
 
 
-@case("chaos")
+@case("long")
 def stalled_disk(cluster):
     """A disk completes no request for a while, first of the active controller: other nodes take over."""
     # A change of the metadata would end the node's session by itself, since it could not store it.
@@ -319,7 +319,7 @@ def stalled_disk(cluster):
     return traffic.finish()
 
 
-@case("chaos")
+@case("long")
 def rotten_segments(cluster):
     """Damaged batches are repaired from other replicas. A follower finds its own by a scrub, a leader by a reader."""
     leader, follower, _ = cluster.found()
