@@ -13,7 +13,7 @@ import time
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
-BINARY = pathlib.Path(os.environ.get("MILLSTREAM", TARGET / "debug" / "millstream"))
+BINARY = pathlib.Path(os.environ.get("MILLSTREAM", TARGET / "install" / "bin" / "millstream"))
 
 
 def command(directory, port, settings):

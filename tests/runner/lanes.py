@@ -1,0 +1,176 @@
+"""Runs stages in two lanes, prints their output without mixing it, and stops at the first failure."""
+
+import enum
+import os
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import processes
+
+# Lines of output that the description of a hang repeats.
+LAST_LINES = 20
+
+
+class Lane(enum.Enum):
+    """A lane runs one stage at a time. The value is the prefix of its commands."""
+
+    # Stages that wait much, or whose outcome depends on timing.
+    FOREGROUND = ()
+    # Stages that only compute. They get the CPU time that the foreground leaves. Their I/O does not have the idle
+    # class, in which it could hold up the file system's journal, and so a broker's sync.
+    BACKGROUND = ("chrt", "--idle", "0", "ionice", "--class", "best-effort", "--classdata", "7")
+
+
+@dataclass(frozen=True)
+class Stage:
+    name: str
+    lane: Lane
+    # Lines for bash, which stops at the first that fails.
+    script: str
+    needs: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class Timing:
+    # Exceeding it is printed, and is not a failure.
+    budget_seconds: float
+    limit_seconds: float
+
+
+def say(*lines: object) -> None:
+    print(*lines, sep="\n", flush=True)
+
+
+def against(seconds: float, budget_seconds: float) -> str:
+    return f"{seconds:.0f} s, {'OVER its budget of' if seconds > budget_seconds else 'budget'} {budget_seconds:.0f} s"
+
+
+class Job:
+    """A stage that has started. Its output goes to a file."""
+
+    def __init__(self, stage: Stage, timing: Timing, logs: Path) -> None:
+        self.stage, self.timing, self.log = stage, timing, logs / f"{stage.name}.log"
+        self.start = time.monotonic()
+        # None until the heading of the output is printed.
+        self.printed_bytes: int | None = None
+        with open(self.log, "wb") as log:
+            # A process group, not a session: Linux shares the CPU equally between sessions, at any priority.
+            self.process = subprocess.Popen(
+                [*stage.lane.value, "bash", "-euo", "pipefail", "-c", stage.script],
+                stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=os.setpgrp,
+            )
+
+    def seconds(self) -> float:
+        return time.monotonic() - self.start
+
+    def print_new_output(self) -> None:
+        if self.printed_bytes is None:
+            say(f"== output of {self.stage.name}")
+            self.printed_bytes = 0
+        with open(self.log, "rb") as log:
+            log.seek(self.printed_bytes)
+            self.printed_bytes += sys.stdout.buffer.write(log.read())
+        sys.stdout.buffer.flush()
+
+    def print_remaining_output(self) -> None:
+        self.print_new_output()
+        if self.log.read_bytes()[-1:] not in (b"", b"\n"):
+            say("")
+
+    def describe_hang(self) -> list[str]:
+        silent_seconds = time.time() - self.log.stat().st_mtime
+        return [
+            f"== {self.stage.name} hangs: it has reached its limit of {self.timing.limit_seconds:.0f} s",
+            f"== its last output, {silent_seconds:.0f} s ago:",
+            *self.log.read_text(errors="replace").splitlines()[-LAST_LINES:],
+            "== its processes (pid, state, command):",
+            *map(str, processes.of_groups([self.process.pid])),
+        ]
+
+
+class Run:
+    """Each lane starts the first of its stages whose needs have passed."""
+
+    def __init__(
+        self, stages: Sequence[Stage], timings: Mapping[str, Timing], logs: Path, grace_seconds: float = 10
+    ) -> None:
+        self.waiting, self.timings, self.logs, self.grace_seconds = list(stages), timings, logs, grace_seconds
+        self.running: list[Job] = []
+        self.passed_seconds: dict[str, float] = {}
+        self.start = time.monotonic()
+        self.received: signal.Signals | None = None
+
+    def seconds(self) -> float:
+        return time.monotonic() - self.start
+
+    def passes(self) -> bool:
+        self.logs.mkdir(parents=True, exist_ok=True)
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            signal.signal(number, self.receive)
+        try:
+            failure = self.first_failure()
+            if failure:
+                for job in self.running:
+                    say(f"== stopping {job.stage.name} after {job.seconds():.0f} s; its output is in {job.log}")
+        finally:
+            self.end(self.running)
+        say("== times", *(
+            f"{name:16} {against(seconds, self.timings[name].budget_seconds)}"
+            for name, seconds in self.passed_seconds.items()
+        ))
+        say(*(failure or ["== all stages passed"]))
+        return not failure
+
+    def receive(self, number: int, _frame: object) -> None:
+        self.received = signal.Signals(number)
+
+    def first_failure(self) -> list[str]:
+        """Runs the stages, and returns the lines that describe a failure, if there is one."""
+        while self.waiting or self.running:
+            self.start_ready_stages()
+            if not self.running:
+                return [f"== the needs of {', '.join(it.name for it in self.waiting)} are never met"]
+            # No other stage can start before this one ends, so its output can be shown as it comes.
+            if len(self.running) == 1:
+                self.running[0].print_new_output()
+            time.sleep(0.1)
+            if self.received:
+                return [f"== interrupted by {self.received.name}"]
+            for job in list(self.running):
+                if failure := self.check(job):
+                    return failure
+        return []
+
+    def start_ready_stages(self) -> None:
+        for stage in list(self.waiting):
+            is_lane_free = all(job.stage.lane != stage.lane for job in self.running)
+            if is_lane_free and all(need in self.passed_seconds for need in stage.needs):
+                say(f"== {stage.name} starts at {self.seconds():.0f} s")
+                self.waiting.remove(stage)
+                self.running.append(Job(stage, self.timings[stage.name], self.logs))
+
+    def check(self, job: Job) -> list[str]:
+        name, seconds, code = job.stage.name, job.seconds(), job.process.poll()
+        if code is None and seconds < job.timing.limit_seconds:
+            return []
+        job.print_remaining_output()
+        if code is None:
+            return job.describe_hang()
+        self.end([job])
+        self.running.remove(job)
+        if code:
+            return [f"== {name} failed with code {code} after {seconds:.0f} s; its output is above, and in {job.log}"]
+        say(f"== {name} passed in {against(seconds, job.timing.budget_seconds)}")
+        self.passed_seconds[name] = seconds
+        return []
+
+    def end(self, jobs: Sequence[Job]) -> None:
+        if left := processes.end([job.process.pid for job in jobs], self.grace_seconds):
+            say("== these processes do not end:", *left)
+        for job in jobs:
+            job.process.poll()
