@@ -9,7 +9,7 @@ pub mod cli;
 
 pub use millstream_base::{config, formats, io, metrics, planted, quota, record, trace};
 pub use millstream_broker::{
-    balance, calls, connection, handlers, node, partitions, peers, replication, shard,
+    balance, calls, connection, gate, node, partitions, peers, replication, request, shard,
 };
 pub use millstream_control::{consensus, controller, coordinator, membership, metadata};
 pub use millstream_server as runtime;

@@ -3,11 +3,13 @@
 pub mod balance;
 pub mod calls;
 pub mod connection;
-pub mod handlers;
+pub mod gate;
+mod handlers;
 pub mod node;
 pub mod partitions;
 pub mod peers;
 pub mod replication;
+pub mod request;
 pub mod shard;
 
 use millstream_base::{config, formats, io, metrics, planted, quota, record, trace};

@@ -27,7 +27,7 @@ mod workers;
 mod zero_copy;
 
 use millstream_base::{config, io, metrics, record, trace};
-use millstream_broker::{balance, connection, handlers, partitions, peers, replication, shard};
+use millstream_broker::{balance, connection, partitions, peers, replication, request, shard};
 use millstream_control::{consensus, coordinator, metadata};
 use millstream_storage::store;
 use millstream_wire::{protocol, types};

@@ -18,7 +18,7 @@ mod transactions;
 mod world;
 
 use millstream_base::{config, io, planted, record, trace};
-use millstream_broker::{balance, connection, handlers, partitions, peers, shard};
+use millstream_broker::{balance, connection, partitions, peers, request, shard};
 use millstream_control::{consensus, metadata};
 use millstream_storage::{log, partition, store, wal};
 use millstream_wire::{prng, protocol, types};

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use millstream::consensus::Quorum;
-use millstream::handlers::{self, AclOperation, AclResource, ListenerKind, Permission};
+use millstream::gate::{self, ListenerKind};
 use millstream::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use millstream::protocol::messages::envelope::{EnvelopeRequest, EnvelopeResponse};
 use millstream::protocol::{ApiKey, ErrorCode};
+use millstream::request::{AclOperation, AclResource, Permission};
 use millstream::types::ClientFault;
 
 use crate::node::{Node, decode};
@@ -17,7 +18,7 @@ const LISTENERS: [(&str, ListenerKind); 2] =
     [("PLAINTEXT", ListenerKind::Broker), ("CONTROLLER", ListenerKind::Controller)];
 
 fn rows(listener: ListenerKind) -> BTreeMap<ApiKey, RangeInclusive<i16>> {
-    handlers::served(listener).collect()
+    gate::served(listener).collect()
 }
 
 /// Every API in each version that is defined, and in the versions next to those.
@@ -67,11 +68,11 @@ fn the_apis_of_nodes_have_rows_with_all_their_versions() {
     for (api, versions) in Quorum::APIS {
         assert_eq!(rows.get(api), Some(versions), "{api}");
     }
-    for (api, versions) in rows.iter().filter(|it| handlers::supported_versions(*it.0).is_none()) {
+    for (api, versions) in rows.iter().filter(|it| gate::supported_versions(*it.0).is_none()) {
         assert_eq!(*versions, api.versions(), "{api}");
     }
-    for api in ApiKey::all().filter(|api| handlers::is_forwarded(*api)) {
-        assert_eq!(rows.get(&api), handlers::supported_versions(api), "{api}");
+    for api in ApiKey::all().filter(|api| gate::is_forwarded(*api)) {
+        assert_eq!(rows.get(&api), gate::supported_versions(api), "{api}");
     }
 }
 
@@ -101,7 +102,7 @@ fn a_request_in_an_envelope_passes_the_gate_too() {
         let client = node.client_at("CONTROLLER", &envelope);
         node.pass_until(1000, |node| !node.responses(client).is_empty());
         let response: EnvelopeResponse<'_> = decode(node.responses(client)[0], 0);
-        let is_allowed = handlers::is_forwarded(api) && rows[&api].contains(&version);
+        let is_allowed = gate::is_forwarded(api) && rows[&api].contains(&version);
         let is_refused = response.error_code == ErrorCode::UnsupportedVersion.code();
         assert_eq!(is_refused, !is_allowed, "{api} version {version}");
     }
@@ -119,7 +120,7 @@ fn each_row_has_a_permission_that_exists_in_kafka_or_is_known_to_be_open() {
     ];
     for (_, listener) in LISTENERS {
         for api in rows(listener).into_keys() {
-            let permission = handlers::permission(api, listener);
+            let permission = gate::permission(api, listener);
             let is_open = OPEN.contains(&api)
                 || (api, listener) == (ApiKey::DescribeCluster, ListenerKind::Broker);
             assert_eq!(permission.is_none(), is_open, "{api} at {listener:?}");
@@ -135,11 +136,11 @@ fn the_apis_of_nodes_need_cluster_action_and_forwarded_ones_keep_their_permissio
     let of_nodes =
         Permission { operation: AclOperation::ClusterAction, resource: AclResource::Cluster };
     for api in rows(ListenerKind::Controller).into_keys() {
-        let permission = handlers::permission(api, ListenerKind::Controller);
-        if api == ApiKey::Fetch || handlers::supported_versions(api).is_none() {
+        let permission = gate::permission(api, ListenerKind::Controller);
+        if api == ApiKey::Fetch || gate::supported_versions(api).is_none() {
             assert_eq!(permission, Some(of_nodes), "{api}");
-        } else if handlers::is_forwarded(api) {
-            assert_eq!(permission, handlers::permission(api, ListenerKind::Broker), "{api}");
+        } else if gate::is_forwarded(api) {
+            assert_eq!(permission, gate::permission(api, ListenerKind::Broker), "{api}");
         }
     }
 }

@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use millstream::config::{BrokerSettings, Endpoint, Machine, Sources};
 use millstream::connection::Piece;
-use millstream::handlers::Identity;
 use millstream::io::{
     Buffer, DiskDone, DiskError, DiskOp, DiskRequest, DiskResult, FileHandle, FileName, FreeSpace,
     OpenFile,
@@ -24,6 +23,7 @@ use millstream::protocol::{
 };
 use millstream::quota::Limits;
 use millstream::record::{BatchBuilder, BatchOptions, NewRecord};
+use millstream::request::Identity;
 use millstream::shard::{Effect, Input, Shard, ShardConfig};
 use millstream::store::StoreConfig;
 use millstream::types::{ConnectionId, Instant, NodeId, Now, ShardId, Timestamp};

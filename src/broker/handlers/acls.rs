@@ -1,7 +1,6 @@
 //! DescribeAcls, CreateAcls and DeleteAcls. There is no authorizer, so these requests are rejected,
 //! as in Kafka without one.
 
-use super::context::{Context, Frame, Handled};
 use crate::protocol::messages::create_acls::{
     AclCreationResult, CreateAclsRequest, CreateAclsResponse,
 };
@@ -10,11 +9,12 @@ use crate::protocol::messages::delete_acls::{
 };
 use crate::protocol::messages::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
 
 const DISABLED: i16 = ErrorCode::SecurityDisabled.code();
 const REASON: Option<&str> = Some("No Authorizer is there: everyone may do everything");
 
-pub(super) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if DescribeAclsRequest::decode(frame.body, frame.version).is_err() {
         return Handled::Close("a DescribeAcls request that cannot be decoded");
     }
@@ -23,7 +23,7 @@ pub(super) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     ctx.respond(frame, &response)
 }
 
-pub(super) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = CreateAclsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a CreateAcls request that cannot be decoded");
     };
@@ -33,7 +33,7 @@ pub(super) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     ctx.respond(frame, &CreateAclsResponse { results, ..Default::default() })
 }
 
-pub(super) fn delete(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn delete(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DeleteAclsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DeleteAcls request that cannot be decoded");
     };

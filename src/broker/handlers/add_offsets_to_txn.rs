@@ -4,11 +4,6 @@
 
 use std::sync::Arc;
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, Respond, only};
-use super::coordinator_topics::CoordinatorKind;
-use super::error::transaction_error_code;
-use super::pending::{NextWait, Pending, Step};
 use crate::controller::Answer;
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::{
@@ -18,6 +13,10 @@ use crate::protocol::messages::add_offsets_to_txn::{
     AddOffsetsToTxnRequest, AddOffsetsToTxnResponse,
 };
 use crate::protocol::{ApiKey, Message as _};
+use crate::request::context::{Context, Frame, Handled, NextWait, Pending, Step};
+use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::coordinator_topics::CoordinatorKind;
+use crate::request::error::transaction_error_code;
 
 /// A request that has not been sent to the coordinator yet.
 #[derive(Debug)]
@@ -31,7 +30,7 @@ struct AddOffsetsToTxn {
 #[derive(Debug)]
 struct OffsetsAdded;
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = AddOffsetsToTxnRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an AddOffsetsToTxn request that cannot be decoded");
     };

@@ -4,9 +4,6 @@
 
 use std::sync::Arc;
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, QUESTIONS_MAX, Respond};
-use super::error::transaction_error_code;
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::{
     ProducerRequest, TransactionProtocol, TransactionRequest, TransactionResponse,
@@ -16,6 +13,9 @@ use crate::protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult, AddPartitionsToTxnTransaction,
 };
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, QUESTIONS_MAX, Respond};
+use crate::request::error::transaction_error_code;
 use crate::types::{ClientFault, TopicPartition};
 
 /// The first version that brokers send.
@@ -30,7 +30,7 @@ struct AddPartitionsToTxn {
     transactions: Vec<(Arc<str>, Vec<AddedTopic>)>,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = AddPartitionsToTxnRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an AddPartitionsToTxn request that cannot be decoded");
     };

@@ -1,13 +1,12 @@
 //! AlterClientQuotas: the quotas of users, clients and addresses (KIP-546).
 
-use super::context::{Context, Frame, Handled};
-use super::pending::{Pending, Step};
 use crate::controller::{Answer, Command, QuotaAlteration};
 use crate::metadata::{QuotaEntity, QuotaValue};
 use crate::protocol::messages::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AlteredEntry, EntityData,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::types::CollectTree as _;
 
 /// A request that waits for the controller's result.
@@ -17,7 +16,7 @@ struct AlterClientQuotas {
     entities: Vec<QuotaEntity>,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = AlterClientQuotasRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an AlterClientQuotas request that cannot be decoded");
     };

@@ -4,9 +4,6 @@
 //! AlterConfigs replaces all of a resource's overrides. Both APIs return one result per resource,
 //! after every shard has applied the new settings.
 
-use super::context::{Context, Frame, Handled};
-use super::error::alter_settings_error_code;
-use super::pending::{Pending, Step};
 use crate::config::Operation;
 use crate::controller::{Alteration, Answer, Command, SettingChange};
 use crate::protocol::messages::alter_configs::{self, AlterConfigsRequest, AlterConfigsResponse};
@@ -14,6 +11,8 @@ use crate::protocol::messages::incremental_alter_configs::{
     self, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled, Pending, Step};
+use crate::request::error::alter_settings_error_code;
 
 /// An AlterConfigs or IncrementalAlterConfigs request that waits for the controller's result.
 #[derive(Debug)]
@@ -25,7 +24,7 @@ struct AlterConfigs {
 }
 
 /// Handles AlterConfigs.
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = AlterConfigsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an AlterConfigs request that cannot be decoded");
     };
@@ -46,7 +45,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 }
 
 /// Handles IncrementalAlterConfigs.
-pub(super) fn handle_incremental(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle_incremental(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = IncrementalAlterConfigsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an IncrementalAlterConfigs request that cannot be decoded");
     };

@@ -1,17 +1,17 @@
 //! AlterPartitionReassignments: starts and cancels moves of partitions between brokers (KIP-455).
 
-use super::context::{Context, Frame, Handled};
-use super::control::code_and_message;
 use crate::controller::{ControlError, InvalidAssignment, check_reassignment};
 use crate::protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartition,
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };
 use crate::protocol::{Array, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::control_error::code_and_message;
 use crate::types::{NodeId, TopicPartition};
 
 /// Handles the request on a standalone broker, where only the current assignment is valid.
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let image = ctx.image;
     serve(ctx, frame, |id, target, may_change_factor| {
         let state = image.partition(id).ok_or(ControlError::UnknownPartition)?;

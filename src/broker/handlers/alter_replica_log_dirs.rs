@@ -6,15 +6,14 @@
 
 use std::collections::BTreeMap;
 
-use super::context::{Context, Frame, Handled};
-use super::error::move_partition_error_code;
-use super::pending::{Pending, Step};
 use crate::controller::{Answer, Command, PartitionMoves};
 use crate::protocol::messages::alter_replica_log_dirs::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsRequest,
     AlterReplicaLogDirsResponse,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled, Pending, Step};
+use crate::request::error::move_partition_error_code;
 
 /// A request that waits for the controller's result.
 #[derive(Debug)]
@@ -24,7 +23,7 @@ struct AlterReplicaLogDirs {
     topics: Vec<(String, Vec<i32>)>,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = AlterReplicaLogDirsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an AlterReplicaLogDirs request that cannot be decoded");
     };

@@ -12,14 +12,15 @@
 
 use core::ops::RangeInclusive;
 
-use super::context::{Context, Frame, Handled, Software};
-use super::table::{self, ListenerKind};
 use crate::metadata::{MILLSTREAM_REPLICATION, known_features};
 use crate::peers::{LISTENER_HINT, NODE_SOFTWARE};
 use crate::protocol::messages::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled, Software};
+
+pub(crate) const VERSIONS: RangeInclusive<i16> = 0..=5;
 
 /// The first version whose clients all accept a feature with 0 as its lowest level.
 const LEVEL_0_VERSION: i16 = 4;
@@ -28,19 +29,13 @@ const LEVEL_0_VERSION: i16 = 4;
 /// values are truncated.
 const SOFTWARE_BYTES_MAX: usize = 100;
 
-/// Handles a request on a broker's listener.
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
-    list(ctx, frame, table::served(ListenerKind::Broker))
-}
-
 /// Handles a request of any version on a listener that serves `apis`.
-pub(super) fn list(
+pub(crate) fn list(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,
     apis: impl Iterator<Item = (ApiKey, RangeInclusive<i16>)>,
 ) -> Handled {
-    if !table::supported_versions(ApiKey::ApiVersions).is_some_and(|it| it.contains(&frame.version))
-    {
+    if !VERSIONS.contains(&frame.version) {
         let frame = Frame { version: 0, ..*frame };
         return respond(ctx, &frame, apis, ErrorCode::UnsupportedVersion.code(), None);
     }

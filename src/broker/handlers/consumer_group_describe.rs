@@ -1,10 +1,6 @@
 //! ConsumerGroupDescribe: describes consumer-protocol groups and their members' current and target
 //! assignments.
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, Respond, in_order};
-use super::describe_groups::{GROUP_OPERATIONS, NO_OPERATIONS};
-use super::error::group_error_code;
 use crate::coordinator::group::{
     AssignedTopic, DescribedConsumer, DescribedConsumerGroup, GroupError, Refused, Request,
     Response,
@@ -14,6 +10,10 @@ use crate::protocol::messages::consumer_group_describe::{
     Member, TopicPartitions,
 };
 use crate::protocol::{Array, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, Respond, in_order};
+use crate::request::error::group_error_code;
+use crate::request::permission::{GROUP_OPERATIONS, NO_OPERATIONS};
 
 type Described = (String, Result<DescribedConsumerGroup, Refused>);
 
@@ -27,7 +27,7 @@ struct ConsumerGroupDescribe {
     operations: i32,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ConsumerGroupDescribeRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a ConsumerGroupDescribe request that cannot be decoded");
     };

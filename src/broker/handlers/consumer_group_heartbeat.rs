@@ -3,9 +3,6 @@
 
 use core::time::Duration;
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, Respond, only};
-use super::error::group_error_code;
 use crate::controller::GROUP_VERSION;
 use crate::coordinator::group::{
     ConsumerHeartbeat, ConsumerHeartbeatRequest as Beat, GroupError, Refused, Request, Response,
@@ -14,6 +11,9 @@ use crate::protocol::messages::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
 };
 use crate::protocol::{Array, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::error::group_error_code;
 use crate::types::{PartitionIndex, TopicPartition, Uuid};
 
 /// The first version in which clients generate their own member ids.
@@ -22,7 +22,7 @@ const OWN_MEMBER_ID_FROM: i16 = 1;
 #[derive(Debug)]
 struct ConsumerGroupHeartbeat;
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ConsumerGroupHeartbeatRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a ConsumerGroupHeartbeat request that cannot be decoded");
     };

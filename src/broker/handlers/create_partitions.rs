@@ -2,14 +2,13 @@
 //!
 //! Unlike in Kafka, a topic that is named twice gets two results.
 
-use super::context::{Context, Frame, Handled, Mutations};
-use super::error::create_partitions_error_code;
-use super::pending::{Pending, Step};
 use crate::controller::{Answer, Command, CreatePartitionsError, NewPartitions};
 use crate::protocol::messages::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopicResult,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled, Mutations, Pending, Step};
+use crate::request::error::create_partitions_error_code;
 use crate::types::NodeId;
 
 /// The first version that supports THROTTLING_QUOTA_EXCEEDED.
@@ -23,7 +22,7 @@ struct CreatePartitions {
     names: Vec<String>,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = CreatePartitionsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a CreatePartitions request that cannot be decoded");
     };

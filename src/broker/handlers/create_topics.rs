@@ -1,14 +1,13 @@
 //! CreateTopics: asks the controller, and responds once every shard knows the topics.
 
-use super::context::{Context, Frame, Handled, Mutations};
-use super::error::create_topic_error_code;
-use super::pending::{Pending, Step};
 use crate::controller::{Answer, Command, CreateTopicError, CreatedTopic, NewTopic};
 use crate::protocol::messages::create_topics::{
     CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, CreateTopicsRequest,
     CreateTopicsResponse,
 };
 use crate::protocol::{Array, Message as _};
+use crate::request::context::{Context, Frame, Handled, Mutations, Pending, Step};
+use crate::request::error::create_topic_error_code;
 use crate::types::NodeId;
 
 /// The first version that supports THROTTLING_QUOTA_EXCEEDED.
@@ -22,7 +21,7 @@ struct CreateTopics {
     names: Vec<String>,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = CreateTopicsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a CreateTopics request that cannot be decoded");
     };

@@ -1,7 +1,6 @@
 //! CreateDelegationToken, DescribeDelegationToken, RenewDelegationToken and ExpireDelegationToken.
 //! Kafka rejects them on unauthenticated connections, and no connection here is authenticated.
 
-use super::context::{Context, Frame, Handled};
 use crate::protocol::messages::create_delegation_token::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse,
 };
@@ -15,10 +14,11 @@ use crate::protocol::messages::renew_delegation_token::{
     RenewDelegationTokenRequest, RenewDelegationTokenResponse,
 };
 use crate::protocol::{ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
 
 const REFUSED: i16 = ErrorCode::DelegationTokenRequestNotAllowed.code();
 
-pub(super) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if CreateDelegationTokenRequest::decode(frame.body, frame.version).is_err() {
         return Handled::Close("a CreateDelegationToken request that cannot be decoded");
     }
@@ -36,7 +36,7 @@ pub(super) fn create(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     ctx.respond(frame, &response)
 }
 
-pub(super) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if DescribeDelegationTokenRequest::decode(frame.body, frame.version).is_err() {
         return Handled::Close("a DescribeDelegationToken request that cannot be decoded");
     }
@@ -44,7 +44,7 @@ pub(super) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     ctx.respond(frame, &response)
 }
 
-pub(super) fn renew(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn renew(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if RenewDelegationTokenRequest::decode(frame.body, frame.version).is_err() {
         return Handled::Close("a RenewDelegationToken request that cannot be decoded");
     }
@@ -56,7 +56,7 @@ pub(super) fn renew(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     ctx.respond(frame, &response)
 }
 
-pub(super) fn expire(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn expire(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if ExpireDelegationTokenRequest::decode(frame.body, frame.version).is_err() {
         return Handled::Close("an ExpireDelegationToken request that cannot be decoded");
     }

@@ -1,20 +1,20 @@
 //! DeleteGroups: deletes empty groups and their offsets.
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, Respond, in_order};
-use super::error::group_error_code;
 use crate::coordinator::group::{Request, Response};
 use crate::protocol::messages::delete_groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse,
 };
 use crate::protocol::{Array, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, Respond, in_order};
+use crate::request::error::group_error_code;
 
 #[derive(Debug)]
 struct DeleteGroups {
     places: Vec<usize>,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DeleteGroupsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DeleteGroups request that cannot be decoded");
     };

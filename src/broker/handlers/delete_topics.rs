@@ -1,13 +1,12 @@
 //! DeleteTopics: asks the controller, and responds once every shard has dropped the topics.
 
-use super::context::{Context, Frame, Handled, Mutations};
-use super::error::delete_topic_error_code;
-use super::pending::{Pending, Step};
 use crate::controller::{Answer, Command, DeleteTopicError, TopicReference};
 use crate::protocol::messages::delete_topics::{
     DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse,
 };
 use crate::protocol::{Array, Message as _};
+use crate::request::context::{Context, Frame, Handled, Mutations, Pending, Step};
+use crate::request::error::delete_topic_error_code;
 use crate::types::Uuid;
 
 /// The first version that supports THROTTLING_QUOTA_EXCEEDED.
@@ -20,7 +19,7 @@ struct DeleteTopics {
     topics: Vec<TopicReference>,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DeleteTopicsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DeleteTopics request that cannot be decoded");
     };

@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 
-use super::context::{Context, Frame, Handled};
 use crate::controller::QUOTA_ENTITY_TYPES;
 use crate::metadata::QuotaEntity;
 use crate::protocol::messages::describe_client_quotas::{
@@ -12,6 +11,7 @@ use crate::protocol::messages::describe_client_quotas::{
     EntryData, ValueData,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
 
 /// How a filter component matches the entity's name of the same type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,7 +23,7 @@ enum Match<'a> {
 
 type Filter<'a> = BTreeMap<&'a str, Match<'a>>;
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeClientQuotasRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeClientQuotas request that cannot be decoded");
     };

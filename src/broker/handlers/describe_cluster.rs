@@ -1,15 +1,15 @@
 //! DescribeCluster: the brokers of the cluster (KIP-700).
 
-use super::context::{Context, Frame, Handled};
 use super::metadata::named_brokers;
 use crate::protocol::messages::describe_cluster::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
 
 const BROKERS: i8 = 1;
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeClusterRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeCluster request that cannot be decoded");
     };
@@ -39,7 +39,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         cluster_id: &cluster_id,
         controller_id: super::metadata::controller_id(ctx),
         brokers: Array::new(&brokers),
-        cluster_authorized_operations: super::metadata::cluster_operations(
+        cluster_authorized_operations: crate::request::permission::cluster_operations(
             request.include_cluster_authorized_operations,
         ),
         ..Default::default()

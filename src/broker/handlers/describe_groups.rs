@@ -1,22 +1,18 @@
 //! DescribeGroups: state, members and assignments.
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, Respond, in_order};
-use super::error::group_error_code;
-use super::permission::AclResource;
 use crate::coordinator::group::{DescribedGroup, GroupError, Request, Response};
 use crate::protocol::messages::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup as Described,
     DescribedGroupMember,
 };
 use crate::protocol::{Array, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, Respond, in_order};
+use crate::request::error::group_error_code;
+use crate::request::permission::{GROUP_OPERATIONS, NO_OPERATIONS};
 
 /// The first version in which an unknown group is an error (KIP-1043).
 const NOT_FOUND_FROM: i16 = 6;
-/// Bit set of all group operations: read, delete, describe, and describing and altering configs.
-pub(super) const GROUP_OPERATIONS: i32 = AclResource::Group.operations();
-/// The value of `authorized_operations` if the client did not request them.
-pub(super) const NO_OPERATIONS: i32 = i32::MIN;
 
 #[derive(Debug)]
 struct DescribeGroups {
@@ -24,7 +20,7 @@ struct DescribeGroups {
     operations: i32,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeGroupsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeGroups request that cannot be decoded");
     };

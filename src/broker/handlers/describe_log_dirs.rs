@@ -5,8 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::context::{Context, Frame, Handled};
-use super::pending::{Pending, Step};
 use crate::metadata::DirectoryState;
 use crate::partitions::{Answer, Ask, PartitionSize};
 use crate::protocol::messages::describe_log_dirs::{
@@ -14,6 +12,7 @@ use crate::protocol::messages::describe_log_dirs::{
     DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::types::{CollectTree as _, Uuid};
 
 /// A request that waits for the sizes of partitions on other shards.
@@ -36,7 +35,7 @@ struct Item {
     size: Option<PartitionSize>,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeLogDirsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeLogDirs request that cannot be decoded");
     };

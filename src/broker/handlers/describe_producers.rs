@@ -2,15 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::context::{Context, Frame, Handled, Responder};
-use super::error::ask_error_code;
-use super::pending::{Pending, Step};
 use crate::partitions::{ActiveProducer, Answer, Ask};
 use crate::protocol::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, PartitionResponse, ProducerState,
     TopicResponse,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::error::ask_error_code;
+use crate::request::partition_call::{ByTopic, PartitionApi, PartitionCall};
+use crate::request::responder::Responder;
 
 /// Maximum number of producers in one response. A limit is needed because each partition may have
 /// 65,536.
@@ -18,18 +19,17 @@ const PRODUCERS_MAX: usize = 1 << 20;
 
 type Found = Result<Vec<ActiveProducer>, (ErrorCode, &'static str)>;
 
-/// A request that waits for answers from the shards that own its partitions.
+/// A partition index and its result.
+type Item = (i32, Option<Found>);
+
 #[derive(Debug)]
 struct DescribeProducers {
     version: i16,
-    /// Topic names, each with the index of the topic's first partition in `items`.
-    topics: Vec<(String, usize)>,
-    items: Vec<(i32, Option<Found>)>,
+    /// Number of producers found so far, in all partitions.
     producers: usize,
-    waiting: usize,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeProducersRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeProducers request that cannot be decoded");
     };
@@ -37,32 +37,20 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     for topic in request.topics {
         wanted.entry(topic.name).or_default().extend(topic.partition_indexes.iter());
     }
-    let mut operation = DescribeProducers {
-        version: frame.version,
-        topics: Vec::new(),
-        items: Vec::new(),
-        producers: 0,
-        waiting: 0,
-    };
+    let mut call = PartitionCall::new(DescribeProducers { version: frame.version, producers: 0 });
     for (topic, partitions) in wanted {
-        operation.topics.push((topic.to_owned(), operation.items.len()));
+        call.begin_topic(topic);
         for partition in partitions {
             let Some(id) = ctx.topics.partition(topic, partition) else {
                 let unknown = (ErrorCode::UnknownTopicOrPartition, "there is no such partition");
-                operation.items.push((partition, Some(Err(unknown))));
+                call.add_done((partition, Some(Err(unknown))));
                 continue;
             };
-            let answer = ctx.ask(id, Ask::Producers, operation.items.len());
-            operation.waiting += usize::from(answer.is_none());
-            let found = answer.map(|answer| operation.take(answer));
-            operation.items.push((partition, found));
+            let answer = ctx.ask(id, Ask::Producers, call.next_index());
+            call.add_asked(ctx, (partition, None), answer);
         }
     }
-    if operation.waiting > 0 {
-        return Handled::wait_for(operation);
-    }
-    operation.respond(ctx.responder, frame.correlation_id);
-    Handled::Responded
+    call.finish(ctx, frame.correlation_id)
 }
 
 impl DescribeProducers {
@@ -77,52 +65,29 @@ impl DescribeProducers {
         }
         Ok(found)
     }
+}
 
-    fn respond(&self, responder: &mut Responder, correlation_id: i32) {
-        let found = |item: &(i32, Option<Found>)| {
+impl PartitionApi for DescribeProducers {
+    type Item = Item;
+
+    fn answered(&mut self, _: &mut Context<'_>, _: usize, item: &mut Item, answer: Answer) -> bool {
+        item.1 = Some(self.take(answer));
+        true
+    }
+
+    fn respond(&self, items: &ByTopic<Item>, responder: &mut Responder, correlation_id: i32) {
+        let found = |item: &Item| {
             let producers = item.1.as_ref().and_then(|found| found.as_ref().ok());
             producers.into_iter().flatten().map(producer_state).collect()
         };
-        let producers: Vec<Vec<ProducerState>> = self.items.iter().map(found).collect();
+        let producers: Vec<Vec<ProducerState>> = items.iter().map(found).collect();
         let partitions: Vec<PartitionResponse<'_>> =
-            self.items.iter().zip(&producers).map(|(item, list)| partition(item, list)).collect();
-        let ends = self.topics.iter().skip(1).map(|(_, start)| *start).chain([self.items.len()]);
-        let topics: Vec<TopicResponse<'_>> = self
-            .topics
-            .iter()
-            .zip(ends)
-            .map(|((name, start), end)| TopicResponse {
-                name,
-                partitions: Array::new(&partitions[*start..end]),
-            })
-            .collect();
+            items.iter().zip(&producers).map(|(item, list)| partition(item, list)).collect();
+        let topics =
+            items.group(&partitions, |name, partitions| TopicResponse { name, partitions });
         let topics = Array::new(&topics);
         let response = DescribeProducersResponse { topics, ..Default::default() };
         responder.respond(correlation_id, self.version, &response, []);
-    }
-}
-
-impl Pending for DescribeProducers {
-    fn answered(
-        &mut self,
-        ctx: &mut Context<'_>,
-        item: u32,
-        answer: Answer,
-        correlation_id: i32,
-    ) -> Step {
-        let found = self.take(answer);
-        self.items[item as usize].1 = Some(found);
-        self.waiting -= 1;
-        if self.waiting > 0 {
-            return Step::Waiting;
-        }
-        self.respond(ctx.responder, correlation_id);
-        Step::Responded
-    }
-
-    /// Approximate memory use, excluding the answers.
-    fn memory_bytes(&self) -> Option<usize> {
-        Some(size_of_val(&*self.items) + size_of_val(&*self.topics))
     }
 }
 
@@ -137,10 +102,7 @@ fn producer_state(producer: &ActiveProducer) -> ProducerState {
     }
 }
 
-fn partition<'a>(
-    item: &(i32, Option<Found>),
-    producers: &'a [ProducerState],
-) -> PartitionResponse<'a> {
+fn partition<'a>(item: &Item, producers: &'a [ProducerState]) -> PartitionResponse<'a> {
     let (partition_index, found) = item;
     let error = match found.as_ref().expect("every item was answered") {
         Ok(_) => None,

@@ -2,7 +2,6 @@
 //! standalone broker is the only voter. A broker in a cluster runs this handler only if it cannot
 //! forward the request.
 
-use super::context::{Context, Frame, Handled};
 use crate::calls::controller::NO_CONTROLLER;
 use crate::controller::METADATA_LOG;
 use crate::protocol::messages::describe_quorum::{
@@ -10,13 +9,14 @@ use crate::protocol::messages::describe_quorum::{
     TopicQuorum,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
 use crate::types::Uuid;
 
 /// The listener name that tools expect a controller to have. A standalone broker reports its client
 /// listener under this name.
 const LISTENER: &str = "CONTROLLER";
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeQuorumRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeQuorum request that cannot be decoded");
     };

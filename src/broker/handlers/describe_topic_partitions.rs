@@ -6,9 +6,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::context::{Context, Frame, Handled};
-use super::metadata::TOPIC_OPERATIONS;
-use super::replicas::Replicas;
 use crate::metadata::{PartitionState, Topic, validate_topic_name};
 use crate::partitions::is_internal;
 use crate::protocol::messages::describe_topic_partitions::{
@@ -16,6 +13,9 @@ use crate::protocol::messages::describe_topic_partitions::{
     DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::permission::TOPIC_OPERATIONS;
+use crate::request::replicas::Replicas;
 use crate::types::CollectTree as _;
 
 /// A topic on a page: its name, its metadata if it exists, and the range of its partitions.
@@ -32,7 +32,7 @@ impl Shown<'_> {
     }
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeTopicPartitionsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeTopicPartitions request that cannot be decoded");
     };

@@ -4,15 +4,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, QUESTIONS_MAX, Respond};
-use super::error::transaction_error_code;
 use crate::coordinator::transaction::{TransactionError, TransactionRequest, TransactionResponse};
 use crate::metadata::TRANSACTIONS_TOPIC;
 use crate::protocol::messages::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };
 use crate::protocol::{ApiKey, Array, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, QUESTIONS_MAX, Respond};
+use crate::request::error::transaction_error_code;
 use crate::types::ClientFault;
 
 #[derive(Debug)]
@@ -20,7 +20,7 @@ struct DescribeTransactions {
     ids: Vec<Arc<str>>,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeTransactionsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeTransactions request that cannot be decoded");
     };

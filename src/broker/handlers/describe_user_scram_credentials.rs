@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use super::context::{Context, Frame, Handled};
 use crate::protocol::messages::describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
     DescribeUserScramCredentialsResult,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = DescribeUserScramCredentialsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a DescribeUserScramCredentials request that cannot be decoded");
     };

@@ -3,17 +3,17 @@
 //!
 //! If the request covers all partitions, the response omits partitions that need no election.
 
-use super::context::{Context, Frame, Handled};
-use super::control::{code_and_message, error_code};
 use crate::controller::{ControlError, ElectionKind};
 use crate::protocol::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::control_error::{code_and_message, error_code};
 use crate::types::TopicPartition;
 
 /// Handles a request to a standalone broker, which leads all partitions.
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     serve(ctx, frame, |_, _| Err(ControlError::ElectionNotNeeded))
 }
 

@@ -1,15 +1,15 @@
 //! EndTxn: commits or aborts a transaction. The response is sent once the outcome is committed in
 //! `__transaction_state`; the markers are written afterwards.
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, Respond, only};
-use super::error::transaction_error_code;
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::{
     ProducerRequest, TransactionProtocol, TransactionRequest, TransactionResponse,
 };
 use crate::protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 use crate::protocol::{ApiKey, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::error::transaction_error_code;
 
 /// The first version that gives each transaction an epoch of its own (KIP-890).
 const RAISES_EPOCH_FROM: i16 = 5;
@@ -17,7 +17,7 @@ const RAISES_EPOCH_FROM: i16 = 5;
 #[derive(Debug)]
 struct EndTxn;
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = EndTxnRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an EndTxn request that cannot be decoded");
     };

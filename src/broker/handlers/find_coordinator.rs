@@ -3,15 +3,14 @@
 
 use std::sync::Arc;
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_topics::CoordinatorKind;
-use super::pending::{Pending, Step};
 use crate::controller::Answer;
 use crate::metadata::{Image, PartitionState};
 use crate::protocol::messages::find_coordinator::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled, Pending, Step};
+use crate::request::coordinator_topics::CoordinatorKind;
 use crate::types::NodeId;
 
 /// The first version that asks for many keys.
@@ -34,7 +33,7 @@ struct FindCoordinator {
     keys: Vec<String>,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = FindCoordinatorRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a FindCoordinator request that cannot be decoded");
     };

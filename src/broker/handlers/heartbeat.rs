@@ -1,16 +1,16 @@
 //! Heartbeat: keeps a member in its group, and notifies it of a rebalance.
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, Respond, only};
-use super::error::group_error_code;
 use crate::coordinator::group::{HeartbeatRequest as Beat, Request, Response};
 use crate::protocol::Message as _;
 use crate::protocol::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::error::group_error_code;
 
 #[derive(Debug)]
 struct Heartbeat;
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = HeartbeatRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a Heartbeat request that cannot be decoded");
     };

@@ -5,16 +5,16 @@
 //! If no id is left and there is no controller, the error is COORDINATOR_LOAD_IN_PROGRESS, as in
 //! Kafka.
 
-use super::context::{Context, Frame, Handled, Responder};
-use super::coordinator_call::{Caller, Respond, only};
-use super::error::transaction_error_code;
-use super::pending::{Pending, Step};
 use crate::calls::controller::BRIEF_PATIENCE;
 use crate::controller::{Answer, Command};
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::{ProducerRequest, TransactionRequest, TransactionResponse};
 use crate::protocol::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use crate::protocol::{ApiKey, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled, Pending, Step};
+use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::error::transaction_error_code;
+use crate::request::responder::Responder;
 use crate::types::{Instant, ProducerId};
 
 /// A request that waits for the controller or for the transaction coordinator.
@@ -25,7 +25,7 @@ struct InitProducerId {
     deadline: Option<Instant>,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = InitProducerIdRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an InitProducerId request that cannot be decoded");
     };

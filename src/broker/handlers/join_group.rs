@@ -3,14 +3,14 @@
 
 use core::time::Duration;
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, Respond, only};
-use super::error::group_error_code;
 use crate::coordinator::group::{JoinRefused, JoinRequest, Joined, Request, Response};
 use crate::protocol::messages::join_group::{
     JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember,
 };
 use crate::protocol::{Array, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::error::group_error_code;
 
 /// The first version in which clients obtain a member id before they join (KIP-394).
 const MEMBER_ID_FROM: i16 = 4;
@@ -22,7 +22,7 @@ const SKIP_ASSIGNMENT_FROM: i16 = 9;
 #[derive(Debug)]
 struct JoinGroup;
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = JoinGroupRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a JoinGroup request that cannot be decoded");
     };

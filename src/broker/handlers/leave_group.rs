@@ -1,13 +1,13 @@
 //! LeaveGroup: members leave their group or are removed from it.
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, Respond, only};
-use super::error::group_error_code;
 use crate::coordinator::group::{GroupError, LeaveRequest, LeavingMember, Request, Response};
 use crate::protocol::messages::leave_group::{
     LeaveGroupRequest, LeaveGroupResponse, MemberResponse,
 };
 use crate::protocol::{Array, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::error::group_error_code;
 
 /// The first version that names many members.
 const BATCHED_FROM: i16 = 3;
@@ -15,7 +15,7 @@ const BATCHED_FROM: i16 = 3;
 #[derive(Debug)]
 struct LeaveGroup;
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = LeaveGroupRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a LeaveGroup request that cannot be decoded");
     };

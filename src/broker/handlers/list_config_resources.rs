@@ -3,12 +3,12 @@
 //! Version 0 lists only client metrics subscriptions. Groups and subscriptions are listed if they
 //! have overrides. An empty type list means all types.
 
-use super::context::{Context, Frame, Handled};
 use crate::metadata::{Image, resource_type};
 use crate::protocol::messages::list_config_resources::{
     ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
 
 const TYPES: [i8; 5] = [
     resource_type::TOPIC,
@@ -18,7 +18,7 @@ const TYPES: [i8; 5] = [
     resource_type::GROUP,
 ];
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ListConfigResourcesRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a ListConfigResources request that cannot be decoded");
     };

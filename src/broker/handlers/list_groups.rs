@@ -1,19 +1,19 @@
 //! ListGroups: collects the groups of every `__consumer_offsets` partition that this broker leads.
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, Respond};
-use super::coordinator_topics::CoordinatorKind;
-use super::error::group_error_code;
 use crate::coordinator::group::{ListRequest, Request, Response};
 use crate::protocol::messages::list_groups::{
     ListGroupsRequest, ListGroupsResponse, ListedGroup as Listed,
 };
 use crate::protocol::{Array, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, Respond};
+use crate::request::coordinator_topics::CoordinatorKind;
+use crate::request::error::group_error_code;
 
 #[derive(Debug)]
 struct ListGroups;
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ListGroupsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a ListGroups request that cannot be decoded");
     };

@@ -7,10 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use super::context::{Context, Frame, Handled, Responder};
-use super::error::ask_error_code;
 use super::fetch::READ_COMMITTED;
-use super::pending::{Pending, Step};
 use crate::log::TimestampTarget;
 use crate::partitions::{Answer, Ask, Bounds, FoundRecord};
 use crate::protocol::messages::list_offsets::{
@@ -18,6 +15,10 @@ use crate::protocol::messages::list_offsets::{
     ListOffsetsTopicResponse,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::error::ask_error_code;
+use crate::request::partition_call::{ByTopic, PartitionApi, PartitionCall};
+use crate::request::responder::Responder;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicPartition};
 
 const LATEST: i64 = -1;
@@ -39,16 +40,11 @@ const SPECIAL: [(i64, i16); 6] = [
     (EARLIEST_PENDING_UPLOAD, 11),
 ];
 
-/// A request that waits for answers from the shards that own its partitions.
 #[derive(Debug)]
 struct ListOffsets {
     version: i16,
     read_committed: bool,
     is_replica: bool,
-    /// Topic names, each with the index of the topic's first partition in `items`.
-    topics: Vec<(String, usize)>,
-    items: Vec<Item>,
-    waiting: usize,
 }
 
 #[derive(Debug)]
@@ -70,59 +66,46 @@ struct Found {
 
 const NONE: Found = Found { offset: -1, timestamp: -1, leader_epoch: -1 };
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ListOffsetsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a ListOffsets request that cannot be decoded");
     };
-    let mut operation = ListOffsets {
+    let mut call = PartitionCall::new(ListOffsets {
         version: frame.version,
         read_committed: request.isolation_level == READ_COMMITTED,
         is_replica: ctx.is_replica(request.replica_id),
-        topics: Vec::new(),
-        items: Vec::new(),
-        waiting: 0,
-    };
+    });
     let misplaced = ctx
         .is_misplaced_replica(request.replica_id, frame)
         .then_some(ErrorCode::ClusterAuthorizationFailed);
     let mut seen = BTreeSet::new();
     for topic in request.topics {
-        operation.topics.push((topic.name.to_owned(), operation.items.len()));
-        for partition in topic.partitions {
-            let twice = !seen.insert((topic.name, partition.partition_index));
+        call.begin_topic(topic.name);
+        for wanted in topic.partitions {
+            let (partition, timestamp) = (wanted.partition_index, wanted.timestamp);
+            let twice = !seen.insert((topic.name, partition));
             let refusal = misplaced.or(twice.then_some(ErrorCode::InvalidRequest));
-            operation.partition(ctx, topic.name, &partition, refusal);
+            let mut item = Item { partition, timestamp, result: None, last_stable: None };
+            item.result = refusal
+                .map(Err)
+                .or_else(|| call.api.ask(ctx, topic.name, &wanted, (call.next_index(), &mut item)));
+            match item.result {
+                Some(_) => call.add_done(item),
+                None => call.add_asked(ctx, item, None),
+            }
         }
     }
-    if operation.waiting > 0 {
-        return Handled::wait_for(operation);
-    }
-    operation.respond(ctx.responder, frame.correlation_id);
-    Handled::Responded
+    call.finish(ctx, frame.correlation_id)
 }
 
 impl ListOffsets {
-    fn partition(
-        &mut self,
-        ctx: &mut Context<'_>,
-        topic: &str,
-        wanted: &ListOffsetsPartition,
-        refusal: Option<ErrorCode>,
-    ) {
-        let index = self.items.len();
-        let (partition, timestamp) = (wanted.partition_index, wanted.timestamp);
-        self.items.push(Item { partition, timestamp, result: None, last_stable: None });
-        let result = refusal.map(Err).or_else(|| self.ask(ctx, topic, wanted, index));
-        self.waiting += usize::from(result.is_none());
-        self.items[index].result = result;
-    }
-
+    /// Asks the partition's shard. Returns the result if it is known at once.
     fn ask(
-        &mut self,
+        &self,
         ctx: &mut Context<'_>,
         topic: &str,
         wanted: &ListOffsetsPartition,
-        item: usize,
+        (index, item): (usize, &mut Item),
     ) -> Option<Result<Found, ErrorCode>> {
         let timestamp = wanted.timestamp;
         let known = SPECIAL
@@ -154,51 +137,29 @@ impl ListOffsets {
         // The partition's shard answers in order, so the bounds arrive before the search result.
         if self.read_committed
             && matches!(ask, Ask::Find { .. })
-            && let Some(bounds) = ctx.ask(id, Ask::Bounds { current_leader_epoch }, item)
+            && let Some(bounds) = ctx.ask(id, Ask::Bounds { current_leader_epoch }, index)
         {
-            self.items[item].take(bounds, true);
+            item.take(bounds, true);
         }
-        self.items[item].take(ctx.ask(id, ask, item)?, self.read_committed)
-    }
-
-    fn respond(&self, responder: &mut Responder, correlation_id: i32) {
-        let partitions: Vec<ListOffsetsPartitionResponse> =
-            self.items.iter().map(|item| partition_response(item, self.version)).collect();
-        let ends = self.topics.iter().skip(1).map(|(_, start)| *start);
-        let topics: Vec<ListOffsetsTopicResponse<'_>> = self
-            .topics
-            .iter()
-            .zip(ends.chain([self.items.len()]))
-            .map(|((name, start), end)| ListOffsetsTopicResponse {
-                name,
-                partitions: Array::new(&partitions[*start..end]),
-            })
-            .collect();
-        let response = ListOffsetsResponse { topics: Array::new(&topics), ..Default::default() };
-        responder.respond(correlation_id, self.version, &response, []);
+        item.take(ctx.ask(id, ask, index)?, self.read_committed)
     }
 }
 
-impl Pending for ListOffsets {
-    fn answered(
-        &mut self,
-        ctx: &mut Context<'_>,
-        item: u32,
-        answer: Answer,
-        correlation_id: i32,
-    ) -> Step {
-        let item = &mut self.items[item as usize];
+impl PartitionApi for ListOffsets {
+    type Item = Item;
+
+    fn answered(&mut self, _: &mut Context<'_>, _: usize, item: &mut Item, answer: Answer) -> bool {
         item.result = item.take(answer, self.read_committed);
-        self.waiting -= usize::from(item.result.is_some());
-        if self.waiting > 0 {
-            return Step::Waiting;
-        }
-        self.respond(ctx.responder, correlation_id);
-        Step::Responded
+        item.result.is_some()
     }
 
-    fn memory_bytes(&self) -> Option<usize> {
-        Some(size_of_val(&*self.items) + size_of_val(&*self.topics))
+    fn respond(&self, items: &ByTopic<Item>, responder: &mut Responder, correlation_id: i32) {
+        let partitions: Vec<_> =
+            items.iter().map(|item| partition_response(item, self.version)).collect();
+        let topics = items
+            .group(&partitions, |name, partitions| ListOffsetsTopicResponse { name, partitions });
+        let response = ListOffsetsResponse { topics: Array::new(&topics), ..Default::default() };
+        responder.respond(correlation_id, self.version, &response, []);
     }
 }
 

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use super::context::{Context, Frame, Handled};
 use crate::metadata::PartitionState;
 use crate::protocol::messages::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
 use crate::protocol::{Array, Message as _};
+use crate::request::context::{Context, Frame, Handled};
 use crate::types::TopicPartition;
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ListPartitionReassignmentsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a ListPartitionReassignments request that cannot be decoded");
     };

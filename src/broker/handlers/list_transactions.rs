@@ -4,10 +4,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, CallingApi, Respond};
-use super::coordinator_topics::CoordinatorKind;
-use super::error::transaction_error_code;
 use crate::coordinator::re2;
 use crate::coordinator::transaction::{
     TransactionError, TransactionFilter, TransactionRequest, TransactionResponse, TransactionStatus,
@@ -17,6 +13,10 @@ use crate::protocol::messages::list_transactions::{
     ListTransactionsRequest, ListTransactionsResponse, TransactionState,
 };
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, CallingApi, Respond};
+use crate::request::coordinator_topics::CoordinatorKind;
+use crate::request::error::transaction_error_code;
 use crate::types::{CollectTree as _, ProducerId, Timestamp};
 
 /// The ids in one response may use at most 1/64 of `memory.bytes`. The share is small because every
@@ -28,7 +28,7 @@ struct ListTransactions {
     unknown_states: BTreeSet<String>,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ListTransactionsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a ListTransactions request that cannot be decoded");
     };

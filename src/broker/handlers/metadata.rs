@@ -8,10 +8,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::context::{Context, Frame, Handled};
-use super::pending::{Pending, Step};
-use super::permission::AclResource;
-use super::replicas::Replicas;
 use crate::config::Endpoint;
 use crate::controller::{Allowance, Answer, Command, CreateTopicError, NewTopic};
 use crate::metadata::{Broker, Image, Topic, validate_topic_name};
@@ -21,24 +17,17 @@ use crate::protocol::messages::metadata::{
     MetadataResponseTopic,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled, Pending, Step};
+use crate::request::permission::{NO_OPERATIONS, TOPIC_OPERATIONS, cluster_operations};
+use crate::request::replicas::Replicas;
+use crate::request::shared_responses::{MetadataQuery, Wanted};
 use crate::trace::Event;
 use crate::types::Uuid;
 
-/// Bit sets of all cluster operations and all topic operations. Without an authorizer, all are
-/// allowed.
-const CLUSTER_OPERATIONS: i32 = AclResource::Cluster.operations();
-pub(super) const TOPIC_OPERATIONS: i32 = AclResource::Topic.operations();
 /// Maximum number of failed topic creations logged per request.
 const REPORTED_MAX: usize = 100;
 /// The first version whose clients know LISTENER_NOT_FOUND.
 const LISTENER_NOT_FOUND_FROM: i16 = 6;
-/// The value of authorized operations if the client did not request them.
-const NO_OPERATIONS: i32 = i32::MIN;
-
-/// Returns the authorized cluster operations for a response.
-pub(super) fn cluster_operations(asked: bool) -> i32 {
-    if asked { CLUSTER_OPERATIONS } else { NO_OPERATIONS }
-}
 
 /// Returns the broker to report as the controller, to which clients send admin requests. Any broker
 /// can forward them to the real controller. This broker is preferred, because its later responses
@@ -69,26 +58,7 @@ struct Metadata {
     missing: Vec<String>,
 }
 
-/// Everything except the metadata image that determines a Metadata response.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct MetadataQuery {
-    version: i16,
-    /// The listener whose addresses go into the response.
-    listener: Arc<str>,
-    operations: (bool, bool),
-    /// `None` means all topics.
-    wanted: Option<Vec<Wanted>>,
-    /// Topics that could not be created.
-    refused: BTreeMap<String, ErrorCode>,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-enum Wanted {
-    Name(String),
-    Id(Uuid),
-}
-
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = MetadataRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a Metadata request that cannot be decoded");
     };
@@ -167,15 +137,6 @@ impl Pending for Metadata {
 }
 
 impl MetadataQuery {
-    pub(super) fn memory_bytes(&self) -> usize {
-        let bytes = |wanted: &Wanted| match wanted {
-            Wanted::Name(name) => size_of::<Wanted>() + name.len(),
-            Wanted::Id(_) => size_of::<Wanted>(),
-        };
-        let refused = self.refused.keys().map(|name| size_of::<Wanted>() + name.len());
-        self.wanted.iter().flatten().map(bytes).chain(refused).sum()
-    }
-
     fn missing(&self, image: &Image) -> Vec<NewTopic> {
         let names = self.wanted.iter().flatten().filter_map(|wanted| match wanted {
             Wanted::Name(name) => Some(name),

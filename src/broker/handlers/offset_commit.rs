@@ -3,9 +3,6 @@
 
 use core::time::Duration;
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, Respond, only};
-use super::error::group_error_code;
 use crate::coordinator::group::{
     CommitPartition, CommitRequest, CommitTopic, GroupError, Request, Response,
 };
@@ -14,6 +11,9 @@ use crate::protocol::messages::offset_commit::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::error::group_error_code;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 
 /// The first version that names topics by id.
@@ -36,7 +36,7 @@ pub(super) struct OutlinedTopic {
     partitions: Vec<(i32, Option<ErrorCode>)>,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = OffsetCommitRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an OffsetCommit request that cannot be decoded");
     };

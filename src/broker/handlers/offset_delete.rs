@@ -1,14 +1,14 @@
 //! OffsetDelete: deletes a group's offsets for topics that it no longer consumes (KIP-496).
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, Respond, only};
-use super::error::group_error_code;
 use crate::coordinator::group::{DeleteOffsetsRequest, Request, Response};
 use crate::protocol::messages::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetDeleteResponsePartition,
     OffsetDeleteResponseTopic,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::error::group_error_code;
 use crate::types::PartitionIndex;
 
 /// The request's topics, kept for the response.
@@ -24,7 +24,7 @@ struct Topic {
     partitions: Vec<(i32, Option<ErrorCode>)>,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = OffsetDeleteRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an OffsetDelete request that cannot be decoded");
     };

@@ -1,8 +1,5 @@
 //! OffsetFetch: reads the committed offsets of groups.
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, Respond, in_order};
-use super::error::group_error_code;
 use crate::coordinator::group::{
     FetchGroup, FetchRequest, FetchTopic, FetchedGroup, FetchedPartition, FetchedTopic, Request,
     Response,
@@ -13,6 +10,9 @@ use crate::protocol::messages::offset_fetch::{
     OffsetFetchResponseTopics,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, Respond, in_order};
+use crate::request::error::group_error_code;
 use crate::types::{LeaderEpoch, PartitionIndex, Uuid};
 
 /// The first version whose response has an error for the whole group.
@@ -33,7 +33,7 @@ struct OffsetFetch {
     topics: Vec<FetchTopic>,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = OffsetFetchRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an OffsetFetch request that cannot be decoded");
     };

@@ -1,25 +1,21 @@
 //! OffsetForLeaderEpoch: returns the end offset of a leader epoch, which lets consumers detect log
 //! truncation (KIP-320).
 
-use super::context::{Context, Frame, Handled, Responder};
-use super::error::ask_error_code;
-use super::pending::{Pending, Step};
 use crate::partitions::{Answer, Ask};
 use crate::protocol::messages::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
     OffsetForLeaderTopicResult,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
-use crate::types::{LeaderEpoch, Offset, TopicPartition};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::error::ask_error_code;
+use crate::request::partition_call::{ByTopic, PartitionApi, PartitionCall};
+use crate::request::responder::Responder;
+use crate::types::{LeaderEpoch, Offset};
 
-/// A request that waits for answers from the shards that own its partitions.
 #[derive(Debug)]
 struct OffsetForLeaderEpoch {
     version: i16,
-    /// Topic names, each with the index of the topic's first partition in `items`.
-    topics: Vec<(String, usize)>,
-    items: Vec<Item>,
-    waiting: usize,
 }
 
 type Found = Option<(LeaderEpoch, Offset)>;
@@ -30,97 +26,54 @@ struct Item {
     result: Option<Result<Found, ErrorCode>>,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = OffsetForLeaderEpochRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an OffsetForLeaderEpoch request that cannot be decoded");
     };
-    let mut operation = OffsetForLeaderEpoch {
-        version: frame.version,
-        topics: Vec::new(),
-        items: Vec::new(),
-        waiting: 0,
-    };
+    let mut call = PartitionCall::new(OffsetForLeaderEpoch { version: frame.version });
     let is_misplaced = ctx.is_misplaced_replica(request.replica_id, frame);
     for topic in request.topics {
-        operation.topics.push((topic.topic.to_owned(), operation.items.len()));
+        call.begin_topic(topic.topic);
         for wanted in topic.partitions {
-            let item = operation.items.len();
-            let id = ctx.topics.partition(topic.topic, wanted.partition);
-            let result = match id {
-                _ if is_misplaced => Some(Err(ErrorCode::ClusterAuthorizationFailed)),
-                None => Some(Err(ErrorCode::UnknownTopicOrPartition)),
-                Some(id) => ask(ctx, id, wanted.leader_epoch, wanted.current_leader_epoch, item),
-            };
-            operation.waiting += usize::from(result.is_none());
-            operation.items.push(Item { partition: wanted.partition, result });
+            let partition = wanted.partition;
+            let refused = |error| Item { partition, result: Some(Err(error)) };
+            match ctx.topics.partition(topic.topic, partition) {
+                _ if is_misplaced => call.add_done(refused(ErrorCode::ClusterAuthorizationFailed)),
+                None => call.add_done(refused(ErrorCode::UnknownTopicOrPartition)),
+                Some(id) => {
+                    let ask = Ask::EpochEnd {
+                        epoch: LeaderEpoch::new(wanted.leader_epoch),
+                        current_leader_epoch: LeaderEpoch::new(wanted.current_leader_epoch),
+                    };
+                    let answer = ctx.ask(id, ask, call.next_index());
+                    call.add_asked(ctx, Item { partition, result: None }, answer);
+                }
+            }
         }
     }
-    if operation.waiting > 0 {
-        return Handled::wait_for(operation);
+    call.finish(ctx, frame.correlation_id)
+}
+
+impl PartitionApi for OffsetForLeaderEpoch {
+    type Item = Item;
+
+    fn answered(&mut self, _: &mut Context<'_>, _: usize, item: &mut Item, answer: Answer) -> bool {
+        let Answer::EpochEnd(found) = answer else {
+            unreachable!("an epoch was answered by {answer:?}")
+        };
+        item.result = Some(found.map_err(ask_error_code));
+        true
     }
-    operation.respond(ctx.responder, frame.correlation_id);
-    Handled::Responded
-}
 
-fn ask(
-    ctx: &mut Context<'_>,
-    id: TopicPartition,
-    epoch: i32,
-    current: i32,
-    item: usize,
-) -> Option<Result<Found, ErrorCode>> {
-    let ask = Ask::EpochEnd {
-        epoch: LeaderEpoch::new(epoch),
-        current_leader_epoch: LeaderEpoch::new(current),
-    };
-    ctx.ask(id, ask, item).map(result)
-}
-
-fn result(answer: Answer) -> Result<Found, ErrorCode> {
-    match answer {
-        Answer::EpochEnd(found) => found.map_err(ask_error_code),
-        other => unreachable!("an epoch was answered by {other:?}"),
-    }
-}
-
-impl OffsetForLeaderEpoch {
-    fn respond(&self, responder: &mut Responder, correlation_id: i32) {
-        let partitions: Vec<EpochEndOffset> = self.items.iter().map(epoch_end_offset).collect();
-        let ends = self.topics.iter().skip(1).map(|(_, start)| *start);
-        let topics: Vec<OffsetForLeaderTopicResult<'_>> = self
-            .topics
-            .iter()
-            .zip(ends.chain([self.items.len()]))
-            .map(|((topic, start), end)| OffsetForLeaderTopicResult {
-                topic,
-                partitions: Array::new(&partitions[*start..end]),
-            })
-            .collect();
+    fn respond(&self, items: &ByTopic<Item>, responder: &mut Responder, correlation_id: i32) {
+        let partitions: Vec<EpochEndOffset> = items.iter().map(epoch_end_offset).collect();
+        let topics = items.group(&partitions, |topic, partitions| OffsetForLeaderTopicResult {
+            topic,
+            partitions,
+        });
         let topics = Array::new(&topics);
         let response = OffsetForLeaderEpochResponse { topics, ..Default::default() };
         responder.respond(correlation_id, self.version, &response, []);
-    }
-}
-
-impl Pending for OffsetForLeaderEpoch {
-    fn answered(
-        &mut self,
-        ctx: &mut Context<'_>,
-        item: u32,
-        answer: Answer,
-        correlation_id: i32,
-    ) -> Step {
-        self.items[item as usize].result = Some(result(answer));
-        self.waiting -= 1;
-        if self.waiting > 0 {
-            return Step::Waiting;
-        }
-        self.respond(ctx.responder, correlation_id);
-        Step::Responded
-    }
-
-    fn memory_bytes(&self) -> Option<usize> {
-        Some(size_of_val(&*self.items) + size_of_val(&*self.topics))
     }
 }
 

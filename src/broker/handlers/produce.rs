@@ -14,12 +14,6 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use super::context::{Context, Frame, Handled};
-use super::error::{
-    append_error_code, invalid_batch_code, transaction_error_code, transaction_error_text,
-};
-use super::leader_hints::LeaderHints;
-use super::operation::Kind;
 use crate::coordinator::transaction::TransactionProtocol;
 use crate::metadata::Topic;
 use crate::partitions::{
@@ -33,6 +27,11 @@ use crate::protocol::messages::produce::{
 };
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _, Records};
 use crate::record::{BatchHeader, FaultKind, Invalid, Rules, Validated, record_faults, validate};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::error::{
+    append_error_code, invalid_batch_code, transaction_error_code, transaction_error_text,
+};
+use crate::request::leader_hints::LeaderHints;
 use crate::store::{Acks, AppendAnswer, AppendError, Appended, Batch, Outcome, Reply};
 use crate::types::{
     ClientFault, ConnectionId, Instant, PartitionIndex, Timestamp, TopicPartition, Uuid,
@@ -128,7 +127,7 @@ impl Refusal {
     }
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle<P: From<Produce>>(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled<P> {
     let Ok(request) = ProduceRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a Produce request that cannot be decoded");
     };
@@ -159,7 +158,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         produce.topic(ctx, frame, &data, transaction.as_ref());
     }
     if produce.waiting > 0 {
-        return Handled::Pending(Kind::Produce(produce));
+        return Handled::Pending(produce.into());
     }
     if produce.acks == 0 {
         return produce.first_error().map_or(Handled::Silent, |error| {
@@ -391,7 +390,7 @@ impl Produce {
 
     /// Records the result for one partition. Returns `true` if all partitions now have their
     /// result.
-    pub(super) fn answered(&mut self, item: u32, answer: Answer, version: i16) -> bool {
+    pub(crate) fn answered(&mut self, item: u32, answer: Answer, version: i16) -> bool {
         let outcome = match answer {
             Answer::Appended(answer) => self.outcome(answer),
             other => Err(refused_verification(other, version)),
@@ -409,18 +408,18 @@ impl Produce {
 
     /// Records that a worker thread found a batch invalid. Returns `true` if all partitions now
     /// have their result.
-    pub(super) fn refused(&mut self, item: u32, invalid: Invalid) -> bool {
+    pub(crate) fn refused(&mut self, item: u32, invalid: Invalid) -> bool {
         let (code, message) = invalid_batch_code(invalid);
         self.decide(item, Err(Refusal::new(code, message)))
     }
 
-    pub(super) fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         self.in_cluster.as_ref()?.until
     }
 
     /// Fails the batches that have no result yet with REQUEST_TIMED_OUT. The batches are not
     /// removed from the log.
-    pub(super) fn time_out(&mut self) {
+    pub(crate) fn time_out(&mut self) {
         let why = "not all in-sync replicas have the batch yet";
         for item in &mut self.items {
             item.outcome.get_or_insert_with(|| Err(Refusal::new(ErrorCode::RequestTimedOut, why)));
@@ -428,16 +427,16 @@ impl Produce {
     }
 
     /// Number of partitions in the request.
-    pub(super) fn partitions(&self) -> usize {
+    pub(crate) fn partitions(&self) -> usize {
         self.items.len()
     }
 
-    pub(super) fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         size_of_val(&*self.items) + size_of_val(&*self.topics)
     }
 
     /// Whether the request gets no response (acks=0).
-    pub(super) fn is_silent(&self) -> bool {
+    pub(crate) fn is_silent(&self) -> bool {
         self.acks == 0
     }
 
@@ -447,7 +446,7 @@ impl Produce {
     }
 
     /// The error code of the first rejected batch.
-    pub(super) fn first_error(&self) -> Option<ErrorCode> {
+    pub(crate) fn first_error(&self) -> Option<ErrorCode> {
         self.items.iter().find_map(|item| Some(item.outcome.as_ref()?.as_ref().err()?.code))
     }
 
@@ -474,7 +473,7 @@ impl Produce {
             .collect()
     }
 
-    pub(super) fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32, version: i16) {
+    pub(crate) fn respond(&self, ctx: &mut Context<'_>, correlation_id: i32, version: i16) {
         let faults: Vec<Vec<BatchIndexAndErrorMessage<'_>>> =
             if self.has_failed() { self.items.iter().map(faults_of).collect() } else { Vec::new() };
         let mut partitions: SmallVec<[PartitionProduceResponse<'_>; 4]> = self

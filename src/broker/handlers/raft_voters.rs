@@ -1,13 +1,13 @@
 //! Rejects AddRaftVoter and RemoveRaftVoter (KIP-853) when they cannot be forwarded to a
 //! controller: on a standalone broker, and in a cluster without an active controller.
 
-use super::context::{Context, Frame, Handled};
 use crate::calls::controller::NO_CONTROLLER;
 use crate::protocol::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use crate::protocol::messages::remove_raft_voter::{
     RemoveRaftVoterRequest, RemoveRaftVoterResponse,
 };
 use crate::protocol::{ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
 
 const STANDALONE: &str =
     "this broker is standalone: restart it with a CONTROLLER listener to found a cluster";
@@ -19,7 +19,7 @@ fn refusal(ctx: &Context<'_>) -> (i16, Option<&'static str>) {
     }
 }
 
-pub(super) fn add(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn add(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if AddRaftVoterRequest::decode(frame.body, frame.version).is_err() {
         return Handled::Close("an AddRaftVoter request that cannot be decoded");
     }
@@ -27,7 +27,7 @@ pub(super) fn add(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     ctx.respond(frame, &AddRaftVoterResponse { error_code, error_message, ..Default::default() })
 }
 
-pub(super) fn remove(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn remove(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     if RemoveRaftVoterRequest::decode(frame.body, frame.version).is_err() {
         return Handled::Close("a RemoveRaftVoter request that cannot be decoded");
     }

@@ -1,10 +1,6 @@
 //! StreamsGroupDescribe: describes streams groups with their topology, their members, and the
 //! members' current and target tasks.
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, Respond, in_order};
-use super::describe_groups::{GROUP_OPERATIONS, NO_OPERATIONS};
-use super::error::group_error_code;
 use crate::coordinator::group::{
     DescribedStreamsGroup, DescribedStreamsMember, GroupError, InternalTopic, MemberTasks, Refused,
     Request, Response, SubtopologyTasks, Topology,
@@ -14,6 +10,10 @@ use crate::protocol::messages::streams_group_describe::{
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, Subtopology, TaskIds, TopicInfo,
 };
 use crate::protocol::{Array, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, Respond, in_order};
+use crate::request::error::group_error_code;
+use crate::request::permission::{GROUP_OPERATIONS, NO_OPERATIONS};
 
 type Described = (String, Result<DescribedStreamsGroup, Refused>);
 
@@ -23,7 +23,7 @@ struct StreamsGroupDescribe {
     operations: i32,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = StreamsGroupDescribeRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a StreamsGroupDescribe request that cannot be decoded");
     };

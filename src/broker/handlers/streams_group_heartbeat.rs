@@ -5,10 +5,6 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, Respond, only};
-use super::error::group_error_code;
-use super::pending::{NextWait, Pending, Step};
 use crate::controller::{Allowance, Answer, Command, CreateTopicError, NewTopic, STREAMS_VERSION};
 use crate::coordinator::group::{
     CopartitionGroup, EndpointPartitions, GroupError, InternalTopic, Refused, Request, Response,
@@ -22,6 +18,9 @@ use crate::protocol::messages::streams_group_heartbeat::{
     StreamsGroupHeartbeatResponse, TaskIds, TopicInfo, TopicPartition,
 };
 use crate::protocol::{Array, Message as _};
+use crate::request::context::{Context, Frame, Handled, NextWait, Pending, Step};
+use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::error::group_error_code;
 use crate::trace::Event;
 use crate::types::CollectTree as _;
 
@@ -38,7 +37,7 @@ struct StreamsGroupHeartbeat {
     beat: Box<StreamsHeartbeat>,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = StreamsGroupHeartbeatRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a StreamsGroupHeartbeat request that cannot be decoded");
     };

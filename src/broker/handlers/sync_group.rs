@@ -1,16 +1,16 @@
 //! SyncGroup: the leader submits the group's assignment, and each member receives its share.
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, Respond, only};
-use super::error::group_error_code;
 use crate::coordinator::group::{Request, Response, SyncRequest};
 use crate::protocol::Message as _;
 use crate::protocol::messages::sync_group::{SyncGroupRequest, SyncGroupResponse};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, Respond, only};
+use crate::request::error::group_error_code;
 
 #[derive(Debug)]
 struct SyncGroup;
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = SyncGroupRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a SyncGroup request that cannot be decoded");
     };

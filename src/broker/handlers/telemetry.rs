@@ -4,18 +4,14 @@
 //! No per-client state is kept. A client's subscriptions follow from the settings, the request, the
 //! connection's address, and the software reported in ApiVersions.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
-use super::context::{Context, Frame, Handled};
-use crate::config::ClientMetricsSettings;
-use crate::metadata::{Image, LogIndex, resource_type};
 use crate::protocol::messages::get_telemetry_subscriptions::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
 };
 use crate::protocol::messages::push_telemetry::{PushTelemetryRequest, PushTelemetryResponse};
 use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::record::{Codec, crc32c};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::subscriptions::{PushedMetrics, Subscription};
 use crate::types::Uuid;
 
 /// Default push interval. A client that matches no subscription asks for subscriptions again after
@@ -28,54 +24,6 @@ const UNKNOWN: &str = "unknown";
 /// The metric prefix that matches all metrics.
 const ALL_METRICS: &str = "*";
 
-/// Cache of the client metrics subscriptions in the current metadata image. Compiling their
-/// patterns is too slow to repeat per request.
-#[derive(Debug, Default)]
-pub struct Subscriptions {
-    at: LogIndex,
-    by_name: BTreeMap<String, Subscription>,
-}
-
-#[derive(Debug)]
-struct Subscription {
-    given: Arc<BTreeMap<String, String>>,
-    settings: ClientMetricsSettings,
-}
-
-impl Subscriptions {
-    /// Updates the cache from `image`, reusing unchanged subscriptions.
-    fn take(&mut self, image: &Image) {
-        if self.at == image.at {
-            return;
-        }
-        self.at = image.at;
-        let mut before = std::mem::take(&mut self.by_name);
-        for name in image.resources(resource_type::CLIENT_METRICS) {
-            let given = image.settings(resource_type::CLIENT_METRICS, name).expect("listed");
-            let known = before.remove(name).filter(|known| Arc::ptr_eq(&known.given, given));
-            let made = known.or_else(|| {
-                let settings = ClientMetricsSettings::resolve(given).ok()?;
-                Some(Subscription { given: Arc::clone(given), settings })
-            });
-            self.by_name.extend(made.map(|made| (name.to_owned(), made)));
-        }
-    }
-}
-
-/// The metrics of one PushTelemetry request.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct PushedMetrics {
-    pub client_id: String,
-    /// The client instance id, constant for the client's lifetime.
-    pub instance: Uuid,
-    /// The compression of `bytes`.
-    pub codec: Codec,
-    /// Set if the client is terminating and pushes no further metrics.
-    pub is_last: bool,
-    /// The unparsed metrics in OTLP format (`MetricsData` of opentelemetry-proto).
-    pub bytes: Vec<u8>,
-}
-
 /// The merged subscriptions that match a client.
 struct Subscribed {
     id: i32,
@@ -83,7 +31,7 @@ struct Subscribed {
     metrics: Vec<String>,
 }
 
-pub(super) fn subscriptions(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn subscriptions(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = GetTelemetrySubscriptionsRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a GetTelemetrySubscriptions request that cannot be decoded");
     };
@@ -109,7 +57,7 @@ pub(super) fn subscriptions(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled
     ctx.respond(frame, &response)
 }
 
-pub(super) fn push(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn push(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = PushTelemetryRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a PushTelemetry request that cannot be decoded");
     };
@@ -154,7 +102,7 @@ fn subscribed(ctx: &mut Context<'_>, frame: &Frame<'_>, instance: Uuid) -> Subsc
     };
     let mut subscribed = Subscribed { id: 0, interval_ms: INTERVAL_MS, metrics: Vec::new() };
     let mut told = String::new();
-    ctx.subscriptions.take(ctx.image);
+    ctx.subscriptions.update(ctx.image);
     for (name, Subscription { given, settings }) in &ctx.subscriptions.by_name {
         if !settings.matches(attribute) {
             continue;

@@ -2,11 +2,7 @@
 //! verifies that the group's partition of `__consumer_offsets` is part of the transaction. Then the
 //! group coordinator writes the offsets.
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, CallingApi, Respond, only};
-use super::error::{group_error_code, transaction_error_code};
 use super::offset_commit::{CommitOutline, commit_codes};
-use super::pending::NextWait;
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::group::{CommitPartition, CommitRequest, GroupError, Request, Response};
 use crate::coordinator::transaction::{TransactionError, TransactionProtocol, TransactionResponse};
@@ -19,6 +15,9 @@ use crate::protocol::messages::txn_offset_commit::{
 };
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
 use crate::record::BatchBuilder;
+use crate::request::context::{Context, Frame, Handled, NextWait};
+use crate::request::coordinator_call::{Caller, CallingApi, Respond, only};
+use crate::request::error::{group_error_code, transaction_error_code};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex};
 
 /// The first version that adds the group to the transaction (KIP-890).
@@ -36,7 +35,7 @@ struct UnverifiedCommit {
 #[derive(Debug)]
 struct VerifiedCommit(CommitOutline);
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = TxnOffsetCommitRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a TxnOffsetCommit request that cannot be decoded");
     };

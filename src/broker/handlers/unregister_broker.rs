@@ -1,17 +1,17 @@
 //! UnregisterBroker: removes a stopped broker from the cluster.
 
-use super::context::{Context, Frame, Handled};
-use super::control::code_and_message;
 use crate::controller::ControlError;
 use crate::protocol::Message as _;
 use crate::protocol::messages::unregister_broker::{
     UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::control_error::code_and_message;
 use crate::types::NodeId;
 
 /// Handles the request on a standalone broker, where it always fails. Unlike in Kafka, the broker
 /// does not unregister itself.
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let own = ctx.identity.node;
     let running = ControlError::InvalidRequest("the broker is running: stop it first");
     serve(ctx, frame, |id| Err(if id == own { running } else { ControlError::UnknownBroker }))

@@ -1,13 +1,12 @@
 //! UpdateFeatures: changes the cluster's feature levels, all or none (KIP-584).
 
-use super::context::{Context, Frame, Handled};
-use super::error::feature_update_error_code;
-use super::pending::{Pending, Step};
 use crate::controller::{Answer, Command, FeatureUpdate};
 use crate::protocol::messages::update_features::{
     UpdatableFeatureResult, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled, Pending, Step};
+use crate::request::error::feature_update_error_code;
 
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
@@ -20,7 +19,7 @@ struct UpdateFeatures {
     names: Vec<String>,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = UpdateFeaturesRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an UpdateFeatures request that cannot be decoded");
     };

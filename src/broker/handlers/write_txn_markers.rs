@@ -2,15 +2,15 @@
 //! brokers' coordinators and by tools that abort a hanging transaction (KIP-664). In a cluster,
 //! commit markers require the inter-broker listener.
 
-use super::context::{Context, Frame, Handled};
-use super::coordinator_call::{Caller, CallingApi, QUESTIONS_MAX, Respond};
-use super::error::append_error_code;
 use crate::partitions::CoordinatorRequest;
 use crate::protocol::messages::write_txn_markers::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
     WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, CallingApi, QUESTIONS_MAX, Respond};
+use crate::request::error::append_error_code;
 use crate::store::{AppendAnswer, Marker};
 use crate::types::{ClientFault, ProducerEpoch, ProducerId};
 
@@ -23,7 +23,7 @@ struct WriteTxnMarkers {
     markers: Vec<(i64, Vec<MarkedTopic>)>,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = WriteTxnMarkersRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a WriteTxnMarkers request that cannot be decoded");
     };

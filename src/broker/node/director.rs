@@ -4,9 +4,9 @@
 
 use super::{Boot, Journal, LocalState, policy};
 use crate::controller::{self, Answer, Command, Decision};
-use crate::handlers::Identity;
 use crate::metadata::Broker;
 use crate::prng::Prng;
+use crate::request::Identity;
 use crate::store::Reply;
 use crate::types::{BrokerEpoch, Uuid};
 

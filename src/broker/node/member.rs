@@ -10,7 +10,6 @@ use super::{Boot, Journal, policy};
 use crate::config::{BrokerSettings, Durability};
 use crate::consensus::{Quorum, has_recovery_between};
 use crate::controller::{DirectoryChooser, supported_features};
-use crate::handlers::{ClusterView, Identity};
 use crate::membership::{
     Lifecycle, LifecycleNotice, NodeFacts, Projection, forgotten_history, forgotten_replicas,
     removed_topics,
@@ -21,6 +20,7 @@ use crate::metadata::{
 use crate::partitions::Topics;
 use crate::planted::{Bug, planted};
 use crate::protocol::{Call, CallResult};
+use crate::request::{ClusterView, Identity};
 use crate::store::Store;
 use crate::trace::Event;
 use crate::types::{Address, BrokerEpoch, CollectTree as _, Instant, Now, Offset, Uuid};

@@ -9,9 +9,9 @@ mod member;
 
 use crate::config::BrokerSettings;
 use crate::controller::{Candidate, Policy};
-use crate::handlers::{ClusterView, Identity};
 use crate::metadata::{Image, Topic};
 use crate::partitions::Topics;
+use crate::request::{ClusterView, Identity};
 use crate::store::Store;
 use crate::types::{NodeId, TopicPartition};
 

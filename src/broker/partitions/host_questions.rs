@@ -1,4 +1,4 @@
-//! Requests for the coordinator layer (`shard/coordinators.rs`) of the shard that owns a partition.
+//! Requests for the coordinator layer (`shard/coordinators`) of the shard that owns a partition.
 
 use super::questions::Answer;
 use super::verification::VerificationRequest;

@@ -1,5 +1,5 @@
 //! Requests to verify, before a transactional write is appended, that its partition is part of the
-//! transaction. `shard/verification.rs` handles them.
+//! transaction. `shard/coordinators/verification.rs` handles them.
 
 use std::sync::Arc;
 

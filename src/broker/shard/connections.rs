@@ -12,11 +12,12 @@ use super::SHARED_BUFFER_BYTES;
 use super::unsent::Unsent;
 use crate::balance::Affinity;
 use crate::connection::{Inbox, LENGTH_BYTES, Outbox, Permits, Pipeline};
-use crate::handlers::{self, Access, LARGE_RESPONSE_BYTES, Party, PendingWrites, Session};
+use crate::gate::{self, Party, Session};
 use crate::node::Deferred;
 use crate::partitions::OperationId;
 use crate::planted::{Bug, planted};
 use crate::protocol::ApiKey;
+use crate::request::{Access, LARGE_RESPONSE_BYTES, PendingWrites};
 use crate::types::{ConnectionId, Instant, Map};
 
 /// Limit on pending requests per connection.
@@ -430,7 +431,7 @@ impl Connections {
     ) -> Deferred {
         let open = self.get_mut(connection).expect("it has sent the request");
         open.waiting_bytes += memory_bytes;
-        open.pending_writes.begin(handlers::access(api));
+        open.pending_writes.begin(gate::access(api));
         Deferred { connection, api, turn: open.pipeline.begin(), memory_bytes }
     }
 
@@ -452,6 +453,6 @@ impl Connections {
             rest = frame.get(u32::from_be_bytes(*length) as usize..).unwrap_or_default();
             ApiKey::from_key(i16::from_be_bytes(*frame.first_chunk()?))
         });
-        open.session.has_carried_data || apis.any(handlers::is_of_data_path)
+        open.session.has_carried_data || apis.any(|api| gate::traits(api).is_of_data_path)
     }
 }

@@ -3,10 +3,10 @@
 use core::fmt::Display;
 use core::net::SocketAddr;
 
-use crate::handlers::PushedMetrics;
 use crate::io::DiskRequest;
 use crate::partitions::Job;
 use crate::peers::{PeerEffect, Peers};
+use crate::request::PushedMetrics;
 use crate::trace::Event;
 use crate::types::{ConnectionId, ShardId, Timestamp};
 

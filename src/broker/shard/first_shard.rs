@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::cluster::ControllerListener;
 use super::{Effect, Exit, Message, Parts, Shard};
 use crate::controller::{Answer, Command, Reachability};
-use crate::handlers::{Asked, Refusal, Route};
+use crate::gate::{Asked, Refusal, Route};
 use crate::io::DiskQueue;
 use crate::metadata::Image;
 use crate::node::{

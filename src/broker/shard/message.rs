@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use super::balancing::BalanceMessage;
 use crate::controller;
-use crate::handlers::ClusterView;
 use crate::io::FileName;
 use crate::metadata::Image;
 use crate::node::FoundDirectory;
 use crate::partitions::{Answer, Ask, CoordinatorQuestion, FollowerWake};
 use crate::quota::{Usage, Verdict};
+use crate::request::ClusterView;
 use crate::store::{Reply, Sources};
 use crate::types::{ConnectionId, Lsn, TopicPartition, Uuid};
 use crate::wal::Replayed;

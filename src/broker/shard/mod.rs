@@ -53,9 +53,7 @@ use self::timing::Timing;
 use crate::balance::{BalanceConfig, Placement};
 use crate::calls::ProducerIds;
 use crate::config::BrokerSettings;
-use crate::handlers::{
-    ClusterView, Identity, Mutations, Operations, Responder, SharedResponses, Subscriptions,
-};
+use crate::gate::Operations;
 use crate::io::FileName;
 use crate::metadata::Image;
 use crate::metrics::Metrics;
@@ -65,6 +63,7 @@ use crate::peers::Peers;
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
 use crate::quota::Windows;
+use crate::request::{ClusterView, Identity, Mutations, Responder, SharedResponses, Subscriptions};
 use crate::store::{Owner, Store, StoreConfig, StoreEvent};
 use crate::trace::Event;
 use crate::types::{Instant, Now, ShardId, Timestamp, TrustedClock, Uuid};

@@ -7,16 +7,17 @@ use crate::balance::{Placement, ShardVotes};
 use crate::calls::ProducerIds;
 use crate::config::BrokerSettings;
 use crate::controller::Allowance;
-use crate::handlers::{
-    ClusterView, Context, Gate, Identity, Mutations, PushedMetrics, Responder, SharedResponses,
-    Subscriptions,
-};
+use crate::gate::Gate;
 use crate::metadata::Image;
 use crate::node::LocalState;
 use crate::partitions::{
     AppendOrder, FetchSessions, Leading, OperationId, Outbound, Partitions, Topics,
 };
 use crate::prng::Prng;
+use crate::request::{
+    ClusterView, Context, Identity, Mutations, PushedMetrics, Responder, SharedResponses,
+    Subscriptions,
+};
 use crate::store::Store;
 use crate::types::{Address, NodeId, Now, ShardId};
 

@@ -2,7 +2,7 @@
 //! operator needs to fix it.
 
 use crate::connection::FrameError;
-use crate::handlers::{Refusal, Session, supported_versions};
+use crate::gate::{Refusal, Session, supported_versions};
 use crate::protocol::{ApiKey, ErrorCode, RequestHeader};
 use crate::trace::{DisconnectedClient, Event};
 use crate::types::ClientFault;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::{Connections, Coordinators, Following, Parts, Timing};
 use crate::coordinator::group::{GroupReport, Groups};
 use crate::coordinator::transaction::{TransactionCensus, Transactions};
-use crate::handlers::Operations;
+use crate::gate::Operations;
 use crate::io::FileName;
 use crate::log::Removed;
 use crate::metadata::{Image, Topic};

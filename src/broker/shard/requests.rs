@@ -10,15 +10,13 @@ use super::refusals::Disconnect;
 use super::{Effect, Message, Shard};
 use crate::balance::Affinity;
 use crate::connection::{LENGTH_BYTES, Received, Response, Turn, next_frame, write_out};
-use crate::handlers::{
-    self, Access, Asked, Handled, Kind, LARGE_RESPONSE_BYTES, Operation, Party, Refusal, Route,
-    Settled, Subject,
-};
+use crate::gate::{self, Asked, Kind, Operation, Party, Refusal, Route, Settled};
 use crate::metrics::{Mark, Stamps};
 use crate::node::Deferred;
 use crate::partitions::OperationId;
 use crate::protocol::{ApiKey, CallFailure};
 use crate::quota::Verdict;
+use crate::request::{Access, Handled, LARGE_RESPONSE_BYTES, Subject};
 use crate::trace::Event;
 use crate::types::{ClientFault, ConnectionId, Now, ShardId};
 
@@ -181,7 +179,7 @@ impl Shard {
             return Flow::Again;
         }
         let Some(open) = self.connections.get_mut(connection) else { return Flow::Gone };
-        if open.must_wait(handlers::access(asked.api)) {
+        if open.must_wait(gate::access(asked.api)) {
             return Flow::Again;
         }
         let admitted =
@@ -192,7 +190,7 @@ impl Shard {
         let mut context = self.parts.context(now, self.operations.next_id());
         context.fetch_bytes_max = self.throttle.fetch_bytes_max(open.session.party, &asked);
         context.allowance = self.throttle.allowance(now, &asked);
-        let handled = handler(&mut context, &open.session.frame(connection, &asked, body));
+        let handled = handler.handle(&mut context, &open.session.frame(connection, &asked, body));
         if let Some(software) = context.introduced {
             open.session.software = Some(software);
         }
@@ -216,7 +214,7 @@ impl Shard {
         now: Now,
         connection: ConnectionId,
         (asked, frame): (&Asked<'_>, &[u8]),
-        handled: Handled,
+        handled: Handled<Kind>,
         is_tight: bool,
     ) -> Flow {
         match handled {
@@ -297,7 +295,7 @@ impl Shard {
         let Deferred { connection, api, turn, memory_bytes } = deferred;
         let Some(open) = self.connections.get_mut(connection) else { return };
         open.waiting_bytes -= memory_bytes;
-        open.written(handlers::access(api));
+        open.written(gate::access(api));
         // Keep the quorum's fetches out of the consumer metrics.
         let api =
             if open.session.party == Party::ControllerClient { ApiKey::Envelope } else { api };
@@ -337,7 +335,7 @@ impl Shard {
         };
         open.waiting.push(self.operations.insert(operation));
         open.waiting_bytes += memory_bytes;
-        open.pending_writes.begin(handlers::access(api));
+        open.pending_writes.begin(gate::access(api));
     }
 
     /// Sends the frame in the responder as the response to the request at position `turn` in the
@@ -390,7 +388,7 @@ impl Shard {
         let Some(open) = self.connections.get_mut(connection) else { return };
         open.waiting.retain(|waiting| *waiting != id);
         open.waiting_bytes -= memory_bytes;
-        open.written(handlers::access(api));
+        open.written(gate::access(api));
         match settled {
             Settled::Waiting => unreachable!("handled above"),
             Settled::Responded => self.respond(now, connection, turn, api),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::connections::{Connection, Connections};
 use super::{Effects, Message, Parts};
 use crate::controller::Allowance;
-use crate::handlers::{Asked, Party, Session};
+use crate::gate::{self, Asked, Party, Session};
 use crate::metrics::Metrics;
 use crate::protocol::ApiKey;
 use crate::quota::{self, Kind, Quotas, Usage, Windows};
@@ -19,10 +19,6 @@ const USER: &str = "ANONYMOUS";
 /// When handling time is divided among requests for the request time quota, each request has a
 /// weight of 1, plus 1 for every this many bytes.
 const BYTES_PER_WEIGHT: usize = 16 << 10;
-
-/// APIs that change the number of partitions.
-const MUTATING: [ApiKey; 3] =
-    [ApiKey::CreateTopics, ApiKey::DeleteTopics, ApiKey::CreatePartitions];
 
 /// Quota state of a shard.
 #[derive(Debug)]
@@ -51,7 +47,7 @@ impl Throttle {
 
     /// The number of partitions that a request may create or delete.
     pub(super) fn allowance(&mut self, now: Now, asked: &Asked<'_>) -> Allowance {
-        if !MUTATING.contains(&asked.api) || self.quotas.is_empty() {
+        if !gate::traits(asked.api).mutates_partitions || self.quotas.is_empty() {
             return Allowance::UNLIMITED;
         }
         let client = quota::distinct(asked.client_id.unwrap_or_default());
@@ -114,7 +110,7 @@ impl Throttle {
     /// client's quota, and sets the response's throttle time.
     pub(super) fn charge_mutations(&mut self, now: Now, asked: &Asked<'_>, parts: &mut Parts) {
         let mutations = std::mem::take(&mut parts.mutations);
-        if !MUTATING.contains(&asked.api) || self.quotas.is_empty() {
+        if !gate::traits(asked.api).mutates_partitions || self.quotas.is_empty() {
             return;
         }
         let client = quota::distinct(asked.client_id.unwrap_or_default());
@@ -186,7 +182,7 @@ impl Throttle {
                 quotas.charge(Kind::Fetch, USER, client, bytes as f64, now);
                 quotas.throttle(Kind::Fetch, USER, client, now)
             }
-            _ if MUTATING.contains(&api) => {
+            _ if gate::traits(api).mutates_partitions => {
                 let mutations = std::mem::take(&mut parts.mutations);
                 quotas.mutated(USER, client, mutations.partitions, now);
                 let wait = mutations.waits.then(|| quotas.mutation_wait(USER, client, now));

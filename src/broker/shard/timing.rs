@@ -1,7 +1,7 @@
 //! Request latency metrics and the list of the slowest requests.
 
 use super::connections::{Connection, Connections};
-use crate::handlers::Operation;
+use crate::gate::Operation;
 use crate::metrics::{Metrics, SlowRequest, SlowRequests, Stamps, Times};
 use crate::protocol::ApiKey;
 use crate::types::{ConnectionId, Now};

@@ -5,26 +5,14 @@
 use super::Shard;
 use super::backlog::Work;
 use super::refusals::Disconnect;
-use crate::handlers::{self, Asked, LARGE_RESPONSE_BYTES, Party, Settled};
+use crate::gate::{self, Asked, Party, Settled};
 use crate::partitions::OperationId;
 use crate::protocol::ApiKey;
+use crate::request::LARGE_RESPONSE_BYTES;
 use crate::types::{ConnectionId, Now};
 
 /// While memory is tight, reading pauses for a client with more unsent bytes than this.
 const UNSENT_BYTES_MAX: u64 = 1 << 10;
-
-/// Whether `api` only reads metadata, so that its response can be dropped and rebuilt later. Such a
-/// response can be built just to learn its size.
-fn is_repeatable(api: ApiKey) -> bool {
-    matches!(
-        api,
-        ApiKey::Metadata
-            | ApiKey::DescribeTopicPartitions
-            | ApiKey::DescribeConfigs
-            | ApiKey::DescribeClientQuotas
-            | ApiKey::ListConfigResources
-    )
-}
 
 impl Shard {
     /// Whether [`Shard::work_off`] has something to do.
@@ -88,8 +76,7 @@ impl Shard {
             Party::Client => true,
             Party::Broker => false,
             Party::ControllerClient => {
-                matches!(api, ApiKey::Envelope | ApiKey::DescribeConfigs)
-                    || handlers::is_forwarded(api)
+                matches!(api, ApiKey::Envelope | ApiKey::DescribeConfigs) || gate::is_forwarded(api)
             }
         };
         if !is_in_slice && is_for_client {
@@ -107,7 +94,7 @@ impl Shard {
         // The response to a request about many partitions is at least as large as the request.
         let is_large =
             is_large_api || (api != ApiKey::Produce && body.len() > LARGE_RESPONSE_BYTES);
-        if !is_large || is_repeatable(api) {
+        if !is_large || gate::traits(api).is_repeatable {
             return false;
         }
         self.wait_for_memory(now, api, work);
@@ -127,7 +114,7 @@ impl Shard {
     ) -> bool {
         let is_large = self.parts.responder.bytes().len() > LARGE_RESPONSE_BYTES
             || self.parts.shared_responses.bytes() > self.connections.unsent.shared_bytes;
-        if !is_large || !is_repeatable(api) || self.is_of_node(connection) {
+        if !is_large || !gate::traits(api).is_repeatable || self.is_of_node(connection) {
             return false;
         }
         drop(self.parts.responder.take_parts());

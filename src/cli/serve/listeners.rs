@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use super::start::Start;
 use super::{ServeError, machine};
 use crate::config::{Endpoint, Listener};
-use crate::handlers::Identity;
+use crate::request::Identity;
 use crate::runtime::{Claim, Opening};
 use crate::types::Address;
 

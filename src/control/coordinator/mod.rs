@@ -1,5 +1,5 @@
 //! The group and transaction coordinators. Each is a pure state machine for one partition of an
-//! internal topic; `shard/coordinators.rs` runs them and performs their I/O.
+//! internal topic; `shard/coordinators` runs them and performs their I/O.
 
 mod framing;
 pub mod group;

@@ -13,8 +13,8 @@ use prost::Message as _;
 
 use self::otlp::{AttributeScalar, MetricsData, NamedMetric, NumberPoint, PointAttribute};
 use super::exposition::{escaped, name_of};
-use crate::handlers::PushedMetrics;
 use crate::record::decompress;
+use crate::request::PushedMetrics;
 use crate::types::Uuid;
 
 /// Capacity of the queue of unprocessed pushes. Further pushes are dropped.

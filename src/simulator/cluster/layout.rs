@@ -6,9 +6,9 @@ use crate::balancing;
 use crate::broker::LISTENER;
 use crate::client::SESSION_MILLIS;
 use crate::config::{BrokerSettings, Endpoint};
-use crate::handlers::Identity;
 use crate::model::{CLUSTER_PACE, Cleanup};
 use crate::prng::Prng;
+use crate::request::Identity;
 use crate::settings::{cleanup, compression, has_transactions, members, resolve};
 use crate::types::{Address, NodeId};
 

@@ -1,9 +1,8 @@
 //! BrokerRegistration, BrokerHeartbeat, ControllerRegistration and AllocateProducerIds.
 
-use super::{InOffice, code_and_message, error_code};
+use super::InOffice;
 use crate::config::Endpoint;
 use crate::controller::{BrokerBeat, ControlError, PRODUCER_IDS_PER_BLOCK};
-use crate::handlers::context::{Context, Frame, Handled};
 use crate::metadata::{Broker, ControllerNode, DirectoryState};
 use crate::protocol::Message as _;
 use crate::protocol::messages::allocate_producer_ids::{
@@ -18,13 +17,15 @@ use crate::protocol::messages::broker_registration::{
 use crate::protocol::messages::controller_registration::{
     ControllerRegistrationRequest, ControllerRegistrationResponse,
 };
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::control_error::{code_and_message, error_code};
 use crate::types::{BrokerEpoch, CollectTree as _, NodeId, Offset, ProducerId};
 
 fn endpoint(name: &str, host: &str, port: u16) -> Endpoint {
     Endpoint { name: name.to_owned(), host: host.to_owned(), port }
 }
 
-pub(in crate::handlers) fn register_broker(
+pub(crate) fn register_broker(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,
     controller: InOffice<'_>,
@@ -60,7 +61,7 @@ pub(in crate::handlers) fn register_broker(
     ctx.respond(frame, &response)
 }
 
-pub(in crate::handlers) fn heartbeat(
+pub(crate) fn heartbeat(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,
     controller: InOffice<'_>,
@@ -91,7 +92,7 @@ pub(in crate::handlers) fn heartbeat(
     ctx.respond(frame, &response)
 }
 
-pub(in crate::handlers) fn register_controller(
+pub(crate) fn register_controller(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,
     controller: InOffice<'_>,
@@ -118,7 +119,7 @@ pub(in crate::handlers) fn register_controller(
     )
 }
 
-pub(in crate::handlers) fn allocate_producer_ids(
+pub(crate) fn allocate_producer_ids(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,
     controller: InOffice<'_>,

@@ -5,7 +5,6 @@
 #![allow(clippy::needless_update)]
 
 use crate::controller::{ControlError, NOT_CONTROLLER};
-use crate::handlers::context::{Context, Frame, Handled};
 use crate::handlers::elect_leaders;
 use crate::protocol::messages::alter_partition_reassignments::AlterPartitionReassignmentsResponse;
 use crate::protocol::messages::list_partition_reassignments::ListPartitionReassignmentsResponse;
@@ -15,6 +14,7 @@ use crate::protocol::messages::{
     delete_topics, incremental_alter_configs as incremental,
 };
 use crate::protocol::{ApiKey, Array, DecodeError, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
 use crate::types::Uuid;
 
 /// Builds a response or result with NOT_CONTROLLER and the given fields.

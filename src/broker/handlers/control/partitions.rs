@@ -1,8 +1,7 @@
 //! AlterPartition and AssignReplicasToDirs: brokers report changes of their replicas.
 
-use super::{InOffice, error_code};
+use super::InOffice;
 use crate::controller::{ActiveController, ControlError, InSyncProposal};
-use crate::handlers::context::{Context, Frame, Handled};
 use crate::protocol::messages::alter_partition::{
     AlterPartitionRequest, AlterPartitionResponse, PartitionData, PartitionResult, TopicResult,
 };
@@ -10,6 +9,8 @@ use crate::protocol::messages::assign_replicas_to_dirs::{
     self as assign, AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
 };
 use crate::protocol::{Array, Message as _};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::control_error::error_code;
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicPartition, Uuid};
 
 /// Returns the controller if the sender is registered with this epoch.
@@ -24,11 +25,7 @@ fn next_results<'a, T>(rest: &mut &'a [T], count: usize) -> Array<'a, T> {
     Array::new(rest.split_off(..count).expect("each item of the request has a result"))
 }
 
-pub(in crate::handlers) fn alter(
-    ctx: &mut Context<'_>,
-    frame: &Frame<'_>,
-    controller: InOffice<'_>,
-) -> Handled {
+pub(crate) fn alter(ctx: &mut Context<'_>, frame: &Frame<'_>, controller: InOffice<'_>) -> Handled {
     let Ok(request) = AlterPartitionRequest::decode(frame.body, frame.version) else {
         return Handled::Close("an AlterPartition request that cannot be decoded");
     };
@@ -89,7 +86,7 @@ fn alter_one(
     (result, state.in_sync_replicas.iter().map(|replica| replica.get()).collect())
 }
 
-pub(in crate::handlers) fn assign_directories(
+pub(crate) fn assign_directories(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,
     controller: InOffice<'_>,

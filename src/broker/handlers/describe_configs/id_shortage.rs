@@ -4,9 +4,6 @@
 
 use crate::config::{ID_SHORTAGE, Source};
 use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
-use crate::handlers::context::{Context, Frame, Handled};
-use crate::handlers::coordinator_call::{Caller, CallingApi, Respond};
-use crate::handlers::coordinator_topics::CoordinatorKind;
 use crate::metadata::resource_type;
 use crate::partitions::CoordinatorRequest;
 use crate::protocol::Array;
@@ -14,6 +11,9 @@ use crate::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResourceResult, DescribeConfigsResponse,
     DescribeConfigsResult,
 };
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::coordinator_call::{Caller, CallingApi, Respond};
+use crate::request::coordinator_topics::CoordinatorKind;
 
 #[derive(Debug)]
 struct DescribeShortage;
@@ -27,7 +27,7 @@ pub(super) fn is_asked(ctx: &Context<'_>, request: &DescribeConfigsRequest<'_>) 
         })
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let questions = CoordinatorKind::Transactions.partitions(ctx).map(|id| {
         (Some(id), CoordinatorRequest::Transactions(Box::new(TransactionRequest::Shortage)))
     });

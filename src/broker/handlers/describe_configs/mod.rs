@@ -9,7 +9,6 @@ mod id_shortage;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::context::{Context, Frame, Handled};
 use crate::config::{
     BrokerSettings, Described, Kind, Source, Synonym, describe_broker, describe_broker_defaults,
     describe_client_metrics, describe_group,
@@ -22,6 +21,7 @@ use crate::protocol::messages::describe_configs::{
     DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use crate::protocol::{Array, ErrorCode, Message as _};
+use crate::request::context::{Context, Frame, Handled};
 use crate::types::{CollectTree as _, NodeId};
 
 /// Maximum response size. A limit is needed because a resource name of a few bytes yields kilobytes
@@ -42,7 +42,7 @@ struct Known<'a> {
     node: NodeId,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     match DescribeConfigsRequest::decode(frame.body, frame.version) {
         Ok(request) if id_shortage::is_asked(ctx, &request) => id_shortage::handle(ctx, frame),
         _ => serve(ctx, frame, ctx.settings),
@@ -51,7 +51,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 
 /// Handles the request on the controller listener. Dynamic settings are read from the cluster's
 /// metadata image, because a controller without the broker role keeps them nowhere else.
-pub(super) fn handle_on_controller(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle_on_controller(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let dynamic = |name: &str| ctx.image.settings(resource_type::BROKER, name).cloned();
     let [for_all, own] =
         ["", &ctx.identity.node.to_string()].map(dynamic).map(Option::unwrap_or_default);

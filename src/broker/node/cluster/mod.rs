@@ -15,12 +15,12 @@ use super::{Boot, Membership};
 use crate::config::BrokerSettings;
 use crate::consensus::{InheritedImage, Quorum, QuorumConfig};
 use crate::controller::{ActiveController, Reachability};
-use crate::handlers::Identity;
 use crate::io::DiskOp;
 use crate::metadata::{Image, Loader};
 use crate::peers::Lane;
 use crate::prng::Prng;
 use crate::protocol::Call;
+use crate::request::Identity;
 use crate::trace::Event;
 use crate::types::{Address, ClusterId, ConnectionId, Instant, Now, Offset, Uuid};
 

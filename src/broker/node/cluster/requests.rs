@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::{ClusterNode, NodeOutput};
 use crate::connection::{LENGTH_BYTES, Turn};
-use crate::handlers::Asked;
+use crate::gate::Asked;
 use crate::planted::{Bug, planted};
 use crate::protocol::messages::envelope::EnvelopeResponse;
 use crate::protocol::{ApiKey, ErrorCode, Writer, write_response};

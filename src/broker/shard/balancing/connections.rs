@@ -3,7 +3,7 @@
 
 use super::Balancing;
 use crate::balance::{Affinity, ShardVotes};
-use crate::handlers::{Party, Session};
+use crate::gate::{Party, Session};
 use crate::partitions::{FetchSession, FollowerSession};
 use crate::shard::connections::{Connection, Connections, Paused};
 use crate::shard::{Effect, Effects, Parts, SHARED_BUFFER_BYTES};

@@ -20,12 +20,13 @@ use super::Caller;
 use crate::calls;
 use crate::calls::controller::BRIEF_PATIENCE;
 use crate::controller::{Answer, Command, NewTopic};
-use crate::handlers::{self, Access, Asked, ClusterView, Handled, Operations};
+use crate::gate::{self, Asked, Operations};
 use crate::membership;
 use crate::node::{ClusterNode, Deferred};
 use crate::peers::{Lane, Peers};
 use crate::planted::{Bug, planted};
 use crate::protocol::{ApiKey, CallFailure, CallResponse, CallResult, ErrorCode};
+use crate::request::{Access, ClusterView, Handled};
 use crate::shard::{Connections, Effects, Parts};
 use crate::store::{Destination, Reply};
 use crate::types::{ConnectionId, Instant, NodeId, Now, Offset, ProducerId};
@@ -352,7 +353,7 @@ impl ErrandHost<'_> {
         let connection = deferred.connection;
         let open = self.connections.get(connection).expect("it is wanted");
         let frame = open.session.frame(connection, &asked, body);
-        match handlers::control::without_controller(&mut self.parts.context(now, 0), &frame) {
+        match gate::without_controller(&mut self.parts.context(now, 0), &frame) {
             Handled::Responded => {
                 ErrandResult::Response(deferred, self.parts.responder.bytes().to_vec())
             }
@@ -369,7 +370,7 @@ impl ErrandKind {
             Self::Forward(deferred, _) => match calls::controller::open_envelope(response) {
                 Ok(frame) => (
                     ErrandResult::Response(*deferred, frame),
-                    handlers::access(deferred.api) == Access::Changes,
+                    gate::access(deferred.api) == Access::Changes,
                 ),
                 Err(ErrorCode::NotController) => return None,
                 Err(_) => (ErrandResult::Disconnect(deferred.connection), false),

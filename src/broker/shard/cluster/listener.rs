@@ -4,12 +4,13 @@
 use std::sync::Arc;
 
 use crate::controller::ControlError;
-use crate::handlers::control::ControllerHandler;
-use crate::handlers::{Asked, Handled, Refusal, Route};
+use crate::gate::ControllerHandler;
+use crate::gate::{Asked, Refusal, Route};
 use crate::metrics::Metrics;
 use crate::node::{ClusterNode, NodeRequest};
 use crate::protocol::messages::envelope::EnvelopeRequest;
 use crate::protocol::{ErrorCode, Message as _};
+use crate::request::Handled;
 use crate::shard::{Connections, Parts, Throttle};
 use crate::types::{ClientFault, ConnectionId, Now};
 

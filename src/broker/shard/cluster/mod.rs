@@ -15,9 +15,9 @@ use self::forwarding::{ErrandHost, ErrandResult};
 pub(super) use self::listener::ControllerListener;
 use super::replica_host::{self, ReplicaHost, Roles};
 use super::{ReplicationInput, Shard};
-use crate::handlers::ClusterView;
 use crate::peers::{Lane, NameLookup};
 use crate::protocol::CallFailure;
+use crate::request::ClusterView;
 use crate::types::{Address, ConnectionId, Instant, Now, TopicPartition};
 
 impl Shard {

@@ -9,10 +9,10 @@ use super::loading::Loading;
 use crate::coordinator::group::{self, Groups};
 use crate::coordinator::transaction::{TransactionEffect, Transactions};
 use crate::coordinator::{AppendFailure, AppendId};
-use crate::handlers::CoordinatorKind;
 use crate::metadata::Image;
 use crate::partitions::LoadedEntry;
 use crate::protocol::DecodeError;
+use crate::request::CoordinatorKind;
 use crate::types::{Instant, Now, Uuid};
 
 /// A group or transaction coordinator: the state machine of one partition of an internal topic. The

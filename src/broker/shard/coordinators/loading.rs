@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::{CoordinatorHost, Wait};
-use crate::handlers::CoordinatorKind;
 use crate::io::{DiskDone, DiskOp, DiskQueue, DiskResult};
 use crate::log::Part;
 use crate::partitions::{Ask, AskError, Job, JobResult, LoadedBatches, ReadResult};
 use crate::planted::{Bug, planted};
+use crate::request::CoordinatorKind;
 use crate::store::Owner;
 use crate::trace::{Event, TransactionEvent};
 use crate::types::{LeaderEpoch, Now, Offset, ProducerId, TopicPartition};

@@ -27,10 +27,10 @@ use super::{Effects, Parts};
 use crate::coordinator::group::Groups;
 use crate::coordinator::transaction::MarkerId;
 use crate::coordinator::{AppendId, ReplyId};
-use crate::handlers::CoordinatorKind;
 use crate::metadata::Image;
 use crate::metrics::Metrics;
 use crate::planted::{Bug, planted};
+use crate::request::CoordinatorKind;
 use crate::store::{Marker, Reply, Store};
 use crate::types::{Instant, LeaderEpoch, TopicPartition};
 

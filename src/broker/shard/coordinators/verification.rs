@@ -13,9 +13,9 @@ use crate::calls::broker::RemoteSubject;
 use crate::coordinator::transaction::{
     ProducerRequest, TransactionError, TransactionProtocol, TransactionRequest, TransactionResponse,
 };
-use crate::handlers::CoordinatorKind;
 use crate::partition::VerificationGuard;
 use crate::partitions::{Answer, CoordinatorRequest, VerificationRequest};
+use crate::request::CoordinatorKind;
 use crate::store::Reply;
 use crate::types::{Now, TopicPartition};
 

@@ -3,19 +3,11 @@
 
 use core::ops::RangeInclusive;
 
-use super::access::Access::{self, Changes, Neither, Reads, Writes};
-use super::access::Subject::{Groups, Records};
-use super::context::{Context, Frame, Handled};
-use super::control::{ControllerHandler, nodes, partitions};
-use super::permission::AclOperation::{
-    self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, Read,
-    Write,
-};
-use super::permission::AclResource::{
-    self, Cluster, DelegationToken, Group, Topic, TransactionalId,
-};
-use super::permission::Permission;
-use super::{
+use super::operation::Kind;
+use crate::consensus::Quorum;
+use crate::controller::ControlError;
+use crate::handlers::control::{ControllerHandler, InOffice, nodes, partitions};
+use crate::handlers::{
     acls, add_offsets_to_txn, add_partitions_to_txn, alter_client_quotas, alter_configs,
     alter_partition_reassignments, alter_replica_log_dirs, api_versions, consumer_group_describe,
     consumer_group_heartbeat, control, create_partitions, create_topics, delegation_tokens,
@@ -29,11 +21,36 @@ use super::{
     sync_group, telemetry, txn_offset_commit, unregister_broker, update_features,
     write_txn_markers,
 };
-use crate::consensus::Quorum;
 use crate::protocol::ApiKey;
+use crate::request::access::Access::{self, Changes, Neither, Reads, Writes};
+use crate::request::access::Subject::{Groups, Records};
+use crate::request::context::{BoxedHandler, Context, Frame, Handled};
+use crate::request::permission::AclOperation::{
+    self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, Read,
+    Write,
+};
+use crate::request::permission::AclResource::{
+    self, Cluster, DelegationToken, Group, Topic, TransactionalId,
+};
+use crate::request::permission::Permission;
 
 /// Handles one API's requests.
-pub type Handler = fn(&mut Context<'_>, &Frame<'_>) -> Handled;
+#[derive(Clone, Copy, Debug)]
+pub enum Handler {
+    /// For Produce and Fetch, whose pending requests have their own variants of [`Kind`].
+    Inline(fn(&mut Context<'_>, &Frame<'_>) -> Handled<Kind>),
+    Boxed(BoxedHandler),
+}
+
+impl Handler {
+    #[inline]
+    pub fn handle(self, ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled<Kind> {
+        match self {
+            Self::Inline(handler) => handler(ctx, frame),
+            Self::Boxed(handler) => handler(ctx, frame).map(Kind::Other),
+        }
+    }
+}
 
 /// The kinds of listeners. Each serves its own set of APIs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,10 +85,27 @@ pub(super) struct Service {
     permission: Option<Permission>,
 }
 
+/// Properties of an API that quotas and the shard's scheduling depend on.
+#[derive(Clone, Copy, Debug)]
+pub struct Traits {
+    /// The API is routine for producers and consumers, and admin tools do not use it.
+    pub is_of_data_path: bool,
+    /// The API only reads metadata, so the shard may drop a large response and build it again later.
+    pub is_repeatable: bool,
+    /// The API counts against the partition mutation quota (KIP-599).
+    pub mutates_partitions: bool,
+}
+
+impl Traits {
+    const NONE: Self =
+        Self { is_of_data_path: false, is_repeatable: false, mutates_partitions: false };
+}
+
 #[derive(Debug)]
 struct Row {
     api: ApiKey,
     access: Access,
+    traits: Traits,
     /// Builder state: the permission that later calls of `broker` and `controller` assign to their
     /// service.
     permission: Option<Permission>,
@@ -80,7 +114,14 @@ struct Row {
 }
 
 const fn row(api: ApiKey, access: Access) -> Row {
-    Row { api, access, permission: None, on_broker: None, on_controller: None }
+    Row {
+        api,
+        access,
+        traits: Traits::NONE,
+        permission: None,
+        on_broker: None,
+        on_controller: None,
+    }
 }
 
 /// Creates the row of an API that only nodes send.
@@ -89,6 +130,18 @@ const fn of_nodes(api: ApiKey) -> Row {
 }
 
 impl Row {
+    const fn data_path(self) -> Self {
+        Self { traits: Traits { is_of_data_path: true, ..self.traits }, ..self }
+    }
+
+    const fn repeatable(self) -> Self {
+        Self { traits: Traits { is_repeatable: true, ..self.traits }, ..self }
+    }
+
+    const fn mutates_partitions(self) -> Self {
+        Self { traits: Traits { mutates_partitions: true, ..self.traits }, ..self }
+    }
+
     /// Sets the permission for the services that later builder calls add to this row.
     const fn needs(self, operation: AclOperation, resource: AclResource) -> Self {
         Self { permission: Some(Permission { operation, resource }), ..self }
@@ -105,12 +158,12 @@ impl Row {
         }
     }
 
-    const fn local(self, versions: RangeInclusive<i16>, handler: Handler) -> Self {
-        self.broker(versions, Route::Local(handler))
+    const fn local(self, versions: RangeInclusive<i16>, handler: BoxedHandler) -> Self {
+        self.broker(versions, Route::Local(Handler::Boxed(handler)))
     }
 
-    const fn forwarded(self, versions: RangeInclusive<i16>, handler: Handler) -> Self {
-        self.broker(versions, Route::Forwarded(handler))
+    const fn forwarded(self, versions: RangeInclusive<i16>, handler: BoxedHandler) -> Self {
+        self.broker(versions, Route::Forwarded(Handler::Boxed(handler)))
     }
 
     /// Also serves the API on controller listeners, in the same versions as on broker listeners.
@@ -140,16 +193,23 @@ impl Row {
 }
 
 static TABLE: &[Row] = &[
-    row(ApiKey::Produce, Writes(Records)).needs(Write, Topic).local(3..=13, produce::handle),
+    row(ApiKey::Produce, Writes(Records))
+        .data_path()
+        .needs(Write, Topic)
+        .broker(3..=13, Route::Local(Handler::Inline(produce::handle))),
     row(ApiKey::Fetch, Reads(Records))
+        .data_path()
         .needs(Read, Topic)
-        .local(4..=18, fetch::handle)
+        .broker(4..=18, Route::Local(Handler::Inline(fetch::handle)))
         .needs(ClusterAction, Cluster)
         .quorum(),
     row(ApiKey::ListOffsets, Reads(Records))
         .needs(Describe, Topic)
         .local(1..=11, list_offsets::handle),
-    row(ApiKey::Metadata, Neither).needs(Describe, Topic).local(0..=13, metadata::handle),
+    row(ApiKey::Metadata, Neither)
+        .repeatable()
+        .needs(Describe, Topic)
+        .local(0..=13, metadata::handle),
     row(ApiKey::OffsetCommit, Writes(Groups))
         .needs(Read, Group)
         .local(2..=10, offset_commit::handle),
@@ -160,7 +220,7 @@ static TABLE: &[Row] = &[
         .needs(Describe, Group)
         .local(0..=6, find_coordinator::handle),
     row(ApiKey::JoinGroup, Neither).needs(Read, Group).local(0..=9, join_group::handle),
-    row(ApiKey::Heartbeat, Neither).needs(Read, Group).local(0..=4, heartbeat::handle),
+    row(ApiKey::Heartbeat, Neither).data_path().needs(Read, Group).local(0..=4, heartbeat::handle),
     row(ApiKey::LeaveGroup, Writes(Groups)).needs(Read, Group).local(0..=5, leave_group::handle),
     row(ApiKey::SyncGroup, Neither).needs(Read, Group).local(0..=5, sync_group::handle),
     row(ApiKey::DescribeGroups, Reads(Groups))
@@ -168,18 +228,21 @@ static TABLE: &[Row] = &[
         .local(0..=6, describe_groups::handle),
     row(ApiKey::ListGroups, Reads(Groups)).needs(Describe, Group).local(0..=5, list_groups::handle),
     row(ApiKey::ApiVersions, Neither)
-        .local(0..=5, api_versions::handle)
-        .and_controller(control::api_versions),
+        .local(api_versions::VERSIONS, broker_apis)
+        .and_controller(controller_apis),
     row(ApiKey::CreateTopics, Changes)
+        .mutates_partitions()
         .needs(Create, Topic)
         .forwarded(2..=7, create_topics::handle)
-        .and_controller(control::command),
+        .and_controller(as_a_command),
     row(ApiKey::DeleteTopics, Changes)
+        .mutates_partitions()
         .needs(Delete, Topic)
         .forwarded(1..=6, delete_topics::handle)
-        .and_controller(control::command),
+        .and_controller(as_a_command),
     row(ApiKey::DeleteRecords, Changes).needs(Delete, Topic).local(0..=2, delete_records::handle),
     row(ApiKey::InitProducerId, Changes)
+        .data_path()
         .needs(Write, TransactionalId)
         .local(0..=5, init_producer_id::handle),
     row(ApiKey::OffsetForLeaderEpoch, Reads(Records))
@@ -191,7 +254,10 @@ static TABLE: &[Row] = &[
     row(ApiKey::AddOffsetsToTxn, Changes)
         .needs(Write, TransactionalId)
         .local(0..=4, add_offsets_to_txn::handle),
-    row(ApiKey::EndTxn, Changes).needs(Write, TransactionalId).local(0..=5, end_txn::handle),
+    row(ApiKey::EndTxn, Changes)
+        .data_path()
+        .needs(Write, TransactionalId)
+        .local(0..=5, end_txn::handle),
     // Kafka also accepts CLUSTER_ACTION, which brokers have.
     row(ApiKey::WriteTxnMarkers, Changes)
         .needs(Alter, Cluster)
@@ -202,23 +268,24 @@ static TABLE: &[Row] = &[
     row(ApiKey::DescribeAcls, Neither)
         .needs(Describe, Cluster)
         .local(1..=3, acls::describe)
-        .and_controller(control::as_on_a_broker),
+        .and_controller(as_on_a_broker),
     row(ApiKey::CreateAcls, Changes)
         .needs(Alter, Cluster)
         .local(1..=3, acls::create)
-        .and_controller(control::as_on_a_broker),
+        .and_controller(as_on_a_broker),
     row(ApiKey::DeleteAcls, Changes)
         .needs(Alter, Cluster)
         .local(1..=3, acls::delete)
-        .and_controller(control::as_on_a_broker),
+        .and_controller(as_on_a_broker),
     row(ApiKey::DescribeConfigs, Neither)
+        .repeatable()
         .needs(DescribeConfigs, Topic)
         .local(1..=4, describe_configs::handle)
         .and_controller(control::describe_configs),
     row(ApiKey::AlterConfigs, Changes)
         .needs(AlterConfigs, Topic)
         .forwarded(0..=2, alter_configs::handle)
-        .and_controller(control::command),
+        .and_controller(as_a_command),
     row(ApiKey::AlterReplicaLogDirs, Changes)
         .needs(Alter, Cluster)
         .local(1..=2, alter_replica_log_dirs::handle),
@@ -226,19 +293,20 @@ static TABLE: &[Row] = &[
         .needs(Describe, Cluster)
         .local(1..=5, describe_log_dirs::handle),
     row(ApiKey::CreatePartitions, Changes)
+        .mutates_partitions()
         .needs(Alter, Topic)
         .forwarded(0..=3, create_partitions::handle)
-        .and_controller(control::command),
+        .and_controller(as_a_command),
     // Needs no permission, except CREATE_TOKENS to create a token for another user.
     row(ApiKey::CreateDelegationToken, Changes)
         .local(1..=3, delegation_tokens::create)
-        .and_controller(control::as_on_a_broker),
+        .and_controller(as_on_a_broker),
     row(ApiKey::RenewDelegationToken, Changes)
         .local(1..=2, delegation_tokens::renew)
-        .and_controller(control::as_on_a_broker),
+        .and_controller(as_on_a_broker),
     row(ApiKey::ExpireDelegationToken, Changes)
         .local(1..=2, delegation_tokens::expire)
-        .and_controller(control::as_on_a_broker),
+        .and_controller(as_on_a_broker),
     row(ApiKey::DescribeDelegationToken, Neither)
         .needs(Describe, DelegationToken)
         .local(1..=3, delegation_tokens::describe),
@@ -250,7 +318,7 @@ static TABLE: &[Row] = &[
     row(ApiKey::IncrementalAlterConfigs, Changes)
         .needs(AlterConfigs, Topic)
         .forwarded(0..=1, alter_configs::handle_incremental)
-        .and_controller(control::command),
+        .and_controller(as_a_command),
     row(ApiKey::AlterPartitionReassignments, Changes)
         .needs(Alter, Cluster)
         .forwarded(0..=1, alter_partition_reassignments::handle)
@@ -261,12 +329,13 @@ static TABLE: &[Row] = &[
         .and_controller(control::list_reassignments),
     row(ApiKey::OffsetDelete, Changes).needs(Delete, Group).local(0..=0, offset_delete::handle),
     row(ApiKey::DescribeClientQuotas, Neither)
+        .repeatable()
         .needs(DescribeConfigs, Cluster)
         .local(0..=1, describe_client_quotas::handle),
     row(ApiKey::AlterClientQuotas, Changes)
         .needs(AlterConfigs, Cluster)
         .forwarded(0..=1, alter_client_quotas::handle)
-        .and_controller(control::command),
+        .and_controller(as_a_command),
     row(ApiKey::DescribeUserScramCredentials, Neither)
         .needs(Describe, Cluster)
         .local(0..=0, describe_user_scram_credentials::handle),
@@ -277,7 +346,7 @@ static TABLE: &[Row] = &[
     row(ApiKey::UpdateFeatures, Changes)
         .needs(Alter, Cluster)
         .forwarded(0..=2, update_features::handle)
-        .and_controller(control::command),
+        .and_controller(as_a_command),
     row(ApiKey::DescribeCluster, Neither)
         .local(0..=2, describe_cluster::handle)
         .needs(Alter, Cluster)
@@ -296,6 +365,7 @@ static TABLE: &[Row] = &[
         .needs(Describe, TransactionalId)
         .local(0..=2, list_transactions::handle),
     row(ApiKey::ConsumerGroupHeartbeat, Writes(Groups))
+        .data_path()
         .needs(Read, Group)
         .local(0..=1, consumer_group_heartbeat::handle),
     row(ApiKey::ConsumerGroupDescribe, Reads(Groups))
@@ -304,9 +374,11 @@ static TABLE: &[Row] = &[
     row(ApiKey::GetTelemetrySubscriptions, Neither).local(0..=0, telemetry::subscriptions),
     row(ApiKey::PushTelemetry, Neither).local(0..=0, telemetry::push),
     row(ApiKey::ListConfigResources, Neither)
+        .repeatable()
         .needs(DescribeConfigs, Cluster)
         .local(0..=1, list_config_resources::handle),
     row(ApiKey::DescribeTopicPartitions, Neither)
+        .repeatable()
         .needs(Describe, Topic)
         .local(0..=0, describe_topic_partitions::handle),
     row(ApiKey::AddRaftVoter, Changes)
@@ -318,6 +390,7 @@ static TABLE: &[Row] = &[
         .forwarded(0..=0, raft_voters::remove)
         .quorum(),
     row(ApiKey::StreamsGroupHeartbeat, Writes(Groups))
+        .data_path()
         .needs(Read, Group)
         .local(0..=0, streams_group_heartbeat::handle),
     row(ApiKey::StreamsGroupDescribe, Reads(Groups))
@@ -374,14 +447,6 @@ pub fn supported_versions(api: ApiKey) -> Option<&'static RangeInclusive<i16>> {
     service(api, ListenerKind::Broker).map(|it| &it.versions)
 }
 
-/// The handler of a standalone broker. Panics if broker listeners do not serve the API.
-pub(super) fn broker_handler(api: ApiKey) -> Handler {
-    match service(api, ListenerKind::Broker).map(|it| it.route) {
-        Some(Route::Local(handler) | Route::Forwarded(handler)) => handler,
-        _ => unreachable!("brokers do not serve {api}"),
-    }
-}
-
 /// Whether a broker in a cluster forwards this API to the active controller.
 pub fn is_forwarded(api: ApiKey) -> bool {
     service(api, ListenerKind::Broker).is_some_and(|it| matches!(it.route, Route::Forwarded(_)))
@@ -399,16 +464,45 @@ pub fn access(api: ApiKey) -> Access {
     row_of(api).map_or(Neither, |row| row.access)
 }
 
-/// Whether the API is routine for producers and consumers, and not used by admin tools.
-pub fn is_of_data_path(api: ApiKey) -> bool {
-    matches!(
-        api,
-        ApiKey::Produce
-            | ApiKey::Fetch
-            | ApiKey::Heartbeat
-            | ApiKey::ConsumerGroupHeartbeat
-            | ApiKey::StreamsGroupHeartbeat
-            | ApiKey::InitProducerId
-            | ApiKey::EndTxn
-    )
+/// Returns the properties of an API that quotas and the shard's scheduling depend on.
+#[inline]
+pub fn traits(api: ApiKey) -> Traits {
+    row_of(api).map_or(Traits::NONE, |row| row.traits)
+}
+
+/// The handler of a standalone broker. Panics for Produce, Fetch and the APIs that broker listeners
+/// do not serve.
+fn broker_handler(api: ApiKey) -> BoxedHandler {
+    match service(api, ListenerKind::Broker).map(|it| it.route) {
+        Some(Route::Local(Handler::Boxed(handler)) | Route::Forwarded(Handler::Boxed(handler))) => {
+            handler
+        }
+        _ => unreachable!("{api} has no handler that controllers can use"),
+    }
+}
+
+fn broker_apis(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    api_versions::list(ctx, frame, served(ListenerKind::Broker))
+}
+
+fn controller_apis(ctx: &mut Context<'_>, frame: &Frame<'_>, _: InOffice<'_>) -> Handled {
+    api_versions::list(ctx, frame, served(ListenerKind::Controller))
+}
+
+fn as_on_a_broker(ctx: &mut Context<'_>, frame: &Frame<'_>, _: InOffice<'_>) -> Handled {
+    broker_handler(frame.api)(ctx, frame)
+}
+
+fn as_a_command(ctx: &mut Context<'_>, frame: &Frame<'_>, controller: InOffice<'_>) -> Handled {
+    control::command(ctx, frame, controller, broker_handler(frame.api))
+}
+
+/// Responds to a request that could not be forwarded to the active controller. The response is the
+/// one that a standby controller would send.
+pub fn without_controller(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+    match service(frame.api, ListenerKind::Controller).map(|it| it.route) {
+        Some(Route::Controller(handler)) => handler(ctx, frame, Err(ControlError::NotController)),
+        // The broker's handlers of the quorum's APIs report that there is no leader.
+        _ => broker_handler(frame.api)(ctx, frame),
+    }
 }

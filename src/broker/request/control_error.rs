@@ -3,7 +3,7 @@
 use crate::controller::ControlError;
 use crate::protocol::ErrorCode;
 
-pub(in crate::handlers) fn error_code<T>(result: &Result<T, ControlError>) -> i16 {
+pub(crate) fn error_code<T>(result: &Result<T, ControlError>) -> i16 {
     let Err(error) = result else { return ErrorCode::None.code() };
     let code = match error {
         ControlError::NotController => ErrorCode::NotController,
@@ -33,8 +33,6 @@ pub(in crate::handlers) fn error_code<T>(result: &Result<T, ControlError>) -> i1
     code.code()
 }
 
-pub(in crate::handlers) fn code_and_message(
-    result: &Result<(), ControlError>,
-) -> (i16, Option<String>) {
+pub(crate) fn code_and_message(result: &Result<(), ControlError>) -> (i16, Option<String>) {
     (error_code(result), result.as_ref().err().map(ToString::to_string))
 }

@@ -12,7 +12,7 @@ use crate::types::{NodeId, TopicPartition};
 type HintedNode<'a> = (i32, &'a str, i32, Option<&'a str>);
 
 /// Collects the current leaders that one response reports, with their endpoints.
-pub(super) struct LeaderHints<'a> {
+pub(crate) struct LeaderHints<'a> {
     image: &'a Image,
     own: NodeId,
     listener: &'a str,
@@ -20,12 +20,12 @@ pub(super) struct LeaderHints<'a> {
 }
 
 impl<'a> LeaderHints<'a> {
-    pub(super) fn new<'c: 'a>(ctx: &Context<'c>, listener: &'a str) -> Self {
+    pub(crate) fn new<'c: 'a>(ctx: &Context<'c>, listener: &'a str) -> Self {
         Self { image: ctx.image, own: ctx.identity.node, listener, nodes: BTreeMap::new() }
     }
 
     /// Returns the leader id and epoch to report with this error, if any.
-    pub(super) fn leader(&mut self, id: TopicPartition, error_code: i16) -> Option<(i32, i32)> {
+    pub(crate) fn leader(&mut self, id: TopicPartition, error_code: i16) -> Option<(i32, i32)> {
         let is_fenced = error_code == ErrorCode::FencedLeaderEpoch.code();
         if !is_fenced && error_code != ErrorCode::NotLeaderOrFollower.code() {
             return None;
@@ -38,7 +38,7 @@ impl<'a> LeaderHints<'a> {
         Some((leader, state.leader_epoch.get()))
     }
 
-    pub(super) fn into_nodes(self) -> impl Iterator<Item = HintedNode<'a>> {
+    pub(crate) fn into_nodes(self) -> impl Iterator<Item = HintedNode<'a>> {
         self.nodes.into_values()
     }
 }

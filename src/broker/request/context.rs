@@ -1,26 +1,24 @@
-//! The interface between a handler and its shard: the state it reads and the outputs it writes.
+//! The interface between a handler and its shard: the state that a handler reads, the outputs that
+//! it writes, and the trait by which it waits.
 
+use core::fmt::Debug;
 use core::net::SocketAddr;
-use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::operation::Kind;
+use super::responder::Responder;
 use super::shared_responses::SharedResponses;
-use super::telemetry::{PushedMetrics, Subscriptions};
+use super::subscriptions::{PushedMetrics, Subscriptions};
 use crate::balance::{Placement, ShardVotes};
 use crate::calls;
 use crate::calls::ProducerIds;
 use crate::config::{BrokerSettings, Endpoint};
-use crate::connection::{Inserted, InsertedParts};
-use crate::controller::{Allowance, Command};
-use crate::io::MemoryRange;
-use crate::log::Part;
+use crate::controller::{self, Allowance, Command};
 use crate::metadata::Image;
 use crate::partitions::{
     Answer, AppendOrder, Ask, FetchSessions, Leading, OperationId, Outbound, Partitions, Topics,
 };
 use crate::prng::Prng;
-use crate::protocol::{ApiKey, Response, Writer, write_response};
+use crate::protocol::{ApiKey, Response};
 use crate::store::{Acks, Destination, Reply, Store};
 use crate::types::{
     Address, ClientFault, ConnectionId, Instant, NodeId, Now, Offset, ShardId, TopicPartition,
@@ -32,10 +30,6 @@ pub struct Software {
     pub name: Box<str>,
     pub version: Box<str>,
 }
-
-/// Number of bytes at the start of a shared response that each client gets its own copy of: the
-/// length, header and throttle time of a Metadata response.
-const OWN_HEAD_BYTES: usize = 16;
 
 /// This broker's node id, endpoints and rack.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -132,14 +126,15 @@ pub struct Mutations {
     pub waits: bool,
 }
 
-/// The outcome of handling a request.
+/// The outcome of handling a request. `P` is the state of a pending request. Produce and Fetch keep
+/// theirs inline, which saves an allocation and dynamic dispatch.
 #[derive(Debug)]
-pub enum Handled {
+pub enum Handled<P = Box<dyn Pending>> {
     Responded,
     /// The request gets no response.
     Silent,
     /// The request is pending; its response follows later.
-    Pending(Kind),
+    Pending(P),
     /// The request had no effect for lack of room and must be handled again later.
     NoRoom,
     /// The request is malformed: disconnect the client.
@@ -147,6 +142,9 @@ pub enum Handled {
     /// Disconnect the client for another reason.
     Refuse(ClientFault, &'static str),
 }
+
+/// Handles one API's requests. If a request has to wait, its state is a [`Pending`].
+pub(crate) type BoxedHandler = fn(&mut Context<'_>, &Frame<'_>) -> Handled;
 
 /// A decoded header, and the bytes of the body.
 #[derive(Clone, Copy, Debug)]
@@ -167,116 +165,10 @@ pub struct Frame<'a> {
     pub body: &'a [u8],
 }
 
-/// Buffer for one response: the encoded bytes and the parts to insert into them.
-#[derive(Debug, Default)]
-pub struct Responder {
-    writer: Writer,
-    parts: VecDeque<Part>,
-}
-
-/// A response that several connections can send without copying it.
-#[derive(Debug)]
-pub(super) struct SharedFrame {
-    head: Writer,
-    rest: MemoryRange,
-}
-
-impl SharedFrame {
-    pub(super) fn is_unshared(&self) -> bool {
-        self.rest.is_unshared()
-    }
-}
-
-impl Responder {
-    /// Turns the written response into a frame that other connections can send too. Everything
-    /// after the first `OWN_HEAD_BYTES` moves into shared memory.
-    pub(super) fn share(&mut self) -> SharedFrame {
-        let rest = MemoryRange::copy_of(&self.writer.bytes()[OWN_HEAD_BYTES..]);
-        self.writer.cut_from(OWN_HEAD_BYTES);
-        self.parts.push_back(Part::Memory(rest.clone()));
-        SharedFrame { head: self.writer.clone(), rest }
-    }
-
-    /// Replaces the buffer's contents with a shared response.
-    pub(super) fn repeat(&mut self, correlation_id: i32, frame: &SharedFrame) {
-        self.writer.clone_from(&frame.head);
-        self.writer.set_correlation_id(correlation_id);
-        self.parts.clear();
-        self.parts.push_back(Part::Memory(frame.rest.clone()));
-    }
-
-    /// Replaces the buffer's contents with an encoded response frame. The encoder leaves gaps for
-    /// record data, and `parts` fill these gaps in order.
-    pub fn respond<'a, M: Response<'a>>(
-        &mut self,
-        correlation_id: i32,
-        version: i16,
-        response: &M,
-        parts: impl IntoIterator<Item = Part>,
-    ) {
-        self.writer.clear();
-        self.parts.clear();
-        self.parts.extend(parts);
-        // Encoding cannot fail: all names and numbers were validated on arrival.
-        write_response(&mut self.writer, correlation_id, version, response)
-            .expect("a response that fits its frame");
-    }
-
-    /// The encoded bytes, without the inserted parts.
-    #[inline]
-    pub fn bytes(&self) -> &[u8] {
-        self.writer.bytes()
-    }
-
-    /// Length of the frame, including the inserted parts.
-    pub fn len(&self) -> usize {
-        self.writer.len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.writer.is_empty()
-    }
-
-    /// Sets the response's throttle time, if its version has the field.
-    pub fn set_throttle_time(&mut self, time: core::time::Duration) {
-        self.writer.set_throttle_time_ms(i32::try_from(time.as_millis()).unwrap_or(i32::MAX));
-    }
-
-    pub fn error_codes(&self) -> &[i16] {
-        self.writer.error_codes()
-    }
-
-    /// Takes the parts to insert, each with its offset in the encoded bytes.
-    ///
-    /// # Panics
-    /// Panics if the parts do not exactly fill the gaps that the encoder left for them.
-    pub fn take_parts(&mut self) -> InsertedParts {
-        let mut inserted = InsertedParts::with_capacity(self.parts.len());
-        for cut in self.writer.cuts() {
-            let mut left = cut.bytes as u64;
-            while left > 0 {
-                let part = self.parts.pop_front().expect("the parts fill the cuts");
-                left = left.checked_sub(part.len()).expect("no part reaches over a cut");
-                inserted.push((
-                    cut.position,
-                    match part {
-                        Part::Memory(range) => Inserted::Memory(range),
-                        Part::File { file, position, len } => {
-                            Inserted::File { file, position, len }
-                        }
-                    },
-                ));
-            }
-        }
-        assert!(self.parts.is_empty(), "every part has its cut");
-        inserted
-    }
-}
-
 impl Context<'_> {
     /// The partitions of this shard.
     #[inline]
-    pub(super) fn partitions(&mut self) -> Partitions<'_> {
+    pub(crate) fn partitions(&mut self) -> Partitions<'_> {
         Partitions {
             now: self.now,
             shard: self.shard,
@@ -299,7 +191,7 @@ impl Context<'_> {
     }
 
     /// Returns the reply address for an append that no request waits for.
-    pub(super) fn silent_reply(&self, connection: ConnectionId) -> Reply {
+    pub(crate) fn silent_reply(&self, connection: ConnectionId) -> Reply {
         Reply {
             acks: Acks::Leader,
             ..Reply::new(self.shard, Destination::Connection, connection.get())
@@ -327,25 +219,25 @@ impl Context<'_> {
     /// shards. Also counts the access in `votes`, which decide whether the connection moves to that
     /// shard.
     #[inline]
-    pub(super) fn route(&mut self, id: TopicPartition) -> Option<ShardId> {
+    pub(crate) fn route(&mut self, id: TopicPartition) -> Option<ShardId> {
         self.placement.route(id).inspect(|owner| self.votes.count(*owner))
     }
 
     /// Whether a request with this replica id comes from a follower. A standalone broker has no
     /// followers.
     #[inline]
-    pub(super) fn is_replica(&self, replica_id: i32) -> bool {
+    pub(crate) fn is_replica(&self, replica_id: i32) -> bool {
         replica_id >= 0 && self.cluster.is_member
     }
 
     /// Whether a request claims to be from a follower but arrived on a client listener.
-    pub(super) fn is_misplaced_replica(&self, replica_id: i32, frame: &Frame<'_>) -> bool {
+    pub(crate) fn is_misplaced_replica(&self, replica_id: i32, frame: &Frame<'_>) -> bool {
         replica_id >= 0 && self.is_on_client_listener(frame)
     }
 
     /// Whether this node is in a cluster and the request arrived on a listener that brokers must
     /// not use.
-    pub(super) fn is_on_client_listener(&self, frame: &Frame<'_>) -> bool {
+    pub(crate) fn is_on_client_listener(&self, frame: &Frame<'_>) -> bool {
         calls::broker::refuses_brokers(self.settings, self.image, frame.listener)
     }
 
@@ -363,41 +255,99 @@ impl Context<'_> {
     }
 
     /// Writes the response to the current request.
-    pub fn respond<'r, M: Response<'r>>(&mut self, frame: &Frame<'_>, response: &M) -> Handled {
+    pub fn respond<'r, M: Response<'r>, P>(
+        &mut self,
+        frame: &Frame<'_>,
+        response: &M,
+    ) -> Handled<P> {
         self.responder.respond(frame.correlation_id, frame.version, response, []);
         Handled::Responded
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::protocol::{Message as _, ResponseHeader};
+/// A request that waits for partitions, coordinators or the controller. An API implements only the
+/// methods for the answers that it expects. `correlation_id` goes into the response.
+pub trait Pending: Debug + Send {
+    /// Handles a partition's or coordinator's answer for part number `item` of the request.
+    fn answered(
+        &mut self,
+        _ctx: &mut Context<'_>,
+        _item: u32,
+        _answer: Answer,
+        _correlation_id: i32,
+    ) -> Step {
+        unreachable!("{self:?} asks no partition")
+    }
 
-    #[test]
-    fn an_answer_says_how_long_to_wait_and_what_went_wrong() {
-        use crate::protocol::messages::produce::{
-            PartitionProduceResponse, ProduceResponse, TopicProduceResponse,
-        };
-        let partitions = [PartitionProduceResponse { error_code: 3, ..Default::default() }];
-        let topics = [TopicProduceResponse {
-            partition_responses: crate::protocol::Array::new(&partitions),
-            ..Default::default()
-        }];
-        let responses = crate::protocol::Array::new(&topics);
-        let response = ProduceResponse { responses, ..Default::default() };
-        for version in [3, 8, 9, 12] {
-            let mut responder = Responder::default();
-            responder.respond(7, version, &response, []);
-            responder.set_throttle_time(core::time::Duration::from_millis(1234));
-            let (_, body) =
-                ResponseHeader::split_frame(&responder.bytes()[4..], ApiKey::Produce, version)
-                    .unwrap();
-            let decoded = ProduceResponse::decode(body, version).unwrap();
-            assert_eq!(decoded.throttle_time_ms, 1234);
-            assert_eq!(responder.error_codes(), [3]);
-            responder.respond(7, version, &ProduceResponse::default(), []);
-            assert_eq!(responder.error_codes(), [0; 0]);
+    /// Handles the controller's answer to [`Context::command`].
+    fn commanded(
+        &mut self,
+        _ctx: &mut Context<'_>,
+        _answer: controller::Answer,
+        _correlation_id: i32,
+    ) -> Step {
+        unreachable!("{self:?} asks no controller")
+    }
+
+    /// The time at which the shard must call [`Pending::look_again`]. The shard reads this deadline
+    /// once, when the request begins to wait.
+    fn deadline(&self) -> Option<Instant> {
+        None
+    }
+
+    /// Runs when the deadline has passed or the shard wakes the request.
+    fn look_again(&mut self, _ctx: &mut Context<'_>, _correlation_id: i32) -> Step {
+        Step::Waiting
+    }
+
+    /// Approximate memory use of the pending request. With `None` the shard estimates the use from
+    /// the request size. That suits requests to the controller, whose command holds a copy of the
+    /// whole request.
+    fn memory_bytes(&self) -> Option<usize> {
+        None
+    }
+}
+
+/// The state of a [`Pending`] request after an input.
+#[derive(Debug)]
+pub enum Step {
+    Waiting,
+    /// The response has been written to the [`Context`]'s responder.
+    Responded,
+    /// The request continues with another wait, under the same operation id.
+    Next(Box<dyn Pending>),
+}
+
+/// The next thing that a request waits for, or `None` if its response is written.
+pub(crate) type NextWait = Option<Box<dyn Pending>>;
+
+impl From<NextWait> for Step {
+    fn from(next: NextWait) -> Self {
+        next.map_or(Self::Responded, Self::Next)
+    }
+}
+
+impl From<NextWait> for Handled {
+    fn from(next: NextWait) -> Self {
+        next.map_or(Self::Responded, Self::Pending)
+    }
+}
+
+impl Handled {
+    pub(crate) fn wait_for(pending: impl Pending + 'static) -> Self {
+        Self::Pending(Box::new(pending))
+    }
+
+    /// Converts the state of a pending request.
+    #[inline]
+    pub(crate) fn map<P>(self, convert: impl FnOnce(Box<dyn Pending>) -> P) -> Handled<P> {
+        match self {
+            Self::Responded => Handled::Responded,
+            Self::Silent => Handled::Silent,
+            Self::Pending(pending) => Handled::Pending(convert(pending)),
+            Self::NoRoom => Handled::NoRoom,
+            Self::Close(reason) => Handled::Close(reason),
+            Self::Refuse(fault, reason) => Handled::Refuse(fault, reason),
         }
     }
 }

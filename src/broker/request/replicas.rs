@@ -8,23 +8,23 @@ const NO_LEADER: i32 = -1;
 
 /// The replicas of a partition, as broker ids.
 #[derive(Debug)]
-pub(super) struct Replicas {
+pub(crate) struct Replicas {
     /// LEADER_NOT_AVAILABLE without a leader, LISTENER_NOT_FOUND if the leader lacks the client's
     /// listener.
-    pub(super) error: ErrorCode,
-    pub(super) leader: i32,
-    pub(super) all: Vec<i32>,
-    pub(super) in_sync: Vec<i32>,
+    pub(crate) error: ErrorCode,
+    pub(crate) leader: i32,
+    pub(crate) all: Vec<i32>,
+    pub(crate) in_sync: Vec<i32>,
     /// Replicas that are fenced, in an offline log directory, or without the client's listener.
-    pub(super) offline: Vec<i32>,
+    pub(crate) offline: Vec<i32>,
     /// Replicas that may become leader although they are not in sync (KIP-966).
-    pub(super) eligible: Vec<i32>,
-    pub(super) last_known_eligible: Vec<i32>,
+    pub(crate) eligible: Vec<i32>,
+    pub(crate) last_known_eligible: Vec<i32>,
 }
 
 impl Replicas {
     /// Returns the replicas of each partition in `states`.
-    pub(super) fn of<'a>(
+    pub(crate) fn of<'a>(
         image: &Image,
         listener: &str,
         states: impl IntoIterator<Item = &'a PartitionState>,
@@ -33,7 +33,7 @@ impl Replicas {
     }
 
     /// Returns the replicas of each partition of `topic`, or an empty list for `None`.
-    pub(super) fn of_topic(image: &Image, listener: &str, topic: Option<&Topic>) -> Vec<Self> {
+    pub(crate) fn of_topic(image: &Image, listener: &str, topic: Option<&Topic>) -> Vec<Self> {
         Self::of(image, listener, topic.iter().flat_map(|topic| &topic.partitions))
     }
 

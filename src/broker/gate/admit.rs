@@ -4,14 +4,13 @@
 use core::net::SocketAddr;
 use std::sync::Arc;
 
-use super::context::Frame;
-use super::context::Software;
 use super::table::{self, ListenerKind, Route};
 use crate::calls::broker::{is_from_broker, refuses_brokers};
 use crate::config::BrokerSettings;
 use crate::metadata::Image;
 use crate::protocol::{ApiKey, RequestHeader};
 use crate::quota;
+use crate::request::context::{Frame, Software};
 use crate::types::{ClientFault, ConnectionId};
 
 /// The reason to disconnect a client, and its text for the log.
@@ -177,7 +176,7 @@ impl Gate<'_> {
         asked: &Asked<'_>,
         body: &[u8],
     ) -> Result<(), Refusal> {
-        session.has_carried_data |= table::is_of_data_path(asked.api);
+        session.has_carried_data |= table::traits(asked.api).is_of_data_path;
         // The first Fetch shows whether the peer is a follower. Check later ones only for quotas.
         let looks = asked.api != ApiKey::Fetch
             || !std::mem::replace(&mut session.has_fetched, true)

@@ -9,38 +9,38 @@
 //! - An error or enough bytes end the wait.
 //! - A follower serves only consumers that name their rack.
 //!
-//! Requests from followers are handled in `follower_fetch.rs`.
+//! Requests from followers are handled in `follower.rs`.
+
+mod follower;
+mod partition_data;
 
 use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use super::context::{Context, Frame, Handled};
-use super::error::{ask_error_code, session_error_code};
-use super::follower_fetch;
-use super::leader_hints::LeaderHints;
-use super::operation::Kind;
+use self::partition_data::{TOPIC_IDS_FROM, Unread, bounded_partition, unread_partition};
 use crate::log::Part;
 use crate::partitions::fetch_session::{Mode, SessionRequest, TopicKey, Wanted};
-use crate::partitions::{Answer, Ask, AskError, Bounds, ReadResult, Topics};
+use crate::partitions::{Answer, Ask, AskError, ReadResult, Topics};
 use crate::protocol::messages::fetch::{
-    AbortedTransaction, EpochEndOffset, FetchRequest, FetchResponse, FetchableTopicResponse,
-    LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+    AbortedTransaction, FetchRequest, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch,
+    NodeEndpoint, PartitionData,
 };
-use crate::protocol::{Array, ErrorCode, Message as _, Records};
+use crate::protocol::{Array, ErrorCode, Message as _};
 use crate::record::{Codec, Compression};
-use crate::types::{
-    Instant, LeaderEpoch, Map, NodeId, Offset, PartitionIndex, TopicPartition, Uuid,
-};
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::error::{ask_error_code, session_error_code};
+use crate::request::leader_hints::LeaderHints;
+use crate::types::{Instant, LeaderEpoch, Map, Offset, PartitionIndex, TopicPartition, Uuid};
 
-/// The first version whose requests and responses name topics by id.
-pub(super) const TOPIC_IDS_FROM: i16 = 13;
+pub(crate) use self::follower::FollowerFetch;
+
 /// The first version that supports zstd (KIP-110).
 const ZSTD_FROM: i16 = 10;
 /// The first version whose responses have the endpoints of leaders (KIP-951).
 const HINTS_FROM: i16 = 16;
 /// The isolation level that hides aborted transactions.
-pub(super) const READ_COMMITTED: i8 = 1;
+pub(crate) const READ_COMMITTED: i8 = 1;
 /// The replica id with which debugging tools fetch in order to compare replicas.
 const DEBUGGING_REPLICA: i32 = -2;
 
@@ -87,24 +87,6 @@ struct Item {
     result: Option<Result<ReadResult, Unread>>,
 }
 
-/// The reason that a partition returns no records.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Unread {
-    /// The client should read from a follower in its rack.
-    Nearer {
-        bounds: Bounds,
-        follower: NodeId,
-    },
-    Refused(ErrorCode),
-    /// The client has records that this log lacks. The response carries the point of divergence and
-    /// no error.
-    Diverging {
-        bounds: Bounds,
-        epoch: LeaderEpoch,
-        end: Offset,
-    },
-}
-
 impl Item {
     fn bytes(&self) -> u64 {
         match &self.result {
@@ -143,13 +125,16 @@ impl Item {
 
 /// Whether the response can be written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Progress {
+pub(crate) enum Progress {
     Done,
     /// The fetch waits for answers or for more data.
     Waiting,
 }
 
-pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
+pub(crate) fn handle<P>(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled<P>
+where
+    P: From<Box<Fetch>> + From<Box<FollowerFetch>>,
+{
     let Ok(request) = FetchRequest::decode(frame.body, frame.version) else {
         return Handled::Close("a Fetch request that cannot be decoded");
     };
@@ -162,7 +147,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             request.replica_id
         };
         if ctx.is_replica(replica_id) {
-            return follower_fetch::handle(ctx, frame, &request, replica_id);
+            return follower::handle(ctx, frame, &request, replica_id);
         }
         let has_rack = !request.rack_id.is_empty() || replica_id == DEBUGGING_REPLICA;
         let (listener, rack) =
@@ -208,7 +193,7 @@ pub(super) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         place,
     };
     if fetch.read(ctx) == Progress::Waiting {
-        return Handled::Pending(Kind::Fetch(Box::new(fetch)));
+        return Handled::Pending(Box::new(fetch).into());
     }
     fetch.respond(ctx, frame.correlation_id);
     Handled::Responded
@@ -296,20 +281,20 @@ fn item(ctx: &Context<'_>, wanted: Wanted, version: i16) -> Item {
 
 impl Fetch {
     /// Number of partitions in the fetch.
-    pub(super) fn partitions(&self) -> usize {
+    pub(crate) fn partitions(&self) -> usize {
         self.items.len()
     }
 
     /// Total time spent waiting for data.
-    pub(super) fn waited_nanos(&self) -> u64 {
+    pub(crate) fn waited_nanos(&self) -> u64 {
         self.waited_nanos
     }
 
-    pub(super) fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         size_of_val(&*self.items)
     }
 
-    pub(super) fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         self.until
     }
 
@@ -345,7 +330,7 @@ impl Fetch {
     }
 
     /// Records the result of the read for the partition at index `item`.
-    pub(super) fn answered(
+    pub(crate) fn answered(
         &mut self,
         ctx: &mut Context<'_>,
         item: u32,
@@ -362,7 +347,7 @@ impl Fetch {
     }
 
     /// Reads again after a partition received data or the deadline passed.
-    pub(super) fn look_again(&mut self, ctx: &mut Context<'_>) -> Progress {
+    pub(crate) fn look_again(&mut self, ctx: &mut Context<'_>) -> Progress {
         if self.phase != Phase::Watching {
             return Progress::Waiting;
         }
@@ -373,7 +358,7 @@ impl Fetch {
 
     /// Stops waiting for new data on the fetch's partitions, because data has arrived or the
     /// connection is closed.
-    pub(super) fn unwatch(&mut self, ctx: &mut Context<'_>) {
+    pub(crate) fn unwatch(&mut self, ctx: &mut Context<'_>) {
         if self.phase == Phase::Watching {
             for index in 0..self.items.len() {
                 if let Some(id) = self.items[index].id {
@@ -413,7 +398,7 @@ impl Fetch {
         Progress::Waiting
     }
 
-    pub(super) fn respond(&mut self, ctx: &mut Context<'_>, correlation_id: i32) {
+    pub(crate) fn respond(&mut self, ctx: &mut Context<'_>, correlation_id: i32) {
         self.trim();
         let session_id = match self.mode {
             Mode::Full(id) | Mode::Incremental(id) => id,
@@ -558,43 +543,5 @@ fn partition_data<'a>(
             ..bounded_partition(item.wanted.partition, &read.bounds, bytes)
         },
         Err(unread) => unread_partition(item.wanted.partition, unread),
-    }
-}
-
-/// Builds a partition's part of the response, with a gap for `bytes` of records that are spliced in
-/// when it is sent.
-#[inline]
-pub(super) fn bounded_partition<'a>(
-    partition_index: i32,
-    bounds: &Bounds,
-    bytes: u64,
-) -> PartitionData<'a> {
-    PartitionData {
-        partition_index,
-        high_watermark: bounds.high_watermark.get(),
-        last_stable_offset: bounds.last_stable.get(),
-        log_start_offset: bounds.log_start.get(),
-        records: Some(Records::Cut { bytes: usize::try_from(bytes).expect("bounded above") }),
-        ..Default::default()
-    }
-}
-
-pub(super) fn unread_partition<'a>(partition_index: i32, unread: &Unread) -> PartitionData<'a> {
-    match unread {
-        Unread::Diverging { bounds, epoch, end } => PartitionData {
-            diverging_epoch: EpochEndOffset { epoch: epoch.get(), end_offset: end.get() },
-            ..bounded_partition(partition_index, bounds, 0)
-        },
-        Unread::Nearer { bounds, follower } => PartitionData {
-            preferred_read_replica: follower.get(),
-            ..bounded_partition(partition_index, bounds, 0)
-        },
-        Unread::Refused(error) => PartitionData {
-            partition_index,
-            error_code: error.code(),
-            high_watermark: -1,
-            records: Some(Records::EMPTY),
-            ..Default::default()
-        },
     }
 }

@@ -5,9 +5,8 @@
 use core::fmt::Debug;
 use std::collections::BTreeMap;
 
-use super::context::{Context, Frame, Handled};
+use super::context::{Context, Frame, Handled, NextWait, Pending, Step};
 use super::coordinator_topics::CoordinatorKind;
-use super::pending::{NextWait, Pending, Step};
 use crate::coordinator::group::{Request, Response};
 use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
 use crate::partitions::{Answer, CoordinatorRequest};
@@ -15,7 +14,7 @@ use crate::store::AppendAnswer;
 use crate::types::TopicPartition;
 
 /// Builds an API's response from coordinator answers of type `A`.
-pub(super) trait Respond<A = Response>: Debug + Send {
+pub(crate) trait Respond<A = Response>: Debug + Send {
     /// Writes the response. `answers` are in the order in which the coordinator requests were sent.
     fn respond(&self, ctx: &mut Context<'_>, answers: Vec<A>, to: Caller);
 
@@ -29,7 +28,7 @@ pub(super) trait Respond<A = Response>: Debug + Send {
 
 /// The response builder of a call, by answer type.
 #[derive(Debug)]
-pub(super) enum CallingApi {
+pub(crate) enum CallingApi {
     Groups(Box<dyn Respond>),
     Transactions(Box<dyn Respond<TransactionResponse>>),
     Markers(Box<dyn Respond<AppendAnswer>>),
@@ -37,14 +36,14 @@ pub(super) enum CallingApi {
 
 /// Identifies the client request that a response belongs to.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Caller {
-    pub(super) correlation_id: i32,
-    pub(super) version: i16,
+pub(crate) struct Caller {
+    pub(crate) correlation_id: i32,
+    pub(crate) version: i16,
     request_bytes: usize,
 }
 
 impl Caller {
-    pub(super) fn of(frame: &Frame<'_>) -> Self {
+    pub(crate) fn of(frame: &Frame<'_>) -> Self {
         let Frame { correlation_id, version, body, .. } = *frame;
         Self { correlation_id, version, request_bytes: body.len() }
     }
@@ -62,15 +61,15 @@ struct CoordinatorCall {
 
 /// The parts of a request that go to one coordinator, with that coordinator's partition. The
 /// partition is `None` if the internal topic does not exist.
-pub(super) type Share<T> = (Option<TopicPartition>, Vec<T>);
+pub(crate) type Share<T> = (Option<TopicPartition>, Vec<T>);
 
 /// Maximum number of coordinator requests that one client request may cause.
-pub(super) const QUESTIONS_MAX: usize = 100_000;
+pub(crate) const QUESTIONS_MAX: usize = 100_000;
 
 impl Context<'_> {
     /// Sends each request in `questions` to the coordinator of its partition. Returns the pending
     /// call, or `None` if the response is already written.
-    pub(super) fn call_coordinators(
+    pub(crate) fn call_coordinators(
         &mut self,
         caller: Caller,
         questions: impl IntoIterator<Item = (Option<TopicPartition>, CoordinatorRequest)>,
@@ -90,7 +89,7 @@ impl Context<'_> {
     }
 
     /// Sends each request in `questions` to the group coordinator of the given partition.
-    pub(super) fn ask_groups(
+    pub(crate) fn ask_groups(
         &mut self,
         frame: &Frame<'_>,
         questions: Vec<(Option<TopicPartition>, Request)>,
@@ -103,7 +102,7 @@ impl Context<'_> {
     }
 
     /// Asks the coordinator of each request's transactional id.
-    pub(super) fn ask_transactions(
+    pub(crate) fn ask_transactions(
         &mut self,
         caller: Caller,
         requests: impl IntoIterator<Item = TransactionRequest>,
@@ -120,7 +119,7 @@ impl Context<'_> {
 
     /// Splits the parts of a request by their group's coordinator partition. Also returns each
     /// part's index in the request, for [`in_order`].
-    pub(super) fn shares<T>(
+    pub(crate) fn shares<T>(
         &self,
         parts: impl Iterator<Item = T>,
         group: impl Fn(&T) -> &str,
@@ -140,14 +139,14 @@ impl Context<'_> {
 }
 
 /// Restores request order for the answers to parts that [`Context::shares`] has split.
-pub(super) fn in_order<T>(places: &[usize], answers: impl Iterator<Item = T>) -> Vec<T> {
+pub(crate) fn in_order<T>(places: &[usize], answers: impl Iterator<Item = T>) -> Vec<T> {
     let mut placed: Vec<(usize, T)> = places.iter().copied().zip(answers).collect();
     placed.sort_by_key(|(place, _)| *place);
     placed.into_iter().map(|(_, answer)| answer).collect()
 }
 
 /// Returns the only element of `answers`, for a call that sent a single coordinator request.
-pub(super) fn only<A>(answers: Vec<A>) -> A {
+pub(crate) fn only<A>(answers: Vec<A>) -> A {
     let mut answers = answers.into_iter();
     let only = answers.next().expect("a question was asked");
     assert!(answers.next().is_none(), "one question was asked");

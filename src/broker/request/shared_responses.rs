@@ -1,17 +1,49 @@
 //! Cache of large Metadata responses, so that equal requests share the same bytes. This matters
 //! after a leader change, when all clients send the same request at once.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use super::context::{Responder, SharedFrame};
-use super::metadata::MetadataQuery;
+use super::responder::{Responder, SharedFrame};
 use crate::metadata::Image;
+use crate::protocol::ErrorCode;
+use crate::types::Uuid;
 
 /// Size above which a response counts as large. A large response is shared between connections if
 /// possible; otherwise its request waits until enough memory is free.
 pub const LARGE_RESPONSE_BYTES: usize = 16 << 10;
 /// A lookup searches only this many of the newest responses, which keeps cache misses cheap.
 const SEARCHED_MAX: usize = 32;
+
+/// Everything except the metadata image that determines a Metadata response.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct MetadataQuery {
+    pub(crate) version: i16,
+    /// The listener whose addresses go into the response.
+    pub(crate) listener: Arc<str>,
+    pub(crate) operations: (bool, bool),
+    /// `None` means all topics.
+    pub(crate) wanted: Option<Vec<Wanted>>,
+    /// Topics that could not be created.
+    pub(crate) refused: BTreeMap<String, ErrorCode>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Wanted {
+    Name(String),
+    Id(Uuid),
+}
+
+impl MetadataQuery {
+    fn memory_bytes(&self) -> usize {
+        let bytes = |wanted: &Wanted| match wanted {
+            Wanted::Name(name) => size_of::<Wanted>() + name.len(),
+            Wanted::Id(_) => size_of::<Wanted>(),
+        };
+        let refused = self.refused.keys().map(|name| size_of::<Wanted>() + name.len());
+        self.wanted.iter().flatten().map(bytes).chain(refused).sum()
+    }
+}
 
 #[derive(Debug)]
 struct SharedResponse {
@@ -42,7 +74,7 @@ impl SharedResponses {
         self.bytes -= released.map(|it| it.memory_bytes).sum::<usize>();
     }
 
-    pub(super) fn find(&self, query: &MetadataQuery, image: &Arc<Image>) -> Option<&SharedFrame> {
+    pub(crate) fn find(&self, query: &MetadataQuery, image: &Arc<Image>) -> Option<&SharedFrame> {
         let mut newest = self.all.iter().rev().take(SEARCHED_MAX);
         let is_equal =
             |it: &&SharedResponse| it.image.as_ptr() == Arc::as_ptr(image) && it.query == *query;
@@ -50,7 +82,7 @@ impl SharedResponses {
     }
 
     /// Adds the response in `responder` to the cache if the response is large.
-    pub(super) fn offer(
+    pub(crate) fn offer(
         &mut self,
         query: &MetadataQuery,
         image: &Arc<Image>,

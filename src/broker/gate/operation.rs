@@ -4,17 +4,15 @@ use std::collections::BTreeSet;
 
 use slab::Slab;
 
-use super::context::Context;
-use super::fetch::{self, Fetch};
-use super::follower_fetch::FollowerFetch;
-use super::pending::{Pending, Step};
-use super::produce::Produce;
 use crate::connection::Turn;
 use crate::controller;
+use crate::handlers::fetch::{self, Fetch, FollowerFetch};
+use crate::handlers::produce::Produce;
 use crate::metrics::{Stamps, Times};
 use crate::partitions::{Answer, OperationId};
 use crate::protocol::{ApiKey, ErrorCode};
 use crate::record::Invalid;
+use crate::request::context::{Context, Pending, Step};
 use crate::types::{ConnectionId, Instant};
 
 /// The API-specific state of a pending request. Only Produce and Fetch have dedicated variants.
@@ -24,6 +22,27 @@ pub enum Kind {
     Fetch(Box<Fetch>),
     FollowerFetch(Box<FollowerFetch>),
     Other(Box<dyn Pending>),
+}
+
+impl From<Produce> for Kind {
+    #[inline]
+    fn from(produce: Produce) -> Self {
+        Self::Produce(produce)
+    }
+}
+
+impl From<Box<Fetch>> for Kind {
+    #[inline]
+    fn from(fetch: Box<Fetch>) -> Self {
+        Self::Fetch(fetch)
+    }
+}
+
+impl From<Box<FollowerFetch>> for Kind {
+    #[inline]
+    fn from(fetch: Box<FollowerFetch>) -> Self {
+        Self::FollowerFetch(fetch)
+    }
 }
 
 impl Kind {

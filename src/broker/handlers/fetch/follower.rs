@@ -8,10 +8,7 @@
 
 use core::time::Duration;
 
-use super::context::{Context, Frame, Handled};
-use super::error::{ask_error_code, session_error_code};
-use super::fetch::{TOPIC_IDS_FROM, Unread, bounded_partition, unread_partition};
-use super::operation::Kind;
+use super::partition_data::{TOPIC_IDS_FROM, Unread, bounded_partition, unread_partition};
 use crate::log::{Part, Parts};
 use crate::partitions::{Answer, Ask, AskError, Bounds, FollowerRead};
 use crate::protocol::messages::fetch::{
@@ -19,6 +16,8 @@ use crate::protocol::messages::fetch::{
 };
 use crate::protocol::{Array, ErrorCode};
 use crate::replication::FollowerId;
+use crate::request::context::{Context, Frame, Handled};
+use crate::request::error::{ask_error_code, session_error_code};
 use crate::types::{BrokerEpoch, ConnectionId, Instant, NodeId, PartitionIndex, TopicPartition};
 
 #[derive(Debug)]
@@ -52,12 +51,12 @@ impl FollowerItem {
     }
 }
 
-pub(super) fn handle(
+pub(super) fn handle<P: From<Box<FollowerFetch>>>(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,
     request: &FetchRequest<'_>,
     replica_id: i32,
-) -> Handled {
+) -> Handled<P> {
     if ctx.is_misplaced_replica(replica_id, frame) {
         return refuse(ctx, frame, request, ErrorCode::ClusterAuthorizationFailed);
     }
@@ -83,7 +82,7 @@ pub(super) fn handle(
     }
     let positive = |number: i32| u64::try_from(number).unwrap_or(0);
     let bytes_max = positive(request.max_bytes).min(ctx.settings.network.fetch_bytes_max).max(1);
-    Handled::Pending(Kind::FollowerFetch(Box::new(FollowerFetch {
+    Handled::Pending(P::from(Box::new(FollowerFetch {
         connection,
         items: Vec::new(),
         waiting: 0,
@@ -95,12 +94,12 @@ pub(super) fn handle(
     })))
 }
 
-fn refuse(
+fn refuse<P>(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,
     request: &FetchRequest<'_>,
     code: ErrorCode,
-) -> Handled {
+) -> Handled<P> {
     let refused = |index| unread_partition(index, &Unread::Refused(code));
     let partitions = request.topics.iter().map(|it| it.partitions.iter());
     let partitions: Vec<Vec<_>> =
@@ -116,17 +115,17 @@ fn refuse(
 }
 
 impl FollowerFetch {
-    pub(super) fn deadline(&self) -> Instant {
+    pub(crate) fn deadline(&self) -> Instant {
         self.until
     }
 
-    pub(super) fn abandon(&self, ctx: &mut Context<'_>) {
+    pub(crate) fn abandon(&self, ctx: &mut Context<'_>) {
         ctx.leading.sessions.remove(self.connection);
     }
 
     /// Reads the partitions that the fetch session has marked for reading. Returns whether the
     /// response can be written.
-    pub(super) fn look_again(&mut self, ctx: &mut Context<'_>) -> bool {
+    pub(crate) fn look_again(&mut self, ctx: &mut Context<'_>) -> bool {
         self.is_woken = self.waiting > 0;
         if self.is_woken {
             return false;
@@ -217,7 +216,7 @@ impl FollowerFetch {
     }
 
     /// Records the result of one partition's read. Returns whether the response can be written.
-    pub(super) fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> bool {
+    pub(crate) fn answered(&mut self, ctx: &mut Context<'_>, item: u32, answer: Answer) -> bool {
         self.take(ctx, item as usize, answer);
         self.waiting -= 1;
         self.is_ready(ctx) || (self.is_woken && self.look_again(ctx))
@@ -229,7 +228,7 @@ impl FollowerFetch {
             && (self.is_urgent || self.until <= ctx.now.instant || bytes() >= self.bytes_min)
     }
 
-    pub(super) fn respond(&mut self, ctx: &mut Context<'_>, correlation_id: i32, version: i16) {
+    pub(crate) fn respond(&mut self, ctx: &mut Context<'_>, correlation_id: i32, version: i16) {
         let session = ctx.leading.sessions.of(self.connection);
         let mut sent_bytes = 0;
         self.items.retain_mut(|item| {

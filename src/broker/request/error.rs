@@ -17,7 +17,7 @@ use crate::store::AppendError;
 type Message = Cow<'static, str>;
 
 /// Returns the error code and message for an invalid batch.
-pub(super) fn invalid_batch_code(invalid: Invalid) -> (ErrorCode, Message) {
+pub(crate) fn invalid_batch_code(invalid: Invalid) -> (ErrorCode, Message) {
     let (code, text) = match invalid {
         Invalid::Incomplete => (ErrorCode::InvalidRecord, "there is no complete record batch"),
         Invalid::MoreThanOneBatch => {
@@ -86,7 +86,7 @@ pub(super) fn invalid_batch_code(invalid: Invalid) -> (ErrorCode, Message) {
 }
 
 /// Returns the error code and message for a failed append.
-pub(super) fn append_error_code(error: AppendError) -> (ErrorCode, Message) {
+pub(crate) fn append_error_code(error: AppendError) -> (ErrorCode, Message) {
     match error {
         AppendError::NotHere => (
             ErrorCode::NotLeaderOrFollower,
@@ -141,7 +141,7 @@ pub(super) fn append_error_code(error: AppendError) -> (ErrorCode, Message) {
     }
 }
 
-pub(super) fn ask_error_code(error: AskError) -> ErrorCode {
+pub(crate) fn ask_error_code(error: AskError) -> ErrorCode {
     match error {
         AskError::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,
         AskError::NotHere | AskError::Nearer { .. } => ErrorCode::NotLeaderOrFollower,
@@ -152,7 +152,7 @@ pub(super) fn ask_error_code(error: AskError) -> ErrorCode {
     }
 }
 
-pub(super) fn session_error_code(error: SessionError) -> ErrorCode {
+pub(crate) fn session_error_code(error: SessionError) -> ErrorCode {
     match error {
         SessionError::NotFound => ErrorCode::FetchSessionIdNotFound,
         SessionError::Epoch => ErrorCode::InvalidFetchSessionEpoch,
@@ -160,7 +160,7 @@ pub(super) fn session_error_code(error: SessionError) -> ErrorCode {
     }
 }
 
-pub(super) fn group_error_code(error: GroupError) -> ErrorCode {
+pub(crate) fn group_error_code(error: GroupError) -> ErrorCode {
     match error {
         GroupError::CoordinatorLoadInProgress => ErrorCode::CoordinatorLoadInProgress,
         GroupError::CoordinatorNotAvailable => ErrorCode::CoordinatorNotAvailable,
@@ -195,7 +195,7 @@ pub(super) fn group_error_code(error: GroupError) -> ErrorCode {
 
 /// Returns the error code for a transaction coordinator's error. Old versions get codes that their
 /// clients know.
-pub(super) fn transaction_error_code(
+pub(crate) fn transaction_error_code(
     error: TransactionError,
     api: ApiKey,
     version: i16,
@@ -236,7 +236,7 @@ pub(super) fn transaction_error_code(
 }
 
 /// Returns the error message; only Produce responses carry one.
-pub(super) fn transaction_error_text(error: TransactionError) -> &'static str {
+pub(crate) fn transaction_error_text(error: TransactionError) -> &'static str {
     match error {
         TransactionError::Loading
         | TransactionError::NotCoordinator
@@ -260,7 +260,7 @@ pub(super) fn transaction_error_text(error: TransactionError) -> &'static str {
     }
 }
 
-pub(super) fn create_topic_error_code(error: &CreateTopicError) -> ErrorCode {
+pub(crate) fn create_topic_error_code(error: &CreateTopicError) -> ErrorCode {
     match error {
         CreateTopicError::Exists(_) => ErrorCode::TopicAlreadyExists,
         CreateTopicError::Remote { code, .. } => {
@@ -285,7 +285,7 @@ pub(super) fn create_topic_error_code(error: &CreateTopicError) -> ErrorCode {
     }
 }
 
-pub(super) fn move_partition_error_code(error: MovePartitionError) -> ErrorCode {
+pub(crate) fn move_partition_error_code(error: MovePartitionError) -> ErrorCode {
     match error {
         MovePartitionError::UnknownDirectory => ErrorCode::LogDirNotFound,
         MovePartitionError::Offline => ErrorCode::KafkaStorageError,
@@ -295,7 +295,7 @@ pub(super) fn move_partition_error_code(error: MovePartitionError) -> ErrorCode 
     }
 }
 
-pub(super) fn delete_topic_error_code(error: DeleteTopicError) -> ErrorCode {
+pub(crate) fn delete_topic_error_code(error: DeleteTopicError) -> ErrorCode {
     match error {
         DeleteTopicError::UnknownName => ErrorCode::UnknownTopicOrPartition,
         DeleteTopicError::UnknownId => ErrorCode::UnknownTopicId,
@@ -305,7 +305,7 @@ pub(super) fn delete_topic_error_code(error: DeleteTopicError) -> ErrorCode {
     }
 }
 
-pub(super) fn create_partitions_error_code(error: &CreatePartitionsError) -> ErrorCode {
+pub(crate) fn create_partitions_error_code(error: &CreatePartitionsError) -> ErrorCode {
     match error {
         CreatePartitionsError::Duplicate => ErrorCode::InvalidRequest,
         CreatePartitionsError::UnknownTopic => ErrorCode::UnknownTopicOrPartition,
@@ -322,7 +322,7 @@ pub(super) fn create_partitions_error_code(error: &CreatePartitionsError) -> Err
     }
 }
 
-pub(super) fn alter_settings_error_code(error: &AlterSettingsError) -> ErrorCode {
+pub(crate) fn alter_settings_error_code(error: &AlterSettingsError) -> ErrorCode {
     match error {
         AlterSettingsError::Request(_) => ErrorCode::InvalidRequest,
         AlterSettingsError::Setting(_) => ErrorCode::InvalidConfig,
@@ -332,7 +332,7 @@ pub(super) fn alter_settings_error_code(error: &AlterSettingsError) -> ErrorCode
     }
 }
 
-pub(super) fn feature_update_error_code(error: &FeatureUpdateError) -> ErrorCode {
+pub(crate) fn feature_update_error_code(error: &FeatureUpdateError) -> ErrorCode {
     match error {
         FeatureUpdateError::Duplicate(_) => ErrorCode::InvalidRequest,
         FeatureUpdateError::Unknown(_)

@@ -73,6 +73,16 @@ impl AclResource {
     }
 }
 
+/// The authorized operations of a response if the client did not request them.
+pub(crate) const NO_OPERATIONS: i32 = i32::MIN;
+pub(crate) const GROUP_OPERATIONS: i32 = AclResource::Group.operations();
+pub(crate) const TOPIC_OPERATIONS: i32 = AclResource::Topic.operations();
+
+/// Returns the authorized cluster operations for a response.
+pub(crate) fn cluster_operations(is_requested: bool) -> i32 {
+    if is_requested { AclResource::Cluster.operations() } else { NO_OPERATIONS }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

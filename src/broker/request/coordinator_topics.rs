@@ -38,7 +38,7 @@ impl CoordinatorKind {
     }
 
     /// Returns the internal topic's partitions for which this broker is the leader.
-    pub(super) fn partitions<'a>(
+    pub(crate) fn partitions<'a>(
         self,
         ctx: &Context<'a>,
     ) -> impl Iterator<Item = TopicPartition> + use<'a> {
@@ -90,13 +90,13 @@ impl CoordinatorKind {
 }
 
 impl Context<'_> {
-    pub(super) fn partition_of_group(&self, group: &str) -> Option<TopicPartition> {
+    pub(crate) fn partition_of_group(&self, group: &str) -> Option<TopicPartition> {
         CoordinatorKind::Groups.partition_of(self.topics, group)
     }
 
     /// Asks the controller to create the topic. Pass the answer to
     /// [`Context::coordinator_topic_created`].
-    pub(super) fn create_coordinator_topic(&mut self, kind: CoordinatorKind) {
+    pub(crate) fn create_coordinator_topic(&mut self, kind: CoordinatorKind) {
         let topics = vec![kind.new_topic(self.settings, self.image)];
         let allowance = Allowance::UNLIMITED;
         self.command(Command::CreateTopics { topics, validate_only: false, allowance });
@@ -104,7 +104,7 @@ impl Context<'_> {
 
     /// Checks the controller's answer to the creation of the internal topic. On failure, logs the
     /// reason and returns it.
-    pub(super) fn coordinator_topic_created(
+    pub(crate) fn coordinator_topic_created(
         &mut self,
         kind: CoordinatorKind,
         answer: Answer,

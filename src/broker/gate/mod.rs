@@ -1,0 +1,13 @@
+//! Admits and routes every request by the table of APIs, and keeps the requests that wait.
+
+mod admit;
+mod operation;
+mod table;
+
+pub use self::admit::{Asked, Gate, Party, Refusal, Session};
+pub use self::operation::{Kind, Operation, Operations, Settled};
+pub use self::table::{
+    Handler, ListenerKind, Route, Traits, access, is_forwarded, permission, served,
+    supported_versions, traits, without_controller,
+};
+pub use crate::handlers::control::ControllerHandler;
