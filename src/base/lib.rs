@@ -9,4 +9,6 @@ pub mod quota;
 pub mod record;
 pub mod trace;
 
-use millstream_wire::{prng, types};
+#[cfg(feature = "simulation")]
+use millstream_wire::prng;
+use millstream_wire::types;
