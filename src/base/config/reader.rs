@@ -83,7 +83,7 @@ impl<'a> Reader<'a> {
     pub(super) fn boolean(&self, name: &str) -> Result<bool, SettingError> {
         match self.value(name)? {
             Value::Boolean(value) => Ok(value),
-            other => panic!("{name} is no boolean: {other:?}"),
+            other => panic!("{name} is not a boolean: {other:?}"),
         }
     }
 
@@ -94,7 +94,7 @@ impl<'a> Reader<'a> {
                 let words = if value < 0 { "a whole number from 0" } else { "a smaller number" };
                 self.refuse(name, format!("expected {words}"))
             }),
-            other => panic!("{name} is no whole number: {other:?}"),
+            other => panic!("{name} is not a whole number: {other:?}"),
         }
     }
 
@@ -120,7 +120,7 @@ impl<'a> Reader<'a> {
     pub(super) fn number(&self, name: &str) -> Result<f64, SettingError> {
         match self.value(name)? {
             Value::Number(value) => Ok(value),
-            other => panic!("{name} is no number: {other:?}"),
+            other => panic!("{name} is not a number: {other:?}"),
         }
     }
 
@@ -138,7 +138,7 @@ impl<'a> Reader<'a> {
         match self.optional(name)? {
             None => Ok(String::new()),
             Some(Value::Text(value)) => Ok(value),
-            Some(other) => panic!("{name} is no text: {other:?}"),
+            Some(other) => panic!("{name} is not text: {other:?}"),
         }
     }
 
@@ -147,7 +147,7 @@ impl<'a> Reader<'a> {
         match self.optional(name)? {
             None => Ok(Vec::new()),
             Some(Value::List(items)) => Ok(items),
-            Some(other) => panic!("{name} is no list: {other:?}"),
+            Some(other) => panic!("{name} is not a list: {other:?}"),
         }
     }
 

@@ -85,7 +85,7 @@ fn check_entity(entity: &QuotaEntity) -> Result<(), String> {
     }
     match address {
         Some(address) if address.parse::<IpAddr>().is_err() => {
-            Err(format!("{address} is no IP address"))
+            Err(format!("{address} is not an IP address"))
         }
         _ => Ok(()),
     }

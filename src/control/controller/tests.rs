@@ -447,7 +447,7 @@ fn quotas_are_kept_for_whom_they_are() {
         (&[], "producer_byte_rate", 1.0, "the entity is empty"),
         (&[("user", Some(""))], "producer_byte_rate", 1.0, "the name of the user is empty"),
         (&[("tribe", Some("x"))], "producer_byte_rate", 1.0, "expected user, client-id or ip"),
-        (&[("ip", Some("x"))], "connection_creation_rate", 1.0, "x is no IP address"),
+        (&[("ip", Some("x"))], "connection_creation_rate", 1.0, "x is not an IP address"),
         (&[("ip", Some("::1")), user[0]], "connection_creation_rate", 1.0, "or else for users"),
     ] {
         let told = cluster.quota(entity, name, Some(value)).unwrap_err();
