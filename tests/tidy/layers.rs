@@ -33,7 +33,8 @@ struct Uses<'a> {
 
 impl Uses<'_> {
     fn found(&mut self, used: &str, at: usize) {
-        if used == self.own {
+        // The simulator's modules stand at the root of its crate, and one is called `client`.
+        if used == self.own || (self.own == "sim" && used == "client") {
             return;
         }
         let (Some(own), Some(other)) = (layer(self.own), layer(used)) else { return };

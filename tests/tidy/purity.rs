@@ -121,7 +121,7 @@ impl<'ast> Visit<'ast> for Paths<'_> {
 
 pub fn impure_paths(source: &Source) -> Vec<String> {
     let core = source.module().is_some_and(|module| !WITH_IO.contains(&module));
-    if !core || source.path.ends_with("/tests.rs") {
+    if !core || !source.is_production() {
         return Vec::new();
     }
     let mut paths = Paths { source, findings: Vec::new() };

@@ -18,7 +18,8 @@ impl Source {
 
     /// Whether this is code that ships, as opposed to tests, benches and tools.
     pub fn is_production(&self) -> bool {
-        self.path.starts_with("src/") && !self.path.ends_with("/tests.rs")
+        let is_test = self.path.ends_with("/tests.rs") || self.path.ends_with("/tests/mod.rs");
+        self.path.starts_with("src/") && !is_test
     }
 
     /// The top module in its crate, such as `log`; none outside of `src/`.
