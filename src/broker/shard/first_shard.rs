@@ -161,6 +161,7 @@ impl Shard {
             node.begin_membership(broker, director, self.parts.local_state());
             return self.carry_out_journal(now);
         }
+        assert!(!self.parts.cluster.is_member, "a member's quorum starts before its recovery");
         let unclean = !director.boot.was_stopped_cleanly();
         self.propose(now, None, Command::StartBroker { broker, unclean });
     }
@@ -282,6 +283,8 @@ impl Shard {
         self.carry_out_node(now);
     }
 
+    /// Executes the node's outputs. A response or a closed connection can lead back here. That keeps
+    /// the order, because such an output is alone in the queue: its quorum event yields no other.
     #[inline]
     fn carry_out_node(&mut self, now: Now) {
         while let Some(output) = self.node.as_mut().and_then(|it| it.next_output()) {

@@ -47,7 +47,8 @@ pub(super) trait Guest: Any + Debug + Send {
     fn unload(self: Box<Self>) -> GuestEffects;
 }
 
-/// The effects of one input to a coordinator.
+/// The effects of one input to a coordinator. An enum, since a trait object would cost each
+/// heartbeat an allocation.
 #[derive(Debug)]
 pub(super) enum GuestEffects {
     Groups(VecDeque<group::Effect>),
