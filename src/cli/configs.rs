@@ -21,11 +21,11 @@ Examples:
   millstream configs delete --topic visits retention.ms")]
 pub struct ConfigsArgs {
     #[command(subcommand)]
-    action: Action,
+    action: ConfigsAction,
 }
 
 #[derive(Debug, Subcommand)]
-enum Action {
+enum ConfigsAction {
     /// Show settings that were changed, or all of them
     #[command(after_help = "\
 Examples:
@@ -120,7 +120,7 @@ struct How {
 /// Fails if the broker rejects a request or does not respond.
 pub fn run(args: &ConfigsArgs) -> Result<(), CliError> {
     match &args.action {
-        Action::Describe { of, all, json, bootstrap } => {
+        ConfigsAction::Describe { of, all, json, bootstrap } => {
             let resource = of.resource();
             let described = describe(&mut bootstrap.cluster()?, &resource);
             let mut settings = described.map_err(|error| with_remedy(&resource, error))?;
@@ -129,12 +129,12 @@ pub fn run(args: &ConfigsArgs) -> Result<(), CliError> {
                 format!("{resource} has no settings of its own; add --all to see every setting");
             print_rows(settings.iter().map(row).collect(), *json, &none)
         }
-        Action::Set { of, settings, how } => {
+        ConfigsAction::Set { of, settings, how } => {
             let changes: Vec<_> =
                 settings.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
             change(&of.resource(), &changes, how)
         }
-        Action::Delete { of, settings, how } => {
+        ConfigsAction::Delete { of, settings, how } => {
             let resource = of.resource();
             let given = describe(&mut how.bootstrap.cluster()?, &resource);
             let mut given = given.map_err(|error| with_remedy(&resource, error))?;

@@ -25,11 +25,11 @@ Examples:
   millstream log-dirs move visits:3 /disk2")]
 pub struct LogDirsArgs {
     #[command(subcommand)]
-    action: Action,
+    action: LogDirsAction,
 }
 
 #[derive(Debug, Subcommand)]
-enum Action {
+enum LogDirsAction {
     /// List data directories with their size and free space
     #[command(after_help = "\
 Example:
@@ -114,7 +114,7 @@ impl Partitions {
 /// Fails if a broker does not respond or a move fails.
 pub fn run(args: &LogDirsArgs) -> Result<(), CliError> {
     match &args.action {
-        Action::List { json, bootstrap } => {
+        LogDirsAction::List { json, bootstrap } => {
             let directories = directories(bootstrap)?;
             let rows = directories.iter().map(|directory| {
                 let partitions = directory.replicas.iter().filter(|it| !it.is_future);
@@ -136,7 +136,7 @@ pub fn run(args: &LogDirsArgs) -> Result<(), CliError> {
             });
             print_rows(rows.collect(), *json, "there are no data directories")
         }
-        Action::Describe { topic, json, bootstrap } => {
+        LogDirsAction::Describe { topic, json, bootstrap } => {
             let directories = directories(bootstrap)?;
             let replicas = directories
                 .iter()
@@ -157,7 +157,7 @@ pub fn run(args: &LogDirsArgs) -> Result<(), CliError> {
             });
             print_rows(rows.collect(), *json, "there are no such partitions")
         }
-        Action::Move { partition, directory, broker, no_wait, bootstrap } => {
+        LogDirsAction::Move { partition, directory, broker, no_wait, bootstrap } => {
             let partition = &Partitions { broker: *broker, ..partition.clone() };
             move_partitions(&mut bootstrap.cluster()?, partition, directory, *no_wait)
         }

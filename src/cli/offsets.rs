@@ -23,11 +23,11 @@ Examples:
   millstream offsets delete --group billing --topic visits")]
 pub struct OffsetsArgs {
     #[command(subcommand)]
-    action: Action,
+    action: OffsetsAction,
 }
 
 #[derive(Debug, Subcommand)]
-enum Action {
+enum OffsetsAction {
     /// Show the first and last offsets of partitions, or the offsets at a point in time
     ///
     /// Without a topic, all topics are shown.
@@ -83,7 +83,7 @@ Examples:
 /// Fails if the broker rejects a request or does not respond.
 pub fn run(args: &OffsetsArgs) -> Result<(), CliError> {
     match &args.action {
-        Action::List { topics, at, isolation, json, bootstrap } => {
+        OffsetsAction::List { topics, at, isolation, json, bootstrap } => {
             let mut cluster = isolation.apply(bootstrap.cluster()?);
             let found = match topics.names().next() {
                 Some(_) => topics.resolve(&mut cluster, topic)?,
@@ -95,7 +95,7 @@ pub fn run(args: &OffsetsArgs) -> Result<(), CliError> {
             }
             print_rows(rows, *json, "there are no topics")
         }
-        Action::Delete { group, topic: name, partition, consent, bootstrap } => {
+        OffsetsAction::Delete { group, topic: name, partition, consent, bootstrap } => {
             let mut cluster = bootstrap.cluster()?;
             let topic = topic(&mut cluster, name)?;
             check_partitions(name, topic.partitions.len(), partition)?;

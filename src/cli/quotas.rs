@@ -25,11 +25,11 @@ Examples:
   millstream quotas list")]
 pub struct QuotasArgs {
     #[command(subcommand)]
-    action: Action,
+    action: QuotasAction,
 }
 
 #[derive(Debug, Subcommand)]
-enum Action {
+enum QuotasAction {
     /// List all quotas, or those of some users, client ids or addresses
     #[command(after_help = "\
 Examples:
@@ -133,18 +133,18 @@ fn quota(text: &str) -> Result<(String, f64), String> {
 /// Fails if the broker rejects a request or does not respond.
 pub fn run(args: &QuotasArgs) -> Result<(), CliError> {
     match &args.action {
-        Action::List { whose, json, bootstrap } => {
+        QuotasAction::List { whose, json, bootstrap } => {
             let found = describe(&mut bootstrap.cluster()?, &whose.entity())?;
             list(&found, *json)
         }
-        Action::Set { whose, quotas, bootstrap } => {
+        QuotasAction::Set { whose, quotas, bootstrap } => {
             let changes: Vec<_> =
                 quotas.iter().map(|(name, value)| (name.clone(), Some(*value))).collect();
             let entity = whose.one_entity()?;
             alter(&mut bootstrap.cluster()?, &entity, &changes)?;
             print(format!("changed the quotas of {}\n", name_of(&entity)))
         }
-        Action::Delete { whose, quotas, bootstrap } => {
+        QuotasAction::Delete { whose, quotas, bootstrap } => {
             let changes: Vec<_> = quotas.iter().map(|name| (name.clone(), None)).collect();
             let (mut cluster, entity) = (bootstrap.cluster()?, whose.one_entity()?);
             let given = describe(&mut cluster, &entity)?;

@@ -14,7 +14,7 @@ pub fn home(id: TopicPartition, shards: u16) -> ShardId {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Route {
+struct PartitionRoute {
     owner: ShardId,
     is_paused: bool,
 }
@@ -24,7 +24,7 @@ pub struct Placement {
     shards: u16,
     /// Routes of the partitions that are paused or not on their [`home`] shard. Other partitions
     /// have no entry.
-    routes: Map<TopicPartition, Route>,
+    routes: Map<TopicPartition, PartitionRoute>,
     paused: Vec<TopicPartition>,
     version: u64,
     changes: u64,
@@ -60,8 +60,8 @@ impl Placement {
     }
 
     #[inline(never)]
-    fn look_up(&self, id: TopicPartition) -> Route {
-        let at_home = || Route { owner: home(id, self.shards), is_paused: false };
+    fn look_up(&self, id: TopicPartition) -> PartitionRoute {
+        let at_home = || PartitionRoute { owner: home(id, self.shards), is_paused: false };
         self.routes.get(&id).copied().unwrap_or_else(at_home)
     }
 
@@ -79,7 +79,7 @@ impl Placement {
     pub fn pause(&mut self, ids: &[TopicPartition]) {
         assert!(self.paused.is_empty(), "one transfer at a time");
         for id in ids {
-            self.routes.insert(*id, Route { is_paused: true, ..self.look_up(*id) });
+            self.routes.insert(*id, PartitionRoute { is_paused: true, ..self.look_up(*id) });
         }
         self.paused = ids.to_vec();
     }
@@ -99,7 +99,7 @@ impl Placement {
             let owner = self.owner(id);
             match owner == home(id, self.shards) {
                 true => self.routes.remove(&id),
-                false => self.routes.insert(id, Route { owner, is_paused: false }),
+                false => self.routes.insert(id, PartitionRoute { owner, is_paused: false }),
             };
         }
         self.version += 1;

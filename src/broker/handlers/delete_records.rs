@@ -33,7 +33,7 @@ struct DeleteRecords {
 }
 
 #[derive(Debug)]
-struct Item {
+struct DeletionItem {
     partition: i32,
     /// The partition, while its leader has yet to delete the records. `None` afterwards, when only
     /// the followers are awaited.
@@ -57,7 +57,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
                 true => deletable(ctx, topic.name, partition),
                 false => Err(ErrorCode::InvalidRequest),
             };
-            let item = Item { partition, at_leader: id.ok(), result: id.err().map(Err) };
+            let item = DeletionItem { partition, at_leader: id.ok(), result: id.err().map(Err) };
             let Ok(id) = id else {
                 call.add_done(item);
                 continue;
@@ -84,13 +84,13 @@ fn deletable(ctx: &Context<'_>, topic: &str, partition: i32) -> Result<TopicPart
 }
 
 impl PartitionApi for DeleteRecords {
-    type Item = Item;
+    type Item = DeletionItem;
 
     fn answered(
         &mut self,
         ctx: &mut Context<'_>,
         index: usize,
-        item: &mut Item,
+        item: &mut DeletionItem,
         answer: Answer,
     ) -> bool {
         let Answer::Deleted(deleted) = answer else {
@@ -105,7 +105,12 @@ impl PartitionApi for DeleteRecords {
         true
     }
 
-    fn respond(&self, items: &ByTopic<Item>, responder: &mut Responder, correlation_id: i32) {
+    fn respond(
+        &self,
+        items: &ByTopic<DeletionItem>,
+        responder: &mut Responder,
+        correlation_id: i32,
+    ) {
         let partitions: Vec<_> = items.iter().map(partition_result).collect();
         let topics = items
             .group(&partitions, |name, partitions| DeleteRecordsTopicResult { name, partitions });
@@ -118,7 +123,7 @@ impl PartitionApi for DeleteRecords {
     }
 }
 
-fn partition_result(item: &Item) -> DeleteRecordsPartitionResult {
+fn partition_result(item: &DeletionItem) -> DeleteRecordsPartitionResult {
     let (low_watermark, error) = match item.result.unwrap_or(Err(ErrorCode::RequestTimedOut)) {
         Ok(start) => (start.get(), ErrorCode::None),
         Err(error) => (NO_LOW_WATERMARK, error),

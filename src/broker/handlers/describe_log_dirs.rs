@@ -21,12 +21,12 @@ struct DescribeLogDirs {
     version: i16,
     /// Topic names, each with the index of the topic's first partition in `items`.
     topics: Vec<(String, usize)>,
-    items: Vec<Item>,
+    items: Vec<ReplicaItem>,
     waiting: usize,
 }
 
 #[derive(Debug)]
-struct Item {
+struct ReplicaItem {
     partition: i32,
     log_directory: Uuid,
     /// The target directory of a move in progress.
@@ -69,7 +69,12 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             let answer = ctx.ask(id, Ask::Size, operation.items.len());
             operation.waiting += usize::from(answer.is_none());
             let size = answer.and_then(size);
-            operation.items.push(Item { partition, log_directory, next_log_directory, size });
+            operation.items.push(ReplicaItem {
+                partition,
+                log_directory,
+                next_log_directory,
+                size,
+            });
         }
     }
     if operation.waiting > 0 {
@@ -171,7 +176,7 @@ fn is_retired(ctx: &Context<'_>, directory: &DirectoryState) -> bool {
         && states.all(|state| state.log_directory != directory.id)
 }
 
-impl Item {
+impl ReplicaItem {
     /// Describes the partition's replica or future replica in a directory, if it has one there.
     fn in_directory(&self, log_directory: Uuid) -> Option<DescribeLogDirsPartition> {
         let is_future_key = self.next_log_directory == Some(log_directory);

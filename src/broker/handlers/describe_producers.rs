@@ -17,10 +17,10 @@ use crate::request::responder::Responder;
 /// 65,536.
 const PRODUCERS_MAX: usize = 1 << 20;
 
-type Found = Result<Vec<ActiveProducer>, (ErrorCode, &'static str)>;
+type ProducersResult = Result<Vec<ActiveProducer>, (ErrorCode, &'static str)>;
 
 /// A partition index and its result.
-type Item = (i32, Option<Found>);
+type ProducersItem = (i32, Option<ProducersResult>);
 
 #[derive(Debug)]
 struct DescribeProducers {
@@ -54,7 +54,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 }
 
 impl DescribeProducers {
-    fn take(&mut self, answer: Answer) -> Found {
+    fn take(&mut self, answer: Answer) -> ProducersResult {
         let Answer::Producers(found) = answer else {
             unreachable!("producers were answered by {answer:?}")
         };
@@ -68,15 +68,26 @@ impl DescribeProducers {
 }
 
 impl PartitionApi for DescribeProducers {
-    type Item = Item;
+    type Item = ProducersItem;
 
-    fn answered(&mut self, _: &mut Context<'_>, _: usize, item: &mut Item, answer: Answer) -> bool {
+    fn answered(
+        &mut self,
+        _: &mut Context<'_>,
+        _: usize,
+        item: &mut ProducersItem,
+        answer: Answer,
+    ) -> bool {
         item.1 = Some(self.take(answer));
         true
     }
 
-    fn respond(&self, items: &ByTopic<Item>, responder: &mut Responder, correlation_id: i32) {
-        let found = |item: &Item| {
+    fn respond(
+        &self,
+        items: &ByTopic<ProducersItem>,
+        responder: &mut Responder,
+        correlation_id: i32,
+    ) {
+        let found = |item: &ProducersItem| {
             let producers = item.1.as_ref().and_then(|found| found.as_ref().ok());
             producers.into_iter().flatten().map(producer_state).collect()
         };
@@ -102,7 +113,7 @@ fn producer_state(producer: &ActiveProducer) -> ProducerState {
     }
 }
 
-fn partition<'a>(item: &Item, producers: &'a [ProducerState]) -> PartitionResponse<'a> {
+fn partition<'a>(item: &ProducersItem, producers: &'a [ProducerState]) -> PartitionResponse<'a> {
     let (partition_index, found) = item;
     let error = match found.as_ref().expect("every item was answered") {
         Ok(_) => None,

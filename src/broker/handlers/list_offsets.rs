@@ -48,23 +48,23 @@ struct ListOffsets {
 }
 
 #[derive(Debug)]
-struct Item {
+struct OffsetItem {
     partition: i32,
     timestamp: i64,
-    result: Option<Result<Found, ErrorCode>>,
+    result: Option<Result<ListedOffset, ErrorCode>>,
     /// The last stable offset, set for a `read_committed` search by timestamp. Records at or after
     /// this offset are not reported.
     last_stable: Option<Offset>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Found {
+struct ListedOffset {
     offset: i64,
     timestamp: i64,
     leader_epoch: i32,
 }
 
-const NONE: Found = Found { offset: -1, timestamp: -1, leader_epoch: -1 };
+const NONE: ListedOffset = ListedOffset { offset: -1, timestamp: -1, leader_epoch: -1 };
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let Ok(request) = ListOffsetsRequest::decode(frame.body, frame.version) else {
@@ -85,7 +85,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             let (partition, timestamp) = (wanted.partition_index, wanted.timestamp);
             let twice = !seen.insert((topic.name, partition));
             let refusal = misplaced.or(twice.then_some(ErrorCode::InvalidRequest));
-            let mut item = Item { partition, timestamp, result: None, last_stable: None };
+            let mut item = OffsetItem { partition, timestamp, result: None, last_stable: None };
             item.result = refusal
                 .map(Err)
                 .or_else(|| call.api.ask(ctx, topic.name, &wanted, (call.next_index(), &mut item)));
@@ -105,8 +105,8 @@ impl ListOffsets {
         ctx: &mut Context<'_>,
         topic: &str,
         wanted: &ListOffsetsPartition,
-        (index, item): (usize, &mut Item),
-    ) -> Option<Result<Found, ErrorCode>> {
+        (index, item): (usize, &mut OffsetItem),
+    ) -> Option<Result<ListedOffset, ErrorCode>> {
         let timestamp = wanted.timestamp;
         let known = SPECIAL
             .iter()
@@ -146,14 +146,20 @@ impl ListOffsets {
 }
 
 impl PartitionApi for ListOffsets {
-    type Item = Item;
+    type Item = OffsetItem;
 
-    fn answered(&mut self, _: &mut Context<'_>, _: usize, item: &mut Item, answer: Answer) -> bool {
+    fn answered(
+        &mut self,
+        _: &mut Context<'_>,
+        _: usize,
+        item: &mut OffsetItem,
+        answer: Answer,
+    ) -> bool {
         item.result = item.take(answer, self.read_committed);
         item.result.is_some()
     }
 
-    fn respond(&self, items: &ByTopic<Item>, responder: &mut Responder, correlation_id: i32) {
+    fn respond(&self, items: &ByTopic<OffsetItem>, responder: &mut Responder, correlation_id: i32) {
         let partitions: Vec<_> =
             items.iter().map(|item| partition_response(item, self.version)).collect();
         let topics = items
@@ -163,11 +169,15 @@ impl PartitionApi for ListOffsets {
     }
 }
 
-impl Item {
+impl OffsetItem {
     /// Converts the answer of the partition's shard into a result. A `read_committed` search by
     /// timestamp gets two answers: for the first, the partition's bounds, this stores the last
     /// stable offset and returns `None`.
-    fn take(&mut self, answer: Answer, read_committed: bool) -> Option<Result<Found, ErrorCode>> {
+    fn take(
+        &mut self,
+        answer: Answer,
+        read_committed: bool,
+    ) -> Option<Result<ListedOffset, ErrorCode>> {
         let is_stable = |found: &FoundRecord| self.last_stable.is_none_or(|end| found.offset < end);
         let result = match answer {
             Answer::Bounds(bounds) if self.timestamp >= 0 || self.timestamp == MAX_TIMESTAMP => {
@@ -183,7 +193,7 @@ impl Item {
     }
 }
 
-fn special(timestamp: i64, bounds: &Bounds, read_committed: bool) -> Found {
+fn special(timestamp: i64, bounds: &Bounds, read_committed: bool) -> ListedOffset {
     let (offset, epoch): (Offset, Option<LeaderEpoch>) = match timestamp {
         // The leader epoch lets the client detect a truncation later.
         LATEST if read_committed => (bounds.last_stable, Some(bounds.leader_epoch)),
@@ -191,18 +201,18 @@ fn special(timestamp: i64, bounds: &Bounds, read_committed: bool) -> Found {
         _ => (bounds.log_start, bounds.epochs.0),
     };
     let leader_epoch = epoch.map_or(-1, LeaderEpoch::get);
-    Found { offset: offset.get(), timestamp: -1, leader_epoch }
+    ListedOffset { offset: offset.get(), timestamp: -1, leader_epoch }
 }
 
-fn record(found: FoundRecord) -> Found {
-    Found {
+fn record(found: FoundRecord) -> ListedOffset {
+    ListedOffset {
         offset: found.offset.get(),
         timestamp: found.timestamp.get(),
         leader_epoch: found.leader_epoch.get(),
     }
 }
 
-fn partition_response(item: &Item, version: i16) -> ListOffsetsPartitionResponse {
+fn partition_response(item: &OffsetItem, version: i16) -> ListOffsetsPartitionResponse {
     let partition_index = item.partition;
     match item.result.as_ref().expect("every item was answered") {
         Ok(found) => ListOffsetsPartitionResponse {

@@ -18,12 +18,12 @@ struct OffsetForLeaderEpoch {
     version: i16,
 }
 
-type Found = Option<(LeaderEpoch, Offset)>;
+type EpochEnd = Option<(LeaderEpoch, Offset)>;
 
 #[derive(Debug)]
-struct Item {
+struct EpochItem {
     partition: i32,
-    result: Option<Result<Found, ErrorCode>>,
+    result: Option<Result<EpochEnd, ErrorCode>>,
 }
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
@@ -36,7 +36,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         call.begin_topic(topic.topic);
         for wanted in topic.partitions {
             let partition = wanted.partition;
-            let refused = |error| Item { partition, result: Some(Err(error)) };
+            let refused = |error| EpochItem { partition, result: Some(Err(error)) };
             match ctx.topics.partition(topic.topic, partition) {
                 _ if is_misplaced => call.add_done(refused(ErrorCode::ClusterAuthorizationFailed)),
                 None => call.add_done(refused(ErrorCode::UnknownTopicOrPartition)),
@@ -46,7 +46,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
                         current_leader_epoch: LeaderEpoch::new(wanted.current_leader_epoch),
                     };
                     let answer = ctx.ask(id, ask, call.next_index());
-                    call.add_asked(ctx, Item { partition, result: None }, answer);
+                    call.add_asked(ctx, EpochItem { partition, result: None }, answer);
                 }
             }
         }
@@ -55,9 +55,15 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 }
 
 impl PartitionApi for OffsetForLeaderEpoch {
-    type Item = Item;
+    type Item = EpochItem;
 
-    fn answered(&mut self, _: &mut Context<'_>, _: usize, item: &mut Item, answer: Answer) -> bool {
+    fn answered(
+        &mut self,
+        _: &mut Context<'_>,
+        _: usize,
+        item: &mut EpochItem,
+        answer: Answer,
+    ) -> bool {
         let Answer::EpochEnd(found) = answer else {
             unreachable!("an epoch was answered by {answer:?}")
         };
@@ -65,7 +71,7 @@ impl PartitionApi for OffsetForLeaderEpoch {
         true
     }
 
-    fn respond(&self, items: &ByTopic<Item>, responder: &mut Responder, correlation_id: i32) {
+    fn respond(&self, items: &ByTopic<EpochItem>, responder: &mut Responder, correlation_id: i32) {
         let partitions: Vec<EpochEndOffset> = items.iter().map(epoch_end_offset).collect();
         let topics = items.group(&partitions, |topic, partitions| OffsetForLeaderTopicResult {
             topic,
@@ -77,7 +83,7 @@ impl PartitionApi for OffsetForLeaderEpoch {
     }
 }
 
-fn epoch_end_offset(item: &Item) -> EpochEndOffset {
+fn epoch_end_offset(item: &EpochItem) -> EpochEndOffset {
     let partition = item.partition;
     match item.result.as_ref().expect("every item was answered") {
         Ok(Some((epoch, offset))) => EpochEndOffset {

@@ -56,7 +56,7 @@ const PARTITIONS_MAX: usize = 100_000;
 pub struct Produce {
     acks: i16,
     topics: SmallVec<[Target; 1]>,
-    items: SmallVec<[Item; 2]>,
+    items: SmallVec<[ProduceItem; 2]>,
     /// Number of partitions that have no result yet.
     waiting: u32,
     in_cluster: Option<Box<ClusterProduce>>,
@@ -108,7 +108,7 @@ impl TopicRef {
 }
 
 #[derive(Debug)]
-struct Item {
+struct ProduceItem {
     partition: i32,
     outcome: Option<Result<Appended, Box<Refusal>>>,
 }
@@ -219,7 +219,7 @@ impl Produce {
         self.topics.push(Target { topic, items_start: self.items.len() });
         for partition in data.partition_data {
             let item = self.items.len();
-            self.items.push(Item { partition: partition.index, outcome: None });
+            self.items.push(ProduceItem { partition: partition.index, outcome: None });
             let outcome = match entry {
                 _ if !(-1..=1).contains(&self.acks) => Some(Err(Refusal::new(
                     ErrorCode::InvalidRequiredAcks,
@@ -523,7 +523,7 @@ fn refused_verification(answer: Answer, version: i16) -> Box<Refusal> {
     Refusal::new(code, transaction_error_text(error))
 }
 
-fn faults_of(item: &Item) -> Vec<BatchIndexAndErrorMessage<'_>> {
+fn faults_of(item: &ProduceItem) -> Vec<BatchIndexAndErrorMessage<'_>> {
     let Some(Err(refusal)) = &item.outcome else { return Vec::new() };
     refusal
         .records
@@ -536,7 +536,7 @@ fn faults_of(item: &Item) -> Vec<BatchIndexAndErrorMessage<'_>> {
 }
 
 fn partition_response<'a>(
-    item: &'a Item,
+    item: &'a ProduceItem,
     record_errors: Array<'a, BatchIndexAndErrorMessage<'a>>,
 ) -> PartitionProduceResponse<'a> {
     let response = PartitionProduceResponse { index: item.partition, ..Default::default() };

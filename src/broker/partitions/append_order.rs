@@ -12,7 +12,7 @@ use crate::types::{ConnectionId, Map, TopicPartition};
 
 /// The connection that sent a batch and the partition that it goes to. Order is kept only among
 /// batches with the same route.
-type Route = (ConnectionId, TopicPartition);
+type QueueKey = (ConnectionId, TopicPartition);
 
 #[derive(Debug)]
 struct Waiting {
@@ -31,15 +31,15 @@ struct Waiting {
 /// waiting for responses. Workers and verifications always finish, so no batch stays forever.
 #[derive(Debug, Default)]
 pub struct AppendOrder {
-    routes: Map<Route, VecDeque<Waiting>>,
+    routes: Map<QueueKey, VecDeque<Waiting>>,
     /// The batch of each pending verification.
-    verifications: Map<u64, (Route, Reply)>,
+    verifications: Map<u64, (QueueKey, Reply)>,
     last_verification: u64,
 }
 
 impl AppendOrder {
     /// Whether a new batch on this route must wait for earlier batches.
-    pub fn holds_back(&self, route: Route) -> bool {
+    pub fn holds_back(&self, route: QueueKey) -> bool {
         !self.routes.is_empty() && self.routes.contains_key(&route) && !planted(Bug::OvertakeJobs)
     }
 
@@ -51,7 +51,7 @@ impl AppendOrder {
     /// Queues a batch. `batch` is `None` while a worker thread validates it.
     pub(crate) fn wait(
         &mut self,
-        route: Route,
+        route: QueueKey,
         reply: Reply,
         batch: Option<Prepared>,
         unverified: Option<TransactionalWrite>,
@@ -61,7 +61,7 @@ impl AppendOrder {
 
     /// Finds the waiting batch for `reply`. Returns the batch if `is_valid` is set; otherwise
     /// removes it from the queue.
-    fn judge(&mut self, route: Route, reply: Reply, is_valid: bool) -> Option<&mut Waiting> {
+    fn judge(&mut self, route: QueueKey, reply: Reply, is_valid: bool) -> Option<&mut Waiting> {
         let waiting = self.routes.get_mut(&route).expect("its batch waits");
         let at = waiting.iter().position(|it| it.reply == reply).expect("its batch waits");
         if is_valid {
@@ -81,7 +81,7 @@ impl AppendOrder {
     /// Panics if no batch waits for this job.
     pub fn job_ended(
         &mut self,
-        route: Route,
+        route: QueueKey,
         reply: Reply,
         batch: Option<Prepared>,
     ) -> Option<VerificationRequest> {
@@ -93,7 +93,7 @@ impl AppendOrder {
 
     /// Registers a pending verification for a batch, and returns the key to pass to
     /// [`AppendOrder::verification_ended`].
-    pub(super) fn begin_verification(&mut self, route: Route, reply: Reply) -> u64 {
+    pub(super) fn begin_verification(&mut self, route: QueueKey, reply: Reply) -> u64 {
         self.last_verification += 1;
         self.verifications.insert(self.last_verification, (route, reply));
         self.last_verification
@@ -104,7 +104,7 @@ impl AppendOrder {
     ///
     /// # Panics
     /// Panics if `key` is not a pending verification.
-    pub fn verification_ended(&mut self, key: u64, is_granted: bool) -> (Route, Reply) {
+    pub fn verification_ended(&mut self, key: u64, is_granted: bool) -> (QueueKey, Reply) {
         let (route, reply) = self.verifications.remove(&key).expect("each verification ends once");
         if let Some(waiting) = self.judge(route, reply, is_granted) {
             waiting.unverified = None;
@@ -113,7 +113,7 @@ impl AppendOrder {
     }
 
     /// Takes the next batch to append, if it is ready.
-    pub fn next(&mut self, route: Route) -> Option<(Reply, Prepared)> {
+    pub fn next(&mut self, route: QueueKey) -> Option<(Reply, Prepared)> {
         let waiting = self.routes.get_mut(&route)?;
         let first =
             waiting.pop_front_if(|first| first.batch.is_some() && first.unverified.is_none())?;
@@ -131,7 +131,7 @@ mod tests {
     use crate::record::{BatchBuilder, BatchOptions, NewRecord};
     use crate::types::{ShardId, Timestamp};
 
-    fn route(connection: u64) -> Route {
+    fn route(connection: u64) -> QueueKey {
         (ConnectionId::new(connection), TopicPartition::default())
     }
 
@@ -148,7 +148,7 @@ mod tests {
     }
 
     /// The batches of a route that can be appended.
-    fn ready(order: &mut AppendOrder, route: Route) -> Vec<u64> {
+    fn ready(order: &mut AppendOrder, route: QueueKey) -> Vec<u64> {
         std::iter::from_fn(|| order.next(route)).map(|(reply, _)| reply.key).collect()
     }
 

@@ -22,11 +22,11 @@ Examples:
   millstream cluster drain 4")]
 pub struct ClusterArgs {
     #[command(subcommand)]
-    action: Action,
+    action: ClusterAction,
 }
 
 #[derive(Debug, Subcommand)]
-enum Action {
+enum ClusterAction {
     Status(status::StatusArgs),
     Health(health::HealthArgs),
     Dev(dev::DevArgs),
@@ -46,15 +46,15 @@ enum Action {
 /// Fails if the cluster rejects a request or does not respond.
 pub fn run(args: &ClusterArgs) -> Result<(), CliError> {
     match &args.action {
-        Action::Status(args) => status::run(args),
-        Action::Health(args) => health::run(args),
-        Action::Dev(args) => dev::run(args),
-        Action::Drain(args) => brokers::drain(args),
-        Action::Uncordon(args) => brokers::uncordon(args),
-        Action::Unregister(args) => brokers::unregister(args),
-        Action::ElectLeaders(args) => brokers::elect(args),
-        Action::AddVoter(args) => voters::add(args),
-        Action::RemoveVoter(args) => voters::remove(args),
-        Action::Recover(args) => recover::run(args),
+        ClusterAction::Status(args) => status::run(args),
+        ClusterAction::Health(args) => health::run(args),
+        ClusterAction::Dev(args) => dev::run(args),
+        ClusterAction::Drain(args) => brokers::drain(args),
+        ClusterAction::Uncordon(args) => brokers::uncordon(args),
+        ClusterAction::Unregister(args) => brokers::unregister(args),
+        ClusterAction::ElectLeaders(args) => brokers::elect(args),
+        ClusterAction::AddVoter(args) => voters::add(args),
+        ClusterAction::RemoveVoter(args) => voters::remove(args),
+        ClusterAction::Recover(args) => recover::run(args),
     }
 }

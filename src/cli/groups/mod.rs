@@ -30,11 +30,11 @@ Examples:
   millstream groups delete billing")]
 pub struct GroupsArgs {
     #[command(subcommand)]
-    action: Action,
+    action: GroupsAction,
 }
 
 #[derive(Debug, Subcommand)]
-enum Action {
+enum GroupsAction {
     /// List all groups
     #[command(after_help = "\
 Examples:
@@ -98,10 +98,10 @@ Example:
 /// Fails if the broker rejects a request or does not respond.
 pub fn run(args: &GroupsArgs) -> Result<(), CliError> {
     match &args.action {
-        Action::List { lag, isolation, json, bootstrap } => {
+        GroupsAction::List { lag, isolation, json, bootstrap } => {
             show_all(&mut isolation.apply(bootstrap.cluster()?), *lag, *json)
         }
-        Action::Describe { groups, all_groups, members, isolation, json, bootstrap } => {
+        GroupsAction::Describe { groups, all_groups, members, isolation, json, bootstrap } => {
             let mut cluster = isolation.apply(bootstrap.cluster()?);
             let ids = match all_groups {
                 true => list(&mut cluster)?.into_iter().map(|group| group.id).collect(),
@@ -111,8 +111,8 @@ pub fn run(args: &GroupsArgs) -> Result<(), CliError> {
             let standings = standings.collect::<Result<Vec<_>, _>>()?;
             show(&standings, !all_groups && ids.len() == 1, *members, *json)
         }
-        Action::ResetOffsets(args) => reset::run(args),
-        Action::Delete { groups, consent, bootstrap } => {
+        GroupsAction::ResetOffsets(args) => reset::run(args),
+        GroupsAction::Delete { groups, consent, bootstrap } => {
             let (mut cluster, ids) = (bootstrap.cluster()?, groups.names()?);
             let what = if ids.len() == 1 { "group" } else { "groups" };
             let ask = format!("delete {what} {} with all committed offsets", ids.join(", "));

@@ -34,7 +34,7 @@ Examples:
   millstream topics delete visits")]
 pub struct TopicsArgs {
     #[command(subcommand)]
-    action: Action,
+    action: TopicsAction,
 }
 
 /// Topics by their full names: a pattern could delete more than was meant.
@@ -56,7 +56,7 @@ impl ExactTopicsArg {
 }
 
 #[derive(Debug, Subcommand)]
-enum Action {
+enum TopicsAction {
     /// Create topics
     #[command(after_help = "\
 Examples:
@@ -143,7 +143,7 @@ Examples:
 /// Fails if the broker rejects a request or does not respond.
 pub fn run(args: &TopicsArgs) -> Result<(), CliError> {
     match &args.action {
-        Action::Create {
+        TopicsAction::Create {
             topics,
             partitions,
             replication_factor,
@@ -158,19 +158,19 @@ pub fn run(args: &TopicsArgs) -> Result<(), CliError> {
                 create(&mut cluster, &new, *if_not_exists)
             })
         }
-        Action::List { internal, json, bootstrap } => {
+        TopicsAction::List { internal, json, bootstrap } => {
             let mut topics = bootstrap.cluster()?.topics()?;
             topics.retain(|topic| *internal || !topic.is_internal);
             list(&topics, *json)
         }
-        Action::Describe { topics, json, bootstrap } => {
+        TopicsAction::Describe { topics, json, bootstrap } => {
             let mut cluster = bootstrap.cluster()?;
             describe(&mut cluster, topics, *json)
         }
-        Action::Alter(args) => alter::run(args),
-        Action::Reassign(args) => reassign::run(args),
-        Action::Trim(args) => trim::run(args),
-        Action::Delete { topics, internal, if_exists, consent, bootstrap } => {
+        TopicsAction::Alter(args) => alter::run(args),
+        TopicsAction::Reassign(args) => reassign::run(args),
+        TopicsAction::Trim(args) => trim::run(args),
+        TopicsAction::Delete { topics, internal, if_exists, consent, bootstrap } => {
             let mut cluster = bootstrap.cluster()?;
             // Check all names first, so that a wrong name fails before any topic is deleted.
             let mut existing = Vec::new();

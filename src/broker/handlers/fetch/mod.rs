@@ -57,7 +57,7 @@ struct ConsumerPlace {
 pub struct Fetch {
     version: i16,
     mode: Mode,
-    items: SmallVec<[Item; 1]>,
+    items: SmallVec<[FetchItem; 1]>,
     bytes_min: u64,
     bytes_max: u64,
     /// Deadline of the wait for data. `None` if the fetch does not wait.
@@ -80,14 +80,14 @@ enum Phase {
 }
 
 #[derive(Debug)]
-struct Item {
+struct FetchItem {
     wanted: Wanted,
     id: Option<TopicPartition>,
     /// `None` while the read is in flight.
     result: Option<Result<ReadResult, Unread>>,
 }
 
-impl Item {
+impl FetchItem {
     fn bytes(&self) -> u64 {
         match &self.result {
             Some(Ok(read)) => read.parts.iter().map(Part::len).sum(),
@@ -254,29 +254,29 @@ fn forgotten(request: &FetchRequest<'_>, uses_ids: bool, topics: &Topics) -> Vec
 
 /// Creates the fetch state of one partition. If the partition cannot be fetched, its error is
 /// already set.
-fn item(ctx: &Context<'_>, wanted: Wanted, version: i16) -> Item {
+fn item(ctx: &Context<'_>, wanted: Wanted, version: i16) -> FetchItem {
     let (entry, unknown) = match &wanted.topic {
         TopicKey::Name(name) => (ctx.topics.by_name(name), ErrorCode::UnknownTopicOrPartition),
         TopicKey::Id(id) => (ctx.topics.by_id(*id), ErrorCode::UnknownTopicId),
     };
     let Some(entry) = entry else {
-        return Item { wanted, id: None, result: Some(Err(Unread::Refused(unknown))) };
+        return FetchItem { wanted, id: None, result: Some(Err(Unread::Refused(unknown))) };
     };
     let exists =
         usize::try_from(wanted.partition).is_ok_and(|index| index < entry.topic.partitions.len());
     if !exists {
         let error = Unread::Refused(ErrorCode::UnknownTopicOrPartition);
-        return Item { wanted, id: None, result: Some(Err(error)) };
+        return FetchItem { wanted, id: None, result: Some(Err(error)) };
     }
     // As in Kafka, this checks the topic's setting, not the batches' actual codec.
     let codec = entry.compression().map(Compression::codec);
     if version < ZSTD_FROM && codec == Some(Codec::Zstd) {
         let error = Unread::Refused(ErrorCode::UnsupportedCompressionType);
-        return Item { wanted, id: None, result: Some(Err(error)) };
+        return FetchItem { wanted, id: None, result: Some(Err(error)) };
     }
     let partition = PartitionIndex::new(wanted.partition);
     let id = Some(TopicPartition { topic: entry.topic.id, partition });
-    Item { wanted, id, result: None }
+    FetchItem { wanted, id, result: None }
 }
 
 impl Fetch {
@@ -372,7 +372,7 @@ impl Fetch {
         if self.phase != Phase::Reading(0) {
             return Progress::Waiting;
         }
-        let bytes: u64 = self.items.iter().map(Item::bytes).sum();
+        let bytes: u64 = self.items.iter().map(FetchItem::bytes).sum();
         let over = self.until.is_none_or(|until| until <= ctx.now.instant);
         let ready = self.items.iter().any(|item| item.has_failed() || item.is_behind());
         if over || ready || bytes >= self.bytes_min || self.items.is_empty() {
@@ -464,7 +464,7 @@ impl Fetch {
         let mut parts: SmallVec<[Part; 4]> = SmallVec::new();
         let mut aborted = Vec::new();
         if self.read_committed {
-            aborted.extend(self.items.iter().flat_map(Item::aborted).map(|it| {
+            aborted.extend(self.items.iter().flat_map(FetchItem::aborted).map(|it| {
                 AbortedTransaction {
                     producer_id: it.producer_id.get(),
                     first_offset: it.first_offset.get(),
@@ -533,7 +533,7 @@ fn read_result(answer: Answer) -> Result<ReadResult, Unread> {
 }
 
 fn partition_data<'a>(
-    item: &Item,
+    item: &FetchItem,
     bytes: u64,
     aborted: Option<&'a [AbortedTransaction]>,
 ) -> PartitionData<'a> {

@@ -47,7 +47,7 @@ const SNAPSHOT_BYTES_MAX: u64 = 1 << 31;
 /// The purpose of a disk request that [`Boot`] issues. Used as the request's token.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u32)]
-enum Asked {
+enum BootRequest {
     ListRoot,
     ReadMeta,
     WriteMeta,
@@ -75,27 +75,27 @@ enum Asked {
     RemoveRestored,
 }
 
-const ASKED: [Asked; 20] = [
-    Asked::ListRoot,
-    Asked::ReadMeta,
-    Asked::WriteMeta,
-    Asked::RenameMeta,
-    Asked::MakeWal,
-    Asked::MakeMetadata,
-    Asked::ReadMarker,
-    Asked::SyncRoot,
-    Asked::ListWal,
-    Asked::ListMetadata,
-    Asked::ReadSnapshot,
-    Asked::WriteMarker,
-    Asked::SyncMarker,
-    Asked::RenameWal,
-    Asked::SyncWals,
-    Asked::ReadOwner,
-    Asked::SetAside,
-    Asked::Tidy,
-    Asked::ListUnowned,
-    Asked::RemoveRestored,
+const BOOT_REQUESTS: [BootRequest; 20] = [
+    BootRequest::ListRoot,
+    BootRequest::ReadMeta,
+    BootRequest::WriteMeta,
+    BootRequest::RenameMeta,
+    BootRequest::MakeWal,
+    BootRequest::MakeMetadata,
+    BootRequest::ReadMarker,
+    BootRequest::SyncRoot,
+    BootRequest::ListWal,
+    BootRequest::ListMetadata,
+    BootRequest::ReadSnapshot,
+    BootRequest::WriteMarker,
+    BootRequest::SyncMarker,
+    BootRequest::RenameWal,
+    BootRequest::SyncWals,
+    BootRequest::ReadOwner,
+    BootRequest::SetAside,
+    BootRequest::Tidy,
+    BootRequest::ListUnowned,
+    BootRequest::RemoveRestored,
 ];
 
 #[derive(Debug)]
@@ -343,7 +343,7 @@ impl Boot {
         self.outputs.push_back(BootOutput::Disk(DiskRequest { owner, token, op }));
     }
 
-    fn ask_outside(&mut self, asked: Asked, op: DiskOp) {
+    fn ask_outside(&mut self, asked: BootRequest, op: DiskOp) {
         self.ask_disk(BOOT_DISK, asked as u32, op);
     }
 
@@ -374,72 +374,78 @@ impl Boot {
         if self.stops_missing == 0 {
             let bytes = clean_marker(self.node, self.has_offline());
             let path = self.root.join(CLEAN_MARKER);
-            self.ask_outside(Asked::WriteMarker, DiskOp::WriteFile { path, bytes });
+            self.ask_outside(BootRequest::WriteMarker, DiskOp::WriteFile { path, bytes });
         }
     }
 
     fn look_at_root(&mut self) {
         let path = self.root.clone();
-        self.ask_outside(Asked::ListRoot, DiskOp::List { path });
+        self.ask_outside(BootRequest::ListRoot, DiskOp::List { path });
     }
 
     pub fn disk_answered(&mut self, prng: &mut Prng, token: u32, result: DiskResult) {
-        let Some(&asked) = ASKED.get(token as usize) else {
+        let Some(&asked) = BOOT_REQUESTS.get(token as usize) else {
             return self.survey_answered(token, result);
         };
         let done = match (asked, result) {
-            (Asked::Tidy, _) => return,
-            (Asked::RemoveRestored, _) => {
-                return self
-                    .ask_outside(Asked::Tidy, DiskOp::SyncDirectory { path: self.root.clone() });
+            (BootRequest::Tidy, _) => return,
+            (BootRequest::RemoveRestored, _) => {
+                return self.ask_outside(
+                    BootRequest::Tidy,
+                    DiskOp::SyncDirectory { path: self.root.clone() },
+                );
             }
             (_, Ok(done)) => done,
-            (Asked::ReadSnapshot, Err(error)) => return self.snapshot_unreadable(error),
-            (Asked::ReadOwner | Asked::ReadMarker, Err(_)) => DiskDone::Bytes(Vec::new()),
+            (BootRequest::ReadSnapshot, Err(error)) => return self.snapshot_unreadable(error),
+            (BootRequest::ReadOwner | BootRequest::ReadMarker, Err(_)) => {
+                DiskDone::Bytes(Vec::new())
+            }
             (_, Err(error)) => return self.boot_failed(asked, error),
         };
         match (asked, done) {
-            (Asked::ListRoot, DiskDone::Listed(entries)) => self.root_listed(prng, entries),
-            (Asked::ListUnowned, DiskDone::Listed(logs)) => self.unowned_listed(prng, &logs),
-            (Asked::ReadMeta, DiskDone::Bytes(bytes)) => self.take_meta(&bytes),
-            (Asked::WriteMeta, _) => {
+            (BootRequest::ListRoot, DiskDone::Listed(entries)) => self.root_listed(prng, entries),
+            (BootRequest::ListUnowned, DiskDone::Listed(logs)) => self.unowned_listed(prng, &logs),
+            (BootRequest::ReadMeta, DiskDone::Bytes(bytes)) => self.take_meta(&bytes),
+            (BootRequest::WriteMeta, _) => {
                 let root = self.root.clone();
                 let (from, to) =
                     (root.join(&temporary(META_PROPERTIES)), root.join(META_PROPERTIES));
-                self.ask_outside(Asked::RenameMeta, DiskOp::Rename { from, to });
+                self.ask_outside(BootRequest::RenameMeta, DiskOp::Rename { from, to });
             }
-            (Asked::RenameMeta, _) => self.make_directories(),
-            (Asked::MakeWal, _) => {
+            (BootRequest::RenameMeta, _) => self.make_directories(),
+            (BootRequest::MakeWal, _) => {
                 let path = self.root.join(METADATA);
-                self.ask_outside(Asked::MakeMetadata, DiskOp::CreateDirectory { path });
+                self.ask_outside(BootRequest::MakeMetadata, DiskOp::CreateDirectory { path });
             }
-            (Asked::MakeMetadata, _) => self.read_marker(),
-            (Asked::ReadMarker, DiskDone::Bytes(bytes)) => {
+            (BootRequest::MakeMetadata, _) => self.read_marker(),
+            (BootRequest::ReadMarker, DiskDone::Bytes(bytes)) => {
                 self.is_closed = bytes == clean_marker(self.node, false);
                 let path = self.root.clone();
-                self.ask_outside(Asked::SyncRoot, DiskOp::SyncDirectory { path });
+                self.ask_outside(BootRequest::SyncRoot, DiskOp::SyncDirectory { path });
             }
-            (Asked::SyncRoot, _) => {
+            (BootRequest::SyncRoot, _) => {
                 let path = self.root.join(WAL);
-                self.ask_outside(Asked::ListWal, DiskOp::List { path });
+                self.ask_outside(BootRequest::ListWal, DiskOp::List { path });
             }
-            (Asked::ListWal, DiskDone::Listed(entries)) => self.wal_listed(&entries),
-            (Asked::ListMetadata, DiskDone::Listed(entries)) => self.metadata_listed(&entries),
-            (Asked::ReadSnapshot, DiskDone::Bytes(bytes)) => self.take_snapshot(&bytes),
-            (Asked::RenameWal, _) => self.wal_renamed(),
-            (Asked::SyncWals, _) => self.remove_wals(),
-            (Asked::ReadOwner, DiskDone::Bytes(bytes)) => self.owner_read(prng, &bytes),
-            (Asked::SetAside, _) => self.continue_strays(),
-            (Asked::WriteMarker, _) => {
+            (BootRequest::ListWal, DiskDone::Listed(entries)) => self.wal_listed(&entries),
+            (BootRequest::ListMetadata, DiskDone::Listed(entries)) => {
+                self.metadata_listed(&entries)
+            }
+            (BootRequest::ReadSnapshot, DiskDone::Bytes(bytes)) => self.take_snapshot(&bytes),
+            (BootRequest::RenameWal, _) => self.wal_renamed(),
+            (BootRequest::SyncWals, _) => self.remove_wals(),
+            (BootRequest::ReadOwner, DiskDone::Bytes(bytes)) => self.owner_read(prng, &bytes),
+            (BootRequest::SetAside, _) => self.continue_strays(),
+            (BootRequest::WriteMarker, _) => {
                 let path = self.root.clone();
-                self.ask_outside(Asked::SyncMarker, DiskOp::SyncDirectory { path });
+                self.ask_outside(BootRequest::SyncMarker, DiskOp::SyncDirectory { path });
             }
-            (Asked::SyncMarker, _) => self.outputs.push_back(BootOutput::Stopped),
+            (BootRequest::SyncMarker, _) => self.outputs.push_back(BootOutput::Stopped),
             (asked, done) => unreachable!("{asked:?} was answered by {done:?}"),
         }
     }
 
-    fn boot_failed(&mut self, asked: Asked, error: DiskError) {
+    fn boot_failed(&mut self, asked: BootRequest, error: DiskError) {
         let root = self.root.clone();
         self.fail(format_args!("the data directory {root} cannot be used ({asked:?}): {error}"));
     }
@@ -489,10 +495,11 @@ impl Boot {
         }
         if self.has(META_PROPERTIES) {
             let (path, bytes_max) = (root.join(META_PROPERTIES), META_BYTES_MAX);
-            return self.ask_outside(Asked::ReadMeta, DiskOp::ReadFile { path, bytes_max });
+            return self.ask_outside(BootRequest::ReadMeta, DiskOp::ReadFile { path, bytes_max });
         }
         if self.has(WAL) {
-            return self.ask_outside(Asked::ListUnowned, DiskOp::List { path: root.join(WAL) });
+            return self
+                .ask_outside(BootRequest::ListUnowned, DiskOp::List { path: root.join(WAL) });
         }
         let (cluster_id, directory_id) =
             (Uuid::from_random(|| prng.next_u64()), Uuid::from_random(|| prng.next_u64()));
@@ -526,7 +533,7 @@ impl Boot {
         self.cluster_id = cluster_id;
         let bytes = MetaProperties { cluster_id, node, directory_id }.encode();
         let path = root.join(&temporary(META_PROPERTIES));
-        self.ask_outside(Asked::WriteMeta, DiskOp::WriteFile { path, bytes });
+        self.ask_outside(BootRequest::WriteMeta, DiskOp::WriteFile { path, bytes });
     }
 
     fn take_meta(&mut self, bytes: &[u8]) {
@@ -546,7 +553,7 @@ impl Boot {
 
     fn make_directories(&mut self) {
         let path = self.root.join(WAL);
-        self.ask_outside(Asked::MakeWal, DiskOp::CreateDirectory { path });
+        self.ask_outside(BootRequest::MakeWal, DiskOp::CreateDirectory { path });
     }
 
     /// Reads the clean-shutdown marker, if there is one. The marker is removed only after all
@@ -558,11 +565,11 @@ impl Boot {
         if clean {
             let path = root.join(CLEAN_MARKER);
             self.ask_outside(
-                Asked::ReadMarker,
+                BootRequest::ReadMarker,
                 DiskOp::ReadFile { path, bytes_max: META_BYTES_MAX },
             );
         } else {
-            self.ask_outside(Asked::SyncRoot, DiskOp::SyncDirectory { path: root });
+            self.ask_outside(BootRequest::SyncRoot, DiskOp::SyncDirectory { path: root });
         }
     }
 
@@ -571,7 +578,7 @@ impl Boot {
     pub fn remove_restored_marker(&mut self) {
         if self.is_restored() {
             let path = self.root.join(RESTORED_MARKER);
-            self.ask_outside(Asked::RemoveRestored, DiskOp::Remove { path });
+            self.ask_outside(BootRequest::RemoveRestored, DiskOp::Remove { path });
         }
     }
 
@@ -583,7 +590,7 @@ impl Boot {
         };
         for entry in entries.iter().filter(|entry| is_waste(&entry.name)) {
             let path = parent.join(&entry.name);
-            self.ask_outside(Asked::Tidy, DiskOp::RemoveDirectory { path });
+            self.ask_outside(BootRequest::Tidy, DiskOp::RemoveDirectory { path });
         }
         let wals = entries.iter().filter_map(|entry| {
             let wal_id = wal_id_named(&entry.name)?;
@@ -591,7 +598,7 @@ impl Boot {
         });
         self.wals = wals.collect();
         let path = self.root.join(METADATA);
-        self.ask_outside(Asked::ListMetadata, DiskOp::List { path });
+        self.ask_outside(BootRequest::ListMetadata, DiskOp::List { path });
     }
 
     fn metadata_listed(&mut self, entries: &[DirectoryEntry]) {
@@ -605,7 +612,7 @@ impl Boot {
         match self.newest_snapshot() {
             Some((path, _)) => {
                 let bytes_max = SNAPSHOT_BYTES_MAX;
-                self.ask_outside(Asked::ReadSnapshot, DiskOp::ReadFile { path, bytes_max });
+                self.ask_outside(BootRequest::ReadSnapshot, DiskOp::ReadFile { path, bytes_max });
             }
             None => self.booted(),
         }
@@ -674,20 +681,20 @@ impl Boot {
             .join(&format!("{}{DELETED_SUFFIX}", crate::wal::directory_name(wal_id)));
         self.doomed.push(to.clone());
         self.renames_missing += 1;
-        self.ask_outside(Asked::RenameWal, DiskOp::Rename { from, to });
+        self.ask_outside(BootRequest::RenameWal, DiskOp::Rename { from, to });
     }
 
     fn wal_renamed(&mut self) {
         self.renames_missing -= 1;
         if self.renames_missing == 0 {
             let path = self.root.join(WAL);
-            self.ask_outside(Asked::SyncWals, DiskOp::SyncDirectory { path });
+            self.ask_outside(BootRequest::SyncWals, DiskOp::SyncDirectory { path });
         }
     }
 
     fn remove_wals(&mut self) {
         for path in std::mem::take(&mut self.doomed) {
-            self.ask_outside(Asked::Tidy, DiskOp::RemoveDirectory { path });
+            self.ask_outside(BootRequest::Tidy, DiskOp::RemoveDirectory { path });
         }
     }
 

@@ -8,7 +8,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::{Asked, Boot, CLEAN_MARKER, FoundDirectory, partition_named};
+use super::{Boot, BootRequest, CLEAN_MARKER, FoundDirectory, partition_named};
 use crate::io::{DiskOp, FileName};
 use crate::log::{Finding, LogDirectory, METADATA_BYTES_MAX, METADATA_FILE, topic_id_in};
 use crate::metadata::Image;
@@ -121,7 +121,7 @@ impl Boot {
         }
         // Remove deleted directories first: the following steps may need their space.
         for path in std::mem::take(&mut strays.deleted) {
-            self.ask_outside(Asked::Tidy, DiskOp::RemoveDirectory { path });
+            self.ask_outside(BootRequest::Tidy, DiskOp::RemoveDirectory { path });
         }
         self.strays = strays;
         self.take_findings(prng, &sources);
@@ -167,7 +167,7 @@ impl Boot {
     pub(super) fn continue_strays(&mut self) {
         while let Some(step) = self.strays.steps.pop_front() {
             match step {
-                StrayStep::Disk(op) => return self.ask_outside(Asked::SetAside, op),
+                StrayStep::Disk(op) => return self.ask_outside(BootRequest::SetAside, op),
                 StrayStep::Log(event) => self.log(event),
             }
         }
@@ -175,7 +175,7 @@ impl Boot {
         if let Some(Unowned { parent, name, .. }) = strays.unowned.last() {
             let path = parent.join(name).join(METADATA_FILE);
             let read = DiskOp::ReadFile { path, bytes_max: METADATA_BYTES_MAX };
-            return self.ask_outside(Asked::ReadOwner, read);
+            return self.ask_outside(BootRequest::ReadOwner, read);
         }
         let syncs = std::mem::take(&mut strays.parents).into_iter();
         let syncs = syncs.map(|path| DiskOp::SyncDirectory { path });
@@ -185,7 +185,7 @@ impl Boot {
         }
         let Strays { deleted, rest, .. } = std::mem::take(strays);
         for path in deleted {
-            self.ask_outside(Asked::Tidy, DiskOp::RemoveDirectory { path });
+            self.ask_outside(BootRequest::Tidy, DiskOp::RemoveDirectory { path });
         }
         let (image, sources) = rest.expect("the start waits");
         self.send_recovery(&image, sources);

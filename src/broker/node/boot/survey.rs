@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::{ASKED, BOOT_DISK, Boot, BootOutput};
+use super::{BOOT_DISK, BOOT_REQUESTS, Boot, BootOutput};
 use crate::io::{DiskError, DiskResult, FileName};
 use crate::log::{Finding, LogSurvey};
 use crate::metadata::Image;
@@ -97,7 +97,7 @@ impl Boot {
             && let Some((partition, machine)) = self.survey.waiting.pop_front()
         {
             if let Some(op) = machine.ask() {
-                let token = ASKED.len() as u32 + self.survey.started;
+                let token = BOOT_REQUESTS.len() as u32 + self.survey.started;
                 self.survey.started += 1;
                 self.ask_disk(BOOT_DISK, token, op);
                 self.survey.running.insert(token, (partition, machine));

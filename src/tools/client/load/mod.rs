@@ -18,7 +18,7 @@ use std::time::Duration;
 use self::clock::Clock;
 use self::driver::{Addresses, Command, Driver, News};
 use self::gathering::Gathering;
-use self::preparation::{Member, PATIENCE, identity, learn, members, transactional_ids};
+use self::preparation::{PATIENCE, PreparedMember, identity, learn, members, transactional_ids};
 pub use self::processes::BrokerProcesses;
 use super::{ClientError, Cluster, OffsetAt, Patience, TopicInfo, offsets};
 use crate::load::report::{Moment, Part};
@@ -133,7 +133,7 @@ struct Cast {
     /// The identity of each producer.
     identities: Vec<Identity>,
     transactional_ids: Vec<String>,
-    members: Vec<Member>,
+    members: Vec<PreparedMember>,
     seed: u64,
     topics: usize,
 }

@@ -22,7 +22,7 @@ const LAST_VERSION_WITH_NAMES: i16 = 12;
 
 /// A consumer's assigned partitions of one topic, with their start offsets.
 #[derive(Debug)]
-pub(super) struct Member {
+pub(super) struct PreparedMember {
     pub(super) topic: usize,
     pub(super) partitions: Vec<(i32, Offset)>,
 }
@@ -33,7 +33,7 @@ pub(super) fn members(
     cluster: &mut Cluster,
     topics: &mut [TopicInfo],
     workload: &Workload,
-) -> Result<(Vec<Member>, i64), ClientError> {
+) -> Result<(Vec<PreparedMember>, i64), ClientError> {
     let (mut members, mut records) = (Vec::new(), 0);
     if workload.groups * workload.consumers == 0 {
         return Ok((members, records));
@@ -54,7 +54,7 @@ pub(super) fn members(
         for member in (0..workload.groups).flat_map(|_| 0..count) {
             let own = positions.iter().skip(member).step_by(count);
             let partitions = own.map(|(partition, offset)| (*partition, *offset)).collect();
-            members.push(Member { topic, partitions });
+            members.push(PreparedMember { topic, partitions });
         }
     }
     Ok((members, records))
