@@ -271,6 +271,8 @@ bugs! {
     CountDivergingFetch,
     /// A follower sends its next fetch before its own commit is durable.
     FetchBeforeCommit,
+    /// Opens the write-ahead log without `O_DSYNC`, so that a power cut can undo completed commits.
+    CommitWithoutSync,
     /// A follower does not send the epoch of its last batch.
     IgnoreDivergence,
     /// A new follower truncates its log to its high watermark, as before KIP-101.
@@ -325,6 +327,8 @@ bugs! {
     ReuseProducerIdBlock,
     /// A node whose disk was restored from a backup stays eligible to lead.
     TrustRestoredDisk,
+    /// A node that acknowledges from memory stays eligible to lead after a crash.
+    TrustMemoryAfterCrash,
     /// Detects a damaged batch but does not repair it.
     NeverRepair,
     /// Elects a replica that is not in sync although unclean elections are off.

@@ -424,6 +424,7 @@ impl NodeParts<'_> {
         let mut entries = self.image.topics().filter_map(|topic| self.topics.by_id(topic.id));
         let uses_memory = entries.any(|entry| {
             entry.settings.durability == Durability::Memory
+                && !planted(Bug::TrustMemoryAfterCrash)
                 && entry.topic.partitions.iter().any(|it| it.log_directory != Uuid::ZERO)
         });
         let own = self.image.brokers.get(&self.identity.node);
