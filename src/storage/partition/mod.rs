@@ -92,6 +92,9 @@ pub struct Partition {
     bookmarks: Vec<cut::Bookmark>,
     end: LogEnd,
     durable_end: LogEnd,
+    /// While a transactional batch or marker is not durable: the log end before the first such
+    /// batch, and the offset after the last.
+    unsynced_transactional: Option<(LogEnd, Offset)>,
 }
 
 impl Partition {
@@ -121,6 +124,7 @@ impl Partition {
             bookmarks: Vec::new(),
             end,
             durable_end: end,
+            unsynced_transactional: None,
         }
     }
 
@@ -198,10 +202,16 @@ impl Partition {
             self.log.index_aborted(aborted);
         }
         self.epochs.assign(header.leader_epoch, header.base_offset);
+        if header.attributes.is_transactional() {
+            let before = self.unsynced_transactional.map_or(self.end, |(before, _)| before);
+            self.unsynced_transactional = Some((before, header.next_offset()));
+        }
         let bytes = self.end.bytes + header.total_bytes() as u64;
         self.end = LogEnd { offset: self.log.end_offset(), place: self.log.end(), bytes };
-        if self.settings.durability == Durability::Memory || planted(Bug::ShowLogEnd) {
+        if planted(Bug::ShowLogEnd) {
             self.replica.advance(self.end);
+        } else if self.settings.durability == Durability::Memory {
+            self.replica.advance(self.local_end());
         }
     }
 
@@ -210,22 +220,34 @@ impl Partition {
         assert!(end >= self.durable_end && end <= self.end);
         self.durable_end = end;
         self.log.set_durable_end(end.place);
-        self.advance(end);
+        self.unsynced_transactional.take_if(|(_, after)| *after <= end.offset);
+        self.advance();
     }
 
     /// Sets the offset up to which all other in-sync replicas have the log; `None` if there are no
     /// other replicas.
     pub fn set_replicated(&mut self, replicated: Option<Offset>) {
         self.replica.set_replicated(replicated);
-        self.advance(match self.settings.durability {
-            Durability::Disk => self.durable_end,
-            Durability::Memory => self.end,
-        });
+        self.advance();
+    }
+
+    /// How far this replica lets the high watermark rise. Other replicas rely on the high watermark
+    /// to answer retries and to end transactions, so it never passes a transactional batch or
+    /// marker that a crash of this replica could lose.
+    #[inline]
+    fn local_end(&self) -> LogEnd {
+        match (self.settings.durability, self.unsynced_transactional) {
+            (Durability::Disk, _) => self.durable_end,
+            (Durability::Memory, Some((before, _))) if self.replica.has_peers() => {
+                before.max(self.durable_end)
+            }
+            (Durability::Memory, _) => self.end,
+        }
     }
 
     #[inline]
-    fn advance(&mut self, local: LogEnd) {
-        self.replica.advance(local);
+    fn advance(&mut self) {
+        self.replica.advance(self.local_end());
         self.producers.settle_markers(self.high_watermark().offset.min(self.durable_end.offset));
     }
 }

@@ -108,7 +108,8 @@ impl Replica {
                 // Estimate the visible bytes by interpolation. That suffices to wake fetches, and
                 // needs no list of unreplicated batches.
                 let records = |end: Offset| u128::from(end.get().abs_diff(before.get()));
-                let bytes = u128::from(local.bytes - self.visible_bytes);
+                // An earlier estimate may exceed `local` if `ack.durability` has changed to `disk`.
+                let bytes = u128::from(local.bytes.saturating_sub(self.visible_bytes));
                 self.visible_bytes +=
                     (bytes * records(offset)).div_ceil(records(local.offset)) as u64;
                 self.high_watermark = ReadEnd { offset, place: None };
@@ -188,6 +189,16 @@ mod tests {
             });
             assert_eq!(replica.high_watermark().offset.get(), expected);
             assert_eq!(replica.visible_bytes(), 100 * expected as u64);
+        }
+    }
+
+    #[test]
+    fn the_local_end_may_fall_back_from_the_log_end_to_the_durable_end() {
+        let mut replica = Replica::new(Offset::ZERO);
+        for (replicated, local, bytes) in [(2, 10, 100_000), (4, 9, 900)] {
+            replica.set_replicated(Some(Offset::new(replicated)));
+            replica.advance(LogEnd { offset: Offset::new(local), bytes, ..LogEnd::default() });
+            assert_eq!(replica.high_watermark().offset.get(), replicated);
         }
     }
 }

@@ -143,3 +143,23 @@ fn without_a_reserve_a_full_device_refuses_records_that_their_segment_has_no_spa
     world.look_at_the_device(0);
     assert_eq!(world.append(slot, 1), Outcome::Answered(Err(AppendError::StorageFull)));
 }
+
+#[test]
+fn the_high_watermark_of_a_memory_topic_passes_a_transactional_batch_only_on_disk() {
+    let mut world = World::new();
+    let memory = PartitionSettings { durability: Durability::Memory, ..settings() };
+    let slot = world.add_partition_with(0, memory);
+    world.settle();
+    world.store.set_replicated(slot, Some(Offset::new(100)));
+    let mut append = |id, is_transactional| {
+        let (mut header, body) = world.batch_of(id, 0, b"value");
+        header.attributes = header.attributes.with_transactional(is_transactional);
+        header.base_offset = world.store.partition(slot).end().offset;
+        let batch = Batch { header: &header, body: &body, log_append_time: None };
+        world.store.append_as_follower(slot, &batch, world.now);
+        world.store.partition(slot).high_watermark().offset.get()
+    };
+    assert_eq!([append(1, false), append(2, true), append(3, false)], [1, 1, 1]);
+    world.settle();
+    assert_eq!(world.store.partition(slot).high_watermark().offset.get(), 3);
+}
